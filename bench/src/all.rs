@@ -155,7 +155,8 @@ impl Runner {
             }
         };
         let conditions = if self.is_quick { "short rounds" } else { "" }.to_owned();
-        let (date, machine) = (self.date.clone(), self.machine.clone());
+        let date = self.date.clone();
+        let machine = self.machine.clone();
         self.results.0.insert(row.name.to_owned(), Record { date, machine, conditions, attempt });
     }
 }

@@ -76,7 +76,8 @@ async fn cases(client: &Client) -> Vec<(&'static str, f64)> {
     let delete = |n| {
         let end = key("many", (n + 1) * STEPS).as_bytes().to_vec();
         let range = KeyRange::new(key("many", n * STEPS).as_bytes().to_vec(), Some(end.into()));
-        let (range, should_return_previous) = (range.unwrap(), false);
+        let range = range.unwrap();
+        let should_return_previous = false;
         Transact::always([TransactionOperation::DeleteRange { range, should_return_previous }])
     };
     let mut found = Vec::new();
@@ -113,7 +114,8 @@ pub(crate) fn run(_: &Plan) -> Outcome {
         let client = Arc::new(node.client());
         let found = cases(&client).await;
         node.stop();
-        let (mut ours, mut base) = (Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
         ours.push(found.iter().map(|(_, ms)| *ms).fold(0.0, f64::max));
         base.push(5.0);
         let notes = found.iter().map(|(what, ms)| ((*what).to_owned(), *ms, "ms")).collect();

@@ -17,12 +17,14 @@ const BATCH: usize = 50;
 /// From the kill of the leader to the next started job, with 100,000 waiting jobs beside 100.
 pub(crate) fn failover(plan: &Plan) -> Outcome {
     crate::rpc::runtime().block_on(async {
-        let (mut ours, mut base) = (Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
         for _ in 0..plan.rounds {
             ours.push(time_failover(100_000).await);
             base.push(time_failover(100).await);
         }
-        let (n, base_name) = (2 * plan.rounds as u64, "ours, 100 waiting jobs");
+        let n = 2 * plan.rounds as u64;
+        let base_name = "ours, 100 waiting jobs";
         Outcome { ours, base, base_name, unit: "ms", n, notes: Vec::new() }
     })
 }
@@ -44,7 +46,8 @@ async fn time_failover(jobs: usize) -> f64 {
 }
 
 async fn start_job(client: &Client, job_type: JobType) {
-    let (name, offers) = ("bench".to_owned(), vec![Offer { job_type, policy: Policy::default() }]);
+    let name = "bench".to_owned();
+    let offers = vec![Offer { job_type, policy: Policy::default() }];
     let worker = WorkerSpec { id: 1, name, offers, slots: 1, lease_ms: 20_000, sandbox: None };
     let taken = client.send(TakeJobs { worker, round: 0, count: 1, wait_ms: 0 }).await.unwrap();
     assert_eq!(taken.jobs.len(), 1, "the new leader has started no job");

@@ -32,7 +32,8 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) async fn start(folder: &Path) -> Self {
-        let (path, started) = (folder.join("cluster-ticket.txt"), Instant::now());
+        let path = folder.join("cluster-ticket.txt");
+        let started = Instant::now();
         // The ticket of the run before.
         let _ = std::fs::remove_file(&path);
         let process = Command::new(node_program())
@@ -77,7 +78,8 @@ async fn share<F: Future<Output = ()> + Send>(
     let next = Arc::new(AtomicU64::new(0));
     let workers: Vec<_> = (0..WRITERS)
         .map(|_| {
-            let (client, next) = (Arc::new(node.client()), next.clone());
+            let client = Arc::new(node.client());
+            let next = next.clone();
             tokio::spawn(async move {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
@@ -127,7 +129,8 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         let rss = Usage::of(&[node.process.id()]).max_rss_bytes;
         let start_ms = node.start.as_secs_f64() * 1e3;
         node.stop();
-        let (mut ours, mut base) = (Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
         ours.push(written / (RANDOM_WRITES as f64 * (KEY_BYTES + VALUE_BYTES) as f64));
         base.push(1.0);
         let notes = vec![

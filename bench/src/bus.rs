@@ -89,8 +89,10 @@ pub(crate) fn in_memory(plan: &Plan) -> Outcome {
     let runtime = runtime();
     let bus = runtime.block_on(start(Arc::new(MemoryAdapter::default())));
     ingest(&runtime, &bus, plan.round_time / 4, TOGETHER);
-    let (mut ours, mut base, mut single, mut n) =
-        (Series::default(), Series::default(), Series::default(), 0);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut single = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
         let (stored, rate) = ingest(&runtime, &bus, plan.round_time, TOGETHER);
         n += stored;
@@ -149,7 +151,8 @@ impl Drop for Server {
 /// Events per second that async-nats publishes, one message each, with up to 5,000 unanswered.
 async fn publish(context: &async_nats::jetstream::Context, time: Duration) -> f64 {
     let start = Instant::now();
-    let (mut unanswered, mut stored) = (std::collections::VecDeque::new(), 0u64);
+    let mut unanswered = std::collections::VecDeque::new();
+    let mut stored = 0u64;
     while start.elapsed() < time || !unanswered.is_empty() {
         if start.elapsed() < time {
             let event = Bytes::from_static(EVENT);
@@ -180,7 +183,9 @@ pub(crate) fn jetstream(plan: &Plan) -> Outcome {
         ..JetStreamOptions::new(&server.address, "bus")
     };
     let bus = runtime.block_on(start(Arc::new(JetStreamAdapter::new(options))));
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
         let (stored, rate) = ingest(&runtime, &bus, plan.round_time, TOGETHER);
         n += stored;

@@ -168,7 +168,8 @@ async fn call_tonic(channel: Channel, body: Body) -> Body {
 pub(crate) fn unary(plan: &Plan) -> Outcome {
     runtime().block_on(async {
         let pair = Pair::start().await;
-        let (client, channel) = (pair.ours.clone(), pair.tonic.clone());
+        let client = pair.ours.clone();
+        let channel = pair.tonic.clone();
         let ours = move |body: Body| {
             let client = client.clone();
             async move { client.call::<Body, Body>("echo", &body).await.unwrap() }
@@ -176,7 +177,9 @@ pub(crate) fn unary(plan: &Plan) -> Outcome {
         let tonic = move |body: Body| call_tonic(channel.clone(), body);
         calls(plan.round_time / 4, ours.clone()).await;
         calls(plan.round_time / 4, tonic.clone()).await;
-        let (mut of_ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut of_ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             let (done, rate) = calls(plan.round_time, ours.clone()).await;
             n += done;
@@ -194,7 +197,8 @@ async fn read<E: std::fmt::Debug>(
     time: Duration,
     mut chunks: impl stream::Stream<Item = Result<Body, E>> + Unpin,
 ) -> (u64, f64) {
-    let (start, mut count) = (Instant::now(), 0u64);
+    let start = Instant::now();
+    let mut count = 0u64;
     while start.elapsed() < time {
         assert_eq!(chunks.next().await.unwrap().unwrap().data.len(), CHUNK.len());
         count += 1;
@@ -206,7 +210,9 @@ async fn read<E: std::fmt::Debug>(
 pub(crate) fn streaming(plan: &Plan) -> Outcome {
     runtime().block_on(async {
         let pair = Pair::start().await;
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for round in 0..=plan.rounds {
             let empty = Body { data: Bytes::new() };
             let chunks = pair.ours.server_stream::<Body, Body>("chunks", &empty).await.unwrap();

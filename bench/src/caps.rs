@@ -60,7 +60,8 @@ fn ask(text: &str) -> Predicate {
 /// Nanoseconds of one `run`: the median of many short stretches, so that other programs do not count.
 fn nanoseconds(time: Duration, mut run: impl FnMut()) -> (f64, u64) {
     const STRETCH: u32 = 32;
-    let (start, mut stretches) = (Instant::now(), Series::default());
+    let start = Instant::now();
+    let mut stretches = Series::default();
     let mut count = 0;
     while start.elapsed() < time {
         let begin = Instant::now();
@@ -80,7 +81,9 @@ fn questions(
     mut run: impl FnMut(&Predicate),
     mut base: impl FnMut(),
 ) -> Outcome {
-    let (mut series, mut bases, mut n) = (Vec::new(), Series::default(), 0);
+    let mut series = Vec::new();
+    let mut bases = Series::default();
+    let mut n = 0;
     series.resize_with(questions.len(), Series::default);
     let time = plan.round_time / (questions.len() as u32 + 1);
     for _ in 0..plan.rounds {

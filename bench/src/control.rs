@@ -48,7 +48,8 @@ impl Teller {
     }
 
     fn say(&self, cx: &mut Cx<'_>, node: u32, topic: Topic, body: &[u8]) {
-        let (generation, lifetime) = (cx.unix_us(), Duration::from_secs(3_600));
+        let generation = cx.unix_us();
+        let lifetime = Duration::from_secs(3_600);
         let signed = Signed::new(&keys(1_000 + node), topic, generation, lifetime, body);
         let wave = Message::Wave { hops: 1, time_us: 1, signed: signed.as_bytes() };
         let (session, stream) = self.link.unwrap();
@@ -89,7 +90,8 @@ fn mesh_beside<P: Protocol>(i: u32, protocol: P, mut protocols: Protocols) -> (M
 /// The datagrams that a node has to send.
 fn sent(mesh: &mut Mesh, now: net_types::Instant) -> Vec<Vec<u8>> {
     mesh.handle_timeout(now);
-    let (mut datagrams, mut bytes) = (Vec::new(), Vec::new());
+    let mut datagrams = Vec::new();
+    let mut bytes = Vec::new();
     while let Some(sent) = mesh.poll_transmit(now, &mut bytes, 64) {
         datagrams.extend(bytes.chunks(sent.segment_bytes).map(<[u8]>::to_vec));
         bytes.clear();
@@ -152,9 +154,13 @@ pub(crate) fn offers(plan: &Plan) -> Outcome {
     exchange(&mut node, &mut peer, now);
     peer.with(now, teller, |teller, cx| teller.tell(cx));
     exchange(&mut node, &mut peer, now);
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
-        let (begun, mut spent, before) = (Instant::now(), 0.0, n);
+        let begun = Instant::now();
+        let mut spent = 0.0;
+        let before = n;
         while begun.elapsed() < plan.round_time {
             now += Duration::from_secs(1);
             // Those that are silent for a minute are forgotten.
@@ -173,7 +179,8 @@ pub(crate) fn offers(plan: &Plan) -> Outcome {
         }
         ours.push(spent / (n - before) as f64);
         let signed = Signed::new(&keys(9), Topic::OFFER, 1, Duration::ZERO, &offer(1));
-        let (begun, mut checked) = (Instant::now(), 0);
+        let begun = Instant::now();
+        let mut checked = 0;
         while begun.elapsed() < plan.round_time / 4 {
             assert!(std::hint::black_box(&signed).verify());
             checked += 1;
@@ -196,11 +203,15 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     let direct = PeerAddr::direct(keys(1).entity_id(), addr(1));
     peer.endpoint_mut().dial(now, &direct).unwrap();
     exchange(&mut node, &mut peer, now);
-    let (mut ours, mut base, mut heartbeats) =
-        (Series::default(), Series::default(), Series::default());
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut heartbeats = Series::default();
     let mut n = 0;
     for _ in 0..plan.rounds {
-        let (begun, mut spent, mut beats, before) = (Instant::now(), 0.0, (0.0, 0), n);
+        let begun = Instant::now();
+        let mut spent = 0.0;
+        let mut beats = (0.0, 0);
+        let before = n;
         while begun.elapsed() < plan.round_time {
             // The node checks so many signatures in a second.
             now += Duration::from_secs(1);
@@ -221,7 +232,8 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         ours.push(spent / (n - before) as f64);
         heartbeats.push(beats.0 / beats.1 as f64);
         let signed = Signed::new(&keys(9), Topic::PRESENCE, 1, Duration::ZERO, &[0; 7]);
-        let (begun, mut checked) = (Instant::now(), 0);
+        let begun = Instant::now();
+        let mut checked = 0;
         while begun.elapsed() < plan.round_time / 4 {
             assert!(std::hint::black_box(&signed).verify());
             checked += 1;

@@ -56,7 +56,9 @@ async fn race<F: Future<Output = ()>>(
     time: Duration,
     write: impl Fn() -> F,
 ) -> (f64, u64) {
-    let (end, mut all, mut writes) = (Instant::now() + time, Vec::new(), 0);
+    let end = Instant::now() + time;
+    let mut all = Vec::new();
+    let mut writes = 0;
     while Instant::now() < end {
         race.begin();
         write().await;
@@ -105,10 +107,8 @@ pub(crate) fn watch_1000_apart(plan: &Plan) -> Outcome {
 fn watches(plan: &Plan, limit: fn(usize) -> u32) -> Outcome {
     crate::rpc::runtime().block_on(async {
         let folder = TempDir::new().unwrap();
-        let (etcd, aspen) = (
-            EtcdCluster::start(folder.path()).await,
-            AspenCluster::start(folder.path(), &[]).await,
-        );
+        let etcd = EtcdCluster::start(folder.path()).await;
+        let aspen = AspenCluster::start(folder.path(), &[]).await;
         let writer = client(&aspen);
         let from = Revision(writer.set(key(WATCHED), "0").await.unwrap().revision.0 + 1);
         let (ours, mut heard) = Race::new();
@@ -124,7 +124,9 @@ fn watches(plan: &Plan, limit: fn(usize) -> u32) -> Outcome {
             let channel = etcd.channel().await;
             etcd::watch(channel, WATCHED, WATCHERS / CONNECTIONS, theirs.clone()).await;
         }
-        let (mut found, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut found = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for round in 0..=plan.rounds {
             let write = async || {
                 writer.set(key(WATCHED), "1").await.unwrap();
@@ -173,7 +175,8 @@ impl Cycle for OurLock {
 
 /// Cycles per second of all workers, and the latencies.
 async fn cycles<C: Cycle>(workers: &mut Vec<C>, time: Duration) -> (f64, Latencies) {
-    let (start, set) = (Instant::now(), tokio::task::LocalSet::new());
+    let start = Instant::now();
+    let set = tokio::task::LocalSet::new();
     let end = start + time;
     let tasks: Vec<_> = workers
         .drain(..)
@@ -206,12 +209,15 @@ fn locks(plan: &Plan, clients: usize) -> Outcome {
         let folder = TempDir::new().unwrap();
         let etcd = EtcdCluster::start(folder.path()).await;
         let aspen = AspenCluster::start(folder.path(), &[]).await;
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for n in 0..clients {
             ours.push(OurLock { client: client(&aspen), holder: n.to_string() });
             theirs.push(EtcdLocks::new(etcd.channel().await).await);
         }
-        let (mut found, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut found = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         let mut p99 = [Series::default(), Series::default()];
         for round in 0..=plan.rounds {
             let (own, mut own_times) = cycles(&mut ours, plan.round_time).await;
@@ -277,7 +283,9 @@ pub(crate) fn queue_16(plan: &Plan) -> Outcome {
         };
         let mut workers: Vec<_> = clients.iter().enumerate().map(worker).collect();
         let mut writers: Vec<_> = clients.into_iter().map(PlainWriter).collect();
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for round in 0..=plan.rounds {
             let (of_queue, latencies) = cycles(&mut workers, plan.round_time).await;
             let (plain, _) = cycles(&mut writers, plan.round_time).await;

@@ -32,7 +32,8 @@ pub(crate) fn s3(plan: &Plan) -> Outcome {
 /// Reads of a secret with TLS.
 pub(crate) fn https(plan: &Plan) -> Outcome {
     let server = secrets::Server::ours("https");
-    let (folder, load) = (server.folder.path().join("node"), || server.load(2 * plan.round_time));
+    let folder = server.folder.path().join("node");
+    let load = || server.load(2 * plan.round_time);
     measure(plan, server.child.id(), &folder, "calls-under-https", (&load, "/s"))
 }
 
@@ -77,7 +78,8 @@ fn measure(plan: &Plan, pid: u32, folder: &Path, calls_row: &str, (load, unit): 
     let echo = echo.parse().unwrap();
     let [mut idle, mut idle_median, mut busy, mut median, mut bare, mut rates] =
         <[Series; 6]>::default();
-    let (mut cores, mut n) = (<[Series; 3]>::default(), 0);
+    let mut cores = <[Series; 3]>::default();
+    let mut n = 0;
     // Idle rounds come first, since load leaves background work behind.
     for _ in 0..plan.rounds {
         let end = Instant::now() + plan.round_time;
@@ -86,7 +88,8 @@ fn measure(plan: &Plan, pid: u32, folder: &Path, calls_row: &str, (load, unit): 
         idle_median.push(latencies.percentile_us(0.5));
     }
     for _ in 0..plan.rounds {
-        let (before, begun) = (cpu(pid), Instant::now());
+        let before = cpu(pid);
+        let begun = Instant::now();
         std::thread::scope(|scope| {
             let clients = scope.spawn(load);
             let [mut latencies, mut echoes] =

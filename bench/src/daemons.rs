@@ -88,11 +88,13 @@ async fn feed(log: &Log, count: u64) {
 /// Events per second of a daemon whose events are there when it starts.
 async fn events(host: &Host, name: &str, program: String) -> f64 {
     let logs = host.storage.logs();
-    let (input, output) = (format!("in/{name}"), format!("out/{name}"));
+    let input = format!("in/{name}");
+    let output = format!("out/{name}");
     feed(&logs.create(&input, Settings::replicas(1)).await.unwrap(), EVENTS).await;
     let totals = logs.create(&output, Settings::replicas(1)).await.unwrap();
     let start = Instant::now();
-    let (inputs, output) = (vec![input], Some(output));
+    let inputs = vec![input];
+    let output = Some(output);
     let new = NewDaemon { program, inputs, output, ..NewDaemon::default() };
     host.daemons.daemons().run(name, new).await.unwrap();
     while totals.end().await.unwrap() < EVENTS {
@@ -104,8 +106,10 @@ async fn events(host: &Host, name: &str, program: String) -> f64 {
 }
 
 pub(crate) fn throughput(plan: &Plan) -> Outcome {
-    let (runtime, folder) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
-    let (mut native, mut wasm) = (Series::default(), Series::default());
+    let runtime = Runtime::new().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let mut native = Series::default();
+    let mut wasm = Series::default();
     runtime.block_on(async {
         let host = host(1, folder.path(), None, 0).await;
         let module = host.blobs.blobs().put(COUNTER, &KeepOptions::named("counter")).await.unwrap();
@@ -125,7 +129,8 @@ fn copy(bytes: usize) -> f64 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut writer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let (mut reader, _) = listener.accept().unwrap();
-    let (data, start) = (vec![7; bytes], Instant::now());
+    let data = vec![7; bytes];
+    let start = Instant::now();
     let reading = std::thread::spawn(move || {
         let mut all = vec![0; bytes];
         reader.read_exact(&mut all).unwrap();
@@ -139,7 +144,8 @@ fn copy(bytes: usize) -> f64 {
 async fn pause(daemons: &Daemons, to: NodeId, totals: &Log) -> f64 {
     let mut tail = totals.tail(Position::Last(1));
     let watching = tokio::spawn(async move {
-        let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+        let mut last = Instant::now();
+        let mut longest = Duration::ZERO;
         let begun = last;
         while begun.elapsed() < Duration::from_secs(3) {
             let _ = tail.next_batch().await.unwrap().unwrap();
@@ -154,8 +160,10 @@ async fn pause(daemons: &Daemons, to: NodeId, totals: &Log) -> f64 {
 }
 
 fn migrate(plan: &Plan, bytes: usize) -> Outcome {
-    let (runtime, folder) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
-    let (mut ours, mut base) = (Series::default(), Series::default());
+    let runtime = Runtime::new().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let mut ours = Series::default();
+    let mut base = Series::default();
     runtime.block_on(async {
         let first = host(1, folder.path(), None, bytes).await;
         let second = host(2, folder.path(), Some(&first), bytes).await;

@@ -43,7 +43,8 @@ impl Server {
     }
 
     fn ours() -> Self {
-        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+        let folder = tempfile::tempdir().unwrap();
+        let port = free_port();
         let ticket = folder.path().join("cluster-ticket.txt");
         let mut node = Command::new(node_program());
         node.args(["--http-port", "0", "--dns-port", &port, "--data-dir"]).arg(folder.path());
@@ -58,7 +59,8 @@ impl Server {
     }
 
     fn dnsmasq() -> Self {
-        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+        let folder = tempfile::tempdir().unwrap();
+        let port = free_port();
         let mut dnsmasq = Command::new(crate::places::peer_program("dnsmasq"));
         dnsmasq.args([
             "--keep-in-foreground",
@@ -82,7 +84,8 @@ impl Server {
 
     /// Waits until the server answers.
     fn wait_until_ready(&self) {
-        let (socket, mut answer) = (self.connect(), [0; 512]);
+        let socket = self.connect();
+        let mut answer = [0; 512];
         loop {
             let _ = socket.send(&query());
             match socket.recv(&mut answer) {
@@ -96,7 +99,9 @@ impl Server {
     fn load(&self, time: Duration) -> (f64, u64) {
         let start = Instant::now();
         let client = || {
-            let (socket, query, mut answer) = (self.connect(), query(), [0; 512]);
+            let socket = self.connect();
+            let query = query();
+            let mut answer = [0; 512];
             let mut done = 0_u64;
             while start.elapsed() < time {
                 (0..WINDOW).for_each(|_| drop(socket.send(&query)));
@@ -124,9 +129,12 @@ fn is_good(answer: &[u8]) -> bool {
 }
 
 pub(crate) fn hot_name(plan: &Plan) -> Outcome {
-    let (ours, base) = (Server::ours(), Server::dnsmasq());
+    let ours = Server::ours();
+    let base = Server::dnsmasq();
     [&ours, &base].into_iter().for_each(Server::wait_until_ready);
-    let (mut mine, mut theirs, mut n) = (Series::default(), Series::default(), 0);
+    let mut mine = Series::default();
+    let mut theirs = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
         let (rate, done) = ours.load(plan.round_time);
         mine.push(rate);

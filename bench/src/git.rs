@@ -63,7 +63,9 @@ impl Drop for Running {
 /// Starts git's own server with an empty repository. Returns its processes and the URL.
 fn start_backend(folder: &Path) -> ([Running; 2], String) {
     git(folder, &["init", "--bare", "--initial-branch=main", "app.git"]);
-    let (backend, port, root) = (git(folder, &["--exec-path"]), free_port(), folder.display());
+    let backend = git(folder, &["--exec-path"]);
+    let port = free_port();
+    let root = folder.display();
     fs::write(folder.join("users"), format!("bench:{{PLAIN}}{PASSWORD}\n")).unwrap();
     let pass = format!(
         "fastcgi_pass unix:{root}/socket; fastcgi_buffering off; fastcgi_param GIT_HTTP_EXPORT_ALL 1;
@@ -97,7 +99,8 @@ fn start_ours(folder: &Path) -> (AspenCluster, String) {
         command.env_clear().env("ASPEN_TICKET", cluster.ticket().to_text().expose());
         output(command.args(arguments))
     };
-    let (url, token) = (cli(&["repo", "create", "bench/app"]), cli(&["repo", "token", "bench"]));
+    let url = cli(&["repo", "create", "bench/app"]);
+    let token = cli(&["repo", "token", "bench"]);
     (cluster, url.replacen("://", &format!("://bench:{token}@"), 1))
 }
 
@@ -113,11 +116,12 @@ struct Servers {
 impl Servers {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let ((cluster, ours), (backend, base)) =
-            (start_ours(folder.path()), start_backend(folder.path()));
+        let (cluster, ours) = start_ours(folder.path());
+        let (backend, base) = start_backend(folder.path());
         let project = git(&crate::places::root(), &["rev-parse", "--show-toplevel"]);
         git(folder.path(), &["clone", "--no-local", &project, "work"]);
-        let (work, urls) = (folder.path().join("work"), [ours, base]);
+        let work = folder.path().join("work");
+        let urls = [ours, base];
         for url in &urls {
             git(&work, &["push", url, "HEAD:refs/heads/main"]);
         }
@@ -132,10 +136,13 @@ impl Servers {
         unit: &'static str,
         mut once: impl FnMut(usize) -> Duration,
     ) -> Outcome {
-        let (mut series, mut n) = ([Series::default(), Series::default()], 0);
+        let mut series = [Series::default(), Series::default()];
+        let mut n = 0;
         for _ in 0..plan.rounds {
             // Both sides do the same number of operations, so that their histories stay equal.
-            let (start, mut times, mut count) = (Instant::now(), [Duration::ZERO; 2], 0);
+            let start = Instant::now();
+            let mut times = [Duration::ZERO; 2];
+            let mut count = 0;
             while start.elapsed() < 2 * plan.round_time {
                 times = [0, 1].map(|side| times[side] + once(side));
                 count += 1;
@@ -160,7 +167,8 @@ fn timed(folder: &Path, arguments: &[&str]) -> Duration {
 
 pub(crate) fn clone(plan: &Plan) -> Outcome {
     let servers = Servers::start();
-    let (folder, head) = (servers.folder.path(), git(&servers.work, &["rev-parse", "HEAD"]));
+    let folder = servers.folder.path();
+    let head = git(&servers.work, &["rev-parse", "HEAD"]);
     Servers::measure(plan, "clones/s", |side| {
         // Without a checkout, which is the same work for both. Git checks that the history is complete.
         let time = timed(folder, &["clone", "--bare", &servers.urls[side], "clone"]);
@@ -172,7 +180,8 @@ pub(crate) fn clone(plan: &Plan) -> Outcome {
 
 pub(crate) fn push(plan: &Plan) -> Outcome {
     let servers = Servers::start();
-    let (work, mut commits) = (&servers.work, 0);
+    let work = &servers.work;
+    let mut commits = 0;
     let outcome = Servers::measure(plan, "pushes/s", |side| {
         if side == 0 {
             commits += 1;

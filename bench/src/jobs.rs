@@ -140,13 +140,14 @@ impl Floods {
 /// Empty jobs from 16 threads, from the first submit to the last completion.
 pub(crate) fn throughput(plan: &Plan) -> Outcome {
     with_both(|[aspen, celery]| {
-        let (mut ours, mut base) = (Floods::default(), Floods::default());
+        let mut ours = Floods::default();
+        let mut base = Floods::default();
         for _ in 0..plan.rounds {
             ours.add(aspen, plan.round_time);
             base.add(celery, plan.round_time);
         }
-        let (n, notes) =
-            (ours.jobs as u64, ours.notes("ours").chain(base.notes("Celery")).collect());
+        let n = ours.jobs as u64;
+        let notes = ours.notes("ours").chain(base.notes("Celery")).collect();
         Outcome { ours: ours.rates, base: base.rates, base_name: PEER, unit: "jobs/s", n, notes }
     })
 }
@@ -154,7 +155,8 @@ pub(crate) fn throughput(plan: &Plan) -> Outcome {
 /// The median time from before a submit to the first line of the job's function, with idle workers.
 pub(crate) fn latency(plan: &Plan) -> Outcome {
     with_both(|[aspen, celery]| {
-        let (mut ours, mut base) = (Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
         let round = format!("latency {}", plan.round_time.as_secs_f64());
         for _ in 0..plan.rounds {
             ours.push(aspen.submitter.ask(&round));

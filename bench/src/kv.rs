@@ -49,7 +49,8 @@ async fn load<S: Session>(
     time: Duration,
     usage: impl Fn() -> Usage,
 ) -> Load {
-    let (start, before) = (Instant::now(), usage());
+    let start = Instant::now();
+    let before = usage();
     let end = start + time;
     let tasks: Vec<_> = sessions
         .drain(..)
@@ -109,7 +110,8 @@ fn against_etcd(plan: &Plan, clients: usize, operation: Operation) -> Outcome {
         let folder = TempDir::new().unwrap();
         let etcd = EtcdCluster::start(folder.path()).await;
         let aspen = AspenCluster::start(folder.path(), &[]).await;
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..clients {
             ours.push(aspen.connect().await);
             theirs.push(etcd.connect().await);
@@ -186,7 +188,8 @@ impl Table {
             notes.push(("two bare hops and three synced appends at once".to_owned(), shared, "us"));
             notes.push(("ours, p50 / that".to_owned(), self.p50[0].median() / shared, ""));
         }
-        let (ours, base) = (self.ours, self.theirs);
+        let ours = self.ours;
+        let base = self.theirs;
         Outcome { ours, base, base_name: "etcd", unit: "/s", n: self.n, notes }
     }
 }
@@ -226,7 +229,9 @@ pub(crate) fn write_shared(plan: &Plan) -> Outcome {
         for _ in 0..64 {
             own.push(aspen.connect().await);
         }
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             let figures =
                 load(&mut shared, Operation::Put, plan.round_time, || aspen.usage()).await;
@@ -256,7 +261,8 @@ fn at_the_door(plan: &Plan, operation: Operation) -> Outcome {
         let urls: Vec<_> =
             (port..port + 3).map(|port| format!("http://127.0.0.1:{port}")).collect();
         let door = EtcdCluster::leader_of(&urls).await;
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..64 {
             ours.push(EtcdCluster::session(&door).await);
             theirs.push(etcd.connect().await);
@@ -293,7 +299,9 @@ pub(crate) fn read_64(plan: &Plan) -> Outcome {
 /// Kills the leader and times the next acknowledged write, with default and with short timeouts.
 pub(crate) fn failover(plan: &Plan) -> Outcome {
     crate::rpc::runtime().block_on(async {
-        let (mut default, mut fast, mut n) = (Series::default(), Series::default(), 0);
+        let mut default = Series::default();
+        let mut fast = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             fast.push(time_failover(FAST).await);
             default.push(time_failover(&[]).await);
@@ -327,7 +335,8 @@ async fn time_failover(flags: &[&str]) -> f64 {
 
 /// Starts an empty node and times it to readiness.
 pub(crate) fn start(plan: &Plan) -> Outcome {
-    let (mut ours, mut base) = (Series::default(), Series::default());
+    let mut ours = Series::default();
+    let mut base = Series::default();
     for _ in 0..plan.rounds {
         ours.push(time_start());
         let begun = Instant::now();
@@ -375,7 +384,8 @@ pub(crate) fn idle(plan: &Plan) -> Outcome {
         let folder = TempDir::new().unwrap();
         let etcd = EtcdCluster::start(folder.path()).await;
         let aspen = AspenCluster::start(folder.path(), &[]).await;
-        let (mut ours, mut base) = (Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
         tokio::time::sleep(Duration::from_secs(3)).await;
         for _ in 0..plan.rounds.min(5) {
             let before = (aspen.usage(), etcd.usage(), Instant::now());

@@ -52,7 +52,9 @@ fn batch() -> Vec<Bytes> {
 
 /// Appends per second of one log, so many at once.
 async fn append(log: &Log, events: &[Bytes], in_flight: usize, time: Duration) -> (u64, f64) {
-    let (start, mut done, mut waiting) = (Instant::now(), 0, FuturesUnordered::new());
+    let start = Instant::now();
+    let mut done = 0;
+    let mut waiting = FuturesUnordered::new();
     loop {
         while waiting.len() < in_flight && start.elapsed() < time {
             waiting.push(log.append_batch(events.to_vec()));
@@ -71,7 +73,8 @@ fn write(folder: &Path, is_synced: bool, time: Duration) -> f64 {
     file.write_all_at(&vec![0; FILE_BYTES as usize], 0).unwrap();
     file.sync_all().unwrap();
     let bytes = batch().concat();
-    let (start, mut done) = (Instant::now(), 0u64);
+    let start = Instant::now();
+    let mut done = 0u64;
     while start.elapsed() < time {
         let at = done * bytes.len() as u64 % FILE_BYTES;
         file.write_all_at(std::hint::black_box(&bytes), at).unwrap();
@@ -84,18 +87,22 @@ fn write(folder: &Path, is_synced: bool, time: Duration) -> f64 {
 }
 
 fn local(plan: &Plan, settings: Settings, in_flight: usize, base_name: &'static str) -> Outcome {
-    let (runtime, folder) = (runtime(), tempfile::tempdir().unwrap());
+    let runtime = runtime();
+    let folder = tempfile::tempdir().unwrap();
     let is_synced = settings.sync_ms == 0;
     let (_storage, log) = runtime.block_on(async {
         let storage = Storage::start_first(&node(1, &[]).await, folder.path()).await.unwrap();
         let log = storage.logs().create("bench", settings).await.unwrap();
         (storage, log)
     });
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
     let mut in_task = Series::default();
     for _ in 0..plan.rounds {
         // A task shares its thread with the log's task, and `block_on` does not.
-        let (shared, time) = (log.clone(), plan.round_time);
+        let shared = log.clone();
+        let time = plan.round_time;
         let task = runtime.spawn(async move { append(&shared, &batch(), in_flight, time).await });
         in_task.push(runtime.block_on(task).unwrap().1 * BATCH.0 as f64);
         let events = batch();
@@ -128,9 +135,10 @@ pub(crate) async fn run_member(role: &str) {
     let others: Vec<PeerAddr> = words.map(place).collect();
     let folder = tempfile::tempdir().unwrap();
     let node = node(seed, &others).await;
-    let _storage = match others.is_empty() {
-        true => Storage::start_first(&node, folder.path()).await.unwrap(),
-        false => Storage::start(&node, folder.path()).await.unwrap(),
+    let _storage = if others.is_empty() {
+        Storage::start_first(&node, folder.path()).await.unwrap()
+    } else {
+        Storage::start(&node, folder.path()).await.unwrap()
     };
     println!("{}@{}", node.entity_id(), node.local_addr());
     let end = || std::io::stdin().read_to_end(&mut Vec::new());
@@ -200,7 +208,9 @@ async fn jetstream() -> (Cluster, async_nats::jetstream::Context) {
 /// Events per second that JetStream acknowledges, so many of them unanswered.
 async fn publish(context: &async_nats::jetstream::Context, time: Duration) -> f64 {
     let event = Bytes::from_static(&[7; REPLICATED_BYTES]);
-    let (start, mut done, mut waiting) = (Instant::now(), 0u64, VecDeque::new());
+    let start = Instant::now();
+    let mut done = 0u64;
+    let mut waiting = VecDeque::new();
     while start.elapsed() < time || !waiting.is_empty() {
         while waiting.len() < IN_FLIGHT && start.elapsed() < time {
             waiting.push_back(context.publish("bench", event.clone()).await.unwrap());
@@ -233,8 +243,11 @@ pub(crate) fn replicate(plan: &Plan) -> Outcome {
         (buffered, logs.create("synced", settings).await.unwrap(), jetstream().await)
     });
     let event = [Bytes::from_static(&[7; REPLICATED_BYTES])];
-    let (mut ours, mut base, mut safe) = (Series::default(), Series::default(), Series::default());
-    let (mut n, mut alone) = (0, Series::default());
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut safe = Series::default();
+    let mut n = 0;
+    let mut alone = Series::default();
     for _ in 0..plan.rounds {
         alone.push(1e6 / runtime.block_on(append(&buffered, &event, 1, plan.round_time / 4)).1);
         let (events, rate) =
@@ -267,7 +280,8 @@ impl Fold for Sum {
 
 /// From the log on disk to the state of another task.
 pub(crate) fn fold(plan: &Plan) -> Outcome {
-    let (runtime, folder) = (runtime(), tempfile::tempdir().unwrap());
+    let runtime = runtime();
+    let folder = tempfile::tempdir().unwrap();
     let (_storage, log) = runtime.block_on(async {
         let storage = Storage::start_first(&node(1, &[]).await, folder.path()).await.unwrap();
         let settings = Settings::replicas(1).sync_after(Duration::from_secs(1));
@@ -278,7 +292,8 @@ pub(crate) fn fold(plan: &Plan) -> Outcome {
         }
         (storage, log)
     });
-    let (mut ours, mut base) = (Series::default(), Series::default());
+    let mut ours = Series::default();
+    let mut base = Series::default();
     for _ in 0..plan.rounds {
         let start = Instant::now();
         let sum = runtime.block_on(async {
@@ -300,6 +315,7 @@ pub(crate) fn fold(plan: &Plan) -> Outcome {
         assert_eq!(read, FOLDED);
         base.push(FOLDED as f64 / start.elapsed().as_secs_f64());
     }
-    let (base_name, n) = ("reading the log alone", FOLDED * plan.rounds as u64);
+    let base_name = "reading the log alone";
+    let n = FOLDED * plan.rounds as u64;
     Outcome { ours, base, base_name, unit: "events/s", n, notes: Vec::new() }
 }

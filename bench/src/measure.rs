@@ -12,9 +12,10 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn new(quick: bool) -> Self {
-        match quick {
-            true => Self { rounds: 5, round_time: Duration::from_millis(1_000) },
-            false => Self { rounds: 9, round_time: Duration::from_secs(3) },
+        if quick {
+            Self { rounds: 5, round_time: Duration::from_millis(1_000) }
+        } else {
+            Self { rounds: 9, round_time: Duration::from_secs(3) }
         }
     }
 }

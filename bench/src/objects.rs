@@ -109,12 +109,14 @@ impl Server {
             std::thread::sleep(Duration::from_millis(200));
         }
         std::thread::sleep(Duration::from_secs(5));
-        let (bucket, credentials) = (bucket("http://127.0.0.1:8333"), Credentials::new("a", "b"));
+        let bucket = bucket("http://127.0.0.1:8333");
+        let credentials = Credentials::new("a", "b");
         Self { child, bucket, credentials, folder }
     }
 
     fn s3s_fs() -> Self {
-        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+        let folder = tempfile::tempdir().unwrap();
+        let port = free_port();
         let child = Command::new(peer_program("s3s-fs"))
             .args([
                 "--host",
@@ -151,7 +153,8 @@ impl Server {
     fn get(&self, agent: &ureq::Agent, name: &str) -> usize {
         let url = self.bucket.get_object(Some(&self.credentials), name).sign(SIGNED);
         let mut body = agent.get(url.as_str()).call().unwrap().into_body().into_reader();
-        let (mut buffer, mut bytes) = (vec![0; 64 << 10], 0);
+        let mut buffer = vec![0; 64 << 10];
+        let mut bytes = 0;
         loop {
             match body.read(&mut buffer).unwrap() {
                 0 => return bytes,
@@ -164,7 +167,8 @@ impl Server {
     pub(crate) fn load(&self, bytes: usize, is_put: bool, time: Duration) -> (f64, u64) {
         let start = Instant::now();
         let client = |number: usize| {
-            let (agent, name) = (ureq::Agent::new_with_defaults(), format!("{bytes}/{number}"));
+            let agent = ureq::Agent::new_with_defaults();
+            let name = format!("{bytes}/{number}");
             // Bytes that no other object has.
             let mut body: Vec<u8> =
                 (0..bytes).map(|at| (at.wrapping_mul(2_654_435_761) >> 11) as u8).collect();
@@ -192,9 +196,10 @@ impl Server {
 }
 
 fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
-    let (base, base_name) = match is_put && bytes <= SMALL {
-        true => (Server::seaweed(), "SeaweedFS"),
-        false => (Server::s3s_fs(), "s3s-fs"),
+    let (base, base_name) = if is_put && bytes <= SMALL {
+        (Server::seaweed(), "SeaweedFS")
+    } else {
+        (Server::s3s_fs(), "s3s-fs")
     };
     let ours = Server::ours();
     [&ours, &base].into_iter().for_each(Server::make_bucket);
@@ -204,7 +209,9 @@ fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
             server.load(bytes, true, Duration::from_millis(1));
         }
     }
-    let (mut mine, mut theirs, mut n) = (Series::default(), Series::default(), 0);
+    let mut mine = Series::default();
+    let mut theirs = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
         let (rate, done) = ours.load(bytes, is_put, plan.round_time);
         mine.push(rate);

@@ -54,7 +54,8 @@ async fn node(module: &Bytes, folder: PathBuf) -> Services {
     let registry = Arc::new(registry.unwrap());
     registry.start().await.unwrap();
     let services = Services::new(registry, Origin::Process);
-    let (manifest, hash) = (Manifest::parse(MANIFEST).unwrap().0, module_hash(module));
+    let manifest = Manifest::parse(MANIFEST).unwrap().0;
+    let hash = module_hash(module);
     let installed = InstalledManifest {
         manifest,
         wasm_hash: hash,
@@ -86,19 +87,24 @@ fn runtime() -> Runtime {
 }
 
 pub(crate) fn call(plan: &Plan) -> Outcome {
-    let (runtime, folder) = (runtime(), tempfile::tempdir().unwrap());
+    let runtime = runtime();
+    let folder = tempfile::tempdir().unwrap();
     let module = echo();
     let services = runtime.block_on(node(&module, folder.path().to_owned()));
     let mut instance = load(&module).start(Arc::new(Quiet), Limits::default()).unwrap();
     let json = request().call.into_json().unwrap();
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
-        let (mut calls, end) = (Latencies::default(), Instant::now() + plan.round_time);
+        let mut calls = Latencies::default();
+        let end = Instant::now() + plan.round_time;
         let services = services.clone();
         let calls = runtime.block_on(async {
             let work = async move {
                 while Instant::now() < end {
-                    let (request, start) = (request(), Instant::now());
+                    let request = request();
+                    let start = Instant::now();
                     services.call(None, request).await.unwrap();
                     calls.record(start);
                 }
@@ -106,7 +112,8 @@ pub(crate) fn call(plan: &Plan) -> Outcome {
             };
             tokio::spawn(work).await.unwrap()
         });
-        let (mut calls, mut bare) = (calls, Latencies::default());
+        let mut calls = calls;
+        let mut bare = Latencies::default();
         for _ in 0..10_000 {
             let start = Instant::now();
             instance.call("handle_request", &json).unwrap();
@@ -125,7 +132,8 @@ pub(crate) fn instance(plan: &Plan) -> Outcome {
     let small = br#"(module (memory (export "memory") 1)
         (func (export "aspen_abi_version") (result i32) i32.const 1)
         (func (export "aspen_reserve") (param i32) (result i32) i32.const 8))"#;
-    let (echo, small) = (load(&echo()), load(small));
+    let echo = load(&echo());
+    let small = load(small);
     let time = |module: &Module| {
         let start = Instant::now();
         for _ in 0..STARTS {
@@ -133,7 +141,8 @@ pub(crate) fn instance(plan: &Plan) -> Outcome {
         }
         start.elapsed().as_secs_f64() * 1e6 / f64::from(STARTS)
     };
-    let (mut ours, mut base) = (Series::default(), Series::default());
+    let mut ours = Series::default();
+    let mut base = Series::default();
     for _ in 0..plan.rounds {
         ours.push(time(&echo));
         base.push(time(&small));

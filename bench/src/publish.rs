@@ -46,7 +46,8 @@ async fn publish(
 ) -> f64 {
     let event = Bytes::from_static(&[7; EVENT_BYTES]);
     let events = vec![event.clone(); STEP];
-    let (start, before) = (Instant::now(), received.load(Ordering::Relaxed));
+    let start = Instant::now();
+    let before = received.load(Ordering::Relaxed);
     while start.elapsed() < time {
         publisher.ready().await;
         if is_many {
@@ -86,8 +87,9 @@ pub(crate) fn small(plan: &Plan) -> Outcome {
         }
         publish(&publisher, &received, false, plan.round_time / 4).await;
         let packet_bytes = a.peers()[0].1.packet_bytes;
-        let (mut ours, mut many, mut base) =
-            (Series::default(), Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut many = Series::default();
+        let mut base = Series::default();
         for _ in 0..plan.rounds {
             ours.push(publish(&publisher, &received, false, plan.round_time).await);
             many.push(publish(&publisher, &received, true, plan.round_time).await);

@@ -70,10 +70,13 @@ pub(crate) fn decide(plan: &Plan) -> Outcome {
     };
     let mut packets: Vec<Vec<u8>> = (0..ROUTES).map(packet).collect();
     let mut queue: Vec<(SocketAddr, usize)> = Vec::with_capacity(packets.len());
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0u64);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0u64;
     let counter_at = ROUTING_HEADER_BYTES + 16;
     for _ in 0..plan.rounds {
-        let (begun, before) = (Instant::now(), n);
+        let begun = Instant::now();
+        let before = n;
         while begun.elapsed() < plan.round_time {
             now += Duration::from_millis(10);
             for bytes in &mut packets {
@@ -89,7 +92,8 @@ pub(crate) fn decide(plan: &Plan) -> Outcome {
             queue.clear();
         }
         ours.push(begun.elapsed().as_nanos() as f64 / (n - before) as f64);
-        let (begun, mut done) = (Instant::now(), 0u64);
+        let begun = Instant::now();
+        let mut done = 0u64;
         while begun.elapsed() < plan.round_time / 4 {
             for bytes in &mut packets {
                 done += 1;
@@ -116,20 +120,25 @@ fn direct(node: &MeshNode) -> PeerAddr {
 /// What a relay adds to a call, beside what a socket that swaps addresses adds to a UDP round trip.
 pub(crate) fn rpc_hop(plan: &Plan) -> Outcome {
     runtime().block_on(async {
-        let (a, far, near, relay) = (node(1), node(2), node(3), node(4));
+        let a = node(1);
+        let far = node(2);
+        let near = node(3);
+        let relay = node(4);
         let _served = [serve_echo(&far), serve_echo(&near)];
         far.connect(&direct(&relay)).await.unwrap();
         a.connect(&direct(&relay)).await.unwrap();
         let relays = vec![relay.entity_id()];
         let behind = PeerAddr { entity_id: far.entity_id(), addrs: Vec::new(), relays };
-        let (far, near) =
-            (a.connect(&behind).await.unwrap(), a.connect(&direct(&near)).await.unwrap());
+        let far = a.connect(&behind).await.unwrap();
+        let near = a.connect(&direct(&near)).await.unwrap();
         call_for(&a, far, plan.round_time / 4).await;
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         let time = plan.round_time / 2;
         for _ in 0..plan.rounds {
-            let (mut through, mut past) =
-                (call_for(&a, far, time).await, call_for(&a, near, time).await);
+            let mut through = call_for(&a, far, time).await;
+            let mut past = call_for(&a, near, time).await;
             n += through.len() as u64;
             ours.push(through.percentile_us(0.5) - past.percentile_us(0.5));
             let mut through = limits::ping_pong_forwarded(time).await;
@@ -196,8 +205,9 @@ async fn outage(heartbeat: Duration) -> f64 {
 /// How long calls wait when the relay between their ends is killed, beside the time that is allowed.
 pub(crate) fn reroute(plan: &Plan) -> Outcome {
     runtime().block_on(async {
-        let (mut ours, mut base, mut quick) =
-            (Series::default(), Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut quick = Series::default();
         for _ in 0..plan.rounds {
             ours.push(outage(Duration::from_millis(500)).await);
             quick.push(outage(Duration::from_millis(50)).await);

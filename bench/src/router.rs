@@ -56,7 +56,8 @@ impl Carrier for Ours {
 async fn ours() -> (Child, Arc<Arrivals>, Ours) {
     let (process, relay) = start_relay();
     let arrivals = Arc::new(Arrivals::new());
-    let (taken, to) = (arrivals.clone(), relay.clone());
+    let taken = arrivals.clone();
+    let to = relay.clone();
     let subscriber = on_its_thread(move || async move {
         let node = node(2);
         node.connect(&to).await.unwrap();
@@ -77,7 +78,8 @@ async fn ours() -> (Child, Arc<Arrivals>, Ours) {
     let config =
         ChannelConfig { delivery: StreamMode::RELIABLE, ..ChannelConfig::new(CHANNEL).unwrap() };
     let channel = publisher.publisher(config).unwrap();
-    let (entity_id, relays) = (subscriber.entity_id(), vec![relay.entity_id]);
+    let entity_id = subscriber.entity_id();
+    let relays = vec![relay.entity_id];
     let behind = PeerAddr { entity_id, addrs: Vec::new(), relays };
     publisher.connect(&behind).await.unwrap();
     (process, arrivals, Ours(channel, 0))
@@ -94,7 +96,8 @@ impl Carrier for Nats {
 /// A server with TLS, and two clients of it.
 async fn nats(folder: &Path) -> (Child, Arc<Arrivals>, Nats) {
     let port = free_port();
-    let (cert, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+    let cert = folder.join("cert.pem");
+    let key = folder.join("key.pem");
     let process = Command::new(nats_server())
         .args(["-a", "127.0.0.1", "-p", &port, "--tls", "--tlscert"])
         .arg(&cert)
@@ -109,7 +112,8 @@ async fn nats(folder: &Path) -> (Child, Arc<Arrivals>, Nats) {
         options.connect(format!("tls://127.0.0.1:{port}")).await.unwrap()
     };
     let arrivals = Arc::new(Arrivals::new());
-    let (taken, subscriber) = (arrivals.clone(), connect().await);
+    let taken = arrivals.clone();
+    let subscriber = connect().await;
     let mut subscription = subscriber.subscribe(CHANNEL).await.unwrap();
     tokio::spawn(async move {
         while let Some(message) = subscription.next().await {

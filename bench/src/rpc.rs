@@ -71,16 +71,20 @@ fn latency_outcome(mut ours: Vec<Latencies>, base: Series, base_name: &'static s
 /// One call at a time, two nodes on one runtime.
 pub(crate) fn unary(plan: &Plan) -> Outcome {
     runtime().block_on(async {
-        let (a, b) = (node(1), node(2));
+        let a = node(1);
+        let b = node(2);
         let _served = serve_echo(&b);
         let peer = a.connect(&PeerAddr::direct(b.entity_id(), b.local_addr())).await.unwrap();
         call_for(&a, peer, plan.round_time / 4).await;
-        let (mut ours, mut base, mut in_task) = (Vec::new(), Series::default(), Series::default());
+        let mut ours = Vec::new();
+        let mut base = Series::default();
+        let mut in_task = Series::default();
         for _ in 0..plan.rounds {
             ours.push(call_for(&a, peer, plan.round_time).await);
             base.push(limits::ping_pong(plan.round_time).await.percentile_us(0.5));
             // tokio polls the kernel once more before it resumes `block_on` than before a task.
-            let (node, time) = (a.clone(), plan.round_time);
+            let node = a.clone();
+            let time = plan.round_time;
             let task = tokio::spawn(async move { call_for(&node, peer, time).await });
             in_task.push(task.await.unwrap().percentile_us(0.5));
         }
@@ -99,7 +103,8 @@ pub(crate) fn unary_two_processes(plan: &Plan) -> Outcome {
         let a = node(1);
         let peer = a.connect(&peer_addr).await.unwrap();
         call_for(&a, peer, plan.round_time / 4).await;
-        let (mut ours, mut base) = (Vec::new(), Series::default());
+        let mut ours = Vec::new();
+        let mut base = Series::default();
         for _ in 0..plan.rounds {
             ours.push(call_for(&a, peer, plan.round_time).await);
             let mut bare = limits::ping_pong_two_processes(plan.round_time).await;
@@ -141,11 +146,14 @@ async fn call_many(node: &MeshNode, peer: NodeId, in_flight: usize, time: Durati
 pub(crate) fn in_flight(plan: &Plan) -> Outcome {
     const IN_FLIGHT: usize = 128;
     runtime().block_on(async {
-        let (a, b) = (node(1), node(2));
+        let a = node(1);
+        let b = node(2);
         let _served = serve_echo(&b);
         let peer = a.connect(&PeerAddr::direct(b.entity_id(), b.local_addr())).await.unwrap();
         call_many(&a, peer, IN_FLIGHT, plan.round_time / 4).await;
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             let (done, rate) = call_many(&a, peer, IN_FLIGHT, plan.round_time).await;
             n += done;

@@ -53,9 +53,11 @@ pub(crate) fn start(plan: &Plan) -> Outcome {
     let mut workers = ["bwrap", "none"].map(|sandbox| Worker::start(&ticket, sandbox));
     // Time for the workers to test their sandbox.
     std::thread::sleep(plan.round_time);
-    let (mut medians, mut n) = (<[Series; 2]>::default(), 0);
+    let mut medians = <[Series; 2]>::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
-        let (mut latencies, begun) = (<[Latencies; 2]>::default(), Instant::now());
+        let mut latencies = <[Latencies; 2]>::default();
+        let begun = Instant::now();
         while begun.elapsed() < plan.round_time {
             workers.iter_mut().zip(&mut latencies).for_each(|(worker, own)| worker.run(own));
             n += 1;

@@ -39,13 +39,12 @@ impl Program {
     pub(crate) fn start(script: &str, words: &[&str], config: &std::path::Path) -> Self {
         let folder = prepared();
         let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("sdk").join(script);
-        let (mut command, source) = match script.ends_with(".py") {
-            true => (Command::new(folder.join("venv/bin/python")), source),
-            false => {
-                // Node.js looks for packages beside the program.
-                std::fs::copy(source, folder.join(script)).unwrap();
-                (Command::new("node"), folder.join(script))
-            }
+        let (mut command, source) = if script.ends_with(".py") {
+            (Command::new(folder.join("venv/bin/python")), source)
+        } else {
+            // Node.js looks for packages beside the program.
+            std::fs::copy(source, folder.join(script)).unwrap();
+            (Command::new("node"), folder.join(script))
         };
         command.arg(source).args(words).env("NET_CONFIG_DIR", config);
         let mut process =
@@ -82,11 +81,14 @@ fn pair(script: &str, library: &str, config: &std::path::Path) -> (Program, Prog
 
 fn calls(plan: &Plan, script: &str, base_name: &'static str) -> Outcome {
     let config = std::env::temp_dir().join(format!("bench-sdk-{}", std::process::id()));
-    let ((_server, mut ours), (_peer, mut peer)) =
-        (pair(script, "net_mesh", &config), pair(script, "grpc", &config));
+    let (_server, mut ours) = pair(script, "net_mesh", &config);
+    let (_peer, mut peer) = pair(script, "grpc", &config);
     let seconds = plan.round_time.as_secs_f64();
-    let (mut own, mut base, mut n) = (Series::default(), Series::default(), 0);
-    let (mut own_together, mut base_together) = (Series::default(), Series::default());
+    let mut own = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
+    let mut own_together = Series::default();
+    let mut base_together = Series::default();
     for _ in 0..plan.rounds {
         let rate = ours.ask(&format!("1 {seconds}"));
         n += (rate * seconds) as u64;
@@ -136,7 +138,9 @@ pub(crate) fn python_publish(plan: &Plan) -> Outcome {
     python.ask("0.5");
     let events = vec![bytes::Bytes::from_static(&[0; 64]); 1_000];
     runtime.block_on(publisher.publish_many("bench/rust", &events)).unwrap();
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
         let before = received.load(Ordering::Relaxed);
         let begun = std::time::Instant::now();
@@ -145,7 +149,8 @@ pub(crate) fn python_publish(plan: &Plan) -> Outcome {
         ours.push(arrived as f64 / begun.elapsed().as_secs_f64());
         n += arrived;
 
-        let (before, begun) = (received.load(Ordering::Relaxed), std::time::Instant::now());
+        let before = received.load(Ordering::Relaxed);
+        let begun = std::time::Instant::now();
         runtime.block_on(async {
             while begun.elapsed() < plan.round_time {
                 publisher.publish_many("bench/rust", &events).await.unwrap();

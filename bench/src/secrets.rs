@@ -55,7 +55,8 @@ impl Server {
 
     /// A node with its data in the subfolder `node`. The scheme is `http` or `https`.
     pub(crate) fn ours(scheme: &str) -> Self {
-        let (folder, port) = (TempDir::new().unwrap(), free_port());
+        let folder = TempDir::new().unwrap();
+        let port = free_port();
         let mut node = Command::new(node_program());
         node.args(["--data-dir", "node", "--seal-key-file", "seal-key", "--http-port", &port]);
         node.args((scheme == "https").then_some("--cluster-tls"));
@@ -114,9 +115,10 @@ impl Server {
                 curl.args(["-H", "Content-Type: application/json", "-d", &body.to_string()]);
             }
             let output = curl.output().unwrap();
-            match output.status.success() {
-                true => Ok(serde_json::from_slice(&output.stdout).unwrap_or_default()),
-                false => Err(format!("{path}: {}", String::from_utf8_lossy(&output.stderr))),
+            if output.status.success() {
+                Ok(serde_json::from_slice(&output.stdout).unwrap_or_default())
+            } else {
+                Err(format!("{path}: {}", String::from_utf8_lossy(&output.stderr)))
             }
         })
     }
@@ -135,8 +137,11 @@ impl Server {
 }
 
 pub(crate) fn read_64(plan: &Plan) -> Outcome {
-    let (node, peer) = (Server::ours("http"), Server::openbao());
-    let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let node = Server::ours("http");
+    let peer = Server::openbao();
+    let mut ours = Series::default();
+    let mut base = Series::default();
+    let mut n = 0;
     for _ in 0..plan.rounds {
         let rate = node.load(plan.round_time);
         n += (rate * plan.round_time.as_secs_f64()) as u64;

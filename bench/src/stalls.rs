@@ -71,7 +71,8 @@ fn batch(from: u64) -> KeyRange {
 
 /// Compiles what stalls a disk.
 fn compile_disk(folder: &Path) -> PathBuf {
-    let (source, library) = (folder.join("disk.c"), folder.join("disk.so"));
+    let source = folder.join("disk.c");
+    let library = folder.join("disk.so");
     std::fs::write(&source, include_str!("stalls/disk.c")).unwrap();
     let mut compile = Command::new("cc");
     compile.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
@@ -158,7 +159,8 @@ impl Ground {
         let scan = ScanKeys { limit: Some(1), ..ScanKeys::newest(Prefix::default()) };
         let mut scans = JoinSet::new();
         for _ in 0..100 {
-            let (client, scan) = (self.client.clone(), scan.clone());
+            let client = self.client.clone();
+            let scan = scan.clone();
             scans.spawn(async move { client.send(scan).await.unwrap() });
         }
         scans.join_all().await;
@@ -276,7 +278,8 @@ async fn load_in_bulk() -> [f64; 3] {
     let folder = TempDir::new().unwrap();
     let cluster = AspenCluster::start_with(folder.path(), 1, &[], &[]).await;
     let connect = || Client::connect(cluster.ticket(), ClientOptions::default()).unwrap();
-    let (loader, client) = (connect(), connect());
+    let loader = connect();
+    let client = connect();
     client.set(key(0), "v").await.unwrap();
     let begun = Instant::now();
     let mut writers: JoinSet<()> =
@@ -310,7 +313,8 @@ pub(crate) fn run(_: &Plan) -> Outcome {
             disturb("end of a lease with 200,000 keys", Ground::end_lease).await,
             disturb("8 clients write values of 1 MiB", Ground::write_for_a_while).await,
         ];
-        let (mut ours, mut base) = (Series::default(), Series::default());
+        let mut ours = Series::default();
+        let mut base = Series::default();
         base.push(HEARTBEAT_MS);
         ours.push(seen.iter().map(|seen| seen.longest_silence_ms).fold(0.0, f64::max));
         let changes: f64 = seen.iter().map(|seen| seen.changes).sum();
@@ -319,7 +323,8 @@ pub(crate) fn run(_: &Plan) -> Outcome {
             ("slowest write beside a bulk load".to_owned(), write, "ms"),
             ("slowest read beside a bulk load".to_owned(), read, "ms"),
         ];
-        let (base_name, n) = ("heartbeat interval", seen.len() as u64);
+        let base_name = "heartbeat interval";
+        let n = seen.len() as u64;
         let outcome = Outcome { ours, base, base_name, unit: "ms", n, notes };
         if changes > 0.0 {
             outcome.print("stalls");

@@ -78,7 +78,9 @@ pub(crate) fn bulk(plan: &Plan) -> Outcome {
         let peer = a.connect(&to).await.unwrap();
         transfer(&a, peer, WIDE, plan.round_time / 4).await;
         let packet_bytes = a.peers()[0].1.packet_bytes;
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             let (sent, rate) = transfer(&a, peer, WIDE, plan.round_time).await;
             n += sent;
@@ -115,7 +117,9 @@ pub(crate) fn relayed(plan: &Plan) -> Outcome {
         base_from.connect(&PeerAddr::direct(entity_id, forwarder)).await.unwrap();
         transfer(&ours_from, peer, WIDE, plan.round_time / 4).await;
         transfer(&base_from, peer, WIDE, plan.round_time / 4).await;
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             let (sent, rate) = transfer(&ours_from, peer, WIDE, plan.round_time).await;
             n += sent;

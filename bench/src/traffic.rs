@@ -61,7 +61,8 @@ impl Arrivals {
         time: Duration,
     ) -> f64 {
         let event = Bytes::from(vec![0; event_bytes]);
-        let (begin, before) = (Instant::now(), self.count());
+        let begin = Instant::now();
+        let before = self.count();
         while begin.elapsed() < time {
             for _ in 0..TOGETHER {
                 carrier.publish(event.clone()).await;
@@ -85,7 +86,8 @@ impl Arrivals {
         time: Duration,
     ) -> f64 {
         self.latencies_ns.lock().unwrap().clear();
-        let (begin, mut published) = (Instant::now(), 0);
+        let begin = Instant::now();
+        let mut published = 0;
         while begin.elapsed() < time {
             while (published as f64) < begin.elapsed().as_secs_f64() * rate {
                 let mut event = vec![0; event_bytes];

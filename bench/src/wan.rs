@@ -94,7 +94,9 @@ fn measure(plan: &Plan, to: &PeerAddr, server: &quic::Server) -> Outcome {
             others.push((quic::transfer(&connection, time).await, name, connection));
         }
         others.sort_by(|a, b| b.0.total_cmp(&a.0));
-        let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+        let mut ours = Series::default();
+        let mut base = Series::default();
+        let mut n = 0;
         for _ in 0..plan.rounds {
             let (sent, rate) = transfer(&node, peer, window, time).await;
             n += sent;

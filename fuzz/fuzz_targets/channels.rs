@@ -15,7 +15,8 @@ fuzz_target!(|input: &[u8]| {
         assert_eq!(out, input);
     }
     if let Ok(Packet::Events(frame)) = Packet::decode(Bytes::copy_from_slice(input)) {
-        let (bytes, count) = (frame.payload_bytes(), usize::from(frame.count));
+        let bytes = frame.payload_bytes();
+        let count = usize::from(frame.count);
         let lengths: Vec<usize> = frame.events().map(|(_, event)| event.len()).collect();
         assert_eq!((lengths.len(), lengths.iter().sum()), (count, bytes));
     }

@@ -58,7 +58,8 @@ impl Scene {
             config.offer_aes = false;
             Endpoint::new(now, config, [node as u8; 32]).expect("plain settings")
         };
-        let (in_flight, kept) = (VecDeque::new(), VecDeque::new());
+        let in_flight = VecDeque::new();
+        let kept = VecDeque::new();
         Self { now, nodes: [node(0), node(1)], in_flight, kept }
     }
 

@@ -13,7 +13,8 @@ use net_types::EntityId;
 
 fuzz_target!(|input: &[u8]| {
     let mut choices = Choices::new(input);
-    let (client, server) = (EntityKeypair::from_seed([1; 32]), EntityKeypair::from_seed([2; 32]));
+    let client = EntityKeypair::from_seed([1; 32]);
+    let server = EntityKeypair::from_seed([2; 32]);
     let secret = MeshSecret::new([3; 32]);
     let id = server.entity_id();
 

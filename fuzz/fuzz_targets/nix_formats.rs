@@ -10,7 +10,8 @@ const WORDS: &str =
     "( ) type regular executable contents symlink target directory entry name node a b .. ";
 
 fuzz_target!(|input: &[u8]| {
-    let (text, zeros) = (String::from_utf8_lossy(input), "0".repeat(52));
+    let text = String::from_utf8_lossy(input);
+    let zeros = "0".repeat(52);
     narinfo(&text);
     narinfo(&format!(
         "URL: a\nNarSize: 1\nNarHash: sha256:{zeros}\nStorePath: /nix/store/{zeros:.32}-{text}"

@@ -18,7 +18,8 @@ const SESSIONS: u64 = 3;
 
 fuzz_target!(|input: &[u8]| {
     let mut choices = Choices::new(input);
-    let (mut calls, mut services) = (Calls::<u64>::new(), Services::<u8>::new(0));
+    let mut calls = Calls::<u64>::new();
+    let mut services = Services::<u8>::new(0);
     let name = ServiceName::new("echo").expect("a valid name");
     services.add(name.clone(), 0);
     let mut now = Instant::ZERO;

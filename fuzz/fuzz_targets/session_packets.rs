@@ -43,7 +43,8 @@ fuzz_target!(|input: &[u8]| {
     };
     let mut now = Instant::ZERO;
     let mut session = Session::established(now, params);
-    let (mut rng, mut counters) = (Seeded::from_u64(1), Counters::default());
+    let mut rng = Seeded::from_u64(1);
+    let mut counters = Counters::default();
     let mut events = VecDeque::new();
     let mut counter = 0;
     let mut out = Vec::new();

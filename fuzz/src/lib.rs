@@ -50,7 +50,8 @@ impl<'a> Choices<'a> {
 
 /// The two ends of a handshake between fixed keys.
 pub fn established() -> (Established, Established) {
-    let (client, server) = (EntityKeypair::from_seed([1; 32]), EntityKeypair::from_seed([2; 32]));
+    let client = EntityKeypair::from_seed([1; 32]);
+    let server = EntityKeypair::from_seed([2; 32]);
     let secret = MeshSecret::new([3; 32]);
     let (mut initiator, init) =
         Initiator::start(&client, &server.entity_id(), &secret, [4; 32], b"").expect("usable keys");

@@ -38,7 +38,8 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
     let plan = bind(session, session.plan(parsed).await?, &query.parameters).await?;
     let plan = session.analyse(plan).await?;
     let schema = plan.columns().clone();
-    let (timeout, allows_partial) = (Duration::from_millis(query.timeout_ms), query.allows_partial);
+    let timeout = Duration::from_millis(query.timeout_ms);
+    let allows_partial = query.allows_partial;
     let (statement, mut batches) =
         session.run(plan, Options { timeout, allows_partial, ..Options::default() }).await?;
     let send = |output| session.link.call(Call::Send(Ok(output)));
@@ -110,7 +111,8 @@ fn exact(parameter: usize, value: &serde_json::Number) -> Result<ScalarValue> {
 
 /// Decimals, infinities and types that JSON lacks become text.
 fn values(array: &dyn Array) -> Result<Vec<Value>> {
-    let (options, nulls) = (FormatOptions::new(), array.logical_nulls());
+    let options = FormatOptions::new();
+    let nulls = array.logical_nulls();
     let formatter = ArrayFormatter::try_new(array, &options)?;
     let value = |row| -> Result<Value> {
         let text = || formatter.value(row).try_to_string();

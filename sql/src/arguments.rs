@@ -97,7 +97,8 @@ pub(crate) fn check(statement: &Statement, state: &SessionState) -> Result<()> {
         let context = SimplifyContext::builder()
             .with_config_options(state.config_options().clone())
             .with_query_execution_start_time(state.execution_props().query_execution_start_time);
-        let (simplifier, none) = (ExprSimplifier::new(context.build()), DFSchema::empty());
+        let simplifier = ExprSimplifier::new(context.build());
+        let none = DFSchema::empty();
         // The planner explains arguments that are no constants.
         let Ok(value) = plan(expr, state) else { continue };
         let early = simplifier.simplify(simplifier.coerce(value.clone(), &none)?)?;

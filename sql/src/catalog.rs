@@ -36,12 +36,13 @@ pub(crate) fn check(statement: &Statement, is_data: impl Fn(&str) -> bool) -> Re
     let _ = statement.visit(&mut found);
     let reads_catalog = found.tables.iter().any(|it| is_catalog(it));
     let reads_data = found.tables.iter().any(|it| is_data(it));
-    match reads_data || found.hides_catalog || !reads_catalog && found.computes {
-        true => refuse(
+    if reads_data || found.hides_catalog || !reads_catalog && found.computes {
+        refuse(
             "a name of the catalogue, such as pg_class, current_user or quote_ident, beside other tables or in a \
              computation. Ask in a query of its own",
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 

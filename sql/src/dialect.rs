@@ -80,9 +80,10 @@ fn ensure_no_precision(tokens: &[TokenWithSpan]) -> Result<()> {
     let tokens =
         || tokens.iter().map(|it| &it.token).filter(|it| !matches!(it, Token::Whitespace(_)));
     let is_precision = |pair: (&Token, &Token)| matches!(pair, (Token::Word(word), Token::LParen) if word.keyword == Keyword::INTERVAL);
-    match tokens().zip(tokens().skip(1)).any(is_precision) {
-        true => refuse("parentheses after interval. Write interval '1.5 seconds'"),
-        false => Ok(()),
+    if tokens().zip(tokens().skip(1)).any(is_precision) {
+        refuse("parentheses after interval. Write interval '1.5 seconds'")
+    } else {
+        Ok(())
     }
 }
 

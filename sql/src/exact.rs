@@ -142,9 +142,12 @@ fn holds(of: &DataType, test: fn(&DataType) -> bool) -> bool {
 /// Whether a part of an expression of the step passes the test.
 fn has(node: &LogicalPlan, test: impl Fn(&Expr, &DFSchema) -> Result<bool>) -> Result<bool> {
     let inputs = merge_schema(&node.inputs());
-    let search = node.apply_expressions(|value| match value.exists(|it| test(it, &inputs))? {
-        true => Ok(TreeNodeRecursion::Stop),
-        false => Ok(TreeNodeRecursion::Continue),
+    let search = node.apply_expressions(|value| {
+        if value.exists(|it| test(it, &inputs))? {
+            Ok(TreeNodeRecursion::Stop)
+        } else {
+            Ok(TreeNodeRecursion::Continue)
+        }
     });
     Ok(search? == TreeNodeRecursion::Stop)
 }
@@ -167,7 +170,8 @@ fn rewrite(
     node: LogicalPlan,
     rule: impl Fn(Expr, &DFSchema) -> Rewritten<Expr>,
 ) -> Rewritten<LogicalPlan> {
-    let (inputs, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
+    let inputs = merge_schema(&node.inputs());
+    let names = NamePreserver::new(&node);
     let apply = |expression: Expr| {
         let name = names.save(&expression);
         let new = expression.transform_up(|inner| rule(inner, &inputs))?;

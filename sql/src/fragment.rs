@@ -61,7 +61,8 @@ fn with_input(plan: Plan, input: &Plan) -> Result<Plan> {
 }
 
 pub(crate) fn encode(plan: &Plan, columns: &[usize]) -> Result<Fragment> {
-    let (version, columns) = (DATAFUSION_VERSION.to_owned(), columns.to_vec());
+    let version = DATAFUSION_VERSION.to_owned();
+    let columns = columns.to_vec();
     Ok(Fragment { version, columns, plan: physical_plan_to_bytes(plan.clone())? })
 }
 
@@ -128,9 +129,10 @@ impl Source for Events {
     ) -> Result<Batches> {
         let pages = self.read.clone().read(schema, metrics)?;
         let wanted = unfold((self, pages), async |(events, mut pages)| {
-            match events.has_enough.load(Ordering::Relaxed) {
-                true => None,
-                false => Some((pages.next().await?, (events, pages))),
+            if events.has_enough.load(Ordering::Relaxed) {
+                None
+            } else {
+                Some((pages.next().await?, (events, pages)))
             }
         });
         Ok(wanted.fuse().boxed())
@@ -142,7 +144,8 @@ pub(crate) async fn run(link: &Arc<Link>, fragment: Fragment) -> Result<Output> 
     if fragment.version != DATAFUSION_VERSION {
         return fail(ErrorKind::Unsupported, "the replica has another version of net-sql");
     }
-    let (context, has_enough) = (base_context()?.task_ctx(), Arc::new(AtomicBool::new(false)));
+    let context = base_context()?.task_ctx();
+    let has_enough = Arc::new(AtomicBool::new(false));
     let schema = Arc::new(NodeTable::logs("").schema().project(&fragment.columns)?);
     let read = Arc::new(TableRead {
         statement: Statement::new(link, Options::default(), false),

@@ -35,9 +35,10 @@ pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {
     let random_calls = volatile::count_calls(statement);
     statement.visit(&mut Adapter::default()).break_value().map_or(Ok(()), refuse)?;
     // Some translations repeat an operand.
-    match random_calls == 0 || random_calls == volatile::count_calls(statement) {
-        true => Ok(()),
-        false => refuse(volatile::COPIED),
+    if random_calls == 0 || random_calls == volatile::count_calls(statement) {
+        Ok(())
+    } else {
+        refuse(volatile::COPIED)
     }
 }
 
@@ -172,7 +173,8 @@ impl VisitorMut for Adapter {
             | Expr::AllOp { left, compare_op: op @ BinaryOperator::NotEq, right }
                 if let Expr::Subquery(subquery) = &**right =>
             {
-                let (expr, negated) = (left.clone(), *op == BinaryOperator::NotEq);
+                let expr = left.clone();
+                let negated = *op == BinaryOperator::NotEq;
                 *expression = Expr::InSubquery { expr, subquery: subquery.clone(), negated };
             }
             // DataFusion finds a common type for more lists than arrays.
@@ -181,7 +183,8 @@ impl VisitorMut for Adapter {
                 if let Expr::Array(array) = &**right
                     && !array.elem.is_empty() =>
             {
-                let (expr, negated) = (left.clone(), *op == BinaryOperator::NotEq);
+                let expr = left.clone();
+                let negated = *op == BinaryOperator::NotEq;
                 *expression = Expr::InList { expr, list: array.elem.clone(), negated };
                 return rows::adapt(expression);
             }
@@ -276,9 +279,10 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
 
 /// DataFusion ignores the type in `t(x int)`.
 fn check_columns(alias: &TableAlias) -> ControlFlow<&'static str> {
-    match alias.columns.iter().any(|column| column.data_type.is_some()) {
-        true => Break("a type beside the name of a column. Cast the column"),
-        false => Continue(()),
+    if alias.columns.iter().any(|column| column.data_type.is_some()) {
+        Break("a type beside the name of a column. Cast the column")
+    } else {
+        Continue(())
     }
 }
 

@@ -94,12 +94,13 @@ fn ensure_no_lost_number(call: ScalarFunctionArgs, fields: &ArrayRef) -> Result<
         text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok()
     };
     let mut both = found.iter().zip(texts.as_string::<i32>());
-    match both.any(|(is_found, text)| !is_found && text.is_some_and(is_number)) {
-        true => fail(
+    if both.any(|(is_found, text)| !is_found && text.is_some_and(is_number)) {
+        fail(
             ErrorKind::Invalid,
             "-> cannot read this number as a bigint. Use ->>, and cast to numeric or float",
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 
@@ -112,14 +113,15 @@ fn ensure_within_limits(call: &ScalarFunctionArgs, fields: &ArrayRef) -> Result<
     };
     let texts = cast(&texts.to_array(call.number_rows)?, &DataType::Utf8)?;
     let mut both = found.iter().zip(texts.as_string::<i32>());
-    match both.any(|(is_found, text)| !is_found && text.is_some_and(exceeds_limits)) {
-        true => fail(
+    if both.any(|(is_found, text)| !is_found && text.is_some_and(exceeds_limits)) {
+        fail(
             ErrorKind::Invalid,
             format!(
                 "-> and ->> read JSON of up to {MAX_DEPTH} levels, and numbers of up to {MAX_DIGITS} digits. Leave out this row"
             ),
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 
@@ -139,7 +141,10 @@ fn exceeds_limits(text: &str) -> bool {
     {
         return false;
     }
-    let (mut bytes, mut is_quoted, mut depth, mut digits) = (text.bytes(), false, 0_usize, 0);
+    let mut bytes = text.bytes();
+    let mut is_quoted = false;
+    let mut depth = 0_usize;
+    let mut digits = 0;
     while let Some(byte) = bytes.next() {
         digits = if !is_quoted && byte.is_ascii_digit() { digits + 1 } else { 0 };
         match byte {
@@ -164,9 +169,10 @@ fn ensure_finite(fields: &ArrayRef) -> Result<()> {
     };
     let floats =
         kinds.iter().filter_map(|(kind, _)| fields.child(kind).as_primitive_opt::<Float64Type>());
-    match floats.flatten().flatten().all(f64::is_finite) {
-        true => Ok(()),
-        false => fail(ErrorKind::Invalid, "-> cannot read this number as a float. Use ->>"),
+    if floats.flatten().flatten().all(f64::is_finite) {
+        Ok(())
+    } else {
+        fail(ErrorKind::Invalid, "-> cannot read this number as a float. Use ->>")
     }
 }
 
@@ -186,8 +192,10 @@ fn ensure_no_position(call: &ScalarFunctionArgs) -> Result<()> {
             return_field,
             ..call.clone()
         })?;
-        let (arrays, keys) = (arrays.to_array(call.number_rows)?, key.to_array(call.number_rows)?);
-        let (arrays, keys) = (cast(&arrays, &DataType::Boolean)?, cast(&keys, &DataType::Utf8)?);
+        let arrays = arrays.to_array(call.number_rows)?;
+        let keys = key.to_array(call.number_rows)?;
+        let arrays = cast(&arrays, &DataType::Boolean)?;
+        let keys = cast(&keys, &DataType::Utf8)?;
         if arrays
             .as_boolean()
             .iter()

@@ -93,7 +93,8 @@ impl Link {
         self: &Arc<Self>,
         call: Call,
     ) -> impl Future<Output = Result<Reply>> + use<> {
-        let (handle, (sender, reply)) = (self.handle(), oneshot::channel());
+        let handle = self.handle();
+        let (sender, reply) = oneshot::channel();
         lock(&self.waiting).insert(handle.id, sender);
         self.send(ToNode::Call(handle.id, call));
         async move {

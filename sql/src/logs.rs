@@ -84,7 +84,8 @@ impl LogRead {
     /// The result of the next step, or `None` at the end of the log.
     async fn advance(&self, step: &mut Step) -> Result<Option<StepResult>> {
         let missing = |log: &str, events: &Range<u64>, why: &str| {
-            let (first, last) = (events.start, events.end - 1);
+            let first = events.start;
+            let last = events.end - 1;
             self.statement.note(Notice::Missing(format!(
                 "the events {first} to {last} of the log {log}: {why}"
             )))
@@ -154,7 +155,8 @@ impl Source for LogRead {
         // Some aggregates, such as ROLLUP, have a row even if no step runs.
         let of_no_events = self.remote.execute(0, Arc::default())?;
         let logs = iter(self.extents.clone()).map(move |extent| {
-            let (times, fragment) = (self.scan.conditions.numbers("time"), fragment.clone());
+            let times = self.scan.conditions.numbers("time");
+            let fragment = fragment.clone();
             self.clone()
                 .batches(Step { extent, times, max_events: STEP_EVENTS, fragment }, counts.clone())
         });

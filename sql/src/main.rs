@@ -64,7 +64,8 @@ fn main() -> ExitCode {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run() -> Result<(), Fatal> {
-    let (mut node, client) = (socket(io::stdin())?, socket(io::stdout())?);
+    let mut node = socket(io::stdin())?;
+    let client = socket(io::stdout())?;
     confine()?;
     let task = read_frame(&mut node).await?;
     let link = Link::start(node);

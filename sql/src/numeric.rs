@@ -34,7 +34,8 @@ fn scalar(text: &str) -> Option<ScalarValue> {
     let zeros = all.len() - all.trim_end_matches('0').len();
     let shift = i64::from(exponent.parse::<i16>().ok()?) + zeros as i64 - fraction.len() as i64;
     let shift = if digits.is_empty() { 0 } else { i8::try_from(shift).ok()? };
-    let (zeros, scale) = ("0".repeat(shift.max(0) as usize), shift.min(0).checked_neg()?);
+    let zeros = "0".repeat(shift.max(0) as usize);
+    let scale = shift.min(0).checked_neg()?;
     let precision = u8::try_from(digits.len() + zeros.len()).ok()?.max(scale as u8).max(1);
     let integer = format!("{sign}0{digits}{zeros}");
     match precision {

@@ -85,8 +85,8 @@ impl Node {
             Self::Group(..) | Self::Sequence(_) => Hir::concat(children()),
             Self::Choice(_) => Hir::alternation(children()),
             &Self::Repeat(Repeat { ref item, min, max, .. }) => {
-                let (greedy, sub) =
-                    (self.greed() != Some(Greed::Shortest), item.for_library().into());
+                let greedy = self.greed() != Some(Greed::Shortest);
+                let sub = item.for_library().into();
                 Hir::repetition(Repetition { min, max, greedy, sub })
             }
         }

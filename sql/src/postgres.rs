@@ -190,9 +190,11 @@ impl Connection {
                 return types::misfit().map_err(failed);
             }
         }
-        let (options, notices) = (lock(&self.session.settings).options, self.notices.clone());
+        let options = lock(&self.session.settings).options;
+        let notices = self.notices.clone();
         let (statement, batches) = self.session.run(plan, options).await.map_err(failed)?;
-        let (columns, schema) = (fields.clone(), prepared.columns.clone());
+        let columns = fields.clone();
+        let schema = prepared.columns.clone();
         let rows = batches.map(move |batch| {
             types::rows(&batch.map_err(failed)?, &schema, columns.clone()).map(iter).map_err(failed)
         });

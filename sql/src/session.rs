@@ -87,7 +87,8 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(link: &Arc<Link>, tables: Vec<TableSchema>) -> Result<Self> {
-        let (context, settings) = (base_context()?, Arc::default());
+        let context = base_context()?;
+        let settings = Arc::default();
         let task = context.task_ctx();
         for table in tables {
             context.register_table(table.name.clone(), Arc::new(NodeTable::new(table)))?;
@@ -232,11 +233,13 @@ fn for_clients(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
         return Ok(plan);
     }
     let to_text = state.udf("json_union_to_text")?;
-    let columns =
-        plan.schema().iter().map(|column @ (_, field)| match is_json(field.data_type()) {
-            true => to_text.call(vec![column.into()]).alias(field.name()),
-            false => column.into(),
-        });
+    let columns = plan.schema().iter().map(|column @ (_, field)| {
+        if is_json(field.data_type()) {
+            to_text.call(vec![column.into()]).alias(field.name())
+        } else {
+            column.into()
+        }
+    });
     let columns: Vec<Expr> = columns.collect();
     LogicalPlanBuilder::from(plan).project(columns)?.build()
 }

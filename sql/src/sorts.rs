@@ -29,7 +29,8 @@ use crate::source::Plan;
 /// Refuses a call that relies on the order of a subquery, if its step sorts the rows again.
 pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     let check = |node: &LogicalPlan| {
-        let (mut calls, mut input) = (Vec::new(), node);
+        let mut calls = Vec::new();
+        let mut input = node;
         if let LogicalPlan::Aggregate(step) = node {
             (calls, input) = (step.aggr_expr.iter().collect(), &step.input);
         } else {
@@ -42,11 +43,12 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
         let has = |test: fn(&Expr) -> bool| {
             calls.iter().any(|call| call.exists(|it| Ok(test(it))).unwrap_or(true))
         };
-        match has(relies_on_order) && (has(sorts) || has(becomes_join)) && is_sorted(input) {
-            true => refuse(
+        if has(relies_on_order) && (has(sorts) || has(becomes_join)) && is_sorted(input) {
+            refuse(
                 "a call without ORDER BY over a sorted subquery, with PARTITION BY or beside a subquery or a call that sorts. Repeat the ORDER BY in the call",
-            ),
-            false => Ok(TreeNodeRecursion::Continue),
+            )
+        } else {
+            Ok(TreeNodeRecursion::Continue)
         }
     };
     plan.apply_with_subqueries(check).map(drop)
@@ -106,14 +108,16 @@ impl PhysicalOptimizerRule for KeepSorts {
         let enclose = |step: Plan| {
             let order = step.downcast_ref::<SortExec>().map(|sort| sort.expr().clone().into());
             // DataFusion may reject its own plan if it sorts the parts of a union one by one.
-            Ok(match order.is_some() || step.is::<GlobalLimitExec>() || step.is::<UnionExec>() {
-                true => Transformed::yes(Fence::plan(step, order)),
-                false => Transformed::no(step),
+            Ok(if order.is_some() || step.is::<GlobalLimitExec>() || step.is::<UnionExec>() {
+                Transformed::yes(Fence::plan(step, order))
+            } else {
+                Transformed::no(step)
             })
         };
-        match plan.is::<UnionExec>() {
-            true => plan.transform_up(enclose).data(),
-            false => plan.map_children(|step| step.transform_up(enclose)).data(),
+        if plan.is::<UnionExec>() {
+            plan.transform_up(enclose).data()
+        } else {
+            plan.map_children(|step| step.transform_up(enclose)).data()
         }
     }
 
@@ -191,8 +195,8 @@ impl ExecutionPlan for Fence {
 
     /// Reads the parts of a union one after the other. DataFusion would mix their rows.
     fn execute(&self, _: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (input, count) =
-            (self.input.clone(), self.input.properties().partitioning.partition_count());
+        let input = self.input.clone();
+        let count = self.input.properties().partitioning.partition_count();
         let parts = stream::iter(0..count).map(move |part| input.execute(part, task.clone()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts.try_flatten())))
     }

@@ -25,11 +25,12 @@ fn compile(form: &str) -> Regex {
 pub(crate) fn check_fractions(interval: &str) -> ControlFlow<&'static str> {
     static INEXACT: Form =
         Form::new(|| compile(r"(?i-u)\.(\d*\s*(mon|y|dec|c|us|mic)|\d{4,}\s*(ms|mil)|\d{7})"));
-    match INEXACT.is_match(interval) {
-        true => Break(
+    if INEXACT.is_match(interval) {
+        Break(
             "a fraction of a month, a year or a microsecond. Write whole ones, and up to six decimals",
-        ),
-        false => Continue(()),
+        )
+    } else {
+        Continue(())
     }
 }
 
@@ -65,9 +66,10 @@ pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
 pub(crate) fn ensure_plain_parameter(text: &[u8], of: &Type) -> Result<()> {
     static ISO: Form = Form::new(|| compile(r"(?-u)^\d{4}-\d\d?-\d\d?[-+:.\d TZ]*$"));
     static INTERVAL: Form = Form::new(|| {
-        let (whole, fraction) = (r"[-+]?\d{1,9}", r"(\.\d{1,6})?");
-        let (seconds, clock) =
-            (format!("{whole}{fraction} sec[a-z]*"), format!(r"{whole}:[0-5]\d:[0-5]\d{fraction}"));
+        let whole = r"[-+]?\d{1,9}";
+        let fraction = r"(\.\d{1,6})?";
+        let seconds = format!("{whole}{fraction} sec[a-z]*");
+        let clock = format!(r"{whole}:[0-5]\d:[0-5]\d{fraction}");
         compile(&format!(r"(?-u)^({whole} [a-z]+ )*({whole} [a-z]+|{seconds}|{clock})$"))
     });
     match *of {

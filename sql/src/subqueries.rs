@@ -40,9 +40,10 @@ pub(crate) fn has_total(plan: &LogicalPlan) -> bool {
 /// The side of `inner = outer` that reads the subquery's rows.
 pub(crate) fn inner_operand(condition: &mut Expr) -> Option<&mut Expr> {
     let Expr::BinaryExpr(both) = condition else { return None };
-    let (inner, outer) = match both.left.contains_outer() {
-        true => (&mut both.right, &both.left),
-        false => (&mut both.left, &both.right),
+    let (inner, outer) = if both.left.contains_outer() {
+        (&mut both.right, &both.left)
+    } else {
+        (&mut both.left, &both.right)
     };
     let is_key = outer.contains_outer() && !outer.any_column_refs() && !inner.contains_outer();
     (both.op == Operator::Eq && is_key).then_some(inner)
@@ -93,9 +94,12 @@ fn check_correlation(node: &LogicalPlan) -> Result<()> {
 /// In PostgreSQL, an aggregate of only outer columns groups the outer query ("Aggregate Expressions" in its
 /// manual). DataFusion groups the subquery, and cannot run the other aggregates that read an outer row.
 fn check_aggregate(call: &Expr) -> Result<()> {
-    let check = |reads_outer: bool| match reads_outer {
-        true => refuse("a column of the outer row within an aggregate. Use a join"),
-        false => Ok(TreeNodeRecursion::Continue),
+    let check = |reads_outer: bool| {
+        if reads_outer {
+            refuse("a column of the outer row within an aggregate. Use a join")
+        } else {
+            Ok(TreeNodeRecursion::Continue)
+        }
     };
     if matches!(call, Expr::AggregateFunction(_)) {
         call.apply(|part| match part {
@@ -136,11 +140,12 @@ fn check_join(expression: &Expr) -> Result<TreeNodeRecursion> {
         };
         Ok(!input.all_out_ref_exprs().is_empty())
     };
-    match subquery.subquery.exists(is_lost)? {
-        true => refuse(
+    if subquery.subquery.exists(is_lost)? {
+        refuse(
             "EXISTS or IN over an aggregate or OFFSET that reads the outer row. Compare with (SELECT ..) instead",
-        ),
-        false => Ok(TreeNodeRecursion::Continue),
+        )
+    } else {
+        Ok(TreeNodeRecursion::Continue)
     }
 }
 
@@ -151,11 +156,10 @@ fn check_nulls(node: &LogicalPlan) -> Result<()> {
         Expr::InSubquery(test) if test.expr.any_column_refs() => true,
         other => treats_null_as_false(other),
     };
-    match split_conjunction(&filter.predicate).into_iter().all(is_exact) {
-        true => Ok(()),
-        false => {
-            refuse("NOT IN (SELECT ..) of a constant, or within another expression. Use NOT EXISTS")
-        }
+    if split_conjunction(&filter.predicate).into_iter().all(is_exact) {
+        Ok(())
+    } else {
+        refuse("NOT IN (SELECT ..) of a constant, or within another expression. Use NOT EXISTS")
     }
 }
 

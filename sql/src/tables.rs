@@ -126,7 +126,9 @@ impl Source for TableRead {
         let rows = MetricBuilder::new(metrics).global_counter("rows_read");
         let start = Some((self.statement.link.handle(), Some(self.scan.clone()), None));
         let batches = try_unfold(start, move |state| {
-            let (read, schema, rows) = (self.clone(), schema.clone(), rows.clone());
+            let read = self.clone();
+            let schema = schema.clone();
+            let rows = rows.clone();
             async move {
                 let Some((cursor, scan, ahead)) = state else { return Ok(None) };
                 let fetch = |scan| read.statement.link.call(Call::Fetch(cursor.id, scan));
@@ -151,7 +153,8 @@ impl Source for TableRead {
 }
 
 fn batch(page: &Page, schema: SchemaRef) -> Result<RecordBatch> {
-    let (cells, width) = (page.cells().collect::<Vec<_>>(), schema.fields().len());
+    let cells = page.cells().collect::<Vec<_>>();
+    let width = schema.fields().len();
     let arrays = schema.fields().iter().enumerate().map(|(at, field)| -> ArrayRef {
         let cells = cells.iter().skip(at).step_by(width);
         macro_rules! collect {
@@ -174,7 +177,7 @@ fn batch(page: &Page, schema: SchemaRef) -> Result<RecordBatch> {
             }
         }
     });
-    let (arrays, options) =
-        (arrays.collect(), RecordBatchOptions::new().with_row_count(Some(page.count)));
+    let arrays = arrays.collect();
+    let options = RecordBatchOptions::new().with_row_count(Some(page.count));
     Ok(RecordBatch::try_new_with_options(schema, arrays, &options)?)
 }

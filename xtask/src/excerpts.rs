@@ -35,7 +35,8 @@ fn check(documents: &[TextFile], source: impl Fn(&str) -> Option<String>) -> Vec
 /// Blocks with a path: the line that opens each, the path and the lines.
 fn excerpts(text: &str) -> Vec<(usize, &str, Vec<&str>)> {
     let mut found: Vec<(usize, &str, Vec<&str>)> = Vec::new();
-    let (mut is_open, mut is_shown) = (false, false);
+    let mut is_open = false;
+    let mut is_shown = false;
     for (number, line) in (1..).zip(text.lines()) {
         if let Some(info) = line.strip_prefix("```") {
             is_open = !is_open;

@@ -49,7 +49,8 @@ fn tree(repo: &Repo, package: &[&str]) -> Result<String, String> {
 
 /// Outside packages that both trees have, of which the second has a set of features that the first has not.
 fn differences(all: &str, own: &str) -> Vec<String> {
-    let (all, own) = (features(all), features(own));
+    let all = features(all);
+    let own = features(own);
     let differing = own.iter().filter_map(|(package, sets)| {
         let known = all.get(package)?;
         let other = sets.difference(known).next()?;

@@ -39,12 +39,14 @@ fn supervise(
     deadline: Duration,
     stop: &AtomicBool,
 ) -> io::Result<Option<ExitStatus>> {
-    let (folder, log) = (tempfile::tempdir()?, File::create(log)?);
+    let folder = tempfile::tempdir()?;
+    let log = File::create(log)?;
     // Some peers run as another user.
     fs::set_permissions(&folder, Permissions::from_mode(0o1777))?;
     command.env("TMPDIR", folder.path()).process_group(0);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    let (mut group, begun) = (Group(command.spawn()?), Instant::now());
+    let mut group = Group(command.spawn()?);
+    let begun = Instant::now();
     loop {
         let status = group.0.try_wait()?;
         if status.is_some() || begun.elapsed() >= deadline || stop.load(Ordering::Relaxed) {
@@ -62,7 +64,8 @@ impl Drop for Group {
         let group = Pid::from_child(&self.0);
         // Scripts in Python clean up only after SIGINT.
         for signal in [Signal::INT, Signal::TERM, Signal::KILL] {
-            let (_, sent) = (kill_process_group(group, signal), Instant::now());
+            let _ = kill_process_group(group, signal);
+            let sent = Instant::now();
             while sent.elapsed() < GRACE {
                 let _ = self.0.try_wait();
                 if test_kill_process_group(group).is_err() {
@@ -91,7 +94,8 @@ mod tests {
     use super::*;
 
     fn shell(script: &str, seconds: u64) -> Result<String, String> {
-        let (mut command, log) = (Command::new("sh"), tempfile::NamedTempFile::new().unwrap());
+        let mut command = Command::new("sh");
+        let log = tempfile::NamedTempFile::new().unwrap();
         command.args(["-c", script]);
         run(command, log.path(), Duration::from_secs(seconds), &AtomicBool::new(false))
     }

@@ -18,17 +18,16 @@ const HEADER_BYTES: usize = 64;
 
 /// The keys of both ends of one direction.
 fn keys() -> (SealKey, OpenKey) {
-    let (a, b) = (EntityKeypair::from_seed([1; 32]), EntityKeypair::from_seed([2; 32]));
+    let a = EntityKeypair::from_seed([1; 32]);
+    let b = EntityKeypair::from_seed([2; 32]);
     let secret = MeshSecret::from_cookie("bench");
     let (mut initiator, init) =
         Initiator::start(&a, &b.entity_id(), &secret, [3; 32], &[]).unwrap();
     let (responder, _) = Responder::read_init(&b, &secret, [4; 32], &init).unwrap();
     let (receiver, response) = responder.finish(&[]).unwrap();
     let (sender, _) = initiator.finish(&response).unwrap();
-    let suite = match net_crypto::has_hardware_aes() {
-        true => Suite::Aes256Gcm,
-        false => Suite::ChaCha20Poly1305,
-    };
+    let suite =
+        if net_crypto::has_hardware_aes() { Suite::Aes256Gcm } else { Suite::ChaCha20Poly1305 };
     (
         SealKey::new(suite, &DirectionKeys::derive(&sender.send, suite)),
         OpenKey::new(suite, &DirectionKeys::derive(&receiver.receive, suite)),
@@ -62,7 +61,8 @@ pub(crate) async fn sealed_packets(packet_bytes: usize, time: Duration) -> f64 {
         let send = move || crate::rpc::runtime().block_on(send(seal, to, packet_bytes, &is_over));
         std::thread::spawn(send)
     };
-    let (start, mut opened) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut opened = 0;
     while start.elapsed() < time {
         let open_each = |_, datagrams: &mut [u8], stride: usize| {
             for packet in datagrams.chunks_exact_mut(stride) {

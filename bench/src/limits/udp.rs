@@ -127,7 +127,9 @@ impl Batched {
         mut each: impl FnMut(SocketAddr, &mut [u8], usize),
     ) -> SocketAddr {
         let mut metas = [RecvMeta::default(); BATCH_SIZE];
-        let (io, state, buffer) = (&self.io, &self.state, &mut self.buffer);
+        let io = &self.io;
+        let state = &self.state;
+        let buffer = &mut self.buffer;
         let count = loop {
             io.readable().await.unwrap();
             let mut chunks = buffer.chunks_exact_mut(65_536);

@@ -59,8 +59,10 @@ fn restore(folder: &Path) {
 
 /// 2 GB that cannot be compressed. The result is the time of a backup and its restore.
 pub(crate) fn first(_: &Plan) -> Outcome {
-    let (server, files) = (Server::ours(), tempfile::tempdir().unwrap());
-    let (agent, mut body) = (ureq::Agent::new_with_defaults(), vec![0; FILE_BYTES]);
+    let server = Server::ours();
+    let files = tempfile::tempdir().unwrap();
+    let agent = ureq::Agent::new_with_defaults();
+    let mut body = vec![0; FILE_BYTES];
     server.make_bucket();
     for number in 0..FILES {
         blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut body);
@@ -97,7 +99,9 @@ pub(crate) fn first(_: &Plan) -> Outcome {
 
 /// 100,000 objects of 1 KiB. The result is the time of a backup that finds no change.
 pub(crate) fn unchanged(_: &Plan) -> Outcome {
-    let (count, server, folder) = (100_000, Server::ours(), tempfile::tempdir().unwrap());
+    let count = 100_000;
+    let server = Server::ours();
+    let folder = tempfile::tempdir().unwrap();
     server.make_bucket();
     fill(&server, count);
     let [mut ours, mut base, mut written] = [(); 3].map(|()| Series::default());

@@ -20,7 +20,8 @@ pub(super) fn disk_bytes(path: &Path) -> u64 {
 
 pub(super) fn fill(server: &Server, count: usize) {
     let client = |first: usize| {
-        let (agent, mut body) = (ureq::Agent::new_with_defaults(), vec![7; TINY]);
+        let agent = ureq::Agent::new_with_defaults();
+        let mut body = vec![7; TINY];
         for number in (first..count).step_by(CLIENTS) {
             body[..8].copy_from_slice(&(number as u64).to_le_bytes());
             server.put(&agent, &number.to_string(), &body);
@@ -34,7 +35,8 @@ pub(super) fn fill(server: &Server, count: usize) {
 /// 1,000,000 objects, or a tenth with `--quick`. The result is the disk that they take.
 pub(crate) fn run(plan: &Plan) -> Outcome {
     let count = if plan.round_time > Duration::from_secs(1) { 1_000_000 } else { 100_000 };
-    let (mut server, begun) = (Server::ours(), Instant::now());
+    let mut server = Server::ours();
+    let begun = Instant::now();
     server.make_bucket();
     fill(&server, count);
     let rate = count as f64 / begun.elapsed().as_secs_f64();
@@ -42,7 +44,8 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     let before = Usage::of(&[server.child.id()]);
     std::thread::sleep(REST);
     let after = Usage::of(&[server.child.id()]);
-    let (mut ours, mut base) = (Series::default(), Series::default());
+    let mut ours = Series::default();
+    let mut base = Series::default();
     ours.push(disk_bytes(server.folder.path()) as f64 / 1e6);
     base.push((count * TINY) as f64 / 1e6);
     let begun = Instant::now();

@@ -28,15 +28,16 @@ fn text(x: f64, y: usize, attributes: &str, words: &str) -> String {
 pub(crate) fn draw(headlines: &[Headline], results: &Results) -> String {
     let speed = |name: &str| results.figure(name)?.speed();
     let powers = headlines.iter().filter_map(|(name, _)| speed(name)).map(f64::log2);
-    let (low, high) =
-        (powers.clone().fold(-1.0, f64::min).floor(), powers.fold(1.0, f64::max).ceil());
+    let low = powers.clone().fold(-1.0, f64::min).floor();
+    let high = powers.fold(1.0, f64::max).ceil();
     let x = |power: f64| LEFT + (RIGHT - LEFT) * (power - low) / (high - low);
     let bottom = TOP + ROW_HEIGHT * headlines.len();
     let mut body = text(16.0, 28, "class='title'", TITLE);
     for power in (low as i32..=high as i32).map(f64::from) {
-        let (class, label) = match power == 0.0 {
-            true => ("axis", "as fast".to_owned()),
-            false => ("grid", format!("{} x", power.abs().exp2())),
+        let (class, label) = if power == 0.0 {
+            ("axis", "as fast".to_owned())
+        } else {
+            ("grid", format!("{} x", power.abs().exp2()))
         };
         body += &format!("<path class='{class}' d='M{:.0} {TOP}V{bottom}'/>\n", x(power));
         body += &text(x(power), TOP - 8, "class='small' text-anchor='middle'", &label);
@@ -61,6 +62,7 @@ pub(crate) fn draw(headlines: &[Headline], results: &Results) -> String {
 
 fn bar(axis: f64, end: f64, y: usize) -> String {
     let class = if end < axis { "slower" } else { "faster" };
-    let (x, width) = (axis.min(end), (end - axis).abs());
+    let x = axis.min(end);
+    let width = (end - axis).abs();
     format!("<rect class='{class}' x='{x:.0}' y='{y}' width='{width:.0}' height='20'/>\n")
 }

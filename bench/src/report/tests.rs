@@ -17,7 +17,8 @@ fn results() -> Results {
 }
 
 fn rewrite(text: &str) -> Result<String, String> {
-    let (more, less) = (Goal::RatioAtLeast(2.0), Goal::RatioAtMost(0.5));
+    let more = Goal::RatioAtLeast(2.0);
+    let less = Goal::RatioAtMost(0.5);
     let rows = [("rate", more), ("time", less), ("broken", more), ("new", more)];
     let rows = rows.map(|(name, goal)| Row { group: "g", name, about: "x", goal });
     page::rewrite(text, HEADLINES, &rows, &results())

@@ -97,7 +97,9 @@ pub(super) async fn connect(ip: Ipv4Addr, server: &Server, control: Control) -> 
 pub(super) async fn transfer(connection: &Connection, time: Duration) -> f64 {
     let (mut stream, mut back) = connection.open_bi().await.unwrap();
     let message = bytes::Bytes::from(vec![7; MESSAGE_BYTES]);
-    let (start, mut sent, mut confirmed) = (Instant::now(), 0u64, 0u64);
+    let start = Instant::now();
+    let mut sent = 0u64;
+    let mut confirmed = 0u64;
     while start.elapsed() < time || confirmed < sent {
         if sent < confirmed + 8 && start.elapsed() < time {
             stream.write_chunk(message.clone()).await.unwrap();

@@ -71,7 +71,8 @@ fn is_same(one: &Path, other: &Path) -> Result<bool> {
 }
 
 async fn run(folder: &Path) -> Result<()> {
-    let (files, restored) = (folder.join("files"), folder.join("restored"));
+    let files = folder.join("files");
+    let restored = folder.join("restored");
     fill(&files)?;
     let node = bind(1)?;
     let storage = BlobStorage::start(&node, &folder.join("store")).await?;
@@ -97,9 +98,10 @@ async fn run(folder: &Path) -> Result<()> {
     println!("the next one finished: {reference}");
     let (count, bytes) = storage.blobs().get_folder(reference, &restored, false).await?;
     println!("restored {count} files, {bytes} bytes");
-    match is_same(&files, &restored)? {
-        true => println!("all files are as they were"),
-        false => return Err("files differ".into()),
+    if is_same(&files, &restored)? {
+        println!("all files are as they were")
+    } else {
+        return Err("files differ".into());
     }
     Ok(())
 }

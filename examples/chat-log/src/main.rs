@@ -47,9 +47,10 @@ async fn friend(name: &str, seed: u8, folder: &Path, known: &[&str]) -> Result<(
         let entity: EntityId = entity.parse().map_err(|_| "no identity")?;
         node.connect(&PeerAddr::direct(entity, addr.parse()?)).await?;
     }
-    let storage = match known.is_empty() {
-        true => Storage::start_first(&node, folder).await?,
-        false => Storage::start(&node, folder).await?,
+    let storage = if known.is_empty() {
+        Storage::start_first(&node, folder).await?
+    } else {
+        Storage::start(&node, folder).await?
     };
     println!("{}@{}", node.entity_id(), node.local_addr());
 
@@ -125,7 +126,8 @@ impl Friend {
 }
 
 async fn run(folder: PathBuf) -> Result<()> {
-    let (mut friends, mut places) = (Vec::new(), Vec::new());
+    let mut friends = Vec::new();
+    let mut places = Vec::new();
     for at in [0, 1, 2] {
         let friend = Friend::start(at, &folder, &places, "").await?;
         places.push(friend.place.clone());
@@ -144,7 +146,8 @@ async fn run(folder: PathBuf) -> Result<()> {
     println!("killing {}, whose process leads the log", NAMES[leader]);
     friends[leader].process.kill().await?;
 
-    let (left, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let left = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let killed = Instant::now();
     friends[left].tell("are you still there?").await?;
     println!("the chat went on after {:.1} s", killed.elapsed().as_secs_f64());

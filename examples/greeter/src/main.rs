@@ -109,7 +109,8 @@ fn node(seed: u8) -> Result<MeshNode, Box<dyn Error>> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (server, client) = (node(1)?, node(2)?);
+    let server = node(1)?;
+    let client = node(2)?;
     let _served = serve(&server)?;
     client.connect(&PeerAddr::direct(server.entity_id(), server.local_addr())).await?;
     // What a node serves is known in the mesh a second or two later.

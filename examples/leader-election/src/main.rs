@@ -47,7 +47,8 @@ async fn campaign(client: &Client, name: &Key, candidate: &str) -> Result<Held, 
 /// Renews the term as long as that is possible, and returns why it is over.
 async fn keep(client: &Client, name: &Key, fencing_token: u64) -> String {
     let renew = async |within| {
-        let (name, ttl_ms) = (name.clone(), TTL.as_millis() as u64);
+        let name = name.clone();
+        let ttl_ms = TTL.as_millis() as u64;
         let renew = ElectionRenew { name, fencing_token, ttl_ms };
         Ok(client.send_within(renew, within).await?.is_success)
     };
@@ -62,7 +63,8 @@ async fn keep(client: &Client, name: &Key, fencing_token: u64) -> String {
 /// Counts once a second. The fence makes sure that only the leader counts, also if this copy was suspended
 /// and does not know yet that another one leads.
 async fn work(store: &impl KeyValueStore, fence: Compare) -> Result<(), Box<dyn Error>> {
-    let (key, range): (Key, _) = ("ticks".parse()?, NumberRange::Unsigned);
+    let key: Key = "ticks".parse()?;
+    let range = NumberRange::Unsigned;
     loop {
         let add =
             TransactionOperation::Add { key: key.clone(), amount: 1, is_subtraction: false, range };

@@ -49,9 +49,10 @@ async fn join(seed: u8, known: &[&str]) -> Result<MeshNode> {
 /// A process that stores logs and blobs, and runs daemons.
 async fn host(seed: u8, folder: &Path, known: &[&str]) -> Result<()> {
     let node = join(seed, known).await?;
-    let storage = match known.is_empty() {
-        true => Storage::start_first(&node, folder).await?,
-        false => Storage::start(&node, folder).await?,
+    let storage = if known.is_empty() {
+        Storage::start_first(&node, folder).await?
+    } else {
+        Storage::start(&node, folder).await?
     };
     let blobs = BlobStorage::start(&node, &folder.join("blobs")).await?;
     let options = HostOptions::default();
@@ -82,7 +83,8 @@ impl Host {
 
 /// Appends events until it is told to stop. Returns their number.
 async fn publish(logs: Logs, is_over: Arc<AtomicBool>) -> Result<u64> {
-    let (log, mut sent) = (logs.open("clicks").await?, 0);
+    let log = logs.open("clicks").await?;
+    let mut sent = 0;
     let mut ticks = tokio::time::interval(BATCH.1);
     while !is_over.load(Ordering::Relaxed) {
         ticks.tick().await;
@@ -130,14 +132,16 @@ async fn check_history(logs: &Logs) -> Result<u64> {
         }
     }
     let (_, chain) = ledger.chains().next().ok_or("there is no history")?;
-    match chain.forks().is_empty() && ledger.unsigned() == 0 {
-        true => Ok(chain.len()),
-        false => Err("the chain of signatures is broken".into()),
+    if chain.forks().is_empty() && ledger.unsigned() == 0 {
+        Ok(chain.len())
+    } else {
+        Err("the chain of signatures is broken".into())
     }
 }
 
 async fn run(folder: &Path) -> Result<()> {
-    let (mut hosts, mut places) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut places = Vec::new();
     for seed in 1..=3 {
         let host = Host::start(seed, folder, &places).await?;
         places.push(host.place.clone());
@@ -153,13 +157,15 @@ async fn run(folder: &Path) -> Result<()> {
     let module = Blobs::through(&node, hosts[0].node);
     let module = module.put(COUNTER, &KeepOptions::named("counter")).await?.hash.to_string();
     let daemons = Daemons::through(&node, hosts[0].node);
-    let (inputs, output) = (vec!["clicks".to_owned()], Some("totals".to_owned()));
+    let inputs = vec!["clicks".to_owned()];
+    let output = Some("totals".to_owned());
     let counter = NewDaemon { program: module, inputs, output, ..NewDaemon::default() };
     daemons.run("counter", counter).await?;
     runs_on(&daemons, |_| true).await?;
     println!("the daemon runs; publishing 1,000 events a second");
 
-    let (is_over, last) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let is_over = Arc::new(AtomicBool::new(false));
+    let last = Arc::new(AtomicU64::new(0));
     let mut publisher = tokio::spawn(publish(logs.clone(), is_over.clone()));
     let mut subscriber = tokio::spawn(subscribe(logs.clone(), last.clone()));
     let story = async {
@@ -170,7 +176,8 @@ async fn run(folder: &Path) -> Result<()> {
             let begun = Instant::now();
             daemons.move_to("counter", next).await?;
             runs_on(&daemons, |host| host == next).await?;
-            let (ms, total) = (begun.elapsed().as_millis(), last.load(Ordering::Relaxed));
+            let ms = begun.elapsed().as_millis();
+            let total = last.load(Ordering::Relaxed);
             println!("moved to {next} in {ms} ms; the total is {total}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }

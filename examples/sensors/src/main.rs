@@ -83,7 +83,8 @@ fn parse_relay(line: &str) -> Result<(EntityId, u16)> {
 
 async fn display(readings: u64) -> Result<()> {
     let node = node(2, Ipv4Addr::LOCALHOST.into())?;
-    let (mut relays, mut arguments) = (Vec::new(), vec!["sensor".to_owned()]);
+    let mut relays = Vec::new();
+    let mut arguments = vec!["sensor".to_owned()];
     for seed in ["3", "4"] {
         let (process, line) = start(&["relay".to_owned(), seed.to_owned()])?;
         let (relay, port) = parse_relay(&line)?;
@@ -96,8 +97,11 @@ async fn display(readings: u64) -> Result<()> {
     let options = SubscribeOptions { wait: Duration::from_secs(30), ..SubscribeOptions::default() };
     let mut events = node.subscribe(CHANNEL, options).await?;
 
-    let (mut next, mut missing, mut shown) = (None, 0, 0);
-    let (mut last, mut pause) = (Instant::now(), Duration::ZERO);
+    let mut next = None;
+    let mut missing = 0;
+    let mut shown = 0;
+    let mut last = Instant::now();
+    let mut pause = Duration::ZERO;
     while shown < readings {
         let Some(Item::Event { publisher, payload, .. }) = events.next().await else { continue };
         let text = String::from_utf8_lossy(&payload).into_owned();

@@ -37,7 +37,8 @@ async fn count_words(job: &[u8]) -> Result<usize, String> {
 /// Keeps a job as long as that is possible, and returns why it is lost.
 async fn keep(client: &Client, name: &Key, receipt: &Receipt) -> String {
     let extend = async |within| {
-        let (name, receipt) = (name.clone(), receipt.clone());
+        let name = name.clone();
+        let receipt = receipt.clone();
         let visibility_timeout_ms = VISIBILITY.as_millis() as u64;
         let extend = QueueExtend { name, receipt, visibility_timeout_ms };
         Ok(client.send_within(extend, within).await?.is_success)
@@ -47,7 +48,8 @@ async fn keep(client: &Client, name: &Key, receipt: &Receipt) -> String {
 
 /// Does a job, and tells the queue how it went.
 async fn work(client: &Client, name: &Key, taken: &Delivered) -> Result<(), ApiError> {
-    let (id, receipt) = (taken.item.item_id, &taken.receipt);
+    let id = taken.item.item_id;
+    let receipt = &taken.receipt;
     let result = tokio::select! {
         result = count_words(&taken.item.payload) => result,
         why = keep(client, name, receipt) => {
@@ -55,7 +57,8 @@ async fn work(client: &Client, name: &Key, taken: &Delivered) -> Result<(), ApiE
             return Ok(());
         }
     };
-    let (name, receipt) = (name.clone(), receipt.clone());
+    let name = name.clone();
+    let receipt = receipt.clone();
     match result {
         Ok(words) => {
             println!("job {id} has {words} words");
@@ -63,7 +66,9 @@ async fn work(client: &Client, name: &Key, taken: &Delivered) -> Result<(), ApiE
         }
         Err(error) => {
             println!("job {id} failed: {error}");
-            let (verdict, delay_ms, error) = (Verdict::Retry, 1_000, Some(error));
+            let verdict = Verdict::Retry;
+            let delay_ms = 1_000;
+            let error = Some(error);
             client.send(QueueNack { name, receipt, verdict, delay_ms, error }).await?;
         }
     }
@@ -90,7 +95,8 @@ async fn work_forever(client: &Client, name: &Key) -> Result<(), ApiError> {
 async fn main() -> Result<(), Box<dyn Error>> {
     let ticket = read_local_ticket()?.ok_or("no cluster runs here. Start one: aspen-node dev")?;
     let client = Client::connect(&ticket, ClientOptions::default())?;
-    let (name, mut arguments): (Key, _) = (QUEUE.parse()?, std::env::args().skip(1));
+    let name: Key = QUEUE.parse()?;
+    let mut arguments = std::env::args().skip(1);
     match arguments.next().as_deref() {
         Some("add") => {
             let items = arguments.map(NewItem::new).collect();

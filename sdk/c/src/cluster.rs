@@ -66,7 +66,8 @@ pub unsafe extern "C" fn net_connect(
 }
 
 fn entry_of(mut fields: Fields) -> net_entry {
-    let (key, value) = (fields.text(), fields.data());
+    let key = fields.text();
+    let value = fields.data();
     net_entry { change: net_change::NET_SET, key, value, revision: fields.number() }
 }
 
@@ -155,9 +156,10 @@ pub unsafe extern "C" fn net_compare_and_swap(
         // SAFETY: see the rules for pointers in the header.
         let (was_set, key, expected, value) = unsafe {
             let was_set = out(was_set, "was_set")?;
-            let expected = match expected.is_null() && expected_len == 0 {
-                true => Value::Null,
-                false => bytes(expected, expected_len, "expected")?.into(),
+            let expected = if expected.is_null() && expected_len == 0 {
+                Value::Null
+            } else {
+                bytes(expected, expected_len, "expected")?.into()
             };
             (was_set, text(key, "key")?, expected, bytes(value, value_len, "value")?)
         };

@@ -235,9 +235,10 @@ pub unsafe extern "C" fn net_call(
         // SAFETY: see the rules for pointers in the header.
         let (response, service, method, request) = unsafe {
             let response = out(response, "response")?;
-            let request = match request.is_null() {
-                true => Bytes::from_static(b"null"),
-                false => json(request, "request")?,
+            let request = if request.is_null() {
+                Bytes::from_static(b"null")
+            } else {
+                json(request, "request")?
             };
             (response, text(service, "service")?, text(method, "method")?, request)
         };

@@ -110,8 +110,8 @@ impl Queue {
     pub(crate) fn close(&self) {
         let mut state = self.state();
         state.is_closed = true;
-        let (messages, running) =
-            (std::mem::take(&mut state.messages), std::mem::take(&mut state.running));
+        let messages = std::mem::take(&mut state.messages);
+        let running = std::mem::take(&mut state.running);
         drop(state);
         self.changed.notify_all();
         running.into_values().for_each(|task| task.abort());
@@ -198,7 +198,8 @@ impl Drop for Asked {
 
 impl net_sdk::Function for Function {
     fn call(&self, arguments: Vec<Value>) -> Work {
-        let (queue, number) = (self.queue.clone(), self.number);
+        let queue = self.queue.clone();
+        let number = self.number;
         Box::pin(async move {
             let (reply, answer) = Reply::new();
             let asked = Asked { queue, call: handles::add(Entry::Call(reply)) };

@@ -114,8 +114,8 @@ impl net_sdk::Function for Function {
             let thread = std::thread::Builder::new().name("net-mesh-call".to_owned());
             let started = thread.spawn(move || {
                 let _place = place;
-                let (request, caller) =
-                    (c_text(&String::from_utf8_lossy(&request)), c_text(&caller));
+                let request = c_text(&String::from_utf8_lossy(&request));
+                let caller = c_text(&caller);
                 if let Some(function) = handler.function {
                     // SAFETY: the program says what its function does.
                     unsafe { function(handler.context, number, request.as_ptr(), caller.as_ptr()) };

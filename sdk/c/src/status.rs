@@ -111,7 +111,9 @@ pub(crate) fn c_text(text: &str) -> CString {
 
 fn fail(error: &Error) -> net_status {
     let status = status_of(error.kind);
-    let (message, hint, code) = (c_text(&error.message), c_text(&error.hint), c_text(&error.code));
+    let message = c_text(&error.message);
+    let hint = c_text(&error.hint);
+    let code = c_text(&error.code);
     let last = Last { status, message, hint, code };
     // A thread that is ending has no last error.
     let _ = LAST.try_with(|slot| slot.replace(Some(last)));
@@ -134,7 +136,9 @@ pub extern "C" fn net_last_error() -> net_error {
     let found = LAST.try_with(|last| {
         let last = last.borrow();
         let last = last.as_ref()?;
-        let (message, hint, code) = (last.message.as_ptr(), last.hint.as_ptr(), last.code.as_ptr());
+        let message = last.message.as_ptr();
+        let hint = last.hint.as_ptr();
+        let code = last.code.as_ptr();
         Some(net_error { status: last.status, message, hint, code })
     });
     let none = || {

@@ -42,9 +42,10 @@ pub(crate) struct Function {
 impl Function {
     #[new]
     fn new(py: Python<'_>, answer: Py<PyAny>, on_event_loop: bool) -> PyResult<Self> {
-        let place = match on_event_loop {
-            true => Executor::Loop(Inbox::current(py)?.1),
-            false => Executor::Thread(Courier::current()?),
+        let place = if on_event_loop {
+            Executor::Loop(Inbox::current(py)?.1)
+        } else {
+            Executor::Thread(Courier::current()?)
         };
         Ok(Self { place, answer: Arc::new(answer) })
     }
@@ -116,7 +117,8 @@ fn begin(
 impl net_sdk::Function for Function {
     fn call(&self, arguments: Vec<Value>) -> Work {
         let (sender, result) = oneshot::channel();
-        let (place, answer) = (self.place.clone(), self.answer.clone());
+        let place = self.place.clone();
+        let answer = self.answer.clone();
         Box::pin(async move {
             let task = Task::default();
             let started = task.clone();

@@ -106,8 +106,8 @@ impl Inbox {
         let failed = |error| PyRuntimeError::new_err(format!("cannot make a socket: {error}"));
         let (wakes, woken) = UnixStream::pair().map_err(failed)?;
         wakes.set_nonblocking(true).and_then(|()| woken.set_nonblocking(true)).map_err(failed)?;
-        let (inbox, socket) =
-            (Arc::new(Self { jobs: Mutex::new(Some(Vec::new())), wakes }), woken.as_raw_fd());
+        let inbox = Arc::new(Self { jobs: Mutex::new(Some(Vec::new())), wakes });
+        let socket = woken.as_raw_fd();
         let drain = Drain { inbox: inbox.clone(), woken, process: std::process::id() };
         event_loop.call_method1("add_reader", (socket, drain))?;
         all.set_item(event_loop, Kept(inbox.clone()))?;

@@ -89,7 +89,8 @@ impl Object {
         operation: &str,
         arguments: &Bound<'py, PyTuple>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (runtime, mut work) = (runtime::handle()?, self.begin(operation, arguments)?);
+        let runtime = runtime::handle()?;
+        let mut work = self.begin(operation, arguments)?;
         let begun = py.detach(|| {
             let _runtime = runtime.enter();
             let mut context = Context::from_waker(Waker::noop());
@@ -111,7 +112,8 @@ impl Object {
         operation: &str,
         arguments: &Bound<'py, PyTuple>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (runtime, work) = (runtime::handle()?, self.begin(operation, arguments)?);
+        let runtime = runtime::handle()?;
+        let work = self.begin(operation, arguments)?;
         let mut work = AssertUnwindSafe(work).catch_unwind();
         loop {
             let waited = py.detach(|| {

@@ -88,7 +88,8 @@ impl Payloads {
     fn new(values: &Bound<'_, PyAny>) -> PyResult<Self> {
         let values = values.try_iter()?.collect::<PyResult<Vec<_>>>()?;
         // One piece of memory for all of them.
-        let (mut all, mut ends) = (Vec::new(), Vec::with_capacity(values.len()));
+        let mut all = Vec::new();
+        let mut ends = Vec::with_capacity(values.len());
         for value in &values {
             if let Ok(bytes) = value.cast::<PyBytes>() {
                 all.extend_from_slice(bytes.as_bytes());
@@ -97,7 +98,8 @@ impl Payloads {
             }
             ends.push(all.len());
         }
-        let (all, mut start) = (Bytes::from(all), 0);
+        let all = Bytes::from(all);
+        let mut start = 0;
         let payload = |end| Value::Bytes(all.slice(std::mem::replace(&mut start, end)..end));
         Ok(Self(Value::List(ends.into_iter().map(payload).collect())))
     }

@@ -75,11 +75,12 @@ fn require_finite(call: &mut Expr) -> bool {
 
 pub(super) fn ensure_finite(values: &ArrayRef) -> Result<()> {
     let mut floats = values.as_primitive_opt::<Float64Type>().into_iter().flatten().flatten();
-    match floats.all(|float| float.abs() <= MAX_OF_STATISTICS) {
-        true => Ok(()),
-        false => refuse(
+    if floats.all(|float| float.abs() <= MAX_OF_STATISTICS) {
+        Ok(())
+    } else {
+        refuse(
             "a variance, correlation or regression of NaN or of a value beyond 1e70. Use nullif or WHERE",
-        ),
+        )
     }
 }
 
@@ -121,7 +122,9 @@ impl AggregateUDFImpl for Plain {
 
     fn create_sliding_accumulator(&self, call: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let AccumulatorArgs { return_field, ignore_nulls, is_reversed, is_distinct, .. } = call;
-        let (inner, schema, name) = (self.inner.clone(), call.schema.clone(), call.name.to_owned());
+        let inner = self.inner.clone();
+        let schema = call.schema.clone();
+        let name = call.name.to_owned();
         let lists = (call.order_bys.to_vec(), call.exprs.to_vec(), call.expr_fields.to_vec());
         let begin = move || {
             inner.accumulator(AccumulatorArgs {

@@ -65,9 +65,10 @@ pub(super) fn ensure_not_ordered(node: &LogicalPlan) -> Result<()> {
         }
         _ => false,
     };
-    match is_key || has(node, |value, inputs| Ok(has_parts(ordered_by(value), inputs)))? {
-        true => refuse("sorting or comparing arrays and rows by size. Use their parts"),
-        false => Ok(()),
+    if is_key || has(node, |value, inputs| Ok(has_parts(ordered_by(value), inputs)))? {
+        refuse("sorting or comparing arrays and rows by size. Use their parts")
+    } else {
+        Ok(())
     }
 }
 
@@ -120,10 +121,11 @@ fn ensure_supported(expression: &Expr, inputs: &DFSchema) -> Result<()> {
         _ => false,
     };
     // A list of lists behaves unlike an array with two dimensions.
-    match may_nest
+    if may_nest
         && matches!(expression.get_type(inputs)?, DataType::List(it) if is_array(it.data_type()))
     {
-        true => refuse("an array with several dimensions"),
-        false => Ok(()),
+        refuse("an array with several dimensions")
+    } else {
+        Ok(())
     }
 }

@@ -107,7 +107,8 @@ pub(super) fn retype(node: LogicalPlan) -> Result<LogicalPlan> {
 fn has_wrong_kind(step: &LogicalPlan) -> bool {
     let LogicalPlan::Projection(Projection { schema, input, .. }) = step else { return false };
     schema.fields().iter().zip(input.schema().fields()).any(|(to, from)| {
-        let (to, from) = (to.data_type(), from.data_type());
+        let to = to.data_type();
+        let from = from.data_type();
         to.is_integer() && (from.is_floating() || from.is_decimal())
             || to.is_string() && !from.is_string()
     })

@@ -60,16 +60,18 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
     else {
         return Ok(Transformed::no(expression));
     };
-    let (from, to) = (expr.get_type(inputs)?, field.data_type());
+    let from = expr.get_type(inputs)?;
+    let to = field.data_type();
     if from.is_string() && to.is_binary() {
         **expr = Check::Bytes.of([std::mem::take(&mut **expr)]);
         return Ok(Transformed::yes(expression));
     }
     let is_mixed =
         |one, other| holds(one, DataType::is_binary) && holds(other, DataType::is_string);
-    match is_mixed(&from, to) || is_mixed(to, &from) {
-        true => refuse("bytes at a place for a text. Use encode(.., 'hex')"),
-        false => Ok(Transformed::no(expression)),
+    if is_mixed(&from, to) || is_mixed(to, &from) {
+        refuse("bytes at a place for a text. Use encode(.., 'hex')")
+    } else {
+        Ok(Transformed::no(expression))
     }
 }
 
@@ -88,7 +90,8 @@ fn parse(text: &str) -> Option<Vec<u8>> {
     if let Some(digits) = text.strip_prefix(r"\x") {
         return data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     }
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+    let mut bytes = Vec::new();
+    let mut rest = text.as_bytes();
     loop {
         let (byte, length) = match *rest {
             [] => return Some(bytes),

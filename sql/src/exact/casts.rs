@@ -35,9 +35,12 @@ pub(super) fn as_numeric(expression: Expr) -> Transformed<Expr> {
 /// Runs before DataFusion adds its casts.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     // Ranks and lengths are unsigned. Beside another integer they would become numerics, and divide like those.
-    let sign = |value: Expr| match value.get_type(inputs)?.is_unsigned_integer() {
-        true if value.as_literal().is_none() => Ok(Transformed::yes(cast(value, DataType::Int64))),
-        _ => Ok(Transformed::no(value)),
+    let sign = |value: Expr| {
+        if value.get_type(inputs)?.is_unsigned_integer() && value.as_literal().is_none() {
+            Ok(Transformed::yes(cast(value, DataType::Int64)))
+        } else {
+            Ok(Transformed::no(value))
+        }
     };
     match &mut expression {
         Expr::BinaryExpr(both) if both.op.is_numerical_operators() => {
@@ -63,7 +66,8 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field })
             if holds(field.data_type(), DataType::is_numeric) =>
         {
-            let (from, to) = (expr.get_type(inputs)?, field.data_type());
+            let from = expr.get_type(inputs)?;
+            let to = field.data_type();
             if may_round(&from, to) {
                 // The mark of a user's cast.
                 **expr = Check::Digits.of([(**expr).clone()]);
@@ -135,7 +139,8 @@ fn prepare_rounding(arguments: &mut [Expr], inputs: &DFSchema) -> Result<()> {
 
 /// Reads constant texts among numbers as numbers. DataFusion would turn the numbers into texts.
 fn read_texts(Case { when_then_expr, else_expr, .. }: &mut Case, inputs: &DFSchema) -> Result<()> {
-    let (mut texts, mut number) = (Vec::new(), None);
+    let mut texts = Vec::new();
+    let mut number = None;
     for result in when_then_expr.iter_mut().map(|(_, result)| result).chain(else_expr) {
         match result.get_type(inputs)? {
             of if of.is_numeric() => number = Some(of),

@@ -27,9 +27,10 @@ pub(super) fn ensure_not_compared(node: &LogicalPlan) -> Result<()> {
         }
         _ => false,
     };
-    match is_key || has(node, takes_field)? {
-        true => refuse("this use of the result of ->. Use ->>, or cast it at once"),
-        false => Ok(()),
+    if is_key || has(node, takes_field)? {
+        refuse("this use of the result of ->. Use ->>, or cast it at once")
+    } else {
+        Ok(())
     }
 }
 
@@ -60,9 +61,12 @@ fn takes_field(value: &Expr, inputs: &DFSchema) -> Result<bool> {
         Expr::AggregateFunction(call) => call.func.name() == "count" && !call.params.distinct,
         _ => false,
     };
-    let search = |operand| match !is_allowed && has_field([operand], inputs) {
-        true => Ok(TreeNodeRecursion::Stop),
-        false => Ok(TreeNodeRecursion::Continue),
+    let search = |operand| {
+        if !is_allowed && has_field([operand], inputs) {
+            Ok(TreeNodeRecursion::Stop)
+        } else {
+            Ok(TreeNodeRecursion::Continue)
+        }
     };
     Ok(value.apply_children(search)? == TreeNodeRecursion::Stop)
 }

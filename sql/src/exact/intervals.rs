@@ -41,12 +41,11 @@ pub(super) fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         Expr::InList(test) => &test.expr,
         _ => return check_call(expression, inputs),
     };
-    match is_interval(compared, inputs)? {
-        true => expression.map_children(|it| Ok(Transformed::yes(Check::Length.of([it])))),
+    if is_interval(compared, inputs)? {
+        expression.map_children(|it| Ok(Transformed::yes(Check::Length.of([it]))))
+    } else {
         // Those within an array or row.
-        false => {
-            ensure_none([&**compared].into_iter(), inputs).map(|()| Transformed::no(expression))
-        }
+        ensure_none([&**compared].into_iter(), inputs).map(|()| Transformed::no(expression))
     }
 }
 
@@ -118,10 +117,11 @@ pub(super) fn ensure_no_key(node: &LogicalPlan) -> Result<()> {
 
 fn ensure_none<'e>(mut values: impl Iterator<Item = &'e Expr>, inputs: &DFSchema) -> Result<()> {
     let is_interval = |of: &DataType| matches!(of, DataType::Interval(_));
-    values.try_for_each(|value| match holds(&value.get_type(inputs)?, is_interval) {
-        true => {
+    values.try_for_each(|value| {
+        if holds(&value.get_type(inputs)?, is_interval) {
             refuse("this use of intervals that may have days or months. Use extract(epoch FROM ..)")
+        } else {
+            Ok(())
         }
-        false => Ok(()),
     })
 }

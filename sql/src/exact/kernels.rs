@@ -59,15 +59,17 @@ fn ensure_known_years(times: &ArrayRef, ticks_per_day: i64) -> Result<(), ArrowE
     let is_known = |tick: i64| {
         tick != i64::MIN && tick != i64::MAX && DAYS.contains(&tick.div_euclid(ticks_per_day))
     };
-    match ticks.as_primitive::<Int64Type>().iter().flatten().all(is_known) {
-        true => Ok(()),
-        false => Err(ArrowError::ArithmeticOverflow("time".into())),
+    if ticks.as_primitive::<Int64Type>().iter().flatten().all(is_known) {
+        Ok(())
+    } else {
+        Err(ArrowError::ArithmeticOverflow("time".into()))
     }
 }
 
 /// Fails if a cast to the type would round a value.
 pub(super) fn ensure_fits(values: &ArrayRef, to: &DataType) -> Result<()> {
-    let (from, cast) = (values.data_type(), |array, to| cast_with_options(array, to, &STRICT));
+    let from = values.data_type();
+    let cast = |array, to| cast_with_options(array, to, &STRICT);
     let most = match *to {
         _ if from == to || from.is_integer() && *to != DataType::Float64 => return Ok(()),
         DataType::List(ref element) if let Some(lists) = values.as_list_opt::<i32>() => {
@@ -118,13 +120,14 @@ pub(super) fn plain(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 pub(super) fn logarithm(bases: &ArrayRef, values: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let [bases, values] =
         [bases, values].map(|it| cast_with_options(it, &DataType::Float64, &STRICT));
-    let (bases, values) = (bases?, values?);
+    let bases = bases?;
+    let values = values?;
     let logarithm = |base: f64, value: f64| {
         let near = value.log10() / base.log10();
         if near.is_finite() && base.powf(near.round()) == value { near.round() } else { near }
     };
-    let (bases, values) =
-        (bases.as_primitive::<Float64Type>(), values.as_primitive::<Float64Type>());
+    let bases = bases.as_primitive::<Float64Type>();
+    let values = values.as_primitive::<Float64Type>();
     Ok(Arc::new(binary::<_, _, _, Float64Type>(bases, values, logarithm)?))
 }
 

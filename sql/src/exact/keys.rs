@@ -15,9 +15,10 @@ use crate::subqueries::{inner_operand, reads_outer_row};
 /// Runs after all other rules, which add calls and casts.
 pub(super) fn compute_first(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let groups = matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_));
-    match groups && reads_outer_row(&node) {
-        true => node.transform_up(of_correlation)?.transform_data(of_sorts),
-        false => of_sorts(node),
+    if groups && reads_outer_row(&node) {
+        node.transform_up(of_correlation)?.transform_data(of_sorts)
+    } else {
+        of_sorts(node)
     }
 }
 

@@ -20,8 +20,9 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             if let ("array_has", [list, value]) = (call.name(), &call.args[..])
                 && let DataType::List(element) = list.get_type(inputs)? =>
         {
-            let (of, element, mut value) =
-                (value.get_type(inputs)?, element.data_type(), value.clone());
+            let of = value.get_type(inputs)?;
+            let element = element.data_type();
+            let mut value = value.clone();
             add_room(&mut value, inputs)?;
             let is_found =
                 search((list, element), (&value, &of)).or(Check::Unknown.of([list.clone()]));

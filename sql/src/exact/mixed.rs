@@ -33,7 +33,8 @@ fn give_way(value: &mut Expr, inputs: &DFSchema) -> Result<bool> {
 
 /// Lets a float win among values that get a common type; whether one of them has changed.
 fn unify(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
-    let (mut has_float, mut has_changed) = (false, false);
+    let mut has_float = false;
+    let mut has_changed = false;
     for value in &values {
         has_float |= value.get_type(inputs)?.is_floating();
     }

@@ -99,14 +99,12 @@ impl ScalarUDFImpl for Search {
         let fits = |(of, to): (&DataType, &DataType)| {
             !of.is_numeric() || of.is_integer() && to.is_integer()
         };
-        match (2 + required..=wanted.len()).contains(&types.len())
+        if (2 + required..=wanted.len()).contains(&types.len())
             && types.iter().zip(&wanted).all(fits)
         {
-            true => Ok(wanted),
-            false => refuse(&format!(
-                "these arguments. Write {name}(text, pattern, {})",
-                rest.join(", ")
-            )),
+            Ok(wanted)
+        } else {
+            refuse(&format!("these arguments. Write {name}(text, pattern, {})", rest.join(", ")))
         }
     }
 
@@ -122,7 +120,8 @@ impl ScalarUDFImpl for Search {
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let columns: Vec<_> =
             call.args.iter().map(|it| it.to_array(call.number_rows)).collect::<Result<_>>()?;
-        let (null, mut known) = (ScalarValue::try_from(call.return_type())?, Patterns::new());
+        let null = ScalarValue::try_from(call.return_type())?;
+        let mut known = Patterns::new();
         let mut results = Vec::with_capacity(call.number_rows);
         for at in 0..call.number_rows {
             let row = Row { kind: self.0, columns: &columns, at };
@@ -200,7 +199,8 @@ impl<'a> Row<'a> {
                 ScalarValue::List(ScalarValue::new_list_nullable(&groups, &DataType::Utf8))
             }
             Kind::Replace => {
-                let (mut result, mut done) = (String::new(), 0);
+                let mut result = String::new();
+                let mut done = 0;
                 for found in
                     matches.take(if self.text("flags").contains('g') { usize::MAX } else { 1 })
                 {
@@ -215,7 +215,8 @@ impl<'a> Row<'a> {
 
     /// Writes the replacement, in which `\1` to `\9` are groups, `\&` is the match, and `\\` is a backslash.
     fn expand(&self, pattern: &Pattern, found: Range<usize>, result: &mut String) {
-        let (text, mut letters) = (self.text("text"), self.text("replacement").chars().peekable());
+        let text = self.text("text");
+        let mut letters = self.text("replacement").chars().peekable();
         let groups = LazyCell::new(|| pattern.groups(text, found.clone()));
         while let Some(letter) = letters.next() {
             match letters.next_if(|next| letter == '\\' && matches!(next, '1'..='9' | '&' | '\\')) {
@@ -238,9 +239,10 @@ fn matches(
 ) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         let found = pattern.find(text, next?)?;
-        next = match found.is_empty() {
-            true => text[found.end..].chars().next().map(|it| found.end + it.len_utf8()),
-            false => Some(found.end),
+        next = if found.is_empty() {
+            text[found.end..].chars().next().map(|it| found.end + it.len_utf8())
+        } else {
+            Some(found.end)
         };
         Some(found)
     })

@@ -79,7 +79,8 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
 
 /// `None` unless the quotient is a numeric.
 fn divide(dividend: &Expr, divisor: &Expr, inputs: &DFSchema) -> Result<Option<Expr>> {
-    let (left, right) = (dividend.get_type(inputs)?, divisor.get_type(inputs)?);
+    let left = dividend.get_type(inputs)?;
+    let right = divisor.get_type(inputs)?;
     let (true, Some((whole, scale)), Some((whole_below, scale_below))) =
         (left.is_decimal() || right.is_decimal(), digits(&left), digits(&right))
     else {
@@ -108,8 +109,8 @@ pub(super) fn compute(
     let divide = |(dividend, divisor): (i256, i256)| {
         let dividend =
             factor.and_then(|it| it.checked_mul(dividend)).ok_or_else(|| overflow(to))?;
-        let (quotient, rest) =
-            (dividend.div_checked(divisor)?, dividend.mod_checked(divisor)?.wrapping_abs());
+        let quotient = dividend.div_checked(divisor)?;
+        let rest = dividend.mod_checked(divisor)?.wrapping_abs();
         if rest != i256::ZERO && quotient.wrapping_abs() < MIN_ROUNDED.into() {
             return fail(
                 ErrorKind::Invalid,

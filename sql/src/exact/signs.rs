@@ -48,9 +48,10 @@ pub(super) fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         Expr::ScalarFunction(_) => true,
         _ => false,
     };
-    Ok(match may_be_signed && holds(&expression.get_type(inputs)?, DataType::is_floating) {
-        true => Transformed::yes(Check::Unsigned.of([expression])),
-        false => Transformed::no(expression),
+    Ok(if may_be_signed && holds(&expression.get_type(inputs)?, DataType::is_floating) {
+        Transformed::yes(Check::Unsigned.of([expression]))
+    } else {
+        Transformed::no(expression)
     })
 }
 
@@ -60,13 +61,13 @@ pub(super) fn check_results(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     if !schema.fields().iter().any(|field| field.data_type().is_floating()) {
         return Ok(Transformed::no(node));
     }
-    let columns =
-        schema.iter().map(|column @ (table, field)| match field.data_type().is_floating() {
-            true => {
-                Check::Unsigned.of([column.into()]).alias_qualified(table.cloned(), field.name())
-            }
-            false => column.into(),
-        });
+    let columns = schema.iter().map(|column @ (table, field)| {
+        if field.data_type().is_floating() {
+            Check::Unsigned.of([column.into()]).alias_qualified(table.cloned(), field.name())
+        } else {
+            column.into()
+        }
+    });
     let step = Projection::try_new(columns.collect(), Arc::new(node))?;
     Ok(Transformed::yes(LogicalPlan::Projection(step)))
 }

@@ -25,11 +25,12 @@ pub(super) fn widen(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let node = node.data.recompute_schema()?;
     let columns = node.schema().iter().zip(promised.fields()).map(|(column, promised)| {
         let (table, field) = column;
-        match field.data_type() == promised.data_type() {
-            true => column.into(),
-            false => narrowing(field.data_type(), promised.data_type().clone())
+        if field.data_type() == promised.data_type() {
+            column.into()
+        } else {
+            narrowing(field.data_type(), promised.data_type().clone())
                 .call(vec![column.into()])
-                .alias_qualified(table.cloned(), field.name()),
+                .alias_qualified(table.cloned(), field.name())
         }
     });
     let narrowed = Projection::try_new(columns.collect(), Arc::new(node.clone()))?;

@@ -60,9 +60,12 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
 }
 
 fn ensure_flat(values: &[Expr], inputs: &DFSchema) -> Result<()> {
-    values.iter().try_for_each(|value| match value.get_type(inputs)?.is_nested() {
-        true => refuse("an array, a row or the result of -> in concat. Use array_to_string or ->>"),
-        false => Ok(()),
+    values.iter().try_for_each(|value| {
+        if value.get_type(inputs)?.is_nested() {
+            refuse("an array, a row or the result of -> in concat. Use array_to_string or ->>")
+        } else {
+            Ok(())
+        }
     })
 }
 

@@ -149,9 +149,12 @@ fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {
         DataType::Interval(_) if is_epoch => Check::Years.of([time.clone()]),
         _ => time.clone(),
     };
-    let nanoseconds = |time| match is_span(&of) {
-        true => Check::Nanoseconds.of([time]),
-        false => date_part(lit("nanosecond"), time),
+    let nanoseconds = |time| {
+        if is_span(&of) {
+            Check::Nanoseconds.of([time])
+        } else {
+            date_part(lit("nanosecond"), time)
+        }
     };
     let float = |value| cast(value, DataType::Float64);
     Ok(match unit.parse() {
@@ -184,20 +187,26 @@ pub(super) fn ensure_no_split_sum(node: &LogicalPlan) -> Result<()> {
         let is_duration = |it: &Expr| matches!(it.get_type(inputs), Ok(DataType::Duration(_)));
         Ok(addend.is_some_and(is_duration) && is_duration(value))
     };
-    let search = |step: &LogicalPlan| match has(step, splits)? {
-        true => Ok(TreeNodeRecursion::Stop),
-        false => Ok(TreeNodeRecursion::Continue),
+    let search = |step: &LogicalPlan| {
+        if has(step, splits)? {
+            Ok(TreeNodeRecursion::Stop)
+        } else {
+            Ok(TreeNodeRecursion::Continue)
+        }
     };
     let found =
         if passes_down(node)? { node.apply_with_subqueries(search)? } else { search(node)? };
     if found != TreeNodeRecursion::Stop {
         return Ok(());
     }
-    let ensure = |step: &LogicalPlan| match has(step, adds)? {
-        true => refuse(
-            "a part of an interval, such as its hours, beside a sum or average of time differences. Use extract(epoch FROM ..) / 3600",
-        ),
-        false => Ok(TreeNodeRecursion::Continue),
+    let ensure = |step: &LogicalPlan| {
+        if has(step, adds)? {
+            refuse(
+                "a part of an interval, such as its hours, beside a sum or average of time differences. Use extract(epoch FROM ..) / 3600",
+            )
+        } else {
+            Ok(TreeNodeRecursion::Continue)
+        }
     };
     node.apply_with_subqueries(ensure).map(drop)
 }

@@ -47,15 +47,14 @@ pub(crate) fn compute_once(plan: LogicalPlan, written: usize) -> Result<LogicalP
     }
     let mut found = 0;
     let plan = plan.transform_up_with_subqueries(|step| extract(step, &mut found)).data()?;
-    match found == written {
-        true => Ok(plan),
-        false => refuse(COPIED),
-    }
+    if found == written { Ok(plan) } else { refuse(COPIED) }
 }
 
 /// The numbers in the names keep DataFusion from merging two subqueries.
 fn extract(step: LogicalPlan, found: &mut usize) -> Rewritten<LogicalPlan> {
-    let (names, mut calls, mut fences) = (NamePreserver::new(&step), Vec::new(), Vec::new());
+    let names = NamePreserver::new(&step);
+    let mut calls = Vec::new();
+    let mut fences = Vec::new();
     let mut replace = |call: Expr| {
         if !call.is_volatile_node() {
             return Ok(Transformed::no(call));

@@ -32,10 +32,12 @@ pub(super) fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let has_distance = |value: &Expr, _: &DFSchema| {
         Ok(matches!(value, Expr::WindowFunction(call) if distances(&call.params).next().is_some()))
     };
-    match matches!(node, LogicalPlan::Window(_)) && has(&node, has_distance)? {
-        true => rewrite(node, widen_order),
-        false if matches!(node, LogicalPlan::Window(_)) => rewrite(node, count_durations),
-        false => Ok(Transformed::no(node)),
+    if matches!(node, LogicalPlan::Window(_)) && has(&node, has_distance)? {
+        rewrite(node, widen_order)
+    } else if matches!(node, LogicalPlan::Window(_)) {
+        rewrite(node, count_durations)
+    } else {
+        Ok(Transformed::no(node))
     }
 }
 
@@ -88,7 +90,8 @@ pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Ex
         if let [written] = default
             && let Some(default) = constant(written)?
         {
-            let (of, own) = (value.get_type(inputs)?, written.get_type(inputs)?);
+            let of = value.get_type(inputs)?;
+            let own = written.get_type(inputs)?;
             // PostgreSQL has an `int` for it.
             let is_small =
                 of.is_integer() && matches!(written.as_literal(), Some(ScalarValue::Int64(_)));

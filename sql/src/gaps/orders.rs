@@ -112,9 +112,10 @@ fn hide_integer(item: &mut SelectItem) {
 
 /// `+1` is a constant in PostgreSQL.
 fn ensure_no_plus(key: &Expr) -> ControlFlow<&'static str> {
-    match number_in(key).is_some() && key.to_string().contains('+') {
-        true => Break("a plus sign before a position. Leave it out"),
-        false => Continue(()),
+    if number_in(key).is_some() && key.to_string().contains('+') {
+        Break("a plus sign before a position. Leave it out")
+    } else {
+        Continue(())
     }
 }
 
@@ -125,9 +126,10 @@ pub(super) fn check_call(expression: &Expr) -> ControlFlow<&'static str> {
         return Continue(());
     };
     let has_number = |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(keys) if keys.iter().any(|key| number_in(&key.expr).is_some()));
-    match list.clauses.iter().any(has_number) {
-        true => Break("a number in the ORDER BY of an aggregate. Write the column"),
-        false => Continue(()),
+    if list.clauses.iter().any(has_number) {
+        Break("a number in the ORDER BY of an aggregate. Write the column")
+    } else {
+        Continue(())
     }
 }
 
@@ -232,9 +234,12 @@ pub(super) fn new_name(item: &SelectItem) -> Option<String> {
 
 /// Whether a key is more than a plain name, and has one of the names.
 fn reads_any(key: &Expr, names: &[String]) -> bool {
-    let search = |value: &Expr| match column(value).is_some_and(|name| names.contains(&name)) {
-        true => Break(()),
-        false => Continue(()),
+    let search = |value: &Expr| {
+        if column(value).is_some_and(|name| names.contains(&name)) {
+            Break(())
+        } else {
+            Continue(())
+        }
     };
     bare_name(key).is_none() && visit_expressions(key, search).is_break()
 }

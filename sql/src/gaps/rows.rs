@@ -66,7 +66,8 @@ fn join(mut tests: Vec<Expr>, op: &BinaryOperator) -> Option<Expr> {
 }
 
 fn compare(left: &Expr, op: &BinaryOperator, right: &Expr) -> Option<Expr> {
-    let (left, right) = (fields(left)?, fields(right)?);
+    let left = fields(left)?;
+    let right = fields(right)?;
     let is_flat = left.iter().chain(&right).all(|field| fields(field).is_none());
     if left.len() != right.len() || left.len() > MAX_FIELDS || !is_flat {
         return None;

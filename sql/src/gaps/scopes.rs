@@ -15,9 +15,10 @@ pub(super) fn check_inner(query: &Query) -> ControlFlow<&'static str> {
     check_body(&query.body)?;
     let tables = query.with.as_ref().map_or(&[][..], |with| &with.cte_tables);
     // DataFusion drops it, but in PostgreSQL its aggregates may group the outer query.
-    match tables.iter().enumerate().all(|(at, it)| is_read(it, &tables[at + 1..], &query.body)) {
-        true => Continue(()),
-        false => Break("a WITH query that its subquery does not read. Leave it out"),
+    if tables.iter().enumerate().all(|(at, it)| is_read(it, &tables[at + 1..], &query.body)) {
+        Continue(())
+    } else {
+        Break("a WITH query that its subquery does not read. Leave it out")
     }
 }
 

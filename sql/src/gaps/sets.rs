@@ -29,11 +29,12 @@ pub(super) fn check(select: &Select) -> ControlFlow<&'static str> {
         return Continue(());
     }
     visit_expressions(&select.projection, |value| {
-        match calls(value, &ARRAY_FUNCTIONS) || calls(value, &["unnest"]) {
-            true => Break(
+        if calls(value, &ARRAY_FUNCTIONS) || calls(value, &["unnest"]) {
+            Break(
                 "DISTINCT ON beside a function that gives several rows. Put one of them into a subquery",
-            ),
-            false => Continue(()),
+            )
+        } else {
+            Continue(())
         }
     })
 }

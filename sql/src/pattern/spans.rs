@@ -74,7 +74,8 @@ impl<'t> Text<'t> {
 
     /// Where the last round starts, whose groups count. `None` if there is no round.
     fn last_round(&self, repeat: &Repeat, greed: Option<Greed>) -> Option<usize> {
-        let (item, Range { mut start, end }) = (&*repeat.item, self.part.clone());
+        let item = &*repeat.item;
+        let Range { mut start, end } = self.part.clone();
         let less = |rounds| repeat.max.map(|max| max.saturating_sub(rounds));
         if repeat.min > 0 {
             let ends = self.repeat(item, (repeat.min - 1, less(1)), vec![start], Forward);

@@ -156,11 +156,10 @@ impl<'p> Parser<'p> {
         let min = self.take(4, u8::is_ascii_digit).parse().unwrap_or(u32::MAX);
         let is_range = self.eat(",");
         let max = if is_range { self.take(4, u8::is_ascii_digit).parse().ok() } else { Some(min) };
-        match self.eat("}") && (min..=MAX_COUNT).contains(&max.unwrap_or(min)) {
-            true => Ok((min, max, is_range)),
-            false => {
-                invalid(&format!("write a count as {{2}}, {{2,}} or {{2,5}}, up to {MAX_COUNT}"))
-            }
+        if self.eat("}") && (min..=MAX_COUNT).contains(&max.unwrap_or(min)) {
+            Ok((min, max, is_range))
+        } else {
+            invalid(&format!("write a count as {{2}}, {{2,}} or {{2,5}}, up to {MAX_COUNT}"))
         }
     }
 
@@ -202,11 +201,10 @@ impl<'p> Parser<'p> {
     }
 
     fn bound(&mut self) -> Result<char> {
-        match ["[.", "[=", "[:"].iter().any(|it| self.rest.starts_with(it)) {
-            true => {
-                refuse("[.x.], [=x=] and a class as the end of a range in a regular expression")
-            }
-            false => self.letter(),
+        if ["[.", "[=", "[:"].iter().any(|it| self.rest.starts_with(it)) {
+            refuse("[.x.], [=x=] and a class as the end of a range in a regular expression")
+        } else {
+            self.letter()
         }
     }
 

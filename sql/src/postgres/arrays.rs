@@ -111,7 +111,8 @@ fn bare(text: &str) -> Option<(Option<String>, &str)> {
 
 /// As [`bare`], after an opening quote.
 fn quoted(text: &str) -> Option<(Option<String>, &str)> {
-    let (mut letters, mut element) = (text.chars(), String::new());
+    let mut letters = text.chars();
+    let mut element = String::new();
     loop {
         match letters.next()? {
             '"' => return Some((Some(element), letters.as_str())),

@@ -192,11 +192,10 @@ fn ensure_short_intervals(portal: &Portal<Prepared>, at: usize, of: &Type) -> Pg
         Type::INTERVAL_ARRAY => portal.parameter(at, of)?.unwrap_or_default(),
         _ => return Ok(()),
     };
-    match intervals.iter().flatten().all(|it| it.microseconds.checked_mul(1000).is_some()) {
-        true => Ok(()),
-        false => {
-            refuse("an interval with more than 292 years in hours. Write days").map_err(failed)
-        }
+    if intervals.iter().flatten().all(|it| it.microseconds.checked_mul(1000).is_some()) {
+        Ok(())
+    } else {
+        refuse("an interval with more than 292 years in hours. Write days").map_err(failed)
     }
 }
 

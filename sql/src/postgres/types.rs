@@ -195,15 +195,16 @@ pub(super) fn rows(
     let mut encoder = DataRowEncoder::new(formats.clone());
     Ok((0..batch.num_rows()).map(move |row| {
         for ((field, array), wire) in columns.iter().zip(formats.iter()) {
-            match array.is_null(row) {
+            if array.is_null(row) {
                 // The library would send a missing interval as zero.
-                true => encoder.encode_field_with_type_and_format(
+                encoder.encode_field_with_type_and_format(
                     &None::<&str>,
                     wire.datatype(),
                     wire.format(),
                     wire.format_options(),
-                )?,
-                false => encode_value(&mut encoder, array, row, field, wire)?,
+                )?
+            } else {
+                encode_value(&mut encoder, array, row, field, wire)?
             }
         }
         Ok(encoder.take_row())
@@ -217,7 +218,8 @@ pub(super) fn misfit<T>() -> Result<T> {
 
 fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<ArrayRef> {
     let strict = CastOptions { safe: false, ..CastOptions::default() };
-    let (from, cast) = (array.data_type(), |array, to| cast_with_options(array, to, &strict));
+    let from = array.data_type();
+    let cast = |array, to| cast_with_options(array, to, &strict);
     if to.is_decimal() && (from.is_decimal() || from.is_integer() || from.is_null()) {
         let texts = cast(array, &DataType::Utf8)?;
         let binary = || texts.as_string::<i32>().iter().map(|text| text.map(numeric::encode));

@@ -70,7 +70,8 @@ fn a_writer_that_lost_its_lock_replaces_nothing() {
 
 #[test]
 fn a_merge_applies_all_of_its_changes_or_fails() {
-    let (call, mut doc) = (start(), AutoCommit::new());
+    let call = start();
+    let mut doc = AutoCommit::new();
     doc.put(ROOT, "a", 1).unwrap();
     let base = doc.save();
     let [b, c] = ["b", "c"].map(|field| {

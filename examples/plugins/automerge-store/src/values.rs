@@ -49,7 +49,8 @@ fn read(doc: &AutoCommit, object: &ObjId, depth: usize) -> Result<Value> {
 /// Sets the value at a path, or removes it.
 pub fn edit(doc: &mut AutoCommit, path: &str, value: Option<&Value>) -> Result<()> {
     let absent = || invalid(format!("the document has no path {path:?}"));
-    let (mut steps, mut object) = (path.split('.'), ROOT);
+    let mut steps = path.split('.');
+    let mut object = ROOT;
     let last = steps.next_back().filter(|last| !last.is_empty()).ok_or_else(absent)?;
     for step in steps {
         match doc.get(&object, place(doc, &object, step).ok_or_else(absent)?) {

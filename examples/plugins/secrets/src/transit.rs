@@ -58,7 +58,8 @@ impl Material {
 
 impl Key {
     fn version(&self, number: usize) -> Result<&Material> {
-        let (first, last) = (self.min_version, self.versions.len());
+        let first = self.min_version;
+        let last = self.versions.len();
         let at = number.checked_sub(1).filter(|_| number >= first);
         at.and_then(|at| self.versions.get(at)).ok_or_else(|| {
             invalid(format!(
@@ -157,7 +158,8 @@ pub fn encrypt(Encrypt { name, plaintext, context }: Encrypt) -> Result<Value> {
     if plaintext.len() > MAX_PLAINTEXT_BYTES {
         return Err(too_large());
     }
-    let (key, nonce) = (Key::load(&name)?, random::<NONCE_BYTES>()?);
+    let key = Key::load(&name)?;
+    let nonce = random::<NONCE_BYTES>()?;
     let payload = Payload { msg: &plaintext, aad: &context };
     let sealed = key.newest()?.cipher().encrypt(&nonce.into(), payload).map_err(|_| too_large())?;
     count_encryption(&name)?;

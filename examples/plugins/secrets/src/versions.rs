@@ -61,7 +61,8 @@ pub struct Put {
 }
 
 pub fn put(Put { name, data, cas }: Put) -> Result<Value> {
-    let (data, now_ms) = (data.to_string(), host::current_time_ms()?);
+    let data = data.to_string();
+    let now_ms = host::current_time_ms()?;
     if data.len() > MAX_SECRET_BYTES {
         return Err(invalid(format!("a secret has at most {MAX_SECRET_BYTES} bytes")));
     }

@@ -154,7 +154,8 @@ impl Courier {
     /// All messages that wait, in one list.
     fn batch(self: &Arc<Self>, env: &Env) -> Result<sys::napi_value> {
         let messages = std::mem::take(&mut *lock(&self.messages));
-        let (mut batch, mut end) = (env.create_array(0)?, 0);
+        let mut batch = env.create_array(0)?;
+        let mut end = 0;
         for message in messages {
             let (kind, number, value) = match message {
                 Message::Done(number, result) => {

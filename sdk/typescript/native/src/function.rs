@@ -42,7 +42,8 @@ impl Drop for Waiting {
 
 impl net_sdk::Function for Function {
     fn call(&self, arguments: Vec<Value>) -> Work {
-        let (courier, function) = (self.courier.clone(), self.number);
+        let courier = self.courier.clone();
+        let function = self.number;
         Box::pin(async move {
             let (call, answer) = courier.ask(function, arguments);
             let _waiting = Waiting { courier, call };

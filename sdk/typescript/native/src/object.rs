@@ -123,7 +123,8 @@ impl NativeObject {
             let result = result.map(|value| owned(value, &self.object));
             return js_of_result(env, &self.courier, result);
         }
-        let (courier, owner) = (self.courier.clone(), self.object.clone());
+        let courier = self.courier.clone();
+        let owner = self.object.clone();
         let task = runtime.spawn(async move {
             let result = AssertUnwindSafe(work).catch_unwind().await;
             let result = result.unwrap_or_else(|_| Err(fault())).map(|value| owned(value, &owner));

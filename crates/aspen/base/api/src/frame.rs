@@ -182,7 +182,8 @@ impl RequestFrame {
         let mut input = Input::new(bytes);
         take_version(&mut input)?;
         let flags = input.u8()?;
-        let (whose, has_team) = (flags & !HAS_TEAM, flags & HAS_TEAM != 0);
+        let whose = flags & !HAS_TEAM;
+        let has_team = flags & HAS_TEAM != 0;
         let request_id = match whose {
             NO_ID | PASSED_ON_WITHOUT_ID => RequestId::NONE,
             CLIENTS_ID | PASSED_ON_ID => {

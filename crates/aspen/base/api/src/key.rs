@@ -52,10 +52,7 @@ impl Key {
     /// Checks bytes to be a key.
     pub fn new(bytes: impl Into<Bytes>) -> Result<Self, KeyError> {
         let bytes = of_its_owner(bytes.into())?;
-        match bytes.is_empty() {
-            true => Err(KeyError::Empty),
-            false => Ok(Self(bytes)),
-        }
+        if bytes.is_empty() { Err(KeyError::Empty) } else { Ok(Self(bytes)) }
     }
 }
 
@@ -212,9 +209,10 @@ impl KeyRange {
     /// Its form.
     pub fn extent(&self) -> Extent {
         let Some(end) = &self.end else {
-            return match self.start.is_empty() {
-                true => Extent::Prefix(Bytes::new()),
-                false => Extent::Other(self.clone()),
+            return if self.start.is_empty() {
+                Extent::Prefix(Bytes::new())
+            } else {
+                Extent::Other(self.clone())
             };
         };
         if end.len() == self.start.len() + 1
@@ -223,9 +221,10 @@ impl KeyRange {
         {
             return Extent::Key(self.start.clone());
         }
-        match prefix_end(&self.start).as_deref() == Some(end) {
-            true => Extent::Prefix(self.start.clone()),
-            false => Extent::Other(self.clone()),
+        if prefix_end(&self.start).as_deref() == Some(end) {
+            Extent::Prefix(self.start.clone())
+        } else {
+            Extent::Other(self.clone())
         }
     }
 

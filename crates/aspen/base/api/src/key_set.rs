@@ -118,9 +118,10 @@ impl Wire for KeySet {
         let ranges = Vec::<KeyRange>::take_bounded(input, "key set", MAX_KEY_SET_RANGES)?;
         let are_apart =
             ranges.windows(2).all(|two| two[0].end().is_some_and(|end| end < two[1].start()));
-        match are_apart && ranges.iter().all(KeyRange::holds_any) {
-            true => Ok(Self(ranges)),
-            false => Err(DecodeError::BadValue("key set")),
+        if are_apart && ranges.iter().all(KeyRange::holds_any) {
+            Ok(Self(ranges))
+        } else {
+            Err(DecodeError::BadValue("key set"))
         }
     }
 
@@ -198,7 +199,8 @@ mod tests {
                 KeySet::under(all.iter().map(|prefix| Prefix::new(prefix.clone()).unwrap()))
             };
             let holds = |all: &[Vec<u8>]| all.iter().any(|prefix| key.starts_with(prefix));
-            let (a, b) = (set(&one), set(&two));
+            let a = set(&one);
+            let b = set(&two);
             prop_assert_eq!(a.around(&key).is_some(), holds(&one));
             let not_b = b.complement();
             prop_assert_eq!(not_b.around(&key).is_some(), !holds(&two));

@@ -108,9 +108,10 @@ request! {
     number: family::LEASE, 3;
     reply: LeaseTimeToLiveResult;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |of| match of.should_include_keys {
-        true => Needs::right(Action::Read, Over::LeaseKeys),
-        false => Needs::AnyToken,
+    needs: |of| if of.should_include_keys {
+        Needs::right(Action::Read, Over::LeaseKeys)
+    } else {
+        Needs::AnyToken
     };
 
     /// Lists leases by id.

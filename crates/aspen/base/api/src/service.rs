@@ -162,7 +162,11 @@ impl core::fmt::Debug for ShownToken {
 impl Caller {
     /// The node itself.
     pub fn process() -> Self {
-        let (request_id, reach, rights, team, token) = (None, None, None, None, None);
+        let request_id = None;
+        let reach = None;
+        let rights = None;
+        let team = None;
+        let token = None;
         Self { origin: Origin::Process, request_id, reach, rights, team, is_service: false, token }
     }
 

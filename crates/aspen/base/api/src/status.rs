@@ -35,9 +35,10 @@ request! {
     number: family::STATUS, 0;
     reply: StatusResult;
     kind: |_| Kind::Local;
-    needs: |status| match status.has_names {
-        true => Needs::Admin("list locks, queues and services"),
-        false => Needs::AnyToken,
+    needs: |status| if status.has_names {
+        Needs::Admin("list locks, queues and services")
+    } else {
+        Needs::AnyToken
     };
     // For silent members, and for a second look to compare with.
     waits: |_| 6_000;
@@ -54,9 +55,10 @@ request! {
     number: family::STATUS, 1;
     reply: StatusResult;
     kind: |_| Kind::Local;
-    needs: |verdict| match verdict.has_names || !verdict.without.is_empty() {
-        true => Needs::Admin("check all data"),
-        false => Needs::AnyToken,
+    needs: |verdict| if verdict.has_names || !verdict.without.is_empty() {
+        Needs::Admin("check all data")
+    } else {
+        Needs::AnyToken
     };
     waits: |_| 6_000;
 

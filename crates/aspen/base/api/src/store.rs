@@ -179,7 +179,8 @@ async fn delete_in_batches<S: KeyValueStore + ?Sized>(
     range: KeyRange,
 ) -> Result<u64, ApiError> {
     // Keys that others write meanwhile have room in the batch.
-    let (mut limit, mut deleted) = (MAX_DELETED_KEYS as u32 / 2, 0);
+    let mut limit = MAX_DELETED_KEYS as u32 / 2;
+    let mut deleted = 0;
     let between = |first: &Key, end: Option<Bytes>| {
         let range = KeyRange::new(Bytes::copy_from_slice(first.as_bytes()), end);
         range.map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))
@@ -228,7 +229,8 @@ async fn compare_and<S: KeyValueStore + ?Sized>(
         otherwise: vec![TransactionOperation::Read { key: key.clone() }],
     };
     let result = store.transact(transaction).await?;
-    let (is_success, revision) = (result.is_success(), result.revision);
+    let is_success = result.is_success();
+    let revision = result.revision;
     let actual_value = match result.outcomes.into_iter().next() {
         _ if is_success => None,
         Some(TransactionOutcome::Read { item }) => item.map(|item| item.value),

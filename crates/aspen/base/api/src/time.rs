@@ -52,11 +52,10 @@ impl ClusterTime {
 
     /// The date of a moment, if the whole cluster does not stop between that moment and this reading.
     pub fn date(&self, time: LogTime) -> UnixMillis {
-        match self.wall_ms.abs_diff(self.log_time.0) < Self::PRECISION_MS {
-            true => UnixMillis(time.0),
-            false => {
-                UnixMillis(time.0.saturating_add(self.wall_ms).saturating_sub(self.log_time.0))
-            }
+        if self.wall_ms.abs_diff(self.log_time.0) < Self::PRECISION_MS {
+            UnixMillis(time.0)
+        } else {
+            UnixMillis(time.0.saturating_add(self.wall_ms).saturating_sub(self.log_time.0))
         }
     }
 }

@@ -106,23 +106,26 @@ impl Grant {
     }
 
     fn key(&self, action: Action, key: &Key) -> Result<(), Denied> {
-        match self.capabilities.iter().any(|own| own.allows_key(action, key)) {
-            true => Ok(()),
-            false => Err(Denied(format!("{action} the key {key:?}"))),
+        if self.capabilities.iter().any(|own| own.allows_key(action, key)) {
+            Ok(())
+        } else {
+            Err(Denied(format!("{action} the key {key:?}")))
         }
     }
 
     fn range(&self, action: Action, range: &KeyRange) -> Result<(), Denied> {
-        match self.capabilities.iter().any(|own| own.allows_range(action, range)) {
-            true => Ok(()),
-            false => Err(Denied(format!("{action} all keys of {range}"))),
+        if self.capabilities.iter().any(|own| own.allows_range(action, range)) {
+            Ok(())
+        } else {
+            Err(Denied(format!("{action} all keys of {range}")))
         }
     }
 
     fn some(&self, action: Action) -> Result<(), Denied> {
-        match self.capabilities.iter().any(|own| own.scope(action).is_some()) {
-            true => Ok(()),
-            false => Err(Denied(format!("{action} any key"))),
+        if self.capabilities.iter().any(|own| own.scope(action).is_some()) {
+            Ok(())
+        } else {
+            Err(Denied(format!("{action} any key")))
         }
     }
 }
@@ -219,7 +222,8 @@ mod tests {
         assert!(may(&["full:a", "read:other"], swap()));
         let add = || {
             let range = NumberRange::Unsigned;
-            let (amount, is_subtraction) = (1, false);
+            let amount = 1;
+            let is_subtraction = false;
             let add = TransactionOperation::Add { key: key("a"), amount, is_subtraction, range };
             Transact::always([add])
         };

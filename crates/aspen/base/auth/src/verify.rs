@@ -163,7 +163,8 @@ fn team(chain: &[Token]) -> Option<String> {
 
 /// Whether `parent` let its holder hand on `child`.
 fn is_narrower(child: &Token, parent: &Token) -> Result<(), Rejection> {
-    let (child, parent) = (child.claims(), parent.claims());
+    let child = child.claims();
+    let parent = parent.claims();
     // A bearer's token is never handed on: it travels in the proof, so a holder of the narrower
     // one would hold it too.
     match parent.audience {
@@ -180,9 +181,10 @@ fn is_narrower(child: &Token, parent: &Token) -> Result<(), Rejection> {
         return Err(Rejection::Chain("it expires later than its parent"));
     }
     let is_held = |wanted: &Capability| parent.capabilities.iter().any(|own| own.contains(wanted));
-    match child.capabilities.iter().all(is_held) {
-        true => Ok(()),
-        false => Err(Rejection::Chain("it allows more than its parent")),
+    if child.capabilities.iter().all(is_held) {
+        Ok(())
+    } else {
+        Err(Rejection::Chain("it allows more than its parent"))
     }
 }
 

@@ -73,7 +73,8 @@ impl<R: Request + Clone> Asked<R> {
         let members = self.client.send(GetMembers { asker: None }).await?.state.nodes;
         let mut answers = JoinSet::new();
         for member in members.into_iter().filter(|member| member.is_voter) {
-            let (asked, member) = (self.clone(), member.addr);
+            let asked = self.clone();
+            let member = member.addr;
             answers.spawn(async move { (asked.ask(&member).await, member) });
         }
         let mut fault = ApiError::new(ErrorCode::ServiceUnavailable, "no member answers");
@@ -100,7 +101,8 @@ impl<R: Request + Clone> Asked<R> {
     /// Renews the access, and gets it from another member if that fails.
     async fn keep(self, mut member: PeerAddr, mut ttl: Duration, tell: watch::Sender<NodeId>) {
         loop {
-            let (node, pause) = (member.entity_id.node_id(), tokio::time::sleep(ttl / 3));
+            let node = member.entity_id.node_id();
+            let pause = tokio::time::sleep(ttl / 3);
             if self.client.node().while_alive(node, pause).await.is_some()
                 && let Ok(renewed) = self.ask(&member).await
             {

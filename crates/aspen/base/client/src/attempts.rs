@@ -117,12 +117,10 @@ impl Attempts {
     pub(crate) fn error(self, peers: usize) -> ApiError {
         let is_settled = !self.is_change && self.dead_ends.until.is_some();
         if self.is_open && !is_settled {
-            let doubt = match self.is_change {
-                true => "; the request may have been applied",
-                false => "",
-            };
+            let doubt = if self.is_change { "; the request may have been applied" } else { "" };
             let last = self.last_refusal.map(|error| format!("; a member said: {}", error.message));
-            let (count, last) = (self.count, last.unwrap_or_default());
+            let count = self.count;
+            let last = last.unwrap_or_default();
             let text = format!("no answer after {count} attempts{doubt}{last}");
             return ApiError::new(ErrorCode::Timeout, text);
         }
@@ -147,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_client_waits_for_a_place_and_hears_why_in_the_end() {
-        let (begun, mut attempts) = (Instant::now(), Attempts::default());
+        let begun = Instant::now();
+        let mut attempts = Attempts::default();
         let full = ApiError::new(ErrorCode::AtCapacity, "works for 200 clients");
         for seconds in 0..10 {
             let now = begun + Duration::from_secs(seconds);

@@ -97,10 +97,7 @@ fn path_from(runtime: Option<PathBuf>, temporary: Option<PathBuf>, uid: u32) -> 
 pub fn local_ticket_path() -> PathBuf {
     let service = Path::new(SERVICE_FOLDER).join(TICKET_FILE);
     let dev = dev_ticket_path();
-    match is_missing(&dev) && !is_missing(&service) {
-        true => service,
-        false => dev,
-    }
+    if is_missing(&dev) && !is_missing(&service) { service } else { dev }
 }
 
 /// A file that this user cannot see is there.
@@ -238,10 +235,12 @@ mod tests {
         fs::write(&path, "").unwrap();
         for (mode, is_fine) in [(0o640, true), (0o600, true), (0o644, false), (0o660, false)] {
             fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-            let (file, owner) = (path.metadata().unwrap(), folder.path().metadata().unwrap());
+            let file = path.metadata().unwrap();
+            let owner = folder.path().metadata().unwrap();
             assert_eq!(is_left_to_group(&file, &owner), is_fine, "{mode:o}");
         }
-        let (file, other) = (path.metadata().unwrap(), fs::metadata("/proc/self/cmdline").unwrap());
+        let file = path.metadata().unwrap();
+        let other = fs::metadata("/proc/self/cmdline").unwrap();
         assert!(!is_left_to_group(&file, &other), "the folder is no folder");
     }
 

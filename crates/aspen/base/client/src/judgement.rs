@@ -69,10 +69,7 @@ impl Audience {
 
 /// The error for a single call that has no answer.
 pub(crate) fn unanswered(error: &RpcError) -> ApiError {
-    let code = match may_have_run(error) {
-        true => ErrorCode::Timeout,
-        false => ErrorCode::ServiceUnavailable,
-    };
+    let code = if may_have_run(error) { ErrorCode::Timeout } else { ErrorCode::ServiceUnavailable };
     ApiError::new(code, error.to_string())
 }
 

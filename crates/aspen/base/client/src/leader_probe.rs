@@ -34,10 +34,7 @@ const PROBE_DEADLINE: Duration = Duration::from_millis(1_000);
 impl Routing {
     /// How long a peer that is about to be asked may be silent.
     pub(crate) fn patience(&self, peer: usize) -> Duration {
-        match lock(&self.peers).has_session(peer) {
-            true => SUSPECT_AFTER,
-            false => DIAL_PATIENCE,
-        }
+        if lock(&self.peers).has_session(peer) { SUSPECT_AFTER } else { DIAL_PATIENCE }
     }
 
     /// Waits until `peer`, which does not answer, is known not to be the best one to ask: another

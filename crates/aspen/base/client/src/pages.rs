@@ -38,18 +38,18 @@ impl<R: Request> Pages<R> {
     async fn fetch(&self, request: &R) -> Result<R::Reply, ApiError> {
         let requests = &self.client.requests;
         let send = || {
-            let (requests, request) = (requests.clone(), request.clone());
+            let requests = requests.clone();
+            let request = request.clone();
             async move { requests.exchange(request, requests.deadline).await }.boxed()
         };
         // An earlier request may answer only a read that accepts stale data.
         let is_watch = R::NUMBER == ReadChanges::NUMBER
             && request.kind() == Kind::Read(Consistency::Stale)
             && request.waits_ms() > 0;
-        let reply = match is_watch {
-            true => {
-                requests.watches.join(requests.routing.frame(request, RequestId::NONE), send).await
-            }
-            false => send().await,
+        let reply = if is_watch {
+            requests.watches.join(requests.routing.frame(request, RequestId::NONE), send).await
+        } else {
+            send().await
         };
         EncodedReply(reply?).decode()
     }

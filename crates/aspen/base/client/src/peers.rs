@@ -30,7 +30,9 @@ pub(crate) struct Peers {
 impl Peers {
     /// The members of a ticket, at least one.
     pub(crate) fn new(peers: Vec<PeerAddr>) -> Self {
-        let (ticket, listed, since) = (peers.clone(), Vec::new(), Revision(0));
+        let ticket = peers.clone();
+        let listed = Vec::new();
+        let since = Revision(0);
         Self { peers, ticket, listed, since, sessions: Vec::new() }
     }
 

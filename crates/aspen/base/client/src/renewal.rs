@@ -89,9 +89,12 @@ mod tests {
     async fn a_lock_is_kept_until_it_cannot_be_renewed_in_time() {
         let begun = Instant::now();
         let mut renewal = Renewal::new(TTL, begun);
-        let why = renewal.keep(async |_| match begun.elapsed() < Duration::from_secs(60) {
-            true => Ok(true),
-            false => Err(ApiError::new(ErrorCode::NoQuorum, "no quorum")),
+        let why = renewal.keep(async |_| {
+            if begun.elapsed() < Duration::from_secs(60) {
+                Ok(true)
+            } else {
+                Err(ApiError::new(ErrorCode::NoQuorum, "no quorum"))
+            }
         });
         assert_eq!(why.await, "it could not be renewed: NO_QUORUM: no quorum");
         // The last renewal was at 55 s.

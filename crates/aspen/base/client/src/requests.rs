@@ -132,9 +132,10 @@ impl Requests {
         if kind == Kind::Write && self.routing.seen() == Revision(0) {
             self.see_a_revision(deadline / 2).await;
         }
-        let _turn = match does_wait {
-            true => take_turn(&self.waits, MAX_WAITS_PER_CLIENT, until).await?,
-            false => self.turn(until).await?,
+        let _turn = if does_wait {
+            take_turn(&self.waits, MAX_WAITS_PER_CLIENT, until).await?
+        } else {
+            self.turn(until).await?
         };
         let id = match kind {
             Kind::Write => self.new_id()?,
@@ -156,7 +157,8 @@ impl Requests {
         until: Instant,
     ) -> Result<Bytes, ApiError> {
         let audience = Audience::of(kind);
-        let (is_write, is_change) = (id.id.some().is_some(), kind.is_change());
+        let is_write = id.id.some().is_some();
+        let is_change = kind.is_change();
         let mut attempts = Attempts { is_write, is_change, ids: 1, ..Attempts::default() };
         let mut rotation = match audience {
             Audience::First => Rotation::start(1, 0, self.instant(until)),
@@ -264,9 +266,10 @@ impl Requests {
         let better = async {
             let better = self.routing.better_than(peer, audience, patience).await;
             // Another member would carry it out too.
-            match body.is_single && was_sent.load(Ordering::Relaxed) {
-                true => std::future::pending().await,
-                false => better,
+            if body.is_single && was_sent.load(Ordering::Relaxed) {
+                std::future::pending().await
+            } else {
+                better
             }
         };
         if !body.does_wait && !body.is_single {
@@ -356,7 +359,8 @@ impl Requests {
         let id = self.new_id()?;
         let frame = RequestFrame::decode(body.clone())?;
         let frame = RequestFrame { request_id: id.id, ..frame };
-        let (does_wait, is_single) = (*does_wait, *is_single);
+        let does_wait = *does_wait;
+        let is_single = *is_single;
         Ok((id, Outgoing { body: frame.encode(), does_wait, is_single }))
     }
 

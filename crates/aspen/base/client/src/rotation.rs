@@ -124,10 +124,7 @@ impl Rotation {
             self.backoff.reset();
         }
         self.current = peer;
-        match now + wait < self.deadline {
-            true => Step::Ask { peer, wait },
-            false => Step::GiveUp,
-        }
+        if now + wait < self.deadline { Step::Ask { peer, wait } } else { Step::GiveUp }
     }
 
     fn refused(&mut self, now: Instant, hint: Option<usize>) -> (usize, Duration) {

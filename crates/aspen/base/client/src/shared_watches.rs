@@ -59,7 +59,9 @@ mod tests {
         let join = |frame: &'static str, reply: &'static str| {
             watches.join(frame.into(), || ready(Ok(reply.into())).boxed())
         };
-        let (first, second, slow) = (join("a", "1"), join("a", "2"), join("a", "3"));
+        let first = join("a", "1");
+        let second = join("a", "2");
+        let slow = join("a", "3");
         drop(first);
         assert_eq!(join("b", "4").await, Ok("4".into()));
         assert_eq!(second.await, Ok("1".into()));

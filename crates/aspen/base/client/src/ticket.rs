@@ -13,7 +13,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Uses the secret of a ticket from now on. Members that do not have it yet still accept the one before.
 fn use_secret(node: &MeshNode, ticket: &ClusterTicket) {
-    let (current, known) = (MeshSecret::new(ticket.mesh_key.0), node.secrets());
+    let current = MeshSecret::new(ticket.mesh_key.0);
+    let known = node.secrets();
     if current != known.current {
         let new = MeshSecrets { current, previous: Some(known.current), first: known.first };
         match node.set_secrets(new) {
@@ -31,7 +32,8 @@ impl Client {
         ticket: &ClusterTicket,
         read: impl Fn() -> Option<ClusterTicket> + Send + 'static,
     ) {
-        let (client, cluster) = (Arc::downgrade(&self.requests), ticket.cluster_id);
+        let client = Arc::downgrade(&self.requests);
+        let cluster = ticket.cluster_id;
         net_task::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;

@@ -16,7 +16,8 @@ impl<E: Into<ApiError>> From<E> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let (status, text) = (status(self.0.code), format!("{}\n", self.0));
+        let status = status(self.0.code);
+        let text = format!("{}\n", self.0);
         match status {
             StatusCode::UNAUTHORIZED => {
                 (status, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response()

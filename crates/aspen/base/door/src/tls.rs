@@ -170,7 +170,8 @@ impl Tls {
 
     /// The same for files that need not exist yet. Handshakes fail until [`Tls::reload`] has read them.
     pub fn pending(certificate: &Path, key: &Path) -> Self {
-        let (certificate, key) = (certificate.to_owned(), key.to_owned());
+        let certificate = certificate.to_owned();
+        let key = key.to_owned();
         let files = Arc::new(Files { certificate, key, pair: Mutex::default() });
         Self(Self::acceptor(files.clone(), &[], None), files)
     }

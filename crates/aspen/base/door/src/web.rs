@@ -230,7 +230,8 @@ impl HttpDoor {
         let url_tokens =
             pages.iter().filter_map(|page| Some((page.path, page.url_tokens.clone()?))).collect();
         for page in pages {
-            let (path, second) = (page.path, page.made_at);
+            let path = page.path;
+            let second = page.made_at;
             if !is_path(path) {
                 return Err(WebError::Path { path, page: second });
             }

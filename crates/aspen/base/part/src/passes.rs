@@ -120,7 +120,8 @@ impl<K: Ord, V> Passes<K, V> {
         until: Instant,
         renew: impl FnOnce(Option<V>) -> V,
     ) -> Result<(), ApiError> {
-        let (PassHolder { team, token, name }, mut state) = (holder.into(), lock(&self.state));
+        let PassHolder { team, token, name } = holder.into();
+        let mut state = lock(&self.state);
         let is_counted = state.passes.get(&client).is_some_and(|old| old.team.as_deref() == team);
         if !is_counted && !state.has_room(team, self.capacity) {
             state.drop_ended();
@@ -167,7 +168,8 @@ impl<K: Ord, V> Passes<K, V> {
     }
 
     fn tokens(&self) -> Vec<(Origin, ShownToken)> {
-        let (state, now) = (lock(&self.state), Instant::now());
+        let state = lock(&self.state);
+        let now = Instant::now();
         let valid = state.passes.values().filter(|pass| pass.until > now);
         valid.filter_map(|pass| pass.token.clone()).collect()
     }

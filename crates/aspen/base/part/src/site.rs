@@ -226,7 +226,8 @@ mod tests {
         )
         .await
         .unwrap();
-        let (site, log) = (Site { member: leads.clone(), ..site }, Mutex::default());
+        let site = Site { member: leads.clone(), ..site };
+        let log = Mutex::default();
         let work = async |term| {
             let _work = Work(term, &log);
             log.lock().unwrap().push(format!("begin {term}"));

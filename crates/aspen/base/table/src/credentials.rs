@@ -22,7 +22,8 @@ pub async fn end_credentials(
         let mut scan = ScanKeys::newest(table.range(&[])?);
         scan.limit = Some(MAX_BATCH_OPERATIONS as u32);
         loop {
-            let (page, mut deletes) = (store.scan(scan.clone()).await?, Vec::new());
+            let page = store.scan(scan.clone()).await?;
+            let mut deletes = Vec::new();
             for row in page.entries {
                 if let Some((name, lineage)) = table.credential(&row.key, row.item.value)
                     && let Some(sponsor) = ends(&lineage)

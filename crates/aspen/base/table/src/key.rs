@@ -215,7 +215,8 @@ impl Pattern {
     /// The parts of a key.
     pub(crate) fn split(self, key: &[u8]) -> Option<Vec<&[u8]>> {
         let (prefix, mut pattern) = before_part(self.0);
-        let (mut rest, mut parts) = (key.strip_prefix(prefix.as_bytes())?, Vec::new());
+        let mut rest = key.strip_prefix(prefix.as_bytes())?;
+        let mut parts = Vec::new();
         while let Some(after) = pattern.get(2..) {
             let separator;
             (separator, pattern) = before_part(after);

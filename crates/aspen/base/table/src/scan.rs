@@ -61,7 +61,8 @@ fn starting(text: impl Into<Bytes>) -> Result<KeyRange, ApiError> {
 
 /// The keys of a range from `start` on and before `end`. `None` if there are none.
 fn narrowed(range: &KeyRange, start: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
-    let (start, end) = (start.max(range.start()), end.into_iter().chain(range.end()).min());
+    let start = start.max(range.start());
+    let end = end.into_iter().chain(range.end()).min();
     let range = || KeyRange::new(start.to_vec(), end.map(Bytes::copy_from_slice)).ok();
     end.is_none_or(|end| start < end).then(range).flatten()
 }
@@ -203,7 +204,8 @@ impl<K: RowKey, V> Scan<K, V> {
         &mut self,
         store: &impl KeyValueStore,
     ) -> Result<Option<Page<K, V>>, ApiError> {
-        let (mut rows, mut damaged) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut damaged = Vec::new();
         while let Some((entries, revision)) = self.entries(store).await? {
             for KeyValue { key, item } in entries {
                 match self.table.row(&key, item) {
@@ -252,7 +254,8 @@ impl<K: RowKey, V> Scan<K, V> {
 
     /// Reads up to `most` keys, without their values.
     pub async fn keys(self, store: &impl KeyValueStore, most: usize) -> Result<Vec<K>, ApiError> {
-        let (mut scan, mut keys) = (self, Vec::new());
+        let mut scan = self;
+        let mut keys = Vec::new();
         while keys.len() < most {
             scan = scan.limit(most - keys.len());
             let Some(page) = scan.next_keys(store).await? else { break };

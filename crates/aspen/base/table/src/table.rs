@@ -125,7 +125,8 @@ impl<K, V> Table<K, V> {
         encode: fn(&V) -> Result<Bytes, String>,
         decode: fn(Bytes) -> Result<V, String>,
     ) -> Self {
-        let (pattern, readers) = (Pattern(pattern), Readers::ADMINISTRATORS);
+        let pattern = Pattern(pattern);
+        let readers = Readers::ADMINISTRATORS;
         Self {
             name,
             pattern,
@@ -472,7 +473,8 @@ pub fn check_tables(tables: &[&dyn AnyTable]) -> Result<(), String> {
         return Err(format!("a node has at most {MAX_TABLES} tables"));
     }
     for (index, table) in tables.iter().enumerate() {
-        let (name, prefix) = (table.name(), table.prefix());
+        let name = table.name();
+        let prefix = table.prefix();
         if !table.is_well_formed() {
             return Err(format!("the pattern of the table {name} does not fit its key"));
         }

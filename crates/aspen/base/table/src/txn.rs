@@ -66,7 +66,8 @@ impl State {
 
     /// Whether the writes need more room than the rows that they are known to replace.
     fn grows(&self) -> bool {
-        let (mut added, mut freed) = (0, MAX_FULL_DISK_GROWTH_BYTES);
+        let mut added = 0;
+        let mut freed = MAX_FULL_DISK_GROWTH_BYTES;
         for (key, write) in &self.writes {
             let size = |value: &Bytes| key.as_bytes().len() + value.len();
             if let WriteOperation::Set { value, .. } = write {

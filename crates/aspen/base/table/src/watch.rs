@@ -64,7 +64,8 @@ impl<T> Watch<T> {
         range: KeyRange,
         decode: impl Fn(Key, Option<Item>) -> Option<T> + Send + Sync + 'static,
     ) -> Self {
-        let (first, backoff) = (ScanKeys::newest(range), Backoff::new(WATCH_PAUSES));
+        let first = ScanKeys::newest(range);
+        let backoff = Backoff::new(WATCH_PAUSES);
         let reader = Reader {
             store,
             first,

@@ -21,7 +21,8 @@ const GROUPS: [(&str, &str); 8] = [
 
 /// The command line with all its help.
 pub(crate) fn command() -> Command {
-    let (command, mut lists) = (words::help(Cli::command()), String::new());
+    let command = words::help(Cli::command());
+    let mut lists = String::new();
     let style = command.get_styles().get_header();
     for (title, names) in GROUPS {
         // Writing to a string cannot fail.

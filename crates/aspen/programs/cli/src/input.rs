@@ -43,9 +43,10 @@ pub(crate) fn any_value(typed: Option<String>, file: Option<&Path>) -> Result<Va
     let mut value = typed.unwrap_or_default().into_bytes();
     let read = rest.by_ref().take(MAX_VALUE_BYTES as u64 + 1).read_to_end(&mut value);
     read.map_err(|error| Failure::usage(format!("cannot read the value: {error}")))?;
-    Ok(match large::is_large(&value) {
-        true => Value::Large(Box::new(Cursor::new(value).chain(rest))),
-        false => Value::Small(value.into()),
+    Ok(if large::is_large(&value) {
+        Value::Large(Box::new(Cursor::new(value).chain(rest)))
+    } else {
+        Value::Small(value.into())
     })
 }
 
@@ -84,8 +85,5 @@ pub(crate) fn read(path: &Path, limit: usize, what: &'static str) -> Result<Vec<
 
 /// A file as a message calls it.
 pub(crate) fn named(path: &Path) -> String {
-    match path == Path::new("-") {
-        true => "standard input".to_owned(),
-        false => path.display().to_string(),
-    }
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }

@@ -64,7 +64,8 @@ pub(crate) fn connect(settings: &Settings, folder: &Path) -> Result<Client, Fail
     let options = ClientOptions { deadline: settings.timeout, token, ..ClientOptions::default() };
     let client = Client::connect(&ticket, options)
         .map_err(|error| Failure::not_connected(error.to_string()))?;
-    let (renewed, cluster) = (client.clone(), ticket.cluster_id);
+    let renewed = client.clone();
+    let cluster = ticket.cluster_id;
     client.follow_ticket(&ticket, move || {
         let now = credentials.read().ok().filter(|now| now.ticket.cluster_id == cluster)?;
         if let Some(token) = now.token.filter(|it| renewed.token().as_ref() != Some(it.record())) {

@@ -73,10 +73,12 @@ impl MountedKeys {
 
     /// Says what the token lacks for a complete file system.
     pub(crate) fn warning(&self) -> Option<String> {
-        let (store, root) = (&self.0.store, &self.0.store.root);
-        let (is_allowed, verb, right) = match self.0.is_read_only {
-            true => (store.reads_attributes, "show", "read"),
-            false => (store.writes_attributes, "store", "full"),
+        let store = &self.0.store;
+        let root = &self.0.store.root;
+        let (is_allowed, verb, right) = if self.0.is_read_only {
+            (store.reads_attributes, "show", "read")
+        } else {
+            (store.writes_attributes, "store", "full")
         };
         (!is_allowed).then(|| {
             format!(

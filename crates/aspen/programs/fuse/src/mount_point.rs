@@ -53,9 +53,10 @@ fn mounted_at<'a>(table: &'a str, folder: &Path) -> Option<&'a str> {
 }
 
 fn remove_dead(folder: &Path) -> Result<(), Failure> {
-    let (program, flags) = match rustix::process::geteuid().is_root() {
-        true => ("umount", "-cl"),
-        false => ("fusermount3", "-uz"),
+    let (program, flags) = if rustix::process::geteuid().is_root() {
+        ("umount", "-cl")
+    } else {
+        ("fusermount3", "-uz")
     };
     let why = match Command::new(program).arg(flags).arg(folder).output() {
         Ok(output) if output.status.success() => return Ok(()),

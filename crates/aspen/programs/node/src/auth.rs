@@ -31,9 +31,10 @@ pub(crate) struct TokenSettings {
 impl TokenSettings {
     /// Who decides.
     pub(crate) fn authorizer(&self) -> Arc<dyn Authorizer> {
-        match self.is_enabled {
-            true => Arc::new(CheckTokens::new(self.roots.clone(), self.is_required)),
-            false => Arc::new(TrustMesh),
+        if self.is_enabled {
+            Arc::new(CheckTokens::new(self.roots.clone(), self.is_required))
+        } else {
+            Arc::new(TrustMesh)
         }
     }
 

@@ -41,7 +41,8 @@ fn reload(tls: &Tls, complaint: &mut String) {
 
 /// Reads the user's files again when they change, and on SIGHUP.
 async fn follow_files(tls: Tls) {
-    let (mut hangups, mut complaint) = (signal(SignalKind::hangup()).ok(), String::new());
+    let mut hangups = signal(SignalKind::hangup()).ok();
+    let mut complaint = String::new();
     loop {
         match &mut hangups {
             Some(hangups) => drop(tokio::time::timeout(LOOK, hangups.recv()).await),
@@ -67,8 +68,10 @@ fn names(http: &HttpSettings, own: IpAddr) -> Vec<HostName> {
 }
 
 async fn renew(site: Site, tls: Tls, names: Vec<HostName>) {
-    let (path, request): (PathBuf, _) = (site.folder.join(FILE), SignNodeCertificate { names });
-    let (mut backoff, mut failures) = (Backoff::new(RETRY), 0);
+    let path: PathBuf = site.folder.join(FILE);
+    let request = SignNodeCertificate { names };
+    let mut backoff = Backoff::new(RETRY);
+    let mut failures = 0;
     loop {
         let signed = site.others.ask(&request).await.map_err(|error| error.message);
         let stored = signed
@@ -96,8 +99,9 @@ pub(crate) fn keep(
     http: &HttpSettings,
     own: IpAddr,
 ) -> impl Future<Output = ()> + use<> {
-    let (site, tls, names) =
-        (site.clone(), http.tls.clone(), http.is_signed_by_cluster.then(|| names(http, own)));
+    let site = site.clone();
+    let tls = http.tls.clone();
+    let names = http.is_signed_by_cluster.then(|| names(http, own));
     async move {
         match (tls, names) {
             (Some(tls), Some(names)) => renew(site, tls, names).await,

@@ -43,7 +43,9 @@ pub(crate) fn options(
         Store(ClusterAccess { node: node.clone(), mesh: site.mesh.clone(), own: services.clone() });
     let contents = Contents { site: site.clone(), inventory: inventory.clone() };
     let pins = MissingPins { site: site.clone(), inventory: inventory.clone() };
-    let (asked, named, tables) = (node.clone(), node.clone(), site.tables.clone());
+    let asked = node.clone();
+    let named = node.clone();
+    let tables = site.tables.clone();
     let tls = tls.cloned();
     let faults = move || {
         let store = asked.health().reasons.into_iter().map(|reason| fault("store", reason));
@@ -137,7 +139,8 @@ impl Store {
         voters.retain(|member| member.is_voter);
         let mut asked = JoinSet::new();
         for voter in &voters {
-            let (reach, voter) = (self.0.clone(), voter.clone());
+            let reach = self.0.clone();
+            let voter = voter.clone();
             asked.spawn(async move {
                 let both = tokio::try_join!(
                     reach.ask(&voter, GetHealth {}),

@@ -82,16 +82,16 @@ pub(crate) async fn open(
     clients: &Clients,
     cache_bytes: Option<u64>,
 ) -> Result<Host, HostError> {
-    let (members, others) = (members(node), site.others.clone());
+    let members = members(node);
+    let others = site.others.clone();
     let credentials: Credentials = Arc::new(move |path| {
         let others = others.clone();
         Box::pin(async move { aspen_backup::credentials(&others, path).await })
     });
-    let (known, users) = (members.clone(), clients.blobs.clone());
-    let access = move |id: NodeId| match known().contains(&id) {
-        true => Access::Member,
-        false => users.access(id),
-    };
+    let known = members.clone();
+    let users = clients.blobs.clone();
+    let access =
+        move |id: NodeId| if known().contains(&id) { Access::Member } else { users.access(id) };
     let tables = site.tables.clone();
     let is_reserved = move |name: &str| aspen_console_server::is_reserved_blob_name(&tables, name);
     let users = clients.blobs.clone();
@@ -137,8 +137,11 @@ pub(crate) fn run(
     tls: Option<&Tls>,
     services: Services,
 ) -> Result<Monitor, HostError> {
-    let (mesh, users, members) = (&site.mesh, clients.logs.clone(), members(node));
-    let (watchers, known) = (users.clone(), members.clone());
+    let mesh = &site.mesh;
+    let users = clients.logs.clone();
+    let members = members(node);
+    let watchers = users.clone();
+    let known = members.clone();
     host.run(mesh)?;
     // A node runs one host.
     let _ = site.logs.set(host.logs().logs().clone());

@@ -55,10 +55,7 @@ pub(crate) struct HttpSettings {
 impl HttpSettings {
     /// What requests count as that come through the door.
     pub(crate) fn origin(&self) -> Origin {
-        match self.addr.ip().is_loopback() {
-            true => Origin::Process,
-            false => Origin::Door(HttpDoor::NAME),
-        }
+        if self.addr.ip().is_loopback() { Origin::Process } else { Origin::Door(HttpDoor::NAME) }
     }
 
     /// The services as callers of the port have them. `needs_tokens`: whether the node requires tokens.

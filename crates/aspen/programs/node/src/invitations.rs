@@ -67,8 +67,10 @@ impl Invitations {
             None => "a member".to_owned(),
         };
         self.forget_former_nodes().await?;
-        let (secret, ttl_ms) = (HEXLOWER.encode(&random()[..16]), ttl_seconds * 1_000);
-        let (lineage, expires_ms) = (site.lineage(&caller).await?, site.member.wall().0 + ttl_ms);
+        let secret = HEXLOWER.encode(&random()[..16]);
+        let ttl_ms = ttl_seconds * 1_000;
+        let lineage = site.lineage(&caller).await?;
+        let expires_ms = site.member.wall().0 + ttl_ms;
         let row = (&row_of(&secret), &Invitation { inviter, lineage, expires_ms, used_by: None });
         let store = async |txn: Txn| {
             // New members are the way out of full disks.
@@ -97,9 +99,10 @@ impl Invitations {
     async fn if_valid(&self, invitation: Option<Invitation>) -> Result<Invitation, ApiError> {
         let now_ms = self.site.member.latest_wall().0;
         let invitation = invitation.filter(|it| now_ms < it.expires_ms).ok_or_else(ended)?;
-        match has_ended(&invitation.lineage, &self.site.store, Consistency::Linearizable).await? {
-            true => Err(ended()),
-            false => Ok(invitation),
+        if has_ended(&invitation.lineage, &self.site.store, Consistency::Linearizable).await? {
+            Err(ended())
+        } else {
+            Ok(invitation)
         }
     }
 
@@ -108,8 +111,10 @@ impl Invitations {
         _: Caller,
         RedeemInvitation { secret, key, signature }: RedeemInvitation,
     ) -> Result<SecretText, ApiError> {
-        let (own, id) = (&*self, &row_of(secret.expose()));
-        let (secret, signature) = (secret.expose().as_bytes(), &signature[..]);
+        let own = &*self;
+        let id = &row_of(secret.expose());
+        let secret = secret.expose().as_bytes();
+        let signature = &signature[..];
         let claim = |txn: Txn| async move {
             let invitation = own.if_valid(txn.get(&INVITATIONS, id).await?).await?;
             // The key of a node is public, so it alone would let others repeat the request.
@@ -135,7 +140,8 @@ impl Invitations {
         caller: Caller,
         EnterCluster { node_id, addr }: EnterCluster,
     ) -> Result<Done, ApiError> {
-        let (store, key) = (&self.site.store, addr.entity_id);
+        let store = &self.site.store;
+        let key = addr.entity_id;
         if caller.origin != Origin::Mesh(key) {
             return Err(ended());
         }

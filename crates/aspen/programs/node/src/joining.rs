@@ -61,7 +61,8 @@ pub(crate) async fn redeem(
         Client::connect(members, ClientOptions { deadline: PATIENCE, ..ClientOptions::default() });
     let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
     let signature = node.sign(REDEEM_DOMAIN, secret.as_bytes()).to_vec();
-    let (secret, key) = (SecretText::new(secret.to_owned()), node.entity_id());
+    let secret = SecretText::new(secret.to_owned());
+    let key = node.entity_id();
     let ticket = client.send(RedeemInvitation { secret, key, signature }).await;
     client.shutdown().await;
     let text = format!("{}\n", ticket.map_err(refused)?.expose());
@@ -76,8 +77,8 @@ pub(crate) async fn enter(
 ) -> Result<(), RunError> {
     let client = Client::over(site.mesh.clone(), ticket.peers().to_vec(), ClientOptions::default());
     let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
-    let (request, mut said) =
-        (EnterCluster { node_id: node.member_id(), addr: node.info().addr }, String::new());
+    let request = EnterCluster { node_id: node.member_id(), addr: node.info().addr };
+    let mut said = String::new();
     while let Err(error) = client.send(request.clone()).await {
         if error.code == ErrorCode::Unauthorized {
             return Err(refused(error));

@@ -55,7 +55,8 @@ impl Machines {
     pub(crate) async fn keep(self, node: ClusterNode) {
         let mut changes = node.watch_members();
         loop {
-            let (members, before) = (node.member_nodes(), lock(&self.known).clone());
+            let members = node.member_nodes();
+            let before = lock(&self.known).clone();
             let known = self.learn(&members);
             if known != before {
                 let all: BTreeMap<u64, &String> =
@@ -111,7 +112,8 @@ pub(crate) fn watch(settings: &Settings, folder: &Path, mesh: &MeshNode) -> Opti
         let roots = Roots::of_machine(folder.to_owned());
         let detector = Detector::new(roots, settings.clone(), helper);
         mesh.wait_for(PART);
-        let (settings, mesh) = (settings.clone(), mesh.clone());
+        let settings = settings.clone();
+        let mesh = mesh.clone();
         let tell = move |set| mesh.declare(PART, set).map_err(|error| error.to_string());
         Watch::start(detector, move || Ok(settings.clone()), tell)
     };

@@ -90,7 +90,8 @@ impl MemberGuard for Guard {
             if proposal.voters.is_empty() && proposal.leaving.is_empty() {
                 return self.note(caller, proposal.what, change).await;
             }
-            let (mut what, mut removal) = (proposal.what.clone(), self.removal.lock().await);
+            let mut what = proposal.what.clone();
+            let mut removal = self.removal.lock().await;
             if proposal.accepts_loss {
                 what.push_str(", by force");
             } else if proposal.leaving.is_empty() {
@@ -132,8 +133,8 @@ impl Member {
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut rows =
             LEAVING.watch(&AnyStore::new(self.node.store())).consistency(Consistency::Stale);
-        let (mut members, mut marked) =
-            (self.node.watch_members(), std::collections::BTreeSet::new());
+        let mut members = self.node.watch_members();
+        let mut marked = std::collections::BTreeSet::new();
         let mut leaving = Vec::new();
         loop {
             let all = self.node.cluster_state().nodes;

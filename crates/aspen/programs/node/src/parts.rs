@@ -284,7 +284,9 @@ fn site(
     node: &ClusterNode,
     pool: Handle,
 ) -> Site {
-    let (key, judge, owner) = (identity.keypair.clone(), node.clone(), node.clone());
+    let key = identity.keypair.clone();
+    let judge = node.clone();
+    let owner = node.clone();
     Site {
         store: AnyStore::new(node.store()),
         guarded_store: crate::protected::guard(node.store()),
@@ -346,8 +348,10 @@ async fn open_doors(
     };
     let outer_host = reachable((all, 0).into(), route_out, Some(own)).ip();
     for door in closed {
-        let (name, config) = (door.name, http.config_of(door.port));
-        let (tls, services) = (http.tls.clone(), services.clone());
+        let name = door.name;
+        let config = http.config_of(door.port);
+        let tls = http.tls.clone();
+        let services = services.clone();
         let addr = door.open(doors, Opening { config, tls, outer_host, services }).await?;
         tracing::info!("a door is open: {name}={addr}");
     }

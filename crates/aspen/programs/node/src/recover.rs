@@ -88,7 +88,8 @@ pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
 }
 
 fn is_confirmed() -> bool {
-    let (question, mut answer) = ("Will the other members never run again? [y/N] ", String::new());
+    let question = "Will the other members never run again? [y/N] ";
+    let mut answer = String::new();
     stdin().is_terminal()
         && stderr().write_all(question.as_bytes()).is_ok()
         && stdin().read_line(&mut answer).is_ok()
@@ -97,7 +98,8 @@ fn is_confirmed() -> bool {
 
 /// Has the logs continue with this node's copies, at its first start after a recovery.
 pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Result<(), RunError> {
-    let (folder, mark) = (&site.folder, site.folder.join(MARK));
+    let folder = &site.folder;
+    let mark = site.folder.join(MARK);
     if !mark.exists() {
         return Ok(());
     }

@@ -48,8 +48,8 @@ pub(crate) struct RestoreSettings {
 
 /// Opens and checks the backup, if one is to be restored. Writes nothing.
 pub(crate) async fn open(settings: &Settings) -> Result<Option<Rebuild>, BackupError> {
-    let (RestoreSettings { restore, backup, backup_key_file }, folder) =
-        (&settings.restore, &*settings.data_dir);
+    let RestoreSettings { restore, backup, backup_key_file } = &settings.restore;
+    let folder = &*settings.data_dir;
     let Some(location) = restore else { return Rebuild::ensure_none(folder).map(|()| None) };
     let key_file = || BackupKey::file(backup_key_file.as_deref(), "aspen");
     let is_used = Identity::ensure_exists(folder).is_ok();
@@ -98,8 +98,9 @@ fn extend_start() {
 
 /// The rows of the backup, for the thread that fills the store.
 pub(crate) fn rows(rebuild: &Rebuild, pool: &Handle) -> BackupRows {
-    let (mut reader, pool, (sender, pages)) =
-        (rebuild.restore.rows(), pool.clone(), mpsc::sync_channel(PAGES));
+    let mut reader = rebuild.restore.rows();
+    let pool = pool.clone();
+    let (sender, pages) = mpsc::sync_channel(PAGES);
     pool.clone().spawn_blocking(move || {
         loop {
             let page =

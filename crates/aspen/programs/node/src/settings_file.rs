@@ -51,7 +51,8 @@ impl<'p> SettingsFile<'p> {
         })?;
         let mut file = Self { path, lines: BTreeMap::new(), flags: Vec::new() };
         for (key, value) in entries {
-            let (line, key) = (line_at(key.span().start), key.into_inner());
+            let line = line_at(key.span().start);
+            let key = key.into_inner();
             let mut flags = command.get_arguments().filter(|flag| flag.get_id() != "config");
             let Some(flag) = flags.find(|flag| flag.get_long() == Some(&key)) else {
                 return Err(error(line, &format!("no setting is called {key:?}")));

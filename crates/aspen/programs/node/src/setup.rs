@@ -134,7 +134,8 @@ async fn first_arrival(
 pub(crate) async fn init() -> Result<Setup, RunError> {
     let flags = typed()?;
     let layout = Layout::of(&flags)?;
-    let (folder, shown) = (&layout.data, layout.data.display());
+    let folder = &layout.data;
+    let shown = layout.data.display();
     crate::parts::ensure_readable(folder)?;
     let has_started = Identity::has_started(folder)?;
     let is_complete =
@@ -196,7 +197,8 @@ pub(crate) async fn join(invitation: String) -> Result<Setup, RunError> {
     }
     let layout = Layout::of(&flags)?;
     let text = written::settings(&layout, &flags, route_to(&members))?;
-    let (folder, unfinished) = (&layout.data, joining::ticket(&layout.data)?);
+    let folder = &layout.data;
+    let unfinished = joining::ticket(&layout.data)?;
     let known = unfinished.clone().or_else(|| TicketFile::read(folder));
     let is_ours = known.as_ref().is_some_and(|known| known.cluster_id == members.cluster_id);
     let mut is_invited = true;

@@ -69,7 +69,8 @@ mod tests {
     #[tokio::test]
     async fn a_system_needs_one_function_and_one_line_in_the_list() {
         let folder = tempfile::tempdir().unwrap();
-        let (data, token) = (folder.path().join("data"), folder.path().join("token"));
+        let data = folder.path().join("data");
+        let token = folder.path().join("token");
         let [data_dir, token_file] = [&data, &token].map(|path| path.to_str().unwrap());
         let flags = ["aspen-node", "--http-port=0", "--data-dir", data_dir, "--require-token-auth"];
         let flags = flags.into_iter().chain(["--output-root-token", token_file]);

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn the_group_gets_the_root_token_while_it_exists() {
-        let (own, shared) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let own = tempfile::tempdir().unwrap();
+        let shared = tempfile::tempdir().unwrap();
         let copy = shared.path().join(ROOT_TOKEN_FILE);
         share_root_token(own.path(), shared.path()).unwrap();
         assert!(!copy.exists());

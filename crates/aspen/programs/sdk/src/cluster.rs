@@ -110,7 +110,8 @@ fn setting(given: Option<&str>, variable: &str) -> Option<String> {
 
 /// The cluster that was given, or that of this machine or of the user's login.
 fn find_cluster(given: Option<&str>) -> Result<Target, Error> {
-    let (ticket, context) = (setting(given, "ASPEN_TICKET"), setting(None, "ASPEN_CONTEXT"));
+    let ticket = setting(given, "ASPEN_TICKET");
+    let context = setting(None, "ASPEN_CONTEXT");
     Target::find(ticket.as_deref(), context.as_deref()).map_err(invalid)?.ok_or_else(|| {
         Error::new(ErrorKind::NotFound, "no cluster runs on this machine")
             .with_hint("Start a cluster with `aspen-node dev`, or pass a ticket")
@@ -124,8 +125,8 @@ impl Cluster {
     /// files with them that only this user can read.
     #[net_task::boxed]
     pub async fn connect(ticket: Option<&str>, token: Option<&str>) -> Result<Self, Error> {
-        let (given, Target { ticket, token: of_login, .. }) =
-            (ticket.map(str::to_owned), find_cluster(ticket)?);
+        let given = ticket.map(str::to_owned);
+        let Target { ticket, token: of_login, .. } = find_cluster(ticket)?;
         let token = setting(token, "ASPEN_TOKEN").map(|given| token_from(&given));
         let token = token.transpose().map_err(|error| invalid(format!("token: {error}")))?;
         let token = token.or(of_login);
@@ -138,7 +139,8 @@ impl Cluster {
         let options = ClientOptions { token, ..ClientOptions::default() };
         let client = Client::connect(&ticket, options).map_err(invalid)?;
         client.follow_ticket(&ticket, move || Some(find_cluster(given.as_deref()).ok()?.ticket));
-        let (runtime, is_closed) = (Handle::current(), watch::Sender::new(false));
+        let runtime = Handle::current();
+        let is_closed = watch::Sender::new(false);
         let cluster = Self {
             inner: Arc::new(Inner {
                 client,
@@ -169,7 +171,8 @@ impl Cluster {
     pub async fn node(&self) -> Result<Node, Error> {
         let program = Program::join(self.client()).await.map_err(of_cluster)?;
         // The node keeps the connection, which follows changes of the mesh secret.
-        let (mesh, kept) = (program.node().clone(), self.clone());
+        let mesh = program.node().clone();
+        let kept = self.clone();
         let node = Node::restricted(
             &mesh,
             Box::new(move || {
@@ -260,7 +263,8 @@ impl Cluster {
 
     async fn set_for(&self, name: &str, value: Bytes, lifetime: Lifetime) -> Result<u64, Error> {
         let mut hold = Hold::default();
-        let (key, value) = (key(name)?, self.stored(value, &mut hold).await?);
+        let key = key(name)?;
+        let value = self.stored(value, &mut hold).await?;
         let written = self.answer(self.client().set_with_lifetime(key, value, lifetime)).await?;
         hold.end().await;
         Ok(written.revision.0)
@@ -297,7 +301,8 @@ impl Cluster {
         value: Bytes,
     ) -> Result<bool, Error> {
         let mut hold = Hold::default();
-        let (key, value) = (key(name)?, self.stored(value, &mut hold).await?);
+        let key = key(name)?;
+        let value = self.stored(value, &mut hold).await?;
         let expected = match expected {
             Some(expected) => Some(self.stored(expected, &mut hold).await?),
             None => None,

@@ -113,7 +113,8 @@ impl JobWorker {
             Arc::new(Control { worker, phase: watch::Sender::new(Phase::Working), stuck });
         // The slots bound it.
         let (sender, jobs) = mpsc::unbounded_channel();
-        let (shared, mut work) = (control.clone(), JoinSet::new());
+        let shared = control.clone();
+        let mut work = JoinSet::new();
         work.spawn(async move {
             let run = async {
                 let taken = tokio::select! {
@@ -141,8 +142,10 @@ impl JobWorker {
             // Dropping a job that has not begun gives it back.
             let is_working = *self.control.phase.borrow() == Phase::Working;
             if is_working && running.task.interruption().is_none() {
-                let (job, data) = (running.task.job(), running.task.data().clone());
-                let (id, job_type) = (job.id.to_string(), job.id.job_type.to_string());
+                let job = running.task.job();
+                let data = running.task.data().clone();
+                let id = job.id.to_string();
+                let job_type = job.id.job_type.to_string();
                 let scheduled = job.scheduled_ms as f64 / 1_000.0;
                 let attempt = u64::from(job.attempts).into();
                 return Ok(Some(vec![
@@ -235,7 +238,8 @@ pub(crate) struct RunningJob {
 impl RunningJob {
     fn start(task: Task, phase: watch::Receiver<Phase>, stuck: Stuck) -> Arc<Self> {
         let slot = Mutex::new(Some(Box::new(task.hold_slot()) as Box<dyn Send>));
-        let (task, (has_returned, mut returned)) = (Arc::new(task), watch::channel(false));
+        let task = Arc::new(task);
+        let (has_returned, mut returned) = watch::channel(false);
         let watched = task.clone();
         net_task::spawn(async move {
             tokio::select! {

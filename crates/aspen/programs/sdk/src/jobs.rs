@@ -185,9 +185,10 @@ impl Jobs {
             let jobs = self.clone();
             async move {
                 let Some(read) = read else { return Ok(None) };
-                let log = match should_follow {
-                    true => jobs.0.answer(persist(jobs.0.client(), read.clone())).await?,
-                    false => jobs.send(read.clone()).await?,
+                let log = if should_follow {
+                    jobs.0.answer(persist(jobs.0.client(), read.clone())).await?
+                } else {
+                    jobs.send(read.clone()).await?
                 };
                 bytes.extend(log.gap(read.from).unwrap_or_default().bytes());
                 bytes.extend_from_slice(&log.bytes);

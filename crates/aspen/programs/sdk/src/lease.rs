@@ -30,7 +30,8 @@ impl Cluster {
         let asked = Instant::now();
         let granted = self.client().send(LeaseGrant { lease_id: None, ttl_seconds });
         let id = self.answer(granted).await?.lease_id;
-        let (client, (tell, lost)) = (self.client().clone(), watch::channel(None));
+        let client = self.client().clone();
+        let (tell, lost) = watch::channel(None);
         let renewing = net_task::spawn(async move {
             let renew = |within| {
                 let renewed = client.send_within(LeaseKeepalive { lease_id: id }, within);
@@ -55,7 +56,8 @@ impl Lease {
 
     /// Waits until the lease is lost, and says why. Its keys are deleted then.
     pub fn lost(&self) -> impl Future<Output = Error> + Send + 'static {
-        let (mut lost, id) = (self.lost.clone(), self.id);
+        let mut lost = self.lost.clone();
+        let id = self.id;
         async move {
             let why = lost.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
             let why = why.unwrap_or_else(|| "it was revoked".to_owned());
@@ -82,7 +84,8 @@ impl Drop for Lease {
             return;
         }
         self.renewing.abort();
-        let (client, lease_id) = (self.cluster.client().clone(), self.id);
+        let client = self.cluster.client().clone();
+        let lease_id = self.id;
         // If this fails, the lease ends by itself.
         self.cluster.runtime().spawn(async move { client.send(LeaseRevoke { lease_id }).await });
     }

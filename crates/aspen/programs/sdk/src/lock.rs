@@ -48,8 +48,9 @@ impl Drop for Claim {
         if self.is_released {
             return;
         }
-        let (cluster, name, holder) =
-            (self.cluster.clone(), self.name.clone(), self.holder.clone());
+        let cluster = self.cluster.clone();
+        let name = self.name.clone();
+        let holder = self.holder.clone();
         let token = self.token;
         self.cluster.runtime().spawn(async move {
             let client = cluster.client();
@@ -84,14 +85,17 @@ impl Drop for Lock {
 
 /// Asks for a lock without waiting, and for no longer than it takes to release it.
 fn once(name: &Key, holder: &str) -> LockAcquire {
-    let (name, holder, note) = (name.clone(), holder.to_owned(), String::new());
+    let name = name.clone();
+    let holder = holder.to_owned();
+    let note = String::new();
     LockAcquire { name, holder, note, ttl_ms: 1_000, timeout_ms: 0 }
 }
 
 /// A name that no other holder has.
 pub(crate) fn holder_name(client: &Client) -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let (process, node) = (std::process::id(), client.node().node_id());
+    let process = std::process::id();
+    let node = client.node().node_id();
     format!("{}.{process}.{node}.{}", net_node::host_name(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
@@ -107,7 +111,9 @@ impl Cluster {
     /// Waits for a lock, and holds it until it is released or dropped.
     #[net_task::boxed]
     pub async fn lock(&self, name: &str, options: LockOptions) -> Result<Lock, Error> {
-        let (cluster, name, holder) = (self.clone(), key(name)?, holder_name(self.client()));
+        let cluster = self.clone();
+        let name = key(name)?;
+        let holder = holder_name(self.client());
         let ttl_ms = options.ttl.as_millis() as u64;
         let mut claim = Claim { cluster, name, holder, token: None, is_released: false };
         let end = options.timeout.map(|timeout| Instant::now() + timeout);
@@ -115,7 +121,8 @@ impl Cluster {
             let asked = Instant::now();
             let wait =
                 end.map_or(MAX_COORDINATION_WAIT, |end| end.saturating_duration_since(asked));
-            let (name, holder) = (claim.name.clone(), claim.holder.clone());
+            let name = claim.name.clone();
+            let holder = claim.holder.clone();
             let timeout_ms = wait.min(MAX_COORDINATION_WAIT).as_millis() as u64;
             let acquire = LockAcquire { name, holder, note: String::new(), ttl_ms, timeout_ms };
             let result = self.answer(self.client().send(acquire)).await?;
@@ -141,8 +148,9 @@ impl Cluster {
 impl Claim {
     /// Renews the lock from now on. It was acquired by a request that left at `asked`.
     async fn hold(self, token: u64, ttl: Duration, asked: Instant) -> Result<Lock, Error> {
-        let (client, name, ttl_ms) =
-            (self.cluster.client().clone(), self.name.clone(), ttl.as_millis() as u64);
+        let client = self.cluster.client().clone();
+        let name = self.name.clone();
+        let ttl_ms = ttl.as_millis() as u64;
         let renew = move |within| {
             let request = LockRenew { name: name.clone(), fencing_token: token, ttl_ms };
             renew(client.clone(), request, within)
@@ -176,7 +184,8 @@ impl Lock {
 
     /// Waits until the lock is lost, and says why. Another program may hold it a moment later.
     pub fn lost(&self) -> impl Future<Output = Error> + Send + 'static {
-        let (mut lost, name) = (self.lost.clone(), self.claim.name.clone());
+        let mut lost = self.lost.clone();
+        let name = self.claim.name.clone();
         async move {
             let why = lost.wait_for(Option::is_some).await;
             let why = why.ok().and_then(|why| why.clone());
@@ -188,21 +197,20 @@ impl Lock {
     #[net_task::boxed]
     pub async fn release(mut self) -> Result<(), Error> {
         self.renewing.abort();
-        let (name, fencing_token) = (self.claim.name.clone(), self.fencing_token());
+        let name = self.claim.name.clone();
+        let fencing_token = self.fencing_token();
         let cluster = &self.claim.cluster;
         let released = cluster.client().send(LockRelease { name, fencing_token });
         let released = cluster.answer(released).await?;
         self.claim.is_released = true;
-        match released.is_success {
-            true => Ok(()),
-            false => Err(lost_lock(&self.claim.name, "it had ended")),
-        }
+        if released.is_success { Ok(()) } else { Err(lost_lock(&self.claim.name, "it had ended")) }
     }
 }
 
 impl std::fmt::Debug for Lock {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (name, token) = (&self.claim.name, self.claim.token);
+        let name = &self.claim.name;
+        let token = self.claim.token;
         f.debug_struct("Lock").field("name", name).field("token", &token).finish_non_exhaustive()
     }
 }

@@ -168,7 +168,8 @@ impl Queue {
     }
 
     pub(crate) fn extension(&self, receipt: &str, time: Duration) -> Result<QueueExtend, Error> {
-        let (name, receipt) = (self.name.clone(), receipt.parse().map_err(of_cluster)?);
+        let name = self.name.clone();
+        let receipt = receipt.parse().map_err(of_cluster)?;
         Ok(QueueExtend { name, receipt, visibility_timeout_ms: ms(time) })
     }
 

@@ -30,7 +30,8 @@ pub(crate) fn when(
 
 /// Creates a schedule, or replaces it.
 pub(crate) async fn set(cluster: &Cluster, spec: ScheduleSpec, data: Bytes) -> Result<(), Error> {
-    let (client, mut hold) = (cluster.client(), Hold::default());
+    let client = cluster.client();
+    let mut hold = Hold::default();
     let data = cluster.answer(Link::store(client, None, data, &mut hold)).await?;
     cluster.answer(client.send(SetSchedule { spec, data, file: Bytes::new() })).await?;
     hold.end().await;

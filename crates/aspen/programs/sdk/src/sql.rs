@@ -40,7 +40,8 @@ impl Cluster {
     }
 
     async fn all_rows(&self, query: &Query) -> Result<Json, Failure> {
-        let (mut answer, mut rows) = (aspen_sql::query(self.client(), query).await?, String::new());
+        let mut answer = aspen_sql::query(self.client(), query).await?;
+        let mut rows = String::new();
         let columns: Vec<String> = answer.columns.iter().map(|(name, _)| name.clone()).collect();
         while let Some(page) = answer.next_rows().await? {
             page.into_iter().for_each(|row| rows += &format!("{},", Value::Array(row)));

@@ -79,7 +79,8 @@ operations! {
         start(identity: Option<String>, config_dir: Option<String>, storage: Option<String>) => {
             // Reading files must not begin in the thread that calls.
             tokio::task::yield_now().await;
-            let (config_dir, storage) = (config_dir.map(Into::into), storage.map(Into::into));
+            let config_dir = config_dir.map(Into::into);
+            let storage = storage.map(Into::into);
             engine.start(StartOptions { identity, config_dir, storage }).await
         };
         connect(ticket: Option<String>, token: Option<String>) => {

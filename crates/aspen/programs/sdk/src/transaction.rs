@@ -131,9 +131,12 @@ impl Cluster {
     ) -> Result<Committed, Error> {
         let steps = |steps: Vec<Step>| steps.into_iter().map(|step| step.0).collect();
         let compares = conditions.into_iter().map(|condition| condition.0).collect();
-        let (compares, then, otherwise): (Result<Vec<_>, _>, Result<Vec<_>, _>, Result<Vec<_>, _>) =
-            (compares, steps(then), steps(otherwise));
-        let (mut compares, mut then, mut otherwise) = (compares?, then?, otherwise?);
+        let compares: Result<Vec<_>, _> = compares;
+        let then: Result<Vec<_>, _> = steps(then);
+        let otherwise: Result<Vec<_>, _> = steps(otherwise);
+        let mut compares = compares?;
+        let mut then = then?;
+        let mut otherwise = otherwise?;
         let hold = self.store_values(&mut compares, then.iter_mut().chain(&mut otherwise)).await?;
         let request = Transact { compares, then: then.clone(), otherwise: otherwise.clone() };
         let done = self.answer(self.client().send(request)).await?;

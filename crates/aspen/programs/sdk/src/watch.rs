@@ -84,7 +84,8 @@ impl Watch {
             if let Some((change, before)) = self.read.front() {
                 let value = self.value(change.item.as_ref()).await?;
                 let previous = self.value(before.as_ref()).await?;
-                let (kind, key) = (change.kind.name(), change.key.to_string());
+                let kind = change.kind.name();
+                let key = change.key.to_string();
                 let change = Change { revision: change.revision.0, kind, key, value, previous };
                 self.read.pop_front();
                 return Ok(Some(change));

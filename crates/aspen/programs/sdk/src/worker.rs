@@ -69,7 +69,8 @@ impl Worker {
         let request = self.queue.extension(receipt, self.visibility)?;
         let client = self.queue.cluster().client().clone();
         let extend = move |within| {
-            let (client, request) = (client.clone(), request.clone());
+            let client = client.clone();
+            let request = request.clone();
             async move { Ok(client.send_within(request, within).await?.is_success) }
         };
         let mut renewal = Renewal::new(self.visibility, asked);

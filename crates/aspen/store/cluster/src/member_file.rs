@@ -65,7 +65,10 @@ record! {
 impl MemberRecord {
     /// What a node that has promised nothing knows of itself.
     pub(crate) fn new(node: MemberId, entity: EntityId) -> Self {
-        let (opening, cluster, settled, is_outdated) = (0, 0, 0, false);
+        let opening = 0;
+        let cluster = 0;
+        let settled = 0;
+        let is_outdated = false;
         Self {
             node,
             entity,
@@ -193,7 +196,8 @@ mod tests {
     fn sample() -> MemberRecord {
         let start = Start { opening: 2, boot: 9, addr: addr(1) };
         let starts = vec![KnownStart { node: 4, start, settled: 8, receipt: None }];
-        let (node, entity) = (MemberId(3), entity(5));
+        let node = MemberId(3);
+        let entity = entity(5);
         MemberRecord {
             node,
             entity,

@@ -82,9 +82,10 @@ pub(crate) enum Sleep {
 
 impl Sleep {
     fn of(duration: Duration) -> Self {
-        match duration < SHORTEST_SLEEP {
-            true => Self::Turn(false),
-            false => Self::Timer(Box::pin(tokio::time::sleep(duration))),
+        if duration < SHORTEST_SLEEP {
+            Self::Turn(false)
+        } else {
+            Self::Timer(Box::pin(tokio::time::sleep(duration)))
         }
     }
 }

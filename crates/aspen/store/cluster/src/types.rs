@@ -101,9 +101,10 @@ pub(crate) fn stored_vote(vote: &RaftVote) -> StoredVote {
 
 /// The vote as openraft holds it.
 pub(crate) fn raft_vote(vote: StoredVote) -> RaftVote {
-    match vote.committed {
-        true => Vote::new_committed(vote.term, vote.node),
-        false => Vote::new(vote.term, vote.node),
+    if vote.committed {
+        Vote::new_committed(vote.term, vote.node)
+    } else {
+        Vote::new(vote.term, vote.node)
     }
 }
 

@@ -39,10 +39,7 @@ pub fn load_header<T: ReadTables>(tables: &T) -> Result<Header, Fault<T>> {
 
 pub(crate) fn decode_header(row: &[u8]) -> Result<Header, Damaged> {
     let header: Header = decode_record(TableId::Meta, row)?;
-    match header.layout_version == LAYOUT_VERSION {
-        true => Ok(header),
-        false => Err(Damaged(TableId::Meta)),
-    }
+    if header.layout_version == LAYOUT_VERSION { Ok(header) } else { Err(Damaged(TableId::Meta)) }
 }
 
 /// Applies a batch of entries to tables.
@@ -151,7 +148,8 @@ impl<'t, T: WriteTables> Applier<'t, T> {
     }
 
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
-        let (tables, header) = (self.tables.clone(), self.header.clone());
+        let tables = self.tables.clone();
+        let header = self.header.clone();
         Savepoint { tables, header, changes: self.changes.len(), ledger: self.ledger.clone() }
     }
 

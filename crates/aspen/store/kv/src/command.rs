@@ -232,9 +232,10 @@ impl Proposal {
         let request_id = request_id.and_then(RequestId::some);
         let proposal = Self { log_time_ms, wall, request_id, reach, share, command };
         input.finish()?;
-        match proposal.command.level() == level {
-            true => Ok(proposal),
-            false => Err(DecodeError::BadValue("feature level").into()),
+        if proposal.command.level() == level {
+            Ok(proposal)
+        } else {
+            Err(DecodeError::BadValue("feature level").into())
         }
     }
 }

@@ -65,7 +65,8 @@ impl<T: WriteTables> Applier<'_, T> {
         (range, target): (&KeyRange, &RangeTarget),
         visited: &mut Visited,
     ) -> Result<Result<bool, ApiError>, Fault<T>> {
-        let (start, field) = (range.start().max(compare.key.as_bytes()), field_of(target));
+        let start = range.start().max(compare.key.as_bytes());
+        let field = field_of(target);
         let wanted = if let RangeTarget::Count { count } = target { Some(*count) } else { None };
         let mut count = 0;
         for row in self.tables.rows(TableId::Live, start, range.end())? {

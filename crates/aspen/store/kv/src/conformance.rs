@@ -285,7 +285,8 @@ impl Random {
             3 => transact(self.operations()),
             4 => Command::Transact { request: self.transaction() },
             5 => {
-                let (lease_id, ttl_seconds) = (Some(self.lease()), 1);
+                let lease_id = Some(self.lease());
+                let ttl_seconds = 1;
                 Command::LeaseGrant { request: LeaseGrant { lease_id, ttl_seconds } }
             }
             6 => Command::LeaseRevoke { request: LeaseRevoke { lease_id: self.lease() } },
@@ -297,7 +298,8 @@ impl Random {
             }
             10 => self.sum(),
             _ => {
-                let (key, value) = (self.key(), self.value());
+                let key = self.key();
+                let value = self.value();
                 transact(vec![WriteOperation::Set { key, value, lifetime: self.lifetime() }])
             }
         }
@@ -324,7 +326,8 @@ impl Random {
             _ => NumberRange::Signed,
         };
         let key = Key::new(format!("n{}", self.below(4))).expect("a key");
-        let (amount, is_subtraction) = (self.below(9), self.below(2) == 0);
+        let amount = self.below(9);
+        let is_subtraction = self.below(2) == 0;
         let add = TransactionOperation::Add { key, amount, is_subtraction, range };
         Command::Transact { request: Transact::always([add]) }
     }

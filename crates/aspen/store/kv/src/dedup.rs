@@ -45,7 +45,8 @@ struct Recorded<'r> {
 fn split_reply(row: &[u8]) -> Result<Recorded<'_>, Damaged> {
     let mut reply = row;
     let mut number = || take_varint(&mut reply).ok_or(Damaged(TableId::Replies));
-    let (counter, revision) = (number()?, Revision(number()?));
+    let counter = number()?;
+    let revision = Revision(number()?);
     Ok(Recorded { counter, revision, reply })
 }
 
@@ -124,13 +125,15 @@ impl<T: WriteTables> Applier<'_, T> {
 
     /// Records the answer to a request.
     pub(crate) fn record(&mut self, id: RequestId, reply: &Reply) -> Result<(), Fault<T>> {
-        let (owner, row_key) = (self.touch_client(id.client)?, reply_key(id.client, id.counter));
+        let owner = self.touch_client(id.client)?;
+        let row_key = reply_key(id.client, id.counter);
         self.row_scratch.clear();
         put_varint(id.counter, &mut self.row_scratch);
         put_varint(self.revision.0, &mut self.row_scratch);
-        match self.ledger.drops_values || reply.size_hint() > MAX_RECORDED_REPLY_BYTES {
-            true => reply.without_values().put(&mut self.row_scratch),
-            false => reply.put(&mut self.row_scratch),
+        if self.ledger.drops_values || reply.size_hint() > MAX_RECORDED_REPLY_BYTES {
+            reply.without_values().put(&mut self.row_scratch)
+        } else {
+            reply.put(&mut self.row_scratch)
         }
         if owner.is_some() {
             let old = self.tables.row(TableId::Replies, &row_key)?.map(|row| row.as_ref().len());

@@ -64,7 +64,8 @@ pub fn export<T: ReadTables>(
 ) -> Result<Vec<RawRow>, Fault<T>> {
     let (first, mut from) =
         after.map_or((0, Vec::new()), |(table, key)| (table as usize, [key, &[0]].concat()));
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut bytes = 0;
     for table in TableId::ALL[first..].iter().copied() {
         let from = std::mem::take(&mut from);
         for row in tables.rows(table, &from, None)?.take_while(|_| !LEFT_OUT.contains(&table)) {

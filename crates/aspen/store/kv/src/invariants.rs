@@ -37,7 +37,8 @@ fn all<T: ReadTables>(tables: &T, table: TableId) -> Result<Table, Fault<T>> {
 fn check_live<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault<T>> {
     let live = all(tables, TableId::Live)?;
     assert_eq!(live.len() as u64, header.key_count, "keys");
-    let (mut queued, mut attached) = (Vec::new(), BTreeMap::<LeaseId, u64>::new());
+    let mut queued = Vec::new();
+    let mut attached = BTreeMap::<LeaseId, u64>::new();
     for (key, row) in &live {
         let (meta, _) = ItemMeta::split(row, TableId::Live)?;
         assert!(meta.version > 0 && meta.create_revision <= meta.mod_revision, "{meta:?}");
@@ -103,7 +104,8 @@ fn check_changes<E>(
     changes: &Table,
     header: &Header,
 ) -> Result<(), StateError<E>> {
-    let (mut named, mut row_key) = (0, Vec::new());
+    let mut named = 0;
+    let mut row_key = Vec::new();
     for (revision, row) in changes {
         let row = Changes::split(revision, row)?;
         assert!(row.revision >= header.oldest_change, "changes before the first");
@@ -168,7 +170,8 @@ fn check_shares<T: ReadTables>(tables: &T) -> Result<(), Fault<T>> {
 
 /// Clients and their ages belong together, and answers to clients that are known.
 fn check_clients<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault<T>> {
-    let (clients, ages) = (all(tables, TableId::Clients)?, all(tables, TableId::ClientAges)?);
+    let clients = all(tables, TableId::Clients)?;
+    let ages = all(tables, TableId::ClientAges)?;
     assert_eq!(clients.len() as u64, header.client_count, "clients");
     assert_eq!(clients.len(), ages.len(), "ages of clients");
     for age in ages.keys() {

@@ -187,9 +187,10 @@ impl ItemMeta {
         let mut number = || take_varint(row).ok_or(damaged);
         let expires_at_ms = (flags & 1 != 0).then(&mut number).transpose()?;
         let lease_id = (flags & 2 != 0).then(&mut number).transpose()?.map(LeaseId);
-        let (owner, value) = match flags & 4 != 0 {
-            true => split_be(row).map(|(team, value)| (Some(Owner(team)), value)).ok_or(damaged)?,
-            false => (None, *row),
+        let (owner, value) = if flags & 4 != 0 {
+            split_be(row).map(|(team, value)| (Some(Owner(team)), value)).ok_or(damaged)?
+        } else {
+            (None, *row)
         };
         Ok((Self { version, create_revision, mod_revision, expires_at_ms, lease_id, owner }, value))
     }
@@ -475,8 +476,11 @@ mod tests {
         expiry_key(7, b"k", &mut row);
         assert_eq!(row, [0, 0, 0, 0, 0, 0, 0, 7, 0, b'k']);
         assert_eq!(expiry_lease(7, LeaseId(9))[7..], [7, 1, 0, 0, 0, 0, 0, 0, 0, 9]);
-        let (ttl_seconds, deadline_ms, key_count) = (60, 300, 2);
-        let (ended, drained) = (None, Bytes::new());
+        let ttl_seconds = 60;
+        let deadline_ms = 300;
+        let key_count = 2;
+        let ended = None;
+        let drained = Bytes::new();
         let old =
             Lease { ttl_seconds, deadline_ms, key_count, ended, drained, owner: None, team: None };
         assert_eq!(old.to_bytes()[..], [60, 0xac, 2, 2, 0, 0], "as below the level of owners");
@@ -510,7 +514,8 @@ mod tests {
             b in "\\PC{0,4}|[\0\x01a]{1,4}",
             revisions in any::<(u64, u64)>(),
         ) {
-            let (mut x, mut y) = (Vec::new(), Vec::new());
+            let mut x = Vec::new();
+            let mut y = Vec::new();
             history_key(a.as_bytes(), Revision(revisions.0), &mut x);
             history_key(b.as_bytes(), Revision(revisions.1), &mut y);
             let expected = a.as_bytes().cmp(b.as_bytes()).then(revisions.0.cmp(&revisions.1));

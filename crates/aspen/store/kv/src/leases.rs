@@ -43,7 +43,9 @@ impl<T: WriteTables> Applier<'_, T> {
             return Ok(refused(ErrorCode::TooLarge, "there are too many leases"));
         }
         let deadline_ms = self.header.log_time_ms.saturating_add(ttl_seconds * 1_000);
-        let (key_count, ended, drained) = (0, None, Bytes::new());
+        let key_count = 0;
+        let ended = None;
+        let drained = Bytes::new();
         let owner = (self.header.level >= Level::LEASE_OWNERS).then(|| owner(reach));
         let team = self.ledger.payer.map(|payer| payer.0);
         let lease = Lease { ttl_seconds, deadline_ms, key_count, ended, drained, owner, team };

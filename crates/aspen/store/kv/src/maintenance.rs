@@ -27,7 +27,8 @@ pub struct HistoryPolicy {
 
 impl Default for HistoryPolicy {
     fn default() -> Self {
-        let (revisions, bytes) = (KEPT_REVISIONS, MAX_HISTORY_BYTES);
+        let revisions = KEPT_REVISIONS;
+        let bytes = MAX_HISTORY_BYTES;
         Self { is_automatic: true, revisions, bytes, age: None }
     }
 }
@@ -80,7 +81,8 @@ fn is_tick_due(header: &Header, now_ms: u64) -> bool {
 
 /// The revision to compact to by number and by bytes.
 fn by_size(header: &Header, policy: &HistoryPolicy) -> Option<Revision> {
-    let (newest, oldest) = (header.applied_revision.0, header.oldest_revision.0);
+    let newest = header.applied_revision.0;
+    let oldest = header.oldest_revision.0;
     let kept = newest.saturating_sub(oldest);
     if kept > policy.revisions.saturating_mul(2) {
         return Some(Revision(newest - policy.revisions));

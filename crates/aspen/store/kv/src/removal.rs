@@ -189,7 +189,8 @@ impl<T: WriteTables> Applier<'_, T> {
     /// Removes what only compacted revisions need: their rows of changes, and the versions that these
     /// superseded. The rows say what to remove, so that nothing is read for it.
     pub(crate) fn sweep(&mut self, budget: &mut usize) -> Result<(), Fault<T>> {
-        let (from, to) = (self.header.oldest_change, self.header.oldest_revision);
+        let from = self.header.oldest_change;
+        let to = self.header.oldest_revision;
         if !self.header.is_sweeping() {
             return Ok(());
         }
@@ -198,7 +199,8 @@ impl<T: WriteTables> Applier<'_, T> {
         let mut count = 0;
         for row in self.tables.rows(TableId::Changes, &be(from), Some(&be(to)))? {
             let (row_key, row) = row?;
-            let (row_key, row) = (row_key.as_ref(), row.as_ref());
+            let row_key = row_key.as_ref();
+            let row = row.as_ref();
             let changes = Changes::split(row_key, row)?;
             if count >= *budget {
                 next = changes.revision;

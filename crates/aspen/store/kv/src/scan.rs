@@ -127,7 +127,8 @@ struct Span {
 impl Span {
     /// The range without what was seen already.
     fn of(range: &KeyRange, order: Order, last_key: Option<&Key>) -> Self {
-        let (start, end) = (range.start().to_vec(), range.end().map(<[u8]>::to_vec));
+        let start = range.start().to_vec();
+        let end = range.end().map(<[u8]>::to_vec);
         match (order, last_key) {
             (_, None) => Self { start, end, order },
             (Order::Ascending, Some(key)) => {
@@ -224,9 +225,10 @@ impl<T: ReadTables> View<'_, T> {
         span: &Span,
         at: Revision,
     ) -> Result<Option<Key>, Fault<T>> {
-        let is_complete = match at == self.header.applied_revision {
-            true => self.scan_newest(span, page)?,
-            false => self.scan_history(span, at, page)?,
+        let is_complete = if at == self.header.applied_revision {
+            self.scan_newest(span, page)?
+        } else {
+            self.scan_history(span, at, page)?
         };
         let last_key = page.last_key.take().filter(|_| !is_complete);
         let last_key = last_key.map(Key::new).transpose();
@@ -315,7 +317,8 @@ impl<'t, T: ReadTables> OldKeys<'t, T> {
             escape(key, &mut out);
             out
         };
-        let (start, end) = (escaped(&span.start), span.end.as_deref().map(escaped));
+        let start = escaped(&span.start);
+        let end = span.end.as_deref().map(escaped);
         let rows = tables.rows_in(span.order, TableId::History, &start, end.as_deref())?;
         let mut keys = Self { tables, order: span.order, start, end, rows, key: None };
         keys.advance()?;

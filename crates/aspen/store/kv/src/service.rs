@@ -31,9 +31,10 @@ struct KeyReads<'s, C, S>(&'s Arc<KvService<C, S>>, Routes);
 impl<C: ReplicatedState, S: ReplicatedState> QueryVisitor for KeyReads<'_, C, S> {
     fn visit<Q: Query>(self) -> Self {
         let route = |own: Arc<KvService<C, S>>, caller: Caller, query: Q| async move {
-            match caller.is_service {
-                true => read(&own.services, caller, query).await,
-                false => read(&own.clients, caller, query).await,
+            if caller.is_service {
+                read(&own.services, caller, query).await
+            } else {
+                read(&own.clients, caller, query).await
             }
         };
         Self(self.0, self.1.on(self.0, route))
@@ -59,9 +60,10 @@ async fn read<S: ReplicatedState, Q: Query>(
     let reply = state.read(query).await?;
     let is_shown =
         |key: &Key| caller.reach.as_ref().is_none_or(|r| r.around(key.as_bytes()).is_some());
-    match Q::leased_keys(&reply).iter().all(is_shown) {
-        true => Ok(reply),
-        false => Err(out_of_reach(Action::Read)),
+    if Q::leased_keys(&reply).iter().all(is_shown) {
+        Ok(reply)
+    } else {
+        Err(out_of_reach(Action::Read))
     }
 }
 
@@ -78,9 +80,10 @@ async fn transact<C: ReplicatedState, S: ReplicatedState>(
     Caller { request_id, reach, is_service, .. }: Caller,
     request: Transact,
 ) -> Result<TransactResult, ApiError> {
-    match is_service {
-        true => own.services.mutate(request_id, reach, request).await,
-        false => own.clients.mutate(request_id, reach, request).await,
+    if is_service {
+        own.services.mutate(request_id, reach, request).await
+    } else {
+        own.clients.mutate(request_id, reach, request).await
     }
 }
 

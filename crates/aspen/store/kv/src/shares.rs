@@ -241,16 +241,18 @@ impl<T: WriteTables> Applier<'_, T> {
     /// Ends an entry.
     pub(crate) fn put_shares(&mut self) -> Result<(), Fault<T>> {
         for (owner, usage) in core::mem::take(&mut self.ledger).changed {
-            match usage == Usage::default() {
-                true => self.tables.delete_row(TableId::Shares, &owner.key())?,
-                false => self.tables.put_row(TableId::Shares, &owner.key(), &usage.to_bytes())?,
+            if usage == Usage::default() {
+                self.tables.delete_row(TableId::Shares, &owner.key())?
+            } else {
+                self.tables.put_row(TableId::Shares, &owner.key(), &usage.to_bytes())?
             }
         }
         Ok(())
     }
 
     fn standing<'s>(&self, share: &'s Share) -> Result<Standing<'s>, Fault<T>> {
-        let (own, all) = (self.usage(Owner::of(&share.team))?, self.usage(Owner::ALL)?);
+        let own = self.usage(Owner::of(&share.team))?;
+        let all = self.usage(Owner::ALL)?;
         Ok(Standing { share, own, all })
     }
 
@@ -262,7 +264,8 @@ impl<T: WriteTables> Applier<'_, T> {
         budget: &mut usize,
     ) -> Result<Result<Reply, ApiError>, Fault<T>> {
         self.ledger.payer = Some(Owner::of(&share.team));
-        let (before, command) = (self.standing(share)?, &proposal.command);
+        let before = self.standing(share)?;
+        let command = &proposal.command;
         if matches!(command, Command::LeaseGrant { .. })
             && let Err(error) = before.ensure_lease()
         {
@@ -276,7 +279,8 @@ impl<T: WriteTables> Applier<'_, T> {
         }
         // Only its effect tells whether the entry needs room.
         let rows = |own: &Self| own.header.key_count + own.header.lease_count;
-        let (savepoint, rows_before) = (self.savepoint(), rows(self));
+        let savepoint = self.savepoint();
+        let rows_before = rows(self);
         (self.ledger.growth, self.ledger.removed) = (0, 0);
         let reply = self.execute(proposal, budget)?;
         // The keys of a revoked lease may be removed by later entries.

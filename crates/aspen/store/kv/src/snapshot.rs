@@ -122,7 +122,8 @@ fn fill<T: ReadTables>(
 ) -> Result<Option<Vec<u8>>, Fault<T>> {
     for row in tables.rows(table, from, None)? {
         let (key, value) = row?;
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         let row_bytes = key.len() + value.len() + 8;
         if chunk.len() > FRAME_BYTES && chunk.len() + row_bytes > SNAPSHOT_CHUNK_BYTES {
             return Ok(Some(key.to_vec()));

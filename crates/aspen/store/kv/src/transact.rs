@@ -109,10 +109,8 @@ impl<T: WriteTables> Applier<'_, T> {
     fn step(&mut self, step: &TransactionOperation, used: &mut Used) -> Result<Outcome, Fault<T>> {
         match step {
             TransactionOperation::Write { operation, should_return_previous } => {
-                let previous = match should_return_previous {
-                    true => self.newest(operation.key())?,
-                    false => None,
-                };
+                let previous =
+                    if *should_return_previous { self.newest(operation.key())? } else { None };
                 if let Err(error) = used.take(previous.as_ref()) {
                     return Ok(Err(error));
                 }

@@ -204,23 +204,29 @@ impl<'t, T: ReadTables> View<'t, T> {
     /// What happened to the keys of a range from a revision on.
     pub fn changes(&self, request: &ReadChanges) -> Result<ChangesResult, ReadError<T::Error>> {
         let newest = self.header.applied_revision;
-        let from = match request.from > newest {
+        let from = if request.from > newest {
             // Nothing has happened there yet.
-            true => return Ok(no_changes(Revision(request.from.0 - 1), newest)),
-            false => self.readable(Some(request.from))?,
+            return Ok(no_changes(Revision(request.from.0 - 1), newest));
+        } else {
+            self.readable(Some(request.from))?
         };
         let limit = request.limit.unwrap_or(DEFAULT_SCAN_LIMIT).clamp(1, MAX_SCAN_LIMIT) as usize;
-        let (mut changes, mut bytes, mut visited, mut up_to) = (Vec::new(), 0, 0, newest);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
+        let mut visited = 0;
+        let mut up_to = newest;
         let mut previous = Vec::new();
         for row in self.tables.rows(TableId::Changes, &from.0.to_be_bytes(), None)? {
             let (row_key, row) = row?;
             let rows = Changes::split(row_key.as_ref(), row.as_ref()).map_err(StateError::from)?;
-            let (revision, committed_at_ms) = (rows.revision, rows.date_ms);
+            let revision = rows.revision;
+            let committed_at_ms = rows.date_ms;
             if changes.len() >= limit || bytes >= MAX_SCAN_PAGE_BYTES || visited >= MAX_CHANGES {
                 up_to = Revision(revision.0 - 1);
                 break;
             }
-            let (begun, mut ends) = (changes.len(), Vec::new());
+            let begun = changes.len();
+            let mut ends = Vec::new();
             let last_sets = last_sets(rows.clone()).map_err(StateError::from)?;
             for (at, change) in rows.enumerate() {
                 let change = change.map_err(StateError::from)?;
@@ -276,7 +282,8 @@ impl<'t, T: ReadTables> View<'t, T> {
 
     /// The first revision with a change after a log time, from the oldest that is kept on.
     pub fn revision_after(&self, log_time_ms: u64) -> Result<Option<Revision>, Fault<T>> {
-        let (mut from, mut to) = (self.header.oldest_change.0, self.header.applied_revision.0 + 1);
+        let mut from = self.header.oldest_change.0;
+        let mut to = self.header.applied_revision.0 + 1;
         let mut found = None;
         while from < to {
             let middle = from.midpoint(to);
@@ -287,12 +294,11 @@ impl<'t, T: ReadTables> View<'t, T> {
             };
             let (row_key, row) = row?;
             let changes = Changes::split(row_key.as_ref(), row.as_ref())?;
-            match changes.log_time_ms > log_time_ms {
-                true => {
-                    found = Some(changes.revision);
-                    to = middle;
-                }
-                false => from = changes.revision.0 + 1,
+            if changes.log_time_ms > log_time_ms {
+                found = Some(changes.revision);
+                to = middle;
+            } else {
+                from = changes.revision.0 + 1
             }
         }
         Ok(found)
@@ -306,10 +312,7 @@ impl<'t, T: ReadTables> View<'t, T> {
         let id = request.lease_id;
         let lease = load_lease(self.tables, id)?.filter(|lease| lease.is_alive(self.now_ms));
         let info = self.lease_info(id, lease.ok_or(ReadError::NoLease)?);
-        let keys = match request.should_include_keys {
-            true => self.lease_keys(id)?,
-            false => Vec::new(),
-        };
+        let keys = if request.should_include_keys { self.lease_keys(id)? } else { Vec::new() };
         Ok(LeaseTimeToLiveResult {
             lease_id: id,
             granted_ttl_seconds: info.granted_ttl_seconds,
@@ -404,7 +407,8 @@ impl<'t, T: ReadTables> View<'t, T> {
         key: &[u8],
         at: Revision,
     ) -> Result<Option<T::Slice<'_>>, Fault<T>> {
-        let (mut from, mut to) = (Vec::new(), Vec::new());
+        let mut from = Vec::new();
+        let mut to = Vec::new();
         history_key(key, Revision(at.0.saturating_add(1)), &mut from);
         history_end(key, &mut to);
         let mut rows = self.tables.rows(TableId::History, &from, Some(&to))?;

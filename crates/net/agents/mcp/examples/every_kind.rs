@@ -52,7 +52,8 @@ async fn list() -> Vec<u64> {
 #[tool]
 async fn show() -> [Content; 2] {
     let text = "# Notes".to_owned();
-    let (uri, mime_type) = ("file:///notes.md".to_owned(), "text/markdown".to_owned());
+    let uri = "file:///notes.md".to_owned();
+    let mime_type = "text/markdown".to_owned();
     let image = Content::Image { mime_type: "image/png".to_owned(), data: vec![0x89, b'P'] };
     [image, Content::Resource { uri, mime_type, text }]
 }

@@ -137,11 +137,10 @@ async fn answer(State(state): State<Arc<Shared>>, request: Request) -> Response 
     let path = request.uri().path();
     if matches!(path, "/health" | "/ready") && request.method() == Method::GET {
         let is_ready = state.is_ready.as_ref().is_none_or(|is_ready| *is_ready.borrow());
-        return match path == "/health" || is_ready {
-            true => "ok\n".into_response(),
-            false => {
-                (StatusCode::SERVICE_UNAVAILABLE, "the tools are out of reach\n").into_response()
-            }
+        return if path == "/health" || is_ready {
+            "ok\n".into_response()
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "the tools are out of reach\n").into_response()
         };
     }
     if let Some(refusal) = state.refusal(request.headers()) {

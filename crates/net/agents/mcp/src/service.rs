@@ -248,7 +248,8 @@ impl ServerHandler for Client {
             return;
         }
         let shared = Arc::clone(&self.shared);
-        let (peer, revision) = (context.peer, self.revision);
+        let peer = context.peer;
+        let revision = self.revision;
         net_task::spawn(async move {
             let mut changes = Changes { shared: &shared, revision, is_first: true };
             while !peer.is_transport_closed() {
@@ -310,7 +311,8 @@ impl ServerHandler for Client {
     }
 
     async fn listen(&self, subscription: SubscriptionContext) -> Result<(), ErrorData> {
-        let (shared, revision) = (&*self.shared, self.revision);
+        let shared = &*self.shared;
+        let revision = self.revision;
         let mut changes = Changes { shared, revision, is_first: true };
         loop {
             tokio::select! {

@@ -150,9 +150,10 @@ pub(crate) async fn missing(host: &dyn ToolHost, name: &str, is_gone: bool) -> S
     let name = name.get(..name.floor_char_boundary(64)).unwrap_or_default();
     let similar = host.search(name, 3).await;
     let similar: Vec<String> = similar.iter().map(|tool| tool.id().provider_name()).collect();
-    let what = match is_gone {
-        true => format!("the tool `{name}` has changed or is no longer offered"),
-        false => format!("there is no tool `{name}`"),
+    let what = if is_gone {
+        format!("the tool `{name}` has changed or is no longer offered")
+    } else {
+        format!("there is no tool `{name}`")
     };
     if similar.is_empty() {
         what

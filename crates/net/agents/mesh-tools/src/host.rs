@@ -165,7 +165,8 @@ async fn scan_mesh(
     let first_patience = patience.unwrap_or(MESH_TOOLS_PATIENCE);
     let mut asking = FuturesUnordered::new();
     loop {
-        let (begun, is_first) = (Instant::now(), table.borrow().revision == 0);
+        let begun = Instant::now();
+        let is_first = table.borrow().revision == 0;
         let there = offering(&node, &offers, publishers.as_ref());
         let before = known.len();
         known.retain(|id, offered| {
@@ -250,7 +251,9 @@ async fn fetch(
 ) -> (NodeId, Result<Offered, RpcError>) {
     let client = node.client(TOOLS).json().at(id).deadline(MESH_TOOLS_TIMEOUT);
     let read = async {
-        let (mut tools, mut bytes, mut next) = (Vec::new(), 0, Some(0));
+        let mut tools = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(0);
         while let Some(from) = next {
             let page: Page = client.call("list", &from).await?;
             next = page.next.filter(|next| !page.tools.is_empty() && *next > from);
@@ -339,9 +342,10 @@ impl ToolHost for MeshTools {
     fn call(&self, id: &ToolId, arguments: Value) -> ToolRun {
         let Some(shared) = self.table.borrow().tools.get(id).cloned() else {
             // One that has a hash may have been there.
-            return match id.without_hash().is_some() {
-                true => refusal(ToolFailure::GONE, "the tool has changed, or no node offers it"),
-                false => refusal(ToolFailure::UNKNOWN_TOOL, "no tool has this name"),
+            return if id.without_hash().is_some() {
+                refusal(ToolFailure::GONE, "the tool has changed, or no node offers it")
+            } else {
+                refusal(ToolFailure::UNKNOWN_TOOL, "no tool has this name")
             };
         };
         let mut nodes = self.nodes(&shared);

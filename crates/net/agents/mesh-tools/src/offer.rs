@@ -72,7 +72,8 @@ pub fn offer_tools(
     callers: Callers,
 ) -> Result<OfferedTools, ServeError> {
     let current = Arc::new(watch::Sender::new(Arc::new(tools)));
-    let (listed, called) = (Arc::clone(&current), Arc::clone(&current));
+    let listed = Arc::clone(&current);
+    let called = Arc::clone(&current);
     let served = node
         .service(TOOLS)
         .callers(callers)

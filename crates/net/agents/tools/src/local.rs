@@ -42,7 +42,8 @@ impl LocalTools {
     ///
     /// If a common provider refuses one of them, or two have the same name.
     pub fn new(tools: impl IntoIterator<Item = Tool>) -> Result<Self, BadTools> {
-        let (mut taken, mut bad) = (Self::default(), Vec::new());
+        let mut taken = Self::default();
+        let mut bad = Vec::new();
         for tool in tools {
             match tool.descriptor() {
                 Ok(descriptor) if taken.tools.contains_key(descriptor.id()) => {

@@ -113,7 +113,9 @@ impl TryFrom<Document> for Snapshot {
 
 /// Writes the types of all tools, and a call of each.
 pub fn generate(snapshot: &Snapshot, language: Language) -> Types<'_> {
-    let (mut taken, mut tools, mut too_large) = (names::Taken::default(), Vec::new(), Vec::new());
+    let mut taken = names::Taken::default();
+    let mut tools = Vec::new();
+    let mut too_large = Vec::new();
     let mut uses = BTreeMap::<&str, usize>::new();
     for name in snapshot.tools.iter().filter_map(|tool| tool.id().without_hash()) {
         *uses.entry(name).or_default() += 1;

@@ -25,7 +25,8 @@ pub async fn watch<T>(is_hidden: bool, progress: &Progress, work: impl Future<Ou
             () = tokio::time::sleep(LOOK) => {}
         }
         let at = |bytes: &AtomicU64| bytes.load(Ordering::Relaxed);
-        let (total, copied) = (at(&progress.total), at(&progress.copied));
+        let total = at(&progress.total);
+        let copied = at(&progress.copied);
         if total > 0 && bar.length().is_none() {
             bar.set_length(total);
             bar.set_style(style(

@@ -62,7 +62,8 @@ impl MeshSecret {
     /// Decrypts what [`MeshSecret::seal`] made; `None` if another secret did, or if it was changed.
     pub fn open(&self, domain: &'static [u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, sealed) = sealed.split_first_chunk::<32>()?;
-        let (key, mut bytes) = (self.derive(domain, nonce), sealed.to_vec());
+        let key = self.derive(domain, nonce);
+        let mut bytes = sealed.to_vec();
         let opened = open_once(&key, &KEY_IS_USED_ONCE, domain, &mut bytes).ok()?;
         Some(opened.to_vec())
     }

@@ -210,7 +210,8 @@ impl PermissionToken {
             if tag != *TAG {
                 return Err(TokenError::InvalidFormat);
             }
-            let (issuer, subject) = (EntityId(take(&mut rest)?), EntityId(take(&mut rest)?));
+            let issuer = EntityId(take(&mut rest)?);
+            let subject = EntityId(take(&mut rest)?);
             scope_bits = u32::from_le_bytes(take(&mut rest)?);
             Self {
                 issuer,

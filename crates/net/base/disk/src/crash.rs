@@ -201,7 +201,8 @@ impl DiskFile for CrashFile {
         let mut inner = lock(&self.0.0);
         inner.step()?;
         let inode = &mut inner.inodes[self.1];
-        let (start, end) = (offset as usize, offset as usize + buf.len());
+        let start = offset as usize;
+        let end = offset as usize + buf.len();
         if inode.current.len() < end {
             inode.current.resize(end, 0);
         }

@@ -51,9 +51,10 @@ impl DiskUsage {
 
     /// `StorageFull` if the medium would be almost full with so many bytes more.
     pub fn check_disk_space(&self, bytes: u64) -> io::Result<()> {
-        match self.available_bytes >= bytes.saturating_add(self.low_bytes()) {
-            true => Ok(()),
-            false => Err(io::ErrorKind::StorageFull.into()),
+        if self.available_bytes >= bytes.saturating_add(self.low_bytes()) {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::StorageFull.into())
         }
     }
 }

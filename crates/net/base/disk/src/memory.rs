@@ -100,7 +100,8 @@ impl Disk for MemoryDisk {
         let mut files = lock(&self.files);
         drop(files.remove(&self.full_name(name)));
         self.space.resize(0, len)?;
-        let (bytes, space) = (Mutex::new(vec![0; len]), self.space.clone());
+        let bytes = Mutex::new(vec![0; len]);
+        let space = self.space.clone();
         let file = Arc::new(MemoryFile { bytes, space });
         files.insert(self.full_name(name), file.clone());
         Ok(file)
@@ -123,7 +124,8 @@ impl Disk for MemoryDisk {
     }
 
     fn folder(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        let (files, space) = (self.files.clone(), self.space.clone());
+        let files = self.files.clone();
+        let space = self.space.clone();
         Ok(Arc::new(Self { files, space, prefix: format!("{}{name}/", self.prefix) }))
     }
 

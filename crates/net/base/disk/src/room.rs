@@ -300,10 +300,11 @@ mod tests {
         for (total_bytes, free) in
             [(200 * MIB, 170 * MIB), (20 * GIB, 19 * GIB), (500 * GIB, 8 * GIB), (1 << 40, 1 << 40)]
         {
-            let (room, mut disk) =
-                (Room::default(), DiskUsage { total_bytes, available_bytes: free });
+            let room = Room::default();
+            let mut disk = DiskUsage { total_bytes, available_bytes: free };
             room.ask_for(8 * GIB);
-            let (limit, blob) = (room.limit(disk, 0), free / 1_000);
+            let limit = room.limit(disk, 0);
+            let blob = free / 1_000;
             while room.for_files(disk).spare_bytes() >= blob {
                 disk.available_bytes -= blob;
                 room.blob_bytes().fetch_add(blob, Ordering::Relaxed);
@@ -319,7 +320,9 @@ mod tests {
     #[test]
     fn rows_have_room_beside_blobs_and_leave_the_reserve() {
         let empty = DiskUsage { total_bytes: 20 * GIB, available_bytes: 20 * GIB };
-        let (room, mut disk, mut rows) = (Room::with_shares(PathBuf::new()), empty, 0);
+        let room = Room::with_shares(PathBuf::new());
+        let mut disk = empty;
+        let mut rows = 0;
         room.ask_for(8 * GIB);
         let jobs = room.limit(disk, 0);
         while room.row_limit(disk, rows).all_bytes > rows + MIB {
@@ -347,8 +350,8 @@ mod tests {
 
     #[test]
     fn all_accounts_of_a_team_have_one_share() {
-        let (room, disk) =
-            (Room::default(), DiskUsage { total_bytes: 4 * GIB, available_bytes: 4 * GIB });
+        let room = Room::default();
+        let disk = DiskUsage { total_bytes: 4 * GIB, available_bytes: 4 * GIB };
         let all = room.for_files(disk).spare_bytes();
         let percent = |account: &Account| (account.bytes() * 100).div_ceil(all);
         let [mut first, mut second, mut other] = ["a", "a", "b"].map(|team| room.account(team));

@@ -50,7 +50,8 @@ mod tests {
     #[test]
     fn a_burst_and_then_one_for_each_interval() {
         const INTERVAL: Duration = Duration::from_millis(100);
-        let (mut bucket, mut now) = (TokenBucket::default(), Instant::ZERO + INTERVAL * 7 / 2);
+        let mut bucket = TokenBucket::default();
+        let mut now = Instant::ZERO + INTERVAL * 7 / 2;
         let take = |bucket: &mut TokenBucket, now| {
             (0..100).filter(|_| bucket.take(now, INTERVAL, 10)).count()
         };
@@ -66,7 +67,9 @@ mod tests {
     #[test]
     fn no_span_has_more_than_a_burst_and_its_intervals() {
         const INTERVAL: Duration = Duration::from_millis(100);
-        let (mut bucket, mut now, mut x) = (TokenBucket::default(), Instant::ZERO, 1u64);
+        let mut bucket = TokenBucket::default();
+        let mut now = Instant::ZERO;
+        let mut x = 1u64;
         let mut taken = Vec::new();
         for _ in 0..20_000 {
             x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

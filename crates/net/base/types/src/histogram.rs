@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn each_time_counts_in_the_first_bucket_that_has_room_for_it() {
-        let (mut one, mut other) = (Histogram::default(), Histogram::default());
+        let mut one = Histogram::default();
+        let mut other = Histogram::default();
         for us in [0, 50, 51, 1_000] {
             one.add(Duration::from_micros(us));
         }

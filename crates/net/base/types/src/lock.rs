@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn no_thread_waits_for_a_disk_with_a_lock_that_tasks_take() {
-        let (moment, long) = (Mutex::new(()), Mutex::new(()));
+        let moment = Mutex::new(());
+        let long = Mutex::new(());
         let _turn = lock_for_disk(&long);
         assert_may_wait();
         let held = lock(&moment);

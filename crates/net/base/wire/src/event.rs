@@ -125,7 +125,8 @@ impl EventMeta {
         if fixed[2..4] != [0, 0] {
             return Err(DecodeError::BadValue("reserved bytes").into());
         }
-        let (origin, seq_or_ts) = (OriginHash(u64_at(4)), u64_at(12));
+        let origin = OriginHash(u64_at(4));
+        let seq_or_ts = u64_at(12);
         let meta = Self { dispatch: fixed[0], flags: fixed[1], origin, seq_or_ts };
         if meta.seq_or_ts == u64::MAX {
             return Err(DecodeError::BadValue("sequence").into());

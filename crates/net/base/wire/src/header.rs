@@ -275,7 +275,8 @@ mod tests {
             (Kind::SessionClose, &[2]),
         ] {
             assert!(good.iter().all(|len| with(kind, *len)), "{kind:?}");
-            let (low, high) = (good[0], good[good.len() - 1]);
+            let low = good[0];
+            let high = good[good.len() - 1];
             assert!(!with(kind, high + 1) && (low == 0 || !with(kind, low - 1)), "{kind:?}");
         }
     }

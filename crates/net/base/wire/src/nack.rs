@@ -57,7 +57,8 @@ impl Nack {
         let mut r = Reader::new(bytes);
         let stream_id = StreamId(r.u64()?);
         let next_expected = r.u64()?;
-        let (from, below) = (r.u64()?, r.u64()?);
+        let from = r.u64()?;
+        let below = r.u64()?;
         if from < next_expected || below < from {
             return Err(DecodeError::BadValue("range of the report"));
         }

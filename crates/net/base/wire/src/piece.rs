@@ -39,7 +39,8 @@ impl<'a> Piece<'a> {
     pub fn decode(frame: &'a [u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(frame);
         let subprotocol = Subprotocol(r.u16()?);
-        let (total, offset) = (r.u16()?, r.u16()?);
+        let total = r.u16()?;
+        let offset = r.u16()?;
         let bytes = r.rest();
         let end = usize::from(offset) + bytes.len();
         r.bounded("packet in pieces", total.into(), MAX_PAYLOAD_BYTES)?;

@@ -316,7 +316,8 @@ impl<'a> Frame<'a> {
 
 fn decode_chunks<'a>(r: &mut Reader<'a>, side: Side) -> Result<Body<'a>, DecodeError> {
     let sequence = r.u64()?;
-    let (mut scan, mut count) = (r.clone(), 0);
+    let mut scan = r.clone();
+    let mut count = 0;
     while count == 0 || scan.remaining() > 0 {
         let len = scan.u32()? as usize;
         scan.take(len)?;

@@ -195,7 +195,8 @@ impl Ledger {
             return Ok(Vec::new());
         }
         let mut events = self.covered(event)?;
-        let (origin, first) = (events[0].link.origin, &events[0]);
+        let origin = events[0].link.origin;
+        let first = &events[0];
         let Some(chain) = self.chains.get_mut(&origin) else {
             if !first.link.is_genesis() || !first.payload.is_empty() {
                 return Err(ChainFault::Genesis);
@@ -215,7 +216,8 @@ impl Ledger {
 
     /// The events that a signed one covers and that no chain has, oldest first.
     fn covered(&mut self, last: ChainEvent) -> Result<Vec<ChainEvent>, ChainFault> {
-        let (origin, mut events) = (last.link.origin, vec![last]);
+        let origin = last.link.origin;
+        let mut events = vec![last];
         loop {
             let link = events[events.len() - 1].link;
             let Some(before) = link.sequence.checked_sub(1) else { break };

@@ -47,7 +47,8 @@ impl CausalLink {
 
     /// The link of the event after one with this link and a payload.
     pub fn next(&self, payload: &[u8], horizon: u64) -> Self {
-        let (sequence, parent) = (self.sequence.saturating_add(1), self.hash(payload));
+        let sequence = self.sequence.saturating_add(1);
+        let parent = self.hash(payload);
         Self { origin: self.origin, horizon, sequence, parent }
     }
 
@@ -64,8 +65,10 @@ impl CausalLink {
 
     /// Reads a link.
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (origin, horizon) = (OriginHash(r.u64()?), r.u64()?);
-        let (sequence, parent) = (r.u64()?, LinkHash(r.array()?));
+        let origin = OriginHash(r.u64()?);
+        let horizon = r.u64()?;
+        let sequence = r.u64()?;
+        let parent = LinkHash(r.array()?);
         if sequence == u64::MAX {
             return Err(DecodeError::BadValue("sequence"));
         }

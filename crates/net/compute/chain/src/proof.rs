@@ -42,7 +42,8 @@ impl ContinuityProof {
     /// A proof of the events from `first` to the last one of a chain.
     pub fn of(chain: &Chain, first: u64) -> Option<Self> {
         let last = chain.len() - 1;
-        let (first_hash, last_hash) = (chain.hash(first)?, chain.hash(last)?);
+        let first_hash = chain.hash(first)?;
+        let last_hash = chain.hash(last)?;
         Some(Self { origin: chain.head().link.origin, first, last, first_hash, last_hash })
     }
 

@@ -90,7 +90,8 @@ impl<D: MeshDaemon + Default> Guest<D> {
     /// `daemon_health`.
     pub fn health(&self, at: i32, len: i32) -> i64 {
         self.answer(at, len, |daemon, _| {
-            let (health, saturation) = (daemon.health(), daemon.saturation());
+            let health = daemon.health();
+            let saturation = daemon.saturation();
             wire::encode_status(&wire::Status { health, saturation })
         })
     }
@@ -152,7 +153,8 @@ mod tests {
 
     /// Calls an export as a host does.
     fn call(guest: &Guest<Echo>, export: Export, input: &[u8]) -> Vec<u8> {
-        let (at, len) = (guest.reserve(input.len() as i32), input.len());
+        let at = guest.reserve(input.len() as i32);
+        let len = input.len();
         guest.with(|state| state.input[..len].copy_from_slice(input));
         let result = export(guest, at, len as i32);
         let answer = guest.with(|state| state.answer.clone());

@@ -191,7 +191,8 @@ pub fn encode_status(status: &Status) -> Vec<u8> {
 /// Reads the answer of [`HEALTH`].
 pub fn decode_status(answer: &[u8]) -> Result<Status, WireError> {
     let mut r = Reader(content(answer)?);
-    let (kind, saturation) = (r.u8()?, f32::from_bits(r.u32()?));
+    let kind = r.u8()?;
+    let saturation = f32::from_bits(r.u32()?);
     let reason = text(r.0)?;
     let health = match kind {
         0 if reason.is_empty() => Health::Healthy,
@@ -220,7 +221,8 @@ pub fn encode_control(control: Control) -> Vec<u8> {
 /// Reads the input of [`CONTROL`].
 pub fn decode_control(input: &[u8]) -> Result<Control, WireError> {
     let mut r = Reader(input);
-    let (kind, value) = (r.u8()?, r.u32()?);
+    let kind = r.u8()?;
+    let value = r.u32()?;
     r.end(match kind {
         0 => Control::Shutdown { grace_ms: value },
         1 => Control::DrainStart { grace_ms: value },

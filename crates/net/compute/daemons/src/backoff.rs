@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn waits_double_until_a_crash_loop_or_a_long_run() {
-        let (mut backoff, mut now) = (RestartDelay::default(), 0);
+        let mut backoff = RestartDelay::default();
+        let mut now = 0;
         let mut crash = |after_s: u64| {
             now += after_s;
             let (wait, loops) = backoff.crashed(Instant::from_nanos(now * 1_000_000_000));

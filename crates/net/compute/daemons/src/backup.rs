@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn a_backup_has_the_new_program_of_a_stopped_daemon() {
-        let (mut links, program) = (Links::default(), "ab".repeat(32));
+        let mut links = Links::default();
+        let program = "ab".repeat(32);
         let ask = DaemonCommand::Program { program: program.clone() };
         links.note(("history", 0), &letter::write([1; 32], &Record::Asked { ask }));
         assert_eq!(links.blobs("one"), [(program.parse().unwrap(), "program of one".to_owned())]);

@@ -104,7 +104,8 @@ impl Daemons {
     /// from `seen`. The check and the stop are one step.
     #[net_task::boxed]
     pub async fn stop_if_unchanged(&self, seen: DaemonInfo) -> Result<(), DaemonsError> {
-        let (host, program) = (seen.host, seen.settings.program);
+        let host = seen.host;
+        let program = seen.settings.program;
         self.wish(&seen.name, OrderKind::StopIf { host, program }).await
     }
 
@@ -115,7 +116,8 @@ impl Daemons {
         seen: DaemonInfo,
         node: NodeId,
     ) -> Result<(), DaemonsError> {
-        let (host, program) = (seen.host, seen.settings.program);
+        let host = seen.host;
+        let program = seen.settings.program;
         self.wish(&seen.name, OrderKind::MoveIf { to: node.0, host, program }).await
     }
 

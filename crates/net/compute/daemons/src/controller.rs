@@ -242,7 +242,8 @@ impl<'a, M: Mesh> Controller<'a, M> {
     /// Has a node look after the daemon from now on.
     fn call(&mut self, node: u64, attend: Assign, delay: Duration) {
         self.last_call += 1;
-        let (number, is_standby) = (self.last_call, attend.is_standby);
+        let number = self.last_call;
+        let is_standby = attend.is_standby;
         let attend = Assign { daemon: self.name.to_owned(), ..attend };
         let answer = self.mesh.attend(node, attend);
         self.calls.push(Box::pin(async move {

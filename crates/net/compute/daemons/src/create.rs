@@ -36,7 +36,8 @@ pub(crate) async fn create(
 ) -> DaemonsResult<()> {
     check(world, caller, &new.program).await?;
     let team = team_of(world, caller);
-    let (spec, group) = (spec(new.clone(), team)?, group(new)?);
+    let spec = spec(new.clone(), team)?;
+    let group = group(new)?;
     check_name(world, daemon).await?;
     check_names(world, daemon, new.replicas).await?;
     check_requirements(world, &spec).await?;
@@ -48,9 +49,10 @@ pub(crate) async fn create(
         world.log(&input.name, &spec.team).await?;
     }
     let grouped = group.into_iter().map(|group| Record::Grouped { group }).collect();
-    match operator::create(world, daemon, &spec, grouped).await? {
-        true => Ok(()),
-        false => Err(DaemonsError::Exists(daemon.to_owned())),
+    if operator::create(world, daemon, &spec, grouped).await? {
+        Ok(())
+    } else {
+        Err(DaemonsError::Exists(daemon.to_owned()))
     }
 }
 
@@ -69,7 +71,8 @@ pub(crate) async fn check_name(world: &NodeWorld, daemon: &str) -> DaemonsResult
 
 /// The part of the first replica. It handles no event before all replicas are there.
 fn group(new: &NewDaemon) -> DaemonsResult<Option<Group>> {
-    let (replicas, standbys) = (new.replicas.max(1), new.standbys);
+    let replicas = new.replicas.max(1);
+    let standbys = new.standbys;
     check_replicas(replicas)?;
     check_standbys(standbys)?;
     let group = Group { replicas, standbys, ..Group::default() };
@@ -84,7 +87,8 @@ pub(crate) fn spec(new: NewDaemon, team: String) -> DaemonsResult<Spec> {
     if inputs.is_empty() || inputs.len() > MAX_INPUTS {
         return Err(DaemonsError::Invalid(format!("a daemon has 1 to {MAX_INPUTS} inputs")));
     }
-    let (output, requires) = (output.unwrap_or_default(), requires.unwrap_or_default());
+    let output = output.unwrap_or_default();
+    let requires = requires.unwrap_or_default();
     if inputs.iter().any(|input| input.eq_ignore_ascii_case(&output)) {
         return Err(DaemonsError::Invalid("an input cannot be the output too".to_owned()));
     }
@@ -122,9 +126,10 @@ async fn check_requirements(world: &NodeWorld, spec: &Spec) -> DaemonsResult<()>
 /// Members append the outputs, so in a system log they could have the name of any person.
 fn check_not_system(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
     let name = world.logs.name_of(output).unwrap_or_else(|| output.to_ascii_lowercase());
-    match name.starts_with("sys/") {
-        true => Err(DaemonsError::Denied(format!("{name} is a system log. Choose another output"))),
-        false => Ok(()),
+    if name.starts_with("sys/") {
+        Err(DaemonsError::Denied(format!("{name} is a system log. Choose another output")))
+    } else {
+        Ok(())
     }
 }
 

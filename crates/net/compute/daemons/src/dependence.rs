@@ -47,8 +47,8 @@ async fn one(world: &NodeWorld, daemon: String) -> Result<Dependence, String> {
     let named =
         |(hash, what): (&String, _)| Some((hash.parse().ok()?, format!("{what} of {daemon}")));
     let blobs = [(&spec.program, "program")].into_iter().chain(state).filter_map(named).collect();
-    let (mut hosts, conditions) =
-        (world.able(&spec.program, &spec.requires), world.reconciler.conditions());
+    let mut hosts = world.able(&spec.program, &spec.requires);
+    let conditions = world.reconciler.conditions();
     hosts.retain(|node| {
         let may_have = history.host == Some(node.0) || conditions.takes_work(*node);
         spec.is_running && may_have && !world.node.is_silent(*node)

@@ -90,8 +90,8 @@ pub(crate) async fn create(
     if !spec.output.is_empty() {
         check_output(world, &spec.output).await?;
     }
-    let (mut nodes, others) =
-        (world.able(&spec.program, &spec.requires), world.able(&shown.program, ""));
+    let mut nodes = world.able(&spec.program, &spec.requires);
+    let others = world.able(&shown.program, "");
     nodes.retain(|node| others.contains(node) && !world.node.is_silent(*node));
     let node = nodes.iter().max_by_key(|node| history.host == Some(node.0)).ok_or_else(|| {
         DaemonsError::Invalid(
@@ -124,9 +124,10 @@ pub(crate) async fn branch(world: &NodeWorld, request: Branch) -> DaemonsResult<
             .await
             .map_err(Fault::from)?;
     }
-    match operator::create(world, &name, &spec, records).await? {
-        true => Ok(()),
-        false => Err(DaemonsError::Exists(name)),
+    if operator::create(world, &name, &spec, records).await? {
+        Ok(())
+    } else {
+        Err(DaemonsError::Exists(name))
     }
 }
 
@@ -155,16 +156,18 @@ async fn copy_state<W: World>(
     let (_sender, signal) = watch::channel(Signal::default());
     let mut copy = Host::open(world.clone(), parent, signal, Arc::default()).await?;
     let (state, point) = copy.fork(keys(world, name).entity_id()).await?;
-    let (mut program, tried) = (world.start(&spec.program).await?, state.clone());
+    let mut program = world.start(&spec.program).await?;
+    let tried = state.clone();
     world.work(move || program.restore(&tried)).await?;
     if !spec.output.is_empty() {
         world.log(&spec.output, &spec.team).await?;
     }
-    let (state, read) = (world.save(name, &spec.team, state).await?, point.read.clone());
+    let state = world.save(name, &spec.team, state).await?;
+    let read = point.read.clone();
     let signature = Bytes::copy_from_slice(&keys(world, parent).sign(DOMAIN, &point.to_bytes()));
     spec.lineage.insert(0, ForkProof { point, signature });
-    let (program, bound) =
-        (spec.program.clone(), bound(&copy.input_ids(), read.clone(), String::new()));
+    let program = spec.program.clone();
+    let bound = bound(&copy.input_ids(), read.clone(), String::new());
     let saved = Saved {
         spec: spec.clone(),
         incarnation: 0,
@@ -206,10 +209,11 @@ pub(crate) async fn lineage(
     name: &str,
     proofs: Vec<ForkProof>,
 ) -> Vec<Ancestor> {
-    let (mut ancestors, mut fork) = (Vec::new(), keys(world, name).entity_id());
+    let mut ancestors = Vec::new();
+    let mut fork = keys(world, name).entity_id();
     for proof in proofs {
-        let (fault, point) =
-            (check_proof(world, &proof, fork).err().map(str::to_owned), proof.point);
+        let fault = check_proof(world, &proof, fork).err().map(str::to_owned);
+        let point = proof.point;
         let is_present = match world.open(&journal::name(&point.parent)).await {
             Ok(log) => Some(log.id() == point.history),
             Err(fault) => (fault == Fault::Missing).then_some(false),

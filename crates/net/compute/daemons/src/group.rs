@@ -113,7 +113,8 @@ impl Group {
 
     /// Whether this replica gets an event, by the value of a field if the event has it.
     pub(crate) fn gets_by(&self, field: &str, event: &Input) -> bool {
-        let (input, sequence) = (event.input as usize, event.sequence);
+        let input = event.input as usize;
+        let sequence = event.sequence;
         match key::replica(field, &event.data, self.count_at(input, sequence)) {
             Some(index) => index == self.index,
             None => self.gets(input, sequence),

@@ -184,7 +184,8 @@ async fn keep<W: World>(
     signal: watch::Receiver<Signal>,
     local: &Arc<watch::Sender<Local>>,
 ) {
-    let (mut backoff, started) = (RestartDelay::default(), Clock::now());
+    let mut backoff = RestartDelay::default();
+    let started = Clock::now();
     loop {
         let (trouble, host) =
             match Host::open(world.clone(), name, signal.clone(), local.clone()).await {
@@ -239,7 +240,8 @@ async fn rest<W: World>(
         let time = RETRY.min(until.saturating_duration_since(Clock::now()));
         let leaves = signal.wait_for(|signal| signal.leaves);
         let is_leaving = timeout(time, leaves).await.is_ok();
-        let (history, own) = (read_history(world, name).await.ok(), world.own());
+        let history = read_history(world, name).await.ok();
+        let own = world.own();
         let (host, spec) = history.map_or((None, None), |history| (history.host, history.spec));
         // A program that crashes never gets as far as a handover.
         let target = spec.as_ref().and_then(|spec| spec.target).filter(|target| *target != own);

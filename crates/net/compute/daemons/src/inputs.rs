@@ -48,7 +48,9 @@ pub(crate) struct Gap {
 
 impl std::fmt::Display for Gap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (name, first, last) = (&self.name, self.events.start, self.events.end - 1);
+        let name = &self.name;
+        let first = self.events.start;
+        let last = self.events.end - 1;
         match self.cause {
             Cause::Dropped => write!(f, "the log {name} has dropped its events {first} to {last}"),
             Cause::Removed => {
@@ -105,9 +107,10 @@ impl<L: Journal> Reader<L> {
     /// Passes the gap before the next event that is ready, up to `until` at most.
     fn pass_gap(&mut self, input: usize, until: u64) -> Option<Gap> {
         let event = self.ready.front().filter(|event| event.seq > self.next)?;
-        let (to, cause) = match event.follows > self.next {
-            true => (event.follows, Cause::Dropped),
-            false => (event.seq, Cause::Recovered),
+        let (to, cause) = if event.follows > self.next {
+            (event.follows, Cause::Dropped)
+        } else {
+            (event.seq, Cause::Recovered)
         };
         Some(self.pass(input, to.min(until), cause))
     }
@@ -240,9 +243,11 @@ impl<L: Journal> Inputs<L> {
 
     /// The events of the next step, a share of each input. A skipped event ends the step.
     pub(crate) fn take(&mut self, skips: &[Skip]) -> Vec<Input> {
-        let (mut events, inputs) = (Vec::new(), self.all.len().max(1));
+        let mut events = Vec::new();
+        let inputs = self.all.len().max(1);
         for (input, reader) in (0..).zip(&mut self.all) {
-            let (mut count, mut bytes) = (0, 0);
+            let mut count = 0;
+            let mut bytes = 0;
             while count < (STEP.0 / inputs).max(1)
                 && bytes < STEP.1 / inputs
                 && let Some(event) = reader.pop(input)
@@ -260,7 +265,8 @@ impl<L: Journal> Inputs<L> {
 
     /// The events of a step that the history has: all up to these places. Also returns those that are gone.
     pub(crate) async fn repeat(&mut self, until: &[u64]) -> Result<(Vec<Input>, Vec<Gap>), Fault> {
-        let (mut events, mut gaps) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut gaps = Vec::new();
         for ((input, reader), until) in (0..).zip(&mut self.all).zip(until.iter().copied()) {
             let at = input as usize;
             while reader.next < until {

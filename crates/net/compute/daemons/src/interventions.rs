@@ -106,7 +106,8 @@ impl Interventions {
     /// does not count.
     #[net_task::boxed]
     pub async fn stop_avoiding(&self, node: Option<NodeId>) -> Result<(), DaemonsError> {
-        let (node, runners) = (node.map(|node| node.0), self.0.runners());
+        let node = node.map(|node| node.0);
+        let runners = self.0.runners();
         let calls: Vec<_> = runners
             .into_iter()
             .filter(|(to, _)| *to == self.0.own() || self.0.hears(*to))
@@ -118,9 +119,10 @@ impl Interventions {
     /// The incarnation of a daemon that is moving to a node.
     async fn moving(&self, name: &str, to: NodeId) -> DaemonsResult<u64> {
         let (history, spec) = find(&self.0, name).await?;
-        match spec.target == Some(to.0) {
-            true => Ok(history.incarnation),
-            false => invalid(format!("the daemon {name} is no longer moving to {to}")),
+        if spec.target == Some(to.0) {
+            Ok(history.incarnation)
+        } else {
+            invalid(format!("the daemon {name} is no longer moving to {to}"))
         }
     }
 
@@ -140,9 +142,10 @@ impl Interventions {
     pub async fn kill_migration(&self, name: &str, to: NodeId) -> Result<(), DaemonsError> {
         self.moving(name, to).await?;
         ask(&self.0, name, DaemonCommand::Stay {}).await?;
-        match find(&self.0, name).await?.0.host == Some(to.0) {
-            true => invalid(format!("the daemon {name} has reached {to} meanwhile")),
-            false => Ok(()),
+        if find(&self.0, name).await?.0.host == Some(to.0) {
+            invalid(format!("the daemon {name} has reached {to} meanwhile"))
+        } else {
+            Ok(())
         }
     }
 }

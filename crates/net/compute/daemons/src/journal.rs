@@ -21,12 +21,15 @@ pub(crate) async fn open_history<L: Journal>(
     log: &L,
     seed: [u8; 32],
 ) -> Result<(History, Chain, u64), Fault> {
-    let (end, mut read_history) = (log.end().await?, FIRST_LOOK);
+    let end = log.end().await?;
+    let mut read_history = FIRST_LOOK;
     let mut from = end.saturating_sub(read_history);
     loop {
         // Where older events end. A recovery leaves millions of unused numbers before `from`.
         let mut older = from;
-        let (mut chain, mut records, mut next) = (Chain::new(seed), Vec::new(), from);
+        let mut chain = Chain::new(seed);
+        let mut records = Vec::new();
+        let mut next = from;
         let mut tail = log.tail(from);
         while next < end {
             for event in tail.next().await? {

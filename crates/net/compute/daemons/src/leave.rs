@@ -20,7 +20,8 @@ const LOOK: Duration = Duration::from_millis(250);
 
 /// The daemons of a node that is to have none, and why each is still there.
 pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
-    let (own, mut left) = (world.own(), Vec::new());
+    let own = world.own();
+    let mut left = Vec::new();
     for name in world.hosts.get().map(Hosts::list).unwrap_or_default().into_keys() {
         let history = match read_history(world, &name).await {
             Ok(history) => history,
@@ -36,10 +37,12 @@ pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
             Some(target) => format!("it is moving to {}", world.title(target)),
             None => {
                 let places = candidates(world, &name, spec, Some(own)).await;
-                match !places.is_empty() {
-                    true => "it moves next".to_owned(),
-                    false if spec.requires.is_empty() => "no other node runs daemons".to_owned(),
-                    false => format!("no other node has `{}`", spec.requires),
+                if !places.is_empty() {
+                    "it moves next".to_owned()
+                } else if spec.requires.is_empty() {
+                    "no other node runs daemons".to_owned()
+                } else {
+                    format!("no other node has `{}`", spec.requires)
                 }
             }
         };
@@ -51,7 +54,8 @@ pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
 /// Moves all daemons of this node to others. Those that no other node takes in time are stopped here, and start
 /// elsewhere as soon as a node takes them. Returns their names.
 pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> DaemonsResult<Vec<String>> {
-    let (until, own) = (Instant::now() + time, world.own());
+    let until = Instant::now() + time;
+    let own = world.own();
     let hosts = world.hosts.get().ok_or_else(closed)?;
     hosts.close(true);
     while Instant::now() < until {

@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn only_genuine_letters_of_others_are_read() {
-        let (ours, theirs) = ([1; 32], [2; 32]);
+        let ours = [1; 32];
+        let theirs = [2; 32];
         let ready = Record::Ready { node: 7 };
         let letter = write(ours, &ready);
         assert_eq!(read(ours, &letter), Some(ready));

@@ -68,9 +68,12 @@ impl Modules {
         let engine = self.engine()?;
         // A caller that gives up does not end the compiler: its next attempt finds the module in the cache.
         let load = move || engine.load(&bytes, &owner, &|| false);
-        let module = world.work(load).await.map_err(|error| match error.is_of_machine() {
-            true => Fault::Passing(error.to_string()),
-            false => Fault::Final(error.to_string()),
+        let module = world.work(load).await.map_err(|error| {
+            if error.is_of_machine() {
+                Fault::Passing(error.to_string())
+            } else {
+                Fault::Final(error.to_string())
+            }
         })?;
         let mut modules = lock(&self.modules);
         if modules.len() >= MAX_MODULES {

@@ -212,7 +212,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_host_is_replaced_once_it_is_lost() {
-        let (now, quiet) = (Instant::now(), Conditions::default());
+        let now = Instant::now();
+        let quiet = Conditions::default();
         let history = history(Some(7), 1);
         let mut nodes = BTreeMap::from([(7, answers("running", false, now))]);
         let found = |nodes: &BTreeMap<u64, Assignee>| need(&history, nodes, &quiet, now);

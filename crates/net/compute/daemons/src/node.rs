@@ -277,10 +277,11 @@ impl World for NodeWorld {
     async fn log(&self, name: &str, team: &str) -> Result<Log, Fault> {
         match self.open(name).await {
             Err(Fault::Missing) => {
-                let settings = match name.starts_with("daemon/") {
+                let settings = if name.starts_with("daemon/") {
                     // States are saved so often that the last one is always there.
-                    true => Settings { keep_bytes: HISTORY_BYTES, ..Settings::default() },
-                    false => Settings::default(),
+                    Settings { keep_bytes: HISTORY_BYTES, ..Settings::default() }
+                } else {
+                    Settings::default()
                 };
                 let logs = self.logs.for_team(Some(team).filter(|team| !team.is_empty()));
                 Ok(logs.open_or_create(name, settings).await?)

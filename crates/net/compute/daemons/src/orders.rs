@@ -210,18 +210,18 @@ async fn skip(world: &NodeWorld, daemon: &str, event: u64) -> DaemonsResult<Daem
 }
 
 pub(crate) fn check_standbys(standbys: u32) -> DaemonsResult<()> {
-    match standbys <= MAX_STANDBYS {
-        true => Ok(()),
-        false => {
-            Err(DaemonsError::Invalid(format!("a daemon has {MAX_STANDBYS} standbys at most")))
-        }
+    if standbys <= MAX_STANDBYS {
+        Ok(())
+    } else {
+        Err(DaemonsError::Invalid(format!("a daemon has {MAX_STANDBYS} standbys at most")))
     }
 }
 
 pub(crate) fn check_replicas(replicas: u32) -> DaemonsResult<()> {
-    match (1..=MAX_REPLICAS).contains(&replicas) {
-        true => Ok(()),
-        false => Err(DaemonsError::Invalid(format!("a daemon has 1 to {MAX_REPLICAS} replicas"))),
+    if (1..=MAX_REPLICAS).contains(&replicas) {
+        Ok(())
+    } else {
+        Err(DaemonsError::Invalid(format!("a daemon has 1 to {MAX_REPLICAS} replicas")))
     }
 }
 

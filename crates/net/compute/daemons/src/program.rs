@@ -83,7 +83,8 @@ impl Pace {
         program: &mut dyn Program,
         events: &[Input],
     ) -> Result<Results, (Crash, Range<usize>)> {
-        let (mut results, mut rest) = (Results::with_capacity(events.len()), events);
+        let mut results = Results::with_capacity(events.len());
+        let mut rest = events;
         while !rest.is_empty() {
             let (now, later) = rest.split_at(self.events.min(rest.len()));
             let begun = Instant::now();
@@ -92,10 +93,12 @@ impl Pace {
             let bytes: usize = new.iter().flatten().flatten().map(Bytes::len).sum();
             let is_slow = begun.elapsed() > CALL.1 || bytes > CALL.2;
             self.singles = self.singles.saturating_sub(now.len());
-            self.events = match is_slow {
-                _ if self.singles > 0 => 1,
-                true => (self.events / 2).max(1),
-                false => (self.events * 2).min(CALL.0),
+            self.events = if self.singles > 0 {
+                1
+            } else if is_slow {
+                (self.events / 2).max(1)
+            } else {
+                (self.events * 2).min(CALL.0)
             };
             results.extend(new);
             rest = later;

@@ -115,7 +115,8 @@ pub struct Progress {
 impl From<Local> for Progress {
     fn from(local: Local) -> Self {
         let Local { phase, reason, read, events, state_bytes, crashed_at, busy, .. } = local;
-        let (phase, cpu_percent) = (phase.to_owned(), busy.percent(tokio::time::Instant::now()));
+        let phase = phase.to_owned();
+        let cpu_percent = busy.percent(tokio::time::Instant::now());
         Self { phase, reason, read, events, cpu_percent, state_bytes, crashed_at }
     }
 }

@@ -79,13 +79,16 @@ impl State {
         if let Some(at) = self.retry_at.filter(|at| *at > now) {
             return Some(at);
         }
-        let reason = match applied == change {
-            true => "the group has changed".to_owned(),
-            false => format!("the group is to have {replicas} replicas"),
+        let reason = if applied == change {
+            "the group has changed".to_owned()
+        } else {
+            format!("the group is to have {replicas} replicas")
         };
         let begun = mesh.reconciler().begin("change replicas", name, &reason)?;
-        let (mesh, name) = (mesh.clone(), name.to_owned());
-        let (spec, group) = (told.0.clone(), history.group.clone());
+        let mesh = mesh.clone();
+        let name = name.to_owned();
+        let spec = told.0.clone();
+        let group = history.group.clone();
         let work = net_task::spawn(async move { align(&mesh, &name, &spec, &group).await });
         self.attempt = Some(Attempt { told, work, begun });
         Some(now + LOOK)
@@ -135,10 +138,7 @@ async fn align<M: Mesh>(mesh: &M, name: &str, spec: &Spec, group: &Group) -> Res
             break;
         }
     }
-    match spec.is_running {
-        true => change(mesh, name, &others, group).await,
-        false => Ok(()),
-    }
+    if spec.is_running { change(mesh, name, &others, group).await } else { Ok(()) }
 }
 
 /// Creates a replica, or has it follow its group. Returns whether the group has this replica.
@@ -192,7 +192,8 @@ async fn follow<M: Mesh>(
     if own.program != spec.program {
         ask(mesh, name, DaemonCommand::Program { program: spec.program.clone() }).await?;
     }
-    let (replicas, standbys) = (group.replicas, group.standbys);
+    let replicas = group.replicas;
+    let standbys = group.standbys;
     if (found.group.replicas, found.group.standbys) != (replicas, standbys) {
         ask(mesh, name, DaemonCommand::Scale { replicas, standbys }).await?;
     }
@@ -207,9 +208,10 @@ async fn follow<M: Mesh>(
 }
 
 async fn begin_hold<M: Mesh>(mesh: &M, name: &str, part: &Group, change: u64) -> Result<(), Fault> {
-    match part.applied < change && part.held < Some(change) {
-        true => ask(mesh, name, DaemonCommand::Hold { change }).await,
-        false => Ok(()),
+    if part.applied < change && part.held < Some(change) {
+        ask(mesh, name, DaemonCommand::Hold { change }).await
+    } else {
+        Ok(())
     }
 }
 
@@ -278,9 +280,10 @@ async fn release<M: Mesh>(mesh: &M, name: &str, share: Option<DaemonCommand>) ->
         ask(mesh, name, share).await?;
     }
     let found = read_history(mesh, name).await?;
-    match !found.is_wanted() && !found.group.is_over && !found.needs_person() {
+    if !found.is_wanted() && !found.group.is_over && !found.needs_person() {
         // It has events from before a change that came soon after another one.
-        true => ask(mesh, name, DaemonCommand::Start {}).await,
-        false => Ok(()),
+        ask(mesh, name, DaemonCommand::Start {}).await
+    } else {
+        Ok(())
     }
 }

@@ -91,8 +91,8 @@ pub(crate) fn crash(history: &History, progress: &Progress) -> Option<Skip> {
 
 async fn lag(world: &NodeWorld, spec: &Spec, read: &[u64]) -> Option<u64> {
     let of_input = |at: usize| async move {
-        let (log, next) =
-            (world.open(&spec.inputs[at].name).await?, read.get(at).copied().unwrap_or(0));
+        let log = world.open(&spec.inputs[at].name).await?;
+        let next = read.get(at).copied().unwrap_or(0);
         let end = Journal::end(&log).await?;
         // The log may have dropped events that were never read.
         let first = if end > next { log.first().await? } else { next };
@@ -107,17 +107,15 @@ pub(crate) async fn show(world: &NodeWorld, daemon: &str) -> DaemonsResult<Daemo
     let history = read_history(world, daemon).await?;
     let spec = history.spec.as_ref().ok_or_else(|| DaemonsError::NotFound(daemon.to_owned()))?;
     let is_starting = spec.is_running && history.host.is_none();
-    let seen = match is_starting || history.group.standbys > 0 {
-        true => seen(world, daemon).await,
-        false => None,
-    };
+    let seen =
+        if is_starting || history.group.standbys > 0 { seen(world, daemon).await } else { None };
     let found = match history.host {
         Some(node) => doing(world, node, daemon).await,
         None => Ok(None),
     };
     let progress = found.clone().ok().flatten().unwrap_or_default();
-    let (read, crashes_at) =
-        (positions(&history, &progress), crash(&history, &progress).map(|it| it.sequence));
+    let read = positions(&history, &progress);
+    let crashes_at = crash(&history, &progress).map(|it| it.sequence);
     let lag = if history.group.is_over { Some(0) } else { lag(world, spec, &read).await };
     let (phase, reason) = match found {
         Ok(Some(doing)) => (doing.phase, doing.reason),

@@ -82,7 +82,8 @@ impl<M: Mesh> Task for Supervisor<M> {
         self.watched.retain(|name, _| led.contains(name));
         lock(&self.seen.daemons).retain(|name, _| led.contains(name));
         for name in led {
-            let (mesh, seen) = (self.mesh.clone(), self.seen.clone());
+            let mesh = self.mesh.clone();
+            let seen = self.seen.clone();
             self.watched
                 .entry(name.clone())
                 .or_insert_with(|| Watched(net_task::spawn(controller(mesh, name, seen))));

@@ -215,33 +215,42 @@ pub(crate) fn serve(
     (parts, monitor): (Parts, &Monitor),
     may_watch: impl Fn(NodeId) -> bool + Send + Sync + 'static,
 ) -> Result<[Served; 3], ServeError> {
-    let (gather, may_watch) = (Arc::new(Gather::new(mesh, parts)), Arc::new(may_watch));
-    let check = move |caller: NodeId| match may_watch(caller) {
-        true => Ok(()),
-        false => {
+    let gather = Arc::new(Gather::new(mesh, parts));
+    let may_watch = Arc::new(may_watch);
+    let check = move |caller: NodeId| {
+        if may_watch(caller) {
+            Ok(())
+        } else {
             let detail = "this node does not show you the mesh; ask an operator for access";
             Err(RpcFailure::new(Status::CAPABILITY_DENIED, "capability_denied", detail))
         }
     };
-    let (asked, may_ask) = (gather.clone(), check.clone());
+    let asked = gather.clone();
+    let may_ask = check.clone();
     let own = mesh.service(ACTIVITY).unary(OWN, move |context: CallContext, (): ()| {
-        let (asked, checked) = (asked.clone(), may_ask(context.peer));
+        let asked = asked.clone();
+        let checked = may_ask(context.peer);
         async move {
             checked?;
             asked.own().await.ok_or_else(|| RpcFailure::internal("the node is too busy to tell"))
         }
     });
-    let (asked, may_ask) = (monitor.clone(), check.clone());
+    let asked = monitor.clone();
+    let may_ask = check.clone();
     let health = mesh.service(HEALTH).unary(REPORT, move |context: CallContext, (): ()| {
-        let (asked, checked) = (asked.clone(), may_ask(context.peer));
+        let asked = asked.clone();
+        let checked = may_ask(context.peer);
         async move {
             checked?;
             asked.report().await.ok_or_else(|| RpcFailure::internal("the node is stopping"))
         }
     });
-    let (asked, may_ask) = (monitor.clone(), check.clone());
+    let asked = monitor.clone();
+    let may_ask = check.clone();
     let all = mesh.service(OVERVIEW).unary(MESH, move |context: CallContext, (): ()| {
-        let (gather, asked, checked) = (gather.clone(), asked.clone(), may_ask(context.peer));
+        let gather = gather.clone();
+        let asked = asked.clone();
+        let checked = may_ask(context.peer);
         async move {
             checked?;
             let question = Question::default();
@@ -251,7 +260,8 @@ pub(crate) fn serve(
     });
     let asked = monitor.clone();
     let all = all.unary(VERDICT, move |context: CallContext, question: Question| {
-        let (asked, checked) = (asked.clone(), check(context.peer));
+        let asked = asked.clone();
+        let checked = check(context.peer);
         async move {
             checked?;
             Ok(asked.verdict(&question).await)
@@ -410,7 +420,8 @@ mod tests {
 
     #[test]
     fn what_operators_want_of_a_node_is_told() {
-        let (own, until) = (NodeId(7), UnixMillis(9));
+        let own = NodeId(7);
+        let until = UnixMillis(9);
         let freeze = Freeze { reason: "bad deploy".into(), by: "ann".into(), until };
         let nodes = [(own, Service::Maintenance { until }), (NodeId(8), Service::Cordoned)].into();
         let conditions = Conditions { freeze: Some(freeze), nodes, ..Conditions::default() };

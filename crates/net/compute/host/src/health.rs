@@ -174,7 +174,8 @@ impl Monitor {
                 (names.0.keys().copied().collect(), names)
             }
             None => {
-                let (now, mut known) = (mesh.machines(), lock(machines));
+                let now = mesh.machines();
+                let mut known = lock(machines);
                 let mut names = Names::of_machines(&now);
                 if known.len() > MAX_SHOWN_NODES {
                     known.clear();
@@ -195,7 +196,8 @@ impl Monitor {
     /// count as stopped too.
     #[net_task::boxed]
     pub async fn verdict(&self, question: &Question) -> Verdict {
-        let ((nodes, names), mut question) = (self.nodes(), question.clone());
+        let (nodes, names) = self.nodes();
+        let mut question = question.clone();
         let conditions = self.0.reconciler.conditions();
         question.without.truncate(MAX_SHOWN_NODES);
         if !question.without.is_empty() && !question.is_for_good {
@@ -212,9 +214,10 @@ impl Monitor {
         for node in found.iter().flat_map(|(survey, _)| &survey.absent) {
             reports.entry(*node).or_default();
         }
-        let mut faults = match question.without.is_empty() {
-            true => self.of_nodes(&reports, &names),
-            false => stopped_systems(&reports, &question.without),
+        let mut faults = if question.without.is_empty() {
+            self.of_nodes(&reports, &names)
+        } else {
+            stopped_systems(&reports, &question.without)
         };
         faults.extend(found.iter().flat_map(|(survey, _)| survey.faults()));
         let counting = "cannot tell yet whether all data has its copies: they are being counted";

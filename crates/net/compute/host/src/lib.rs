@@ -132,8 +132,8 @@ impl Host {
         }
         let logs = logs?;
         let monitor = Arc::default();
-        let (file, objections) =
-            (folder.join("conditions"), remains::objections(mesh.node_id(), &monitor));
+        let file = folder.join("conditions");
+        let objections = remains::objections(mesh.node_id(), &monitor);
         let supervisor = Arc::default();
         let executor = orders::executor(logs.logs().clone(), Arc::clone(&supervisor));
         let operators =

@@ -208,9 +208,10 @@ pub fn new_seed() -> [u8; 32] {
 /// Checks a name to be one of an identity, and so of files.
 pub fn check_name(name: &str) -> Result<(), MachineError> {
     let is_fit = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    match name.is_empty() || name.starts_with('.') || !name.chars().all(is_fit) {
-        true => Err(MachineError::Name(name.to_owned())),
-        false => Ok(()),
+    if name.is_empty() || name.starts_with('.') || !name.chars().all(is_fit) {
+        Err(MachineError::Name(name.to_owned()))
+    } else {
+        Ok(())
     }
 }
 
@@ -384,7 +385,8 @@ mod tests {
         assert!(machine.claim_run_file("door").unwrap().is_none());
         assert!(machine.running().is_empty(), "it does not listen yet");
         door.tell(keys.entity_id(), "[::]:4646".parse().unwrap()).unwrap();
-        let (name, identity) = ("door".to_owned(), keys.entity_id());
+        let name = "door".to_owned();
+        let identity = keys.entity_id();
         let addr = "127.0.0.1:4646".parse().unwrap();
         assert_eq!(machine.running(), [Running { name, identity, addr }]);
         assert!(machine.was_node("door"));

@@ -18,7 +18,8 @@ type Failures = Vec<(String, String)>;
 
 pub(crate) fn executor(logs: Logs, host: Arc<Mutex<Weak<DaemonHost>>>) -> Executor {
     Arc::new(move |order| {
-        let (logs, host) = (logs.clone(), lock(&host).clone());
+        let logs = logs.clone();
+        let host = lock(&host).clone();
         Box::pin(async move {
             let done = execute(&logs, &host, order).await;
             done.unwrap_or_else(|error| vec![("daemons".to_owned(), error.to_string())])
@@ -62,7 +63,8 @@ async fn evict(logs: &Logs, node: NodeId, names: &str, is_forced: bool) -> Failu
         };
         names = all.filter(|log| log.members.contains(&node.0)).map(|log| log.name).collect();
     }
-    let (mut failures, mut moving) = (Vec::new(), Vec::new());
+    let mut failures = Vec::new();
+    let mut moving = Vec::new();
     for name in names {
         match logs.evict(&name, node, is_forced).await {
             Ok(()) => moving.push(name),

@@ -59,7 +59,8 @@ pub fn serve(
     may_ask: impl Fn(NodeId) -> bool + Send + Sync + 'static,
     own: impl Fn(&Query, NodeId) -> Option<Value> + Send + Sync + 'static,
 ) -> Result<ServeHandle, ServeError> {
-    let (asked, own) = (node.clone(), Arc::new(own));
+    let asked = node.clone();
+    let own = Arc::new(own);
     // One question at a time, and none of them in the turn of the node.
     let turn = Arc::new(tokio::sync::Mutex::new(()));
     let handler = move |context: RpcContext, body: Bytes| {
@@ -68,7 +69,9 @@ pub fn serve(
             let refusal = RpcFailure::new(Status::CAPABILITY_DENIED, "capability_denied", detail);
             return HandlerFuture::ready(Err(refusal));
         }
-        let (asked, own, turn) = (asked.clone(), own.clone(), turn.clone());
+        let asked = asked.clone();
+        let own = own.clone();
+        let turn = turn.clone();
         HandlerFuture::later(async move {
             let turn = turn.lock_owned().await;
             let answer = net_task::spawn_blocking(move || {
@@ -145,7 +148,9 @@ fn offers(node: &MeshNode, only: Option<&str>, from: &str) -> Value {
         }
         Some(Err(error)) => return json!({ "error": error.to_string() }),
     }
-    let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    let mut next = None;
     for (id, known) in offers.iter().filter(|(id, _)| id.to_string().as_str() >= from) {
         if bytes > PAGE_BYTES {
             next = Some(id.to_string());

@@ -25,10 +25,13 @@ pub(crate) fn of(
     others: Option<RemainingWork>,
     objections: Objections,
 ) -> RemainingWork {
-    let (logs, daemons) = (logs.undelivered(), Arc::downgrade(daemons));
+    let logs = logs.undelivered();
+    let daemons = Arc::downgrade(daemons);
     let logs = Arc::new(logs);
     Arc::new(move || {
-        let (logs, daemons, others) = (logs.clone(), daemons.clone(), others.clone());
+        let logs = logs.clone();
+        let daemons = daemons.clone();
+        let others = others.clone();
         let objections = objections.clone();
         Box::pin(async move {
             let mut all = logs();
@@ -56,8 +59,8 @@ pub(crate) fn objections(node: NodeId, monitor: &Arc<OnceLock<Monitor>>) -> Obje
             let Some(monitor) = monitor else {
                 return vec!["cannot tell what depends on the node: it starts or stops".to_owned()];
             };
-            let (question, begun) =
-                (Question { without: vec![node.0], is_for_good: false }, Instant::now());
+            let question = Question { without: vec![node.0], is_for_good: false };
+            let begun = Instant::now();
             loop {
                 let verdict = monitor.verdict(&question).await;
                 let patience = if verdict.is_counting { COUNT_TIME } else { SETTLING.0 };

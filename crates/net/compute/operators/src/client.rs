@@ -55,7 +55,8 @@ impl Source {
             let Some(log) = find(logs, name).await? else { return Ok(None) };
             Ok(Some((log.read(Position::Start).await?, log)))
         });
-        let ((old, log), logs) = (opened.await?.unzip(), logs.clone());
+        let (old, log) = opened.await?.unzip();
+        let logs = logs.clone();
         Ok(Self { logs, name, patience, log, old, ahead: None, tail: None, next: 0 })
     }
 
@@ -190,9 +191,12 @@ impl AdminLog {
         command
             .check()
             .map_err(|error| LogsError::Settings(format!("invalid command: {error}")))?;
-        let (now, nonce, patience) = (wall_clock(), OsRng.next_u64(), self.source.patience);
+        let now = wall_clock();
+        let nonce = OsRng.next_u64();
+        let patience = self.source.patience;
         let entry = Statement { at_ms: now.0, nonce, node: node.0, command }.sign(self.mesh, keys);
-        let (id, entry) = (entry.id(self.mesh), entry.to_bytes());
+        let id = entry.id(self.mesh);
+        let entry = entry.to_bytes();
         let tried = self.admin.try_out(&entry, now);
         if let Some(refused) = tried.filter(|it| matches!(it.verdict, Verdict::Refused(_))) {
             let noted = within(patience, async {

@@ -75,7 +75,8 @@ impl Follower {
             if timeout(self.obey(), changes.changed()).await.is_err() {
                 continue;
             }
-            let (standing, file) = (changes.borrow_and_update().clone(), file.clone());
+            let standing = changes.borrow_and_update().clone();
+            let file = file.clone();
             if let Ok(Err(error)) = net_task::spawn_blocking(move || standing.save(&file)).await {
                 tracing::warn!(target: "net::operators", %error, "cannot save the commands of operators");
             }
@@ -118,11 +119,14 @@ impl Follower {
 
     /// Follows one log until another one has its name, or events were lost.
     async fn follow_log(&self, log: &Log, mut paused: Option<Paused>) {
-        let (mut admin, mut next) = (Admin::new(MeshKey::of(&self.node)), 0);
+        let mut admin = Admin::new(MeshKey::of(&self.node));
+        let mut next = 0;
         let mut events = log.follow(0);
         let mut replaced = pin!(self.logs.listed(ADMIN_LOG, Some(log.id())));
-        let (mut end, mut asked) = (None, pin!(end_of(log)));
-        let (mut is_late, mut deadline) = (false, pin!(sleep(START_READ_TIME)));
+        let mut end = None;
+        let mut asked = pin!(end_of(log));
+        let mut is_late = false;
+        let mut deadline = pin!(sleep(START_READ_TIME));
         loop {
             // Without a leader, the longest part of the log that the node has ever read counts.
             let is_read = end.map_or_else(|| is_late && next > self.known(log), |end| next >= end);
@@ -181,7 +185,8 @@ impl Follower {
     /// Does what the log says, and returns the time until that changes by itself.
     fn obey(&self) -> Duration {
         // The borrow lasts, so that no older commands overwrite newer ones.
-        let (standing, now) = (self.standing.borrow(), wall_clock());
+        let standing = self.standing.borrow();
+        let now = wall_clock();
         let (conditions, next) = standing.conditions(now);
         let due = standing.report_of(self.own, now);
         self.reconciler.set_conditions(conditions);

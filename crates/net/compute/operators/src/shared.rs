@@ -114,9 +114,11 @@ impl Operators {
             last_ms: Arc::default(),
         };
         let SharedState { logs, reconciler, due, asked, .. } = shared.clone();
-        let (own, paused, standing) =
-            (node.node_id(), reconciler.pause(), watch::Sender::default());
-        let (ordered, running) = (shared.clone(), Mutex::new(JoinSet::new()));
+        let own = node.node_id();
+        let paused = reconciler.pause();
+        let standing = watch::Sender::default();
+        let ordered = shared.clone();
+        let running = Mutex::new(JoinSet::new());
         let on_order =
             Arc::new(move |id, order| ordered.carry_out(&executor, &mut lock(&running), id, order));
         let follower =
@@ -190,7 +192,8 @@ impl SharedState {
         // Others take only what is newer than the last statement.
         let mut last_ms = lock(&self.last_ms);
         *last_ms = wall_clock().0.max(*last_ms + 1);
-        let (node, nonce) = (self.node.node_id().0, OsRng.next_u64());
+        let node = self.node.node_id().0;
+        let nonce = OsRng.next_u64();
         let queue =
             if matches!(command, Command::Note { .. }) { &self.notes } else { &self.reports };
         let statement = Statement { at_ms: *last_ms, nonce, node, command };
@@ -220,7 +223,8 @@ impl SharedState {
     /// Begins an order beside the others, so that an emergency does not wait for a long one.
     fn carry_out(&self, executor: &Executor, running: &mut JoinSet<()>, id: EntryId, order: Order) {
         while running.try_join_next().is_some() {}
-        let (shared, work) = (self.clone(), executor(order.clone()));
+        let shared = self.clone();
+        let work = executor(order.clone());
         let report = move |failures: Vec<(String, String)>| {
             let failures = failures.iter().take(MAX_REMAINING);
             let failures = failures
@@ -239,7 +243,8 @@ impl SharedState {
 
     /// Answers each request for a maintenance of this node.
     async fn answer(self, objections: Objections) {
-        let (mut asked, mut answered) = (self.asked.subscribe(), None);
+        let mut asked = self.asked.subscribe();
+        let mut answered = None;
         loop {
             let is_new = |at: &Option<UnixMillis>| at.is_some() && *at != answered;
             let Ok(Some(at)) = asked.wait_for(is_new).await.map(|at| *at) else { return };

@@ -161,7 +161,8 @@ impl Admin {
     pub(crate) fn try_out(&self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
         let mut trial = self.at(now);
         let is_first = trial.operators.is_empty();
-        let (mut applied, (entry, _)) = (trial.apply(event, now)?, Entry::read(event).ok()?);
+        let mut applied = trial.apply(event, now)?;
+        let (entry, _) = Entry::read(event).ok()?;
         if is_first && trial.operators.values().any(|key| *key != entry.signer) {
             applied.verdict = Verdict::Refused(Refusal::NoProof);
         }
@@ -189,7 +190,8 @@ impl Admin {
 
     fn take(&mut self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
         let (entry, statement) = Entry::read(event).ok()?;
-        let (id, node) = (entry.id(self.mesh), NodeId(statement.node));
+        let id = entry.id(self.mesh);
+        let node = NodeId(statement.node);
         let by = match self.operator_of(&entry.signer) {
             // A node may run with the identity of its operator, and yet speaks for itself.
             Some(name) if !statement.command.is_of_node() => Author::Operator(name.to_owned()),
@@ -198,7 +200,8 @@ impl Admin {
         // A node may have waited until the log took its note. Other entries have the time of the log.
         let at =
             if statement.command.is_of_node() { now.min(UnixMillis(statement.at_ms)) } else { now };
-        let (mut completes, holder) = (None, Entry::holder(event));
+        let mut completes = None;
+        let holder = Entry::holder(event);
         let person = by.with_holder(holder.as_deref());
         let judged = match entry.verify(self.mesh) {
             Err(_) => Err(Refusal::Signature),

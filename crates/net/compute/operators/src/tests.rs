@@ -45,7 +45,8 @@ impl World {
     fn with(operators: &[u8]) -> Self {
         let mut world = Self { admin: Admin::new(MESH), now: START, nonce: 0 };
         for (known, person) in operators.iter().enumerate() {
-            let (name, key) = (person.to_string(), keys(*person).entity_id());
+            let name = person.to_string();
+            let key = keys(*person).entity_id();
             let added = world.says(operators[0], Command::AddOperator { name, key });
             if known >= 2 {
                 assert!(done(&world.signs(operators[1], added.id)));
@@ -257,7 +258,8 @@ fn a_maintenance_begins_only_if_its_node_agrees_in_time() {
 
 #[test]
 fn a_cordon_and_a_maintenance_do_not_end_each_other() {
-    let (node, cordon) = (3, Command::Cordon { node: 3 });
+    let node = 3;
+    let cordon = Command::Cordon { node: 3 };
     let enter = Command::ForceMaintenance { node, for_ms: MINUTE, drain_ms: MINUTE };
     let service = |world: &World, after: u64| {
         world.admin.conditions(UnixMillis(world.now + after)).0.nodes.get(&NodeId(node)).copied()
@@ -378,7 +380,8 @@ fn limits_hold() {
     }
     assert!(matches!(refused(&world.says(1, freeze())), Refusal::Full(_)));
     for name in ["", "a b", "\u{1b}[2J", &"a".repeat(65)] {
-        let (name, key) = (name.to_owned(), keys(7).entity_id());
+        let name = name.to_owned();
+        let key = keys(7).entity_id();
         let refusal = refused(&world.says(1, Command::AddOperator { name, key }));
         assert!(matches!(refusal, Refusal::Invalid(_)));
     }

@@ -96,8 +96,8 @@ impl Cache {
         }
         files.sort_unstable();
         let disk = DiskUsage::of(&self.folder)?;
-        let (mut bytes, most) =
-            (0, MAX_WASM_CACHE_BYTES.min(disk.total_bytes / WASM_CACHE_DISK_PARTS));
+        let mut bytes = 0;
+        let most = MAX_WASM_CACHE_BYTES.min(disk.total_bytes / WASM_CACHE_DISK_PARTS);
         for (newer, (_, len, path)) in files.iter().rev().enumerate() {
             bytes += len;
             if newer >= MAX_WASM_CACHED_MODULES || bytes > most {

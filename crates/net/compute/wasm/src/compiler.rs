@@ -163,8 +163,8 @@ impl Process {
         answer: &Receiver<Result<Vec<u8>, WasmError>>,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<(ExitStatus, Vec<u8>), WasmError> {
-        let (begun, patience) =
-            (Instant::now(), self.allowed.time.saturating_mul(WASM_COMPILE_PATIENCE));
+        let begun = Instant::now();
+        let patience = self.allowed.time.saturating_mul(WASM_COMPILE_PATIENCE);
         loop {
             match answer.recv_timeout(WASM_TICK) {
                 // The output ends with the process.

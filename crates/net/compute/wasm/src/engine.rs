@@ -37,7 +37,8 @@ impl Engine {
         let weak = engine.weak();
         let ticker = thread::Builder::new().name("wasm-ticks".into());
         ticker.spawn(move || tick(&weak)).map_err(|error| WasmError::Engine(error.to_string()))?;
-        let (cache, compiler) = (cache.map(Arc::new), options.compiler);
+        let cache = cache.map(Arc::new);
+        let compiler = options.compiler;
         Ok(Self { engine, cache, compiler, rejected: Arc::default() })
     }
 
@@ -85,7 +86,8 @@ impl Engine {
     /// The module or its error, if no compiler is needed to tell.
     fn known(&self, bytes: &[u8]) -> Result<Option<Module>, WasmError> {
         if bytes.len() > MAX_WASM_MODULE_BYTES {
-            let (found, limit) = (bytes.len(), MAX_WASM_MODULE_BYTES);
+            let found = bytes.len();
+            let limit = MAX_WASM_MODULE_BYTES;
             return Err(WasmError::TooLarge { what: "the module", found, limit });
         }
         let cached = self.cache.as_ref().and_then(|cache| cache.get(bytes));

@@ -19,7 +19,8 @@ pub(crate) fn link(module: &wasmtime::Module) -> Result<InstancePre<State>, Wasm
     linker.func_wrap(MODULE, "log", log).map_err(fault)?;
     linker.func_wrap(MODULE, "result_read", result_read).map_err(fault)?;
     for import in module.imports() {
-        let (from, name) = (import.module(), import.name());
+        let from = import.module();
+        let name = import.name();
         let unknown =
             |kind: &str| WasmError::UnknownImport { import: format!("{from}.{name}{kind}") };
         let ExternType::Func(ty) = import.ty() else {

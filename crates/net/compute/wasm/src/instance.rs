@@ -35,9 +35,12 @@ impl Instance {
         let engine = linked.module().engine();
         let mut store = Store::new(engine, State::new(host, limits.memory_bytes));
         store.limiter(|state| state);
-        store.epoch_deadline_callback(|context| match context.data().is_over() {
-            true => Err(Trap::Interrupt.into()),
-            false => Ok(UpdateDeadline::Continue(1)),
+        store.epoch_deadline_callback(|context| {
+            if context.data().is_over() {
+                Err(Trap::Interrupt.into())
+            } else {
+                Ok(UpdateDeadline::Continue(1))
+            }
         });
         begin(&mut store, &limits);
         let started = linked.instantiate(&mut store);
@@ -128,7 +131,8 @@ fn explain(
     limits: &Limits,
     error: wasmtime::Error,
 ) -> WasmError {
-    let (state, export) = (store.data(), export.to_owned());
+    let state = store.data();
+    let export = export.to_owned();
     if let Some(error) = error.downcast_ref::<WasmError>() {
         return error.clone();
     }

@@ -88,7 +88,8 @@ impl ResourceLimiter for State {
 /// Where bytes lie that a module named, if all of them are in its memory.
 pub(crate) fn range(memory: &[u8], address: i32, len: i32) -> Result<Range<usize>, WasmError> {
     // Addresses and lengths are unsigned; the type of WebAssembly has no sign.
-    let (address, len) = (address as u32, len as u32);
+    let address = address as u32;
+    let len = len as u32;
     let end = u64::from(address) + u64::from(len);
     if end > memory.len() as u64 {
         return Err(WasmError::Bounds { address, len });

@@ -16,7 +16,8 @@ const EVENT_HEAD_BYTES: usize = 12;
 /// its first event. Equal batches give equal frames.
 pub(crate) fn write(batch: &Batch, size: usize) -> Vec<(u64, Bytes)> {
     let mut frames = Vec::new();
-    let (mut first, mut frame) = (batch.first, begin(batch.first, size));
+    let mut first = batch.first;
+    let mut frame = begin(batch.first, size);
     for (index, (at, payload)) in batch.payloads().enumerate() {
         let bytes = EVENT_HEAD_BYTES + payload.len();
         if frame.len() > HEAD_BYTES && frame.len() + bytes > size {

@@ -365,17 +365,19 @@ impl Reader {
 
     /// What stands before a message that cannot be read, or that it cannot.
     fn damaged(self, which: String) -> Result<Page, ReadError> {
-        match self.page.events.is_empty() {
-            true => Err(ReadError::Damaged(which)),
-            false => Ok(Page { has_more: true, ..self.page }),
+        if self.page.events.is_empty() {
+            Err(ReadError::Damaged(which))
+        } else {
+            Ok(Page { has_more: true, ..self.page })
         }
     }
 
     /// The stream ends with the message `last`.
     fn end(self, last: u64) -> Result<Page, ReadError> {
-        match self.from.0 / 2 > last + 1 {
-            true => Err(ReadError::CursorAhead { end: Position((last + 1) * 2, 0) }),
-            false => Ok(self.page),
+        if self.from.0 / 2 > last + 1 {
+            Err(ReadError::CursorAhead { end: Position((last + 1) * 2, 0) })
+        } else {
+            Ok(self.page)
         }
     }
 }
@@ -403,9 +405,10 @@ impl Adapter for JetStreamAdapter {
     }
 
     fn ack(&self) -> Ack {
-        match self.options.is_synced && self.is_file.load(Ordering::Relaxed) {
-            true => Ack::Disk,
-            false => Ack::Memory,
+        if self.options.is_synced && self.is_file.load(Ordering::Relaxed) {
+            Ack::Disk
+        } else {
+            Ack::Memory
         }
     }
 

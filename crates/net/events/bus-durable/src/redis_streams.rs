@@ -240,7 +240,9 @@ impl RedisAdapter {
     ) -> Result<Page, ReadError> {
         let mut connection = self.connection().await.map_err(unread)?;
         let from = from.map(|position| position.0);
-        let (mut page, mut next, mut bytes) = (Page::default(), from.unwrap_or(0), 0);
+        let mut page = Page::default();
+        let mut next = from.unwrap_or(0);
+        let mut bytes = 0;
         let mut count = FIRST_READ.min(limit);
         while count > 0 {
             let mut range = redis::cmd("XRANGE");
@@ -252,9 +254,10 @@ impl RedisAdapter {
             let is_last = entries.len() < count;
             for (id, fields) in entries {
                 let Some(event) = parse_entry(&id, fields) else {
-                    return match page.events.is_empty() {
-                        true => Err(ReadError::Damaged(format!("{} {id}", self.key(shard)))),
-                        false => Ok(Page { has_more: true, ..page }),
+                    return if page.events.is_empty() {
+                        Err(ReadError::Damaged(format!("{} {id}", self.key(shard))))
+                    } else {
+                        Ok(Page { has_more: true, ..page })
                     };
                 };
                 bytes += event.payload.len();

@@ -72,8 +72,10 @@ impl Collected {
 
     /// The events as batches of at most `size`, which share their memory.
     pub(crate) fn into_batches(self, size: usize) -> impl Iterator<Item = Events> {
-        let (first, end) = (self.gone, self.marks.len());
-        let (bytes, marks) = (Bytes::from(self.bytes), Arc::new(self.marks));
+        let first = self.gone;
+        let end = self.marks.len();
+        let bytes = Bytes::from(self.bytes);
+        let marks = Arc::new(self.marks);
         (first..end).step_by(size.max(1)).map(move |from| Events {
             bytes: bytes.clone(),
             marks: marks.clone(),
@@ -121,7 +123,8 @@ impl Batch {
         for (unix_nanos, payload) in events {
             collected.push(payload, Instant::from_nanos(unix_nanos));
         }
-        let (bytes, marks) = (Bytes::from(collected.bytes), Arc::new(collected.marks));
+        let bytes = Bytes::from(collected.bytes);
+        let marks = Arc::new(collected.marks);
         let range = 0..marks.len();
         Self { shard, nonce, first, events: Events { bytes, marks, range } }
     }

@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn connectives_combine_comparisons() {
-        let (a, b) =
-            (json!({"eq": {"path": "a", "value": 1}}), json!({"eq": {"path": "b", "value": 2}}));
+        let a = json!({"eq": {"path": "a", "value": 1}});
+        let b = json!({"eq": {"path": "b", "value": 2}});
         let event = r#"{"a": 1, "b": 3}"#;
         assert!(!matches(json!({"and": [a, b]}), event));
         assert!(matches(json!({"or": [a, b]}), event));

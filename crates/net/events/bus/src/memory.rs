@@ -167,7 +167,8 @@ mod tests {
     #[test]
     fn pages_continue_where_the_last_ended() {
         let adapter = filled(100);
-        let (mut from, mut read) = (None, Vec::new());
+        let mut from = None;
+        let mut read = Vec::new();
         loop {
             let page = adapter.read(0, from, 3).expect("events");
             read.extend(sequences(&page));

@@ -189,10 +189,12 @@ impl Ring {
             }
             BackpressureMode::Sample { rate } if self.is_nearly_full() => {
                 self.sampled += 1;
-                match (self.sampled - 1).is_multiple_of(u64::from(rate)) {
-                    true if self.fits(bytes) => return Ok(()),
-                    true => IngestError::Backpressure,
-                    false => IngestError::Sampled,
+                if !(self.sampled - 1).is_multiple_of(u64::from(rate)) {
+                    IngestError::Sampled
+                } else if self.fits(bytes) {
+                    return Ok(());
+                } else {
+                    IngestError::Backpressure
                 }
             }
             _ if self.fits(bytes) => return Ok(()),
@@ -247,9 +249,10 @@ impl Ring {
         // Those that were given up meanwhile are counted already.
         let settled = self.in_hand.start..self.in_hand.end.min(self.in_hand.start + events as u64);
         self.in_hand.start = settled.end;
-        match is_stored {
-            true => self.counts.dispatched += settled.end - settled.start,
-            false => self.lose(settled),
+        if is_stored {
+            self.counts.dispatched += settled.end - settled.start
+        } else {
+            self.lose(settled)
         }
     }
 

@@ -63,7 +63,8 @@ impl Worker {
 
     /// `next` is the sequence of the next batch, none until the adapter has said where the shard continues.
     async fn store_all(&self, next: &mut Option<u64>, collected: Collected) {
-        let (shared, shard) = (&self.shared, self.place);
+        let shared = &self.shared;
+        let shard = self.place;
         for events in collected.into_batches(shared.config.batch.max_size) {
             let mut batch = Batch { shard, nonce: self.nonce, first: 0, events };
             let stored = store(shared, &mut batch, next).await;

@@ -73,13 +73,15 @@ pub(crate) async fn run(
             printer.record(&value)
         }
         AggregatorCommand::Create { group, template, replicas } => {
-            let (group, template) = (group.clone(), template.clone());
+            let group = group.clone();
+            let template = template.clone();
             let change = Change { group, template, replicas: *replicas };
             let group: Group = control.call("spawn", &change).await.map_err(failed)?;
             printer.record(&row(&group))
         }
         AggregatorCommand::Scale { group, replicas } => {
-            let (group, template) = (group.clone(), String::new());
+            let group = group.clone();
+            let template = String::new();
             let change = Change { group, template, replicas: *replicas };
             let group: Group = control.call("scale", &change).await.map_err(failed)?;
             printer.record(&row(&group))

@@ -83,7 +83,9 @@ pub(crate) async fn change(
     let row = |line: &String| -> Value {
         let mut parts = line.split(' ');
         let mut next = || parts.next().unwrap_or_default();
-        let (node, tool, hash) = (next(), next(), next());
+        let node = next();
+        let tool = next();
+        let hash = next();
         json!({ "tool": tool, "node": node, "hash": hash })
     };
     printer.table(&approved.iter().map(row).collect(), COLUMNS)

@@ -113,7 +113,8 @@ async fn keep(
     tell: watch::Sender<bool>,
 ) {
     node.add_peer_at(peer, place.clone());
-    let (printer, mut missed) = (Printer::new(is_json), 0);
+    let printer = Printer::new(is_json);
+    let mut missed = 0;
     let mut kept = pin!(node.keep_session(peer.node_id()));
     while tokio::time::timeout(LOOK_INTERVAL, kept.as_mut()).await.is_err() {
         let is_there = node.peers().iter().any(|(id, at)| *id == peer.node_id() && !at.is_silent);
@@ -150,9 +151,10 @@ impl Attached {
         let addrs: Vec<SocketAddr> =
             place.to_socket_addrs().map_err(|error| fail(error.to_string()))?.collect();
         let bind = (Ipv6Addr::UNSPECIFIED, 0).into();
-        let (identity, claim) = match is_operator || cli.membership.is_some() {
-            true => identity(paths, cli).await?,
-            false => (ephemeral(), None),
+        let (identity, claim) = if is_operator || cli.membership.is_some() {
+            identity(paths, cli).await?
+        } else {
+            (ephemeral(), None)
         };
         let config = MeshConfig::new(identity, paths.secret(false)?, bind);
         let node = MeshNode::bind(MeshConfig { discovers: takes_part, ..config })?;
@@ -165,7 +167,8 @@ impl Attached {
             Ok(Ok(_)) => {
                 let (tell, is_there) = watch::channel(true);
                 net_task::spawn(keep(node.clone(), paths.clone(), peer, place, cli.json, tell));
-                let (follower, machine) = (node.clone(), paths.clone());
+                let follower = node.clone();
+                let machine = paths.clone();
                 // The node says whatever there is to say about the file.
                 net_task::spawn(async move { machine.follow_secret(&follower, |_| ()).await });
                 Ok(Self {

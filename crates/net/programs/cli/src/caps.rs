@@ -148,7 +148,8 @@ pub(crate) fn admit(paths: &Paths, terms: &Admit, printer: &Printer) -> Result<(
     let token = token.map_err(|error| Failure::usage(error.to_string()))?;
     let mut bytes = Vec::new();
     TokenChain::from(token).encode(&mut bytes);
-    let (member, token) = (terms.subject.to_string(), BASE64URL_NOPAD.encode(&bytes));
+    let member = terms.subject.to_string();
+    let token = BASE64URL_NOPAD.encode(&bytes);
     printer.record(&json!({ "group": group, "member": member, "token": token }))
 }
 

@@ -50,7 +50,8 @@ async fn read(
     mut refused: impl FnMut(u64, ChainFault),
     mut taken: impl FnMut(&ChainEvent) -> Result<bool, Failure>,
 ) -> Result<Ledger, Failure> {
-    let (mut ledger, mut events) = (Ledger::default(), log.read(Position::Start).await?);
+    let mut ledger = Ledger::default();
+    let mut events = log.read(Position::Start).await?;
     let is_history = log.name().starts_with(&net_daemons::history_of(""));
     while let Some(event) = events.next().await {
         let event = event?;
@@ -98,7 +99,8 @@ async fn show(log: &Log, printer: &Printer) -> Result<(), Failure> {
         if event.link.is_genesis() {
             return Ok(true);
         }
-        let (author, place) = (event.link.origin.to_string(), event.link.sequence);
+        let author = event.link.origin.to_string();
+        let place = event.link.sequence;
         let text = text_or_base64(&event.payload);
         let value = json!({ "author": author, "place": place, "event": text });
         let shown = text.as_str().map_or_else(|| text.to_string(), str::to_owned);
@@ -118,7 +120,8 @@ async fn verify(log: &Log, printer: &Printer) -> Result<(), Failure> {
         faults.insert(seq, fault);
     };
     let ledger = read(log, note, |_| Ok(true)).await?;
-    let (mut rows, mut wrong) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut wrong = Vec::new();
     for (origin, chain) in ledger.chains() {
         let forks: Vec<Value> = chain.forks().iter().map(|fork| json!(fork.sequence)).collect();
         if !forks.is_empty() {

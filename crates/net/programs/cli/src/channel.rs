@@ -29,7 +29,8 @@ pub(crate) async fn ls(mesh: &Mesh, printer: &Printer) -> Result<(), Failure> {
         mesh.addr_of(member)
     });
     let mut answers = iter(peers).map(|peer| names(mesh, peer)).buffer_unordered(ASKED_NODES);
-    let (mut channels, mut silent) = (BTreeMap::<ChannelName, Vec<String>>::new(), Vec::new());
+    let mut channels = BTreeMap::<ChannelName, Vec<String>>::new();
+    let mut silent = Vec::new();
     while let Some((node, names)) = answers.next().await {
         match names {
             Ok(names) => {

@@ -122,7 +122,8 @@ async fn tasks(db: &NetDb, command: &TaskCommand, printer: &Printer) -> Result<(
         TaskCommand::Ls { open, done, search, limit } => {
             tasks.refresh().await?;
             let done = (*open || *done).then_some(*done);
-            let (title, limit) = (search.clone(), *limit);
+            let title = search.clone();
+            let limit = *limit;
             let found = tasks.find_many(&TaskQuery { done, title, limit, ..TaskQuery::default() });
             let row = |task: &Arc<Task>| {
                 json!({
@@ -188,7 +189,8 @@ async fn restore(db: &NetDb, file: &Path, force: bool) -> Result<(), Ended> {
     let missing = || Failure::new(Exit::NotFound, format!("no file {}", file.display()));
     let bundle = bundle.ok_or_else(missing)?;
     if !force {
-        let (tasks, memories) = (db.tasks().await?, db.memories().await?);
+        let tasks = db.tasks().await?;
+        let memories = db.memories().await?;
         tasks.refresh().await?;
         memories.refresh().await?;
         let rows = tasks.count(&TaskQuery::default()) + memories.count(&MemoryQuery::default());

@@ -37,7 +37,8 @@ async fn init(mesh: &Mesh, force: bool, printer: &Printer) -> Result<(), Failure
 }
 
 async fn merge(mesh: &Mesh, into: &str, yes: bool, printer: &Printer) -> Result<(), Failure> {
-    let (logs, node) = (mesh.logs(), mesh.resolve(into).await?.entity_id.node_id());
+    let logs = mesh.logs();
+    let node = mesh.resolve(into).await?.entity_id.node_id();
     let taken = logs.merge(node, true).await?;
     if !taken.is_empty() {
         printer.note(&format!(
@@ -61,7 +62,8 @@ async fn merge(mesh: &Mesh, into: &str, yes: bool, printer: &Printer) -> Result<
 /// Names the daemons that a merge ends or stops, because other logs get these names.
 async fn note_daemons(mesh: &Mesh, taken: &[String], printer: &Printer) -> Result<(), Failure> {
     for daemon in mesh.daemons().list().await? {
-        let (name, settings) = (daemon.name, daemon.settings);
+        let name = daemon.name;
+        let settings = daemon.settings;
         let logs = settings.inputs.iter().chain(&settings.output);
         let logs: Vec<&str> = logs.filter(|log| taken.contains(log)).map(String::as_str).collect();
         if taken.contains(&format!("daemon/{name}")) {

@@ -65,7 +65,8 @@ impl Machine {
 
     /// Has the node tell what there is, and what changes.
     pub(crate) fn watch(self, node: &MeshNode) -> Result<Watch, Failure> {
-        let (detector, node) = (self.detector()?, node.clone());
+        let detector = self.detector()?;
+        let node = node.clone();
         node.wait_for(PART);
         let settings = move || self.settings().map_err(|failure| failure.message);
         let tell = move |set| node.declare(PART, set).map_err(|error| error.to_string());

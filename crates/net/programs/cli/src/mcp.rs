@@ -30,7 +30,8 @@ pub(crate) async fn run(
         Some(token) => token.clone(),
         None => data_encoding::HEXLOWER.encode(&new_seed()),
     };
-    let (hosts, is_ready) = (options.host.clone(), Some(attached.is_there.clone()));
+    let hosts = options.host.clone();
+    let is_ready = Some(attached.is_there.clone());
     let http = HttpOptions { port, token: token.clone(), hosts, is_ready };
     let door = server.http(http).await.map_err(fail)?;
     printer.record(&json!({ "url": door.url(), "token": token }))?;

@@ -31,7 +31,9 @@ fn quantile(samples: &[Duration], share: f64) -> Duration {
 
 pub(crate) async fn ping(mesh: &Mesh, options: &Ping, printer: &Printer) -> Result<(), Failure> {
     let peer = mesh.reach(&options.target, options.via.as_deref()).await?;
-    let (mut samples, mut last, mut sent) = (Vec::new(), None, 0);
+    let mut samples = Vec::new();
+    let mut last = None;
+    let mut sent = 0;
     let series = async {
         for i in 1..=options.count {
             sent = i;

@@ -56,9 +56,10 @@ pub(crate) async fn serve(
 
 fn config(addr: SocketAddr, place: &str) -> DoorConfig {
     let limits = DoorLimits { idle: Some(METRICS_IDLE_TIMEOUT), ..DoorLimits::default() };
-    let hosts = match addr.ip().is_loopback() {
-        true => Hosts::new(place.rsplit_once(':').map(|(name, _)| name.to_owned())),
-        false => Hosts::any(),
+    let hosts = if addr.ip().is_loopback() {
+        Hosts::new(place.rsplit_once(':').map(|(name, _)| name.to_owned()))
+    } else {
+        Hosts::any()
     };
     DoorConfig { limits, hosts, ..DoorConfig::new(addr) }
 }

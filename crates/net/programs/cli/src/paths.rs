@@ -64,7 +64,8 @@ impl Paths {
         let Profile { identity, node, map_port, withhold, .. } = machine.settings.clone();
         let identity = identity.unwrap_or_else(|| DEFAULT_IDENTITY.to_owned());
         check_name(&identity)?;
-        let (maps_port, withheld) = (map_port.unwrap_or_default(), withhold.unwrap_or_default());
+        let maps_port = map_port.unwrap_or_default();
+        let withheld = withhold.unwrap_or_default();
         Ok(Self { machine, identity, node, maps_port, withheld })
     }
 

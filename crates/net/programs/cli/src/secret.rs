@@ -18,7 +18,8 @@ const INTERVAL: Duration = Duration::from_millis(300);
 
 /// The nodes that did not show the new secret: this machine's node, or peers of it.
 async fn lacking(attached: &Attached) -> Vec<String> {
-    let (mesh, own) = (&attached.mesh, attached.mesh.gate.node());
+    let mesh = &attached.mesh;
+    let own = attached.mesh.gate.node();
     if mesh.node.lacks_new_secret(own) {
         return vec![own.to_string()];
     }

@@ -49,7 +49,8 @@ pub(crate) async fn tools(
     approved: Option<Approved>,
     patience: Duration,
 ) -> Result<Offered, Failure> {
-    let (begun, timeout) = (Instant::now(), mesh.timeout);
+    let begun = Instant::now();
+    let timeout = mesh.timeout;
     let mut publishers = BTreeSet::new();
     for node in from {
         publishers.insert(mesh.resolve(node).await?.entity_id.node_id());
@@ -212,7 +213,8 @@ async fn follow(mut events: ToolRun, printer: &Printer) -> Result<(), Failure> {
 
 /// Prints tools as they come and go, until Ctrl-C.
 async fn watch(tools: &MeshTools, printer: &Printer) -> Result<(), Failure> {
-    let (mut revision, mut known) = (0, Vec::new());
+    let mut revision = 0;
+    let mut known = Vec::new();
     while let Some(changed) = tools.changed(revision) {
         revision = changed.await;
         let now = tools.list(usize::MAX).await.tools;
@@ -307,14 +309,16 @@ fn write_types(snapshot: &Snapshot, options: &Generate, printer: &Printer) -> Re
 pub(crate) fn run_offline(command: &TypegenCommand, printer: &Printer) -> Result<bool, Failure> {
     match command {
         TypegenCommand::Diff { before, after } => {
-            let (before, after) = (read(before)?, read(after)?);
+            let before = read(before)?;
+            let after = read(after)?;
             let changes = diff(&before, &after);
             let row = |(tool, change)| json!({ "tool": tool, "change": change });
             let are_equal = changes.is_empty();
             printer.table(&changes.into_iter().map(row).collect(), CHANGE_COLUMNS)?;
-            match are_equal {
-                true => Ok(true),
-                false => Err(Failure::other("the snapshots differ; see above")),
+            if are_equal {
+                Ok(true)
+            } else {
+                Err(Failure::other("the snapshots differ; see above"))
             }
         }
         TypegenCommand::Generate(options) => match &options.from_snapshot {

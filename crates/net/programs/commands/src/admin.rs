@@ -43,9 +43,10 @@ pub(crate) fn parse_up_to(text: &str, most: Duration) -> Result<Duration, String
 
 /// The name of a log or a daemon, as nodes store it.
 pub(crate) fn parse_word(text: &str) -> Result<String, String> {
-    match text.is_empty() || text.contains(char::is_whitespace) {
-        true => Err("a name is one word".to_owned()),
-        false => Ok(text.to_ascii_lowercase()),
+    if text.is_empty() || text.contains(char::is_whitespace) {
+        Err("a name is one word".to_owned())
+    } else {
+        Ok(text.to_ascii_lowercase())
     }
 }
 
@@ -274,7 +275,8 @@ async fn empty(
     options: &MaintenanceOptions,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (begun, mut said) = (Instant::now(), String::new());
+    let begun = Instant::now();
+    let mut said = String::new();
     loop {
         if let Some(mut remaining) = remaining(session, node)? {
             remaining.retain(|left| !options.force || left.what != STOPPING);

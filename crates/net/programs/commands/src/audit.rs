@@ -123,7 +123,8 @@ impl NodeNames for Printer {
 
 /// The line for something that the program knows of beside the logs, such as a change of a cluster's members.
 fn deed_line(Deed { at_ms, by, what, effect }: &Deed) -> (String, Value) {
-    let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
+    let at = clock(UnixMillis(*at_ms));
+    let name = if by.is_empty() { "(no token)" } else { by };
     let value = json!({
         "at_ms": at_ms, "name": Some(by).filter(|by| !by.is_empty()), "operator": null, "node": null,
         "what": what, "effect": effect, "reason": null, "id": null,

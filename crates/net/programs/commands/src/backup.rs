@@ -64,8 +64,8 @@ impl Program {
         at: &Location,
         printer: &Printer,
     ) -> Result<Archive, Failure> {
-        let (objects, file) =
-            (Objects::from_environment(&at.location)?, self.key_file(at.backup_key_file.clone())?);
+        let objects = Objects::from_environment(&at.location)?;
+        let file = self.key_file(at.backup_key_file.clone())?;
         if real_path(&file).starts_with(real_path(at.location.as_ref())) {
             return Err(Failure::usage(
                 "the key file must be outside of the backups that it protects",
@@ -192,9 +192,10 @@ pub async fn run(
         }
         ArchiveCommand::Verify { at, repair } => {
             let archive = program.open(at).await?;
-            let verified = match repair {
-                true => watch(printer, &progress, archive.repair(&progress)).await?,
-                false => watch(printer, &progress, archive.verify(&progress)).await?,
+            let verified = if *repair {
+                watch(printer, &progress, archive.repair(&progress)).await?
+            } else {
+                watch(printer, &progress, archive.verify(&progress)).await?
             };
             report(program, &verified, *repair, printer)
         }
@@ -221,10 +222,14 @@ fn report(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let Verified { backups, incomplete, damage, bytes } = verified;
-    let state = |id, is_intact| match is_intact {
-        true if incomplete.contains(id) => "intact, but incomplete since it was made",
-        true => "intact",
-        false => "cannot be restored",
+    let state = |id, is_intact: bool| {
+        if !is_intact {
+            "cannot be restored"
+        } else if incomplete.contains(id) {
+            "intact, but incomplete since it was made"
+        } else {
+            "intact"
+        }
     };
     let files = damage.iter().map(|it| format!("{}: {}", it.problem, it.file));
     let mut lines: Vec<_> =
@@ -238,7 +243,8 @@ fn report(
         &json!({ "backups": listed, "damage": damage, "bytes": bytes }),
         &Text::lines(&lines),
     )?;
-    let (lost, name) = (backups.iter().filter(|(_, is_intact)| !is_intact).count(), program.name);
+    let lost = backups.iter().filter(|(_, is_intact)| !is_intact).count();
+    let name = program.name;
     match (lost, damage.len()) {
         (0, 0) if backups.is_empty() => Err(Failure::not_found("there is no backup")),
         (0, 0) => Ok(()),
@@ -264,8 +270,8 @@ pub async fn restore(
     options: &RestoreOnly,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (RestoreOnly { only: (kind, name), new_name, dry_run, .. }, id) =
-        (options, &restore.manifest.id);
+    let RestoreOnly { only: (kind, name), new_name, dry_run, .. } = options;
+    let id = &restore.manifest.id;
     let verb = if *dry_run { "would restore" } else { "restored" };
     let (value, text) = match (&**kind, new_name) {
         ("log", _) => {

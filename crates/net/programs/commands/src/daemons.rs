@@ -91,7 +91,9 @@ async fn until(
     what: &str,
     is_done: impl Fn(&DaemonInfo) -> Result<bool, Failure>,
 ) -> Result<DaemonInfo, Failure> {
-    let (daemons, time, mut reason) = (mesh.daemons(), mesh.work_time.unwrap_or(PATIENCE), None);
+    let daemons = mesh.daemons();
+    let time = mesh.work_time.unwrap_or(PATIENCE);
+    let mut reason = None;
     let poll = async {
         loop {
             let daemon = daemons.show(name).await?;
@@ -210,7 +212,8 @@ async fn migrate(
     to: NodeId,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (begun, refused) = (Instant::now(), Cell::new(None::<Instant>));
+    let begun = Instant::now();
+    let refused = Cell::new(None::<Instant>);
     daemons.move_to(name, to).await?;
     let stays = |reason: &str| Failure::other(format!("the daemon has not moved: {reason}"));
     let is_there = |daemon: &DaemonInfo| {
@@ -234,9 +237,10 @@ async fn migrate(
         };
         let since = refused.get().unwrap_or_else(Instant::now);
         refused.set(Some(since));
-        match since.elapsed() > REFUSAL {
-            true => Err(stays(&format!("node {to}: {reason}"))),
-            false => Ok(false),
+        if since.elapsed() > REFUSAL {
+            Err(stays(&format!("node {to}: {reason}")))
+        } else {
+            Ok(false)
         }
     };
     let moved = match until(mesh, name, "the daemon has not moved", is_there).await {
@@ -265,9 +269,11 @@ async fn start(
 ) -> Result<(), Failure> {
     let name = options.name();
     let program = upload(mesh, &name, &options.module).await?;
-    let (inputs, output) = (options.input.clone(), options.output.clone());
+    let inputs = options.input.clone();
+    let output = options.output.clone();
     let requires = options.require.clone();
-    let (replicas, standbys) = (options.replicas, options.standbys);
+    let replicas = options.replicas;
+    let standbys = options.standbys;
     let new = NewDaemon {
         program,
         inputs,
@@ -283,7 +289,8 @@ async fn start(
 }
 
 async fn fork(mesh: &Mesh, options: &ForkDaemon, printer: &Printer) -> Result<(), Failure> {
-    let (ForkDaemon { parent, name, module, output }, daemons) = (options, mesh.daemons());
+    let ForkDaemon { parent, name, module, output } = options;
+    let daemons = mesh.daemons();
     daemons.show(parent).await?;
     let program = match module {
         Some(module) => Some(upload(mesh, name, module).await?),
@@ -300,10 +307,8 @@ async fn logs(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let log = mesh.logs().open(&history_of(name)).await?;
-    let mut events = match is_followed {
-        true => log.tail(Position::Start),
-        false => log.read(Position::Start).await?,
-    };
+    let mut events =
+        if is_followed { log.tail(Position::Start) } else { log.read(Position::Start).await? };
     while let Some(event) = events.next().await {
         let event = event?;
         if let Some(line) = line_of(&event.data) {

@@ -108,10 +108,7 @@ pub async fn run(
         error => error.into(),
     })?;
     model.update(net_clock::now().0, Ok(first));
-    match printer.is_json() {
-        true => printer.record(&to_json(&model)),
-        false => show(source, model).await,
-    }
+    if printer.is_json() { printer.record(&to_json(&model)) } else { show(source, model).await }
 }
 
 /// Shows a model until the user quits.

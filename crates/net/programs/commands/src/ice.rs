@@ -90,9 +90,10 @@ async fn set_freeze(
 ) -> Result<(), Failure> {
     let is_wanted =
         consent.obtain(Preview::of(mesh, &session.admin(), &command, printer), printer).await?;
-    match is_wanted && session.command(command, printer).await? {
-        true => state(session, printer),
-        false => Ok(()),
+    if is_wanted && session.command(command, printer).await? {
+        state(session, printer)
+    } else {
+        Ok(())
     }
 }
 

@@ -96,9 +96,10 @@ pub fn read_file(path: &Path, limit: usize) -> Result<Vec<u8>, Failure> {
         let mut event = Vec::new();
         input.take(limit as u64 + 1).read_to_end(&mut event).map(|_| event)
     };
-    let event = match path.as_os_str() == "-" {
-        true => read(&mut io::stdin()),
-        false => File::open(path).and_then(|mut file| read(&mut file)),
+    let event = if path.as_os_str() == "-" {
+        read(&mut io::stdin())
+    } else {
+        File::open(path).and_then(|mut file| read(&mut file))
     };
     event.map_err(|error| unreadable(&path.display().to_string(), &error))
 }

@@ -202,7 +202,8 @@ async fn open_or_create(logs: &Logs, name: &str, printer: &Printer) -> Result<Lo
 
 async fn append(logs: &Logs, options: &AppendLog, printer: &Printer) -> Result<(), Failure> {
     let log = open_or_create(logs, &options.log, printer).await?;
-    let (mut first, mut count) = (None, 0);
+    let mut first = None;
+    let mut count = 0;
     let mut send = async |events: Vec<Bytes>| {
         let new = log.append_batch(events).await?;
         first.get_or_insert(new.first);
@@ -223,7 +224,8 @@ async fn append(logs: &Logs, options: &AppendLog, printer: &Printer) -> Result<(
         let mut lines = stdin_lines(MAX_LOG_EVENT_BYTES);
         while let Some(line) = lines.recv().await {
             let mut line = Some(line);
-            let (mut events, mut bytes) = (Vec::new(), 0);
+            let mut events = Vec::new();
+            let mut bytes = 0;
             let mut fault = None;
             while let Some(next) = line.take() {
                 match next {
@@ -272,7 +274,8 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
         (None, None) => Position::Last(options.last),
     };
     let mut events = if options.end { log.read(from).await? } else { log.tail(from) };
-    let (mut left, mut expected) = (options.count.unwrap_or(u64::MAX), options.from);
+    let mut left = options.count.unwrap_or(u64::MAX);
+    let mut expected = options.from;
     while left > 0
         && let Some(event) = events.next().await
     {
@@ -281,7 +284,8 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
             printer.note(&format!("events before {} were dropped", event.follows));
         }
         if expected.is_some_and(|expected| expected < event.seq) && event.follows < event.seq {
-            let (first, last) = (event.follows, event.seq - 1);
+            let first = event.follows;
+            let last = event.seq - 1;
             printer.note(&format!("the log was recovered, and has no events {first} to {last}"));
         }
         expected = Some(event.seq + 1);

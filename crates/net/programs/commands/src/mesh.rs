@@ -46,8 +46,10 @@ impl Mesh {
         let blobs = Blobs::through(&node, gate.node());
         // A piece may have to be copied over a slow line.
         let blobs = timeout.map_or(blobs.clone(), |time| blobs.with_timeout(time));
-        let (work_time, names) = (timeout, BTreeMap::new());
-        let (timeout, admin_key) = (timeout.unwrap_or(TIMEOUT), MeshKey::of(&node));
+        let work_time = timeout;
+        let names = BTreeMap::new();
+        let timeout = timeout.unwrap_or(TIMEOUT);
+        let admin_key = MeshKey::of(&node);
         Self { node, gate, timeout, work_time, blobs, names, admin_key }
     }
 
@@ -119,7 +121,8 @@ impl Mesh {
     /// What all nodes offer, or those that a predicate matches.
     #[net_task::boxed(?Send)]
     pub async fn offers(&self, only: Option<&str>) -> Result<Vec<Value>, Failure> {
-        let (mut rows, mut from) = (Vec::new(), String::new());
+        let mut rows = Vec::new();
+        let mut from = String::new();
         loop {
             let only = only.map(str::to_owned);
             let mut page = self.ask(Query::Offers { only, from }).await?;
@@ -141,9 +144,10 @@ impl Mesh {
         if let Some(named) = self.names.get(text) {
             return Ok(PeerAddr { relays: self.relays(), ..named.clone() });
         }
-        let members = match self.asks_itself() {
-            true => self.offers(None).await?.into(),
-            false => self.ask(Query::Members).await?,
+        let members = if self.asks_itself() {
+            self.offers(None).await?.into()
+        } else {
+            self.ask(Query::Members).await?
         };
         let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
         let begins = |member: &&Value| {
@@ -176,7 +180,8 @@ impl Mesh {
 
     /// The identity of the node that is asked, through which others can be reached.
     fn relays(&self) -> Vec<EntityId> {
-        let (peers, gate) = (self.node.peers(), self.gate.node());
+        let peers = self.node.peers();
+        let gate = self.gate.node();
         peers.iter().filter(|(id, _)| *id == gate).map(|(_, peer)| peer.entity).collect()
     }
 

@@ -285,9 +285,10 @@ pub async fn run(
             printer.record(&row(&session.admin(), name))
         }
         OperatorCommand::Rm { name, lost: false } => {
-            match session.command(Command::RemoveOperator { name: name.clone() }, printer).await? {
-                true => printer.record(&json!({ "operator": name, "removed": true })),
-                false => Ok(()),
+            if session.command(Command::RemoveOperator { name: name.clone() }, printer).await? {
+                printer.record(&json!({ "operator": name, "removed": true }))
+            } else {
+                Ok(())
             }
         }
     }

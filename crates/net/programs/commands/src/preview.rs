@@ -71,8 +71,8 @@ impl Preview {
             .extend(admin.check(command).err().map(|refusal| format!("it is refused: {refusal}")));
         match command {
             Command::Cordon { node } => {
-                let (daemons, logs) =
-                    (preview.daemons_on(mesh, *node).await?, logs_on(mesh, *node).await?);
+                let daemons = preview.daemons_on(mesh, *node).await?;
+                let logs = logs_on(mesh, *node).await?;
                 let daemons: Vec<_> = daemons.into_iter().map(|it| it.name).collect();
                 preview.add(format!(
                     "it keeps {} and {}, and gets nothing new",
@@ -85,9 +85,10 @@ impl Preview {
                     && admin.cordons().contains(&NodeId(*node));
                 let is_apart = matches!(command, Command::Uncordon { .. })
                     && admin.maintenances().contains_key(&NodeId(*node));
-                preview.add(match is_cordoned || is_apart {
-                    true => "it stays out of service: a cordon and a maintenance end separately",
-                    false => "daemons, replicas and files may move to it again",
+                preview.add(if is_cordoned || is_apart {
+                    "it stays out of service: a cordon and a maintenance end separately"
+                } else {
+                    "daemons, replicas and files may move to it again"
                 });
             }
             Command::EnterMaintenance { node, .. } | Command::ForceMaintenance { node, .. } => {
@@ -227,9 +228,10 @@ impl Preview {
                     .extend((shown.target != Some(*to)).then(|| "this move is over".to_owned()));
                 self.warnings
                     .extend(shown.target_reason.map(|reason| format!("the target: {reason}")));
-                match matches!(order, Order::ForceCutover { .. }) {
-                    true => "the target takes the daemon, and its host can write no more. Each event counts once",
-                    false => "the daemon stays on its host",
+                if matches!(order, Order::ForceCutover { .. }) {
+                    "the target takes the daemon, and its host can write no more. Each event counts once"
+                } else {
+                    "the daemon stays on its host"
                 }
                 .to_owned()
             }

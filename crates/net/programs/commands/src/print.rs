@@ -220,12 +220,12 @@ impl Printer {
     /// One of a series: its bytes and a newline, or a document in a line. Returns false when what reads stdout
     /// has ended.
     pub fn event(&self, bytes: &[u8], value: &Value) -> Result<bool, Failure> {
-        match self.is_json {
-            true => write_text(&format!("{value}\n")),
-            false if std::io::stdout().is_terminal() => {
-                write_text(&format!("{}\n", String::from_utf8_lossy(bytes)))
-            }
-            false => write_out(&[bytes, b"\n"].concat()),
+        if self.is_json {
+            write_text(&format!("{value}\n"))
+        } else if std::io::stdout().is_terminal() {
+            write_text(&format!("{}\n", String::from_utf8_lossy(bytes)))
+        } else {
+            write_out(&[bytes, b"\n"].concat())
         }
     }
 

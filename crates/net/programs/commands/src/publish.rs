@@ -67,7 +67,8 @@ pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Resul
         RegisterError::NoRight(_) => Failure::new(Exit::Denied, error.to_string()),
         RegisterError::Taken(_) | RegisterError::TooMany => Failure::other(error.to_string()),
     })?;
-    let (mut count, mut last) = (0u64, Published::default());
+    let mut count = 0u64;
+    let mut last = Published::default();
     let mut send = async |event: &[u8]| {
         publisher.ready().await;
         last = publisher.publish(event).map_err(|error| Failure::usage(error.to_string()))?;
@@ -124,7 +125,8 @@ pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Resul
 #[net_task::boxed(?Send)]
 pub async fn subscribe(mesh: &Mesh, options: &Subscribe, printer: &Printer) -> Result<(), Failure> {
     let group = SubscribeOptions { group: options.group.clone(), ..SubscribeOptions::default() };
-    let (mut stopped, closed) = (pin!(stop_signal()), output_closed());
+    let mut stopped = pin!(stop_signal());
+    let closed = output_closed();
     let received = async {
         let events = tokio::select! {
             events = mesh.node.subscribe(&options.channel, group) => events,
@@ -202,7 +204,8 @@ fn show(item: &Item, printer: &Printer) -> Result<bool, Failure> {
             return printer.remark(&text, &json!({ "publisher": publisher, "lost": count }));
         }
         Item::Refused { publisher, reason, .. } => {
-            let (publisher, reason) = (publisher.node_id().to_string(), reason.to_string());
+            let publisher = publisher.node_id().to_string();
+            let reason = reason.to_string();
             let text = format!("{publisher} rejects the subscription: {reason}");
             return printer.remark(&text, &json!({ "publisher": publisher, "refused": reason }));
         }

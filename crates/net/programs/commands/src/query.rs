@@ -59,10 +59,12 @@ pub async fn run_with(
     };
     let work = async {
         let mut answer = ask(query).await?;
-        match options.csv {
-            true => print_csv(&mut answer).await?,
-            false if printer.is_json() => return print_json(&mut answer).await,
-            false => print_table(&mut answer).await?,
+        if options.csv {
+            print_csv(&mut answer).await?
+        } else if printer.is_json() {
+            return print_json(&mut answer).await;
+        } else {
+            print_table(&mut answer).await?
         }
         answer.missing.iter().for_each(|what| printer.warn(&format!("the answer lacks {what}")));
         answer.warnings.iter().for_each(|text| printer.warn(text));
@@ -99,7 +101,8 @@ async fn print_table(answer: &mut Answer) -> Result<(), Failure> {
     let is_plan = titles == ["plan_type", "plan"];
     let print =
         async |table: &Table| write_text(&(table.lines(usize::MAX).join("\n") + "\n")).await;
-    let (mut table, mut count) = (empty.clone(), 0);
+    let mut table = empty.clone();
+    let mut count = 0;
     while let Some(rows) = answer.next_rows().await? {
         for row in rows {
             if let (true, [_, plan]) = (is_plan, &row[..]) {
@@ -153,7 +156,8 @@ async fn print_csv(answer: &mut Answer) -> Result<(), Failure> {
 async fn print_json(answer: &mut Answer) -> Result<(), Failure> {
     let columns: Value =
         answer.columns.iter().map(|(name, of)| json!({ "name": name, "type": of })).collect();
-    let (mut out, mut count) = (format!("{{\"columns\":{columns},\"rows\":["), 0);
+    let mut out = format!("{{\"columns\":{columns},\"rows\":[");
+    let mut count = 0;
     while let Some(rows) = answer.next_rows().await? {
         for row in rows {
             let row: Value = answer.columns.iter().map(|(name, _)| name).zip(row).collect();
@@ -164,7 +168,8 @@ async fn print_json(answer: &mut Answer) -> Result<(), Failure> {
             return Ok(());
         }
     }
-    let (missing, warnings) = (json!(answer.missing), json!(answer.warnings));
+    let missing = json!(answer.missing);
+    let warnings = json!(answer.warnings);
     write_text(&format!(
         "{out}],\"count\":{count},\"missing\":{missing},\"warnings\":{warnings}}}\n"
     ))

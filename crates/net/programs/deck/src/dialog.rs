@@ -68,9 +68,12 @@ impl Dialog {
     /// The dialog of a key, if it acts on the open page or the selected row.
     pub(crate) fn open(model: &Model, key: char) -> Option<Self> {
         let mesh = &model.mesh;
-        let group = |name: &str| match mesh.daemon(name).is_some_and(|it| it.is_replica) {
-            true => group_of(name).0.to_owned(),
-            false => name.to_owned(),
+        let group = |name: &str| {
+            if mesh.daemon(name).is_some_and(|it| it.is_replica) {
+                group_of(name).0.to_owned()
+            } else {
+                name.to_owned()
+            }
         };
         Some(match (model.subject()?, key) {
             (Id::Node(node), 'd') => Self::preview(Operation::Drain(*node)),
@@ -86,14 +89,15 @@ impl Dialog {
                     mesh.nodes.iter().filter(|it| Some(it.id) != host && it.current().is_some());
                 let (nodes, lines): (Vec<_>, _) = others
                     .map(|node| {
-                        let (name, (state, _)) =
-                            (mesh.name(node.id), crate::rows::state(node.state));
+                        let name = mesh.name(node.id);
+                        let (state, _) = crate::rows::state(node.state);
                         (node.id, format!("{name}  {state}, daemons: {}", node.daemons))
                     })
                     .unzip();
-                match nodes.is_empty() {
-                    true => Self::new(Step::Failed, vec!["no other node answers".to_owned()]),
-                    false => Self::new(Step::Target(name.clone(), nodes), lines),
+                if nodes.is_empty() {
+                    Self::new(Step::Failed, vec!["no other node answers".to_owned()])
+                } else {
+                    Self::new(Step::Target(name.clone(), nodes), lines)
                 }
             }
             _ => return None,

@@ -131,9 +131,10 @@ fn order(model: &mut Model, is_reversed: bool) {
         Some(Sort { column, is_descending: model.shown.columns.get(column)?.is_number })
     };
     let last = model.list().sort;
-    model.list_mut().sort = match is_reversed {
-        true => last.or(by(0)).map(|sort| Sort { is_descending: !sort.is_descending, ..sort }),
-        false => by(last.map_or(0, |sort| sort.column + 1)),
+    model.list_mut().sort = if is_reversed {
+        last.or(by(0)).map(|sort| Sort { is_descending: !sort.is_descending, ..sort })
+    } else {
+        by(last.map_or(0, |sort| sort.column + 1))
     };
     model.refresh();
     model.select(0);
@@ -174,7 +175,8 @@ fn go(model: &mut Model, movement: Move) {
         Move::First => 0,
         Move::Last => last,
     };
-    let (at, rows) = (model.list().at, model.shown.rows.len());
+    let at = model.list().at;
+    let rows = model.shown.rows.len();
     if model.page.is_none() {
         return model.select(to(at, rows.saturating_sub(1)));
     }

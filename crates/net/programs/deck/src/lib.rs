@@ -57,8 +57,11 @@ pub async fn run(
 ) -> io::Result<()> {
     // https://no-color.org
     let has_colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let (theme, mut stop) = (Theme { has_colours }, pin!(stop));
-    let (mut screen, mut keys, mut feeds) = (Screen::open()?, Keys::listen()?, Feeds::default());
+    let theme = Theme { has_colours };
+    let mut stop = pin!(stop);
+    let mut screen = Screen::open()?;
+    let mut keys = Keys::listen()?;
+    let mut feeds = Feeds::default();
     let mut next_frame = Instant::now();
     loop {
         if Instant::now() >= next_frame {

@@ -164,18 +164,17 @@ impl List {
     pub fn push(&mut self, key: impl Into<String>, tone: Tone, cells: impl Into<Vec<Cell>>) {
         let mut row = Row::new(Id::Entry(key.into()), tone, cells);
         row.cells.resize(self.columns.len(), Cell::default());
-        match row.matches(&self.filter) {
-            true if self.rows.len() < MAX_LIST_ROWS => self.rows.push(row),
-            true => self.more += 1,
-            false => {}
+        if row.matches(&self.filter) {
+            if self.rows.len() < MAX_LIST_ROWS { self.rows.push(row) } else { self.more += 1 }
         }
     }
 
     pub(crate) fn sort(&mut self, Sort { column, is_descending }: Sort) {
         let key = |row: &Row| row.cells.get(column).map(|cell| (cell.value, natural(&cell.text)));
-        match is_descending {
-            true => self.rows.sort_by_cached_key(|row| Reverse(key(row))),
-            false => self.rows.sort_by_cached_key(key),
+        if is_descending {
+            self.rows.sort_by_cached_key(|row| Reverse(key(row)))
+        } else {
+            self.rows.sort_by_cached_key(key)
         }
     }
 }

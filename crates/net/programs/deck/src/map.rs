@@ -39,7 +39,8 @@ fn link(from: &Node, to: &Node) -> Cell {
 
 /// A row and a column for each node that passes the filter.
 pub(crate) fn round_trips(model: &Model) -> List {
-    let (mesh, filter) = (&model.mesh, model.list().filter.to_lowercase());
+    let mesh = &model.mesh;
+    let filter = model.list().filter.to_lowercase();
     let row = |node: &Node| {
         let mark = match node.state {
             State::Ok | State::Outdated => '◆',

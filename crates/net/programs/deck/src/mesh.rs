@@ -121,7 +121,8 @@ impl Mesh {
         verdict: &net_health::Verdict,
         names: &mut BTreeMap<u64, String>,
     ) -> Self {
-        let (mut daemons, mut logs) = (BTreeMap::new(), BTreeMap::new());
+        let mut daemons = BTreeMap::new();
+        let mut logs = BTreeMap::new();
         let mut mesh = Self::default();
         mesh.more[0] = overview.more_nodes;
         let heard: BTreeSet<_> =

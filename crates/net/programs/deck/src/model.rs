@@ -150,7 +150,8 @@ impl Model {
         self.now_ms = now_ms;
         match answer {
             Ok(mut overview) => {
-                let (verdict, asked) = (std::mem::take(&mut overview.verdict), overview.asked);
+                let verdict = std::mem::take(&mut overview.verdict);
+                let asked = overview.asked;
                 self.mesh = Mesh::new(overview, &verdict, &mut self.names);
                 self.rates = self.rates.after(&self.mesh);
                 self.failures = failures(&self.mesh, &verdict, asked, self.program);
@@ -205,7 +206,8 @@ impl Model {
 
     /// The list that the source is to supply.
     pub fn query(&self) -> Option<Query> {
-        let (view, width) = (self.view(), self.width.saturating_sub(2));
+        let view = self.view();
+        let width = self.width.saturating_sub(2);
         view.is_supplied().then(|| Query { view, filter: self.list().filter.clone(), width })
     }
 

@@ -59,7 +59,8 @@ impl Sheet {
 
 /// The facts and the lines of the open page.
 fn sheets(model: &Model, page: &Page) -> (Vec<Line>, Vec<Line>) {
-    let (mut facts, mut lines) = (Sheet::new(model.width), Sheet::new(model.width));
+    let mut facts = Sheet::new(model.width);
+    let mut lines = Sheet::new(model.width);
     match &page.of {
         Id::Node(node) => of_node(model, *node, &mut facts, &mut lines),
         Id::Daemon(name) => of_daemon(model, page, name, &mut facts, &mut lines),
@@ -112,7 +113,8 @@ fn of_node(model: &Model, id: u64, facts: &mut Sheet, lines: &mut Sheet) {
         facts.fact("No answer", fault, Tone::Bad);
     }
     if let Some(activity) = &node.row.activity {
-        let (free, all) = (size(activity.free_bytes), size(activity.disk_bytes));
+        let free = size(activity.free_bytes);
+        let all = size(activity.disk_bytes);
         facts.fact("Disk", &format!("{free} free of {all}"), Tone::Plain);
         if let Some(until_ms) = activity.service_until_ms {
             let left = age(until_ms.saturating_sub(model.now_ms) / 1_000);
@@ -195,7 +197,8 @@ fn of_log(model: &Model, page: &Page, id: &str, facts: &mut Sheet, lines: &mut S
         None => facts.fact("State", "gone: it was removed, or no node leads it", Tone::Bad),
         Some(log) => {
             facts.fact("Leader", &mesh.name(log.leader), Tone::Plain);
-            let (there, all) = (log.row.in_contact, log.row.members.len());
+            let there = log.row.in_contact;
+            let all = log.row.members.len();
             let tone = if log.row.is_healthy() { Tone::Good } else { Tone::Bad };
             facts.fact("Replicas", &format!("{there} of {all} answer"), tone);
             if let Some(fault) = &log.row.fault {
@@ -218,7 +221,8 @@ fn of_log(model: &Model, page: &Page, id: &str, facts: &mut Sheet, lines: &mut S
             }
         };
         let tone = if replica.fault.is_some() { Tone::Bad } else { Tone::Plain };
-        let (name, role) = (fill(name, widest, false), fill(&replica.role, 13, false));
+        let name = fill(name, widest, false);
+        let role = fill(&replica.role, 13, false);
         lines.fact("", &format!("{name}  {role}{state}"), tone);
     }
     let name = &log.manifest.name;

@@ -44,7 +44,8 @@ impl Rates {
         let mut next = Self::default();
         for node in &mesh.nodes {
             let Some(activity) = node.current() else { continue };
-            let (usage, clock_ms) = (&activity.usage, activity.usage.clock_ms);
+            let usage = &activity.usage;
+            let clock_ms = activity.usage.clock_ms;
             let daemons = usage.daemons.iter().map(|it| (Id::Daemon(it.name.clone()), it.events));
             let logs =
                 activity.logs.iter().filter_map(|it| Some((Id::Log(it.id.clone()), it.next?)));

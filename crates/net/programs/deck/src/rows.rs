@@ -109,7 +109,8 @@ pub(crate) fn cpu(millicores: Option<u64>) -> Cell {
 }
 
 fn of_node(model: &Model, node: &Node) -> Row {
-    let ((state, tone), activity) = (state(node.state), node.current());
+    let (state, tone) = state(node.state);
+    let activity = node.current();
     let count = |count: usize| Cell::count(activity.map(|_| count as u64));
     let free = activity.filter(|activity| activity.disk_bytes > 0).map(|activity| {
         let percent = activity.free_bytes.saturating_mul(100) / activity.disk_bytes;
@@ -141,7 +142,8 @@ fn of_daemon(model: &Model, daemon: &DaemonRow) -> Row {
         "starting" => Tone::Busy,
         _ => Tone::Bad,
     };
-    let (id, usage) = (Id::Daemon(daemon.name.clone()), model.rates.usage(daemon));
+    let id = Id::Daemon(daemon.name.clone());
+    let usage = model.rates.usage(daemon);
     let cells = [
         Cell::from(&daemon.name),
         Cell::from(&daemon.phase),
@@ -159,7 +161,9 @@ fn of_daemon(model: &Model, daemon: &DaemonRow) -> Row {
 }
 
 fn of_log(model: &Model, log: &Log) -> Row {
-    let (row, all, id) = (&log.row, log.row.members.len() as u64, Id::Log(log.row.id.clone()));
+    let row = &log.row;
+    let all = log.row.members.len() as u64;
+    let id = Id::Log(log.row.id.clone());
     let tone = match () {
         () if row.fault.is_some() || row.in_contact < row.needed => Tone::Bad,
         () if row.in_contact < all => Tone::Busy,

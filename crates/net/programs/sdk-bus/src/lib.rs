@@ -52,7 +52,8 @@ struct OpenBus {
 }
 
 fn unpack(mut packed: &[u8]) -> Result<Vec<&[u8]>, Error> {
-    let (mut events, cut) = (Vec::new(), || invalid("the batch is cut off"));
+    let mut events = Vec::new();
+    let cut = || invalid("the batch is cut off");
     while !packed.is_empty() {
         let (length, rest) = packed.split_first_chunk().ok_or_else(cut)?;
         let bytes = u32::from_le_bytes(*length) as usize;
@@ -85,7 +86,8 @@ fn shown(stats: &Stats) -> Json {
 
 impl OpenBus {
     async fn start(options: Options) -> Result<Self, Error> {
-        let (config, waits) = (options.config()?, options.waits());
+        let config = options.config()?;
+        let waits = options.waits();
         let backend = options.backend()?;
         let bus = Bus::start(config, backend.adapter()).await.map_err(|error| match error {
             StartError::Config(_) => invalid(error),
@@ -99,7 +101,8 @@ impl OpenBus {
     async fn ingest(&self, packed: &[u8], key: Option<&[u8]>) -> Result<usize, Error> {
         let events = unpack(packed)?;
         let key = key.or(events.first().copied()).unwrap_or_default();
-        let (mut left, mut accepted) = (&events[..], 0);
+        let mut left = &events[..];
+        let mut accepted = 0;
         loop {
             let done = self.bus.ingest_batch(key, left.iter().copied());
             accepted += done.accepted;

@@ -79,7 +79,8 @@ impl Client {
 
     /// A client for calls with several values, once a node is known that serves the method.
     pub(crate) async fn streaming(&self, method: &str) -> Result<net_node::Client, Error> {
-        let (mesh, name) = (self.node.mesh()?, name_of(&self.service, method)?);
+        let mesh = self.node.mesh()?;
+        let name = name_of(&self.service, method)?;
         self.find(mesh, &name, Instant::now() + self.timeout).await?;
         let options = AnyOptions { only: self.only.clone(), ..AnyOptions::default() };
         Ok(mesh.client(&self.service).json().with(options))
@@ -87,7 +88,8 @@ impl Client {
 
     /// Calls a method. Request and response are JSON text.
     pub async fn call(&self, method: &str, request: Bytes) -> Result<Bytes, Error> {
-        let (mesh, name) = (self.node.mesh()?, name_of(&self.service, method)?);
+        let mesh = self.node.mesh()?;
+        let name = name_of(&self.service, method)?;
         let end = Instant::now() + self.timeout;
         self.find(mesh, &name, end).await?;
         let deadline = end.saturating_duration_since(Instant::now());

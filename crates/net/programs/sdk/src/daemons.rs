@@ -88,7 +88,8 @@ fn outputs_of(value: Value) -> Option<Vec<Bytes>> {
 
 impl MeshDaemon for Foreign {
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError> {
-        let (input, data) = (event.input.into(), Bytes::copy_from_slice(event.data));
+        let input = event.input.into();
+        let data = Bytes::copy_from_slice(event.data);
         let event = InputEvent { input, sequence: event.sequence, data };
         let outputs = outputs_of(self.call("process", event.into())?);
         let outputs = outputs.ok_or("process() must return or yield text, bytes or JSON")?;
@@ -152,7 +153,8 @@ impl OpenDaemons {
 
     async fn why(&self, name: &str) -> Result<Json, Error> {
         let found = self.daemons().await?.why(name).await?;
-        let (mut shown, identity) = (serde_json::json!(found), self.identities());
+        let mut shown = serde_json::json!(found);
+        let identity = self.identities();
         shown["host"] = found.host.map(&identity).into();
         for (at, score) in found.nodes.iter().enumerate() {
             shown["nodes"][at]["node"] = identity(score.node).into();
@@ -195,7 +197,8 @@ operations! {
             standbys: Option<u32>,
             key: Option<String>,
         ) => {
-            let (replicas, standbys) = (replicas.unwrap_or_default(), standbys.unwrap_or_default());
+            let replicas = replicas.unwrap_or_default();
+            let standbys = standbys.unwrap_or_default();
             own.run(&name, NewDaemon { program, inputs, output, requires, replicas, standbys, key }).await
         };
         fork(parent: String, name: String, program: Option<String>, output: Option<String>) => {

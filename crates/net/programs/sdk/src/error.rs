@@ -196,7 +196,8 @@ mod tests {
 
     #[test]
     fn errors_of_services_keep_their_word() {
-        let (kind, detail) = ("no_name".to_owned(), "whom?".to_owned());
+        let kind = "no_name".to_owned();
+        let detail = "whom?".to_owned();
         let status = Status::TYPED_HANDLER_ERROR;
         let error = RpcError::ServerError { status, kind, detail, body: Default::default() };
         let error = Error::of_call("greeter.hello", error);

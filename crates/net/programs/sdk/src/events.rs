@@ -87,7 +87,8 @@ impl Subscription {
         while let Some(item) = self.events.next().await {
             match item {
                 Item::Event { publisher, channel, sequence, payload, .. } => {
-                    let (channel, lost) = (channel.to_string(), std::mem::take(&mut self.lost));
+                    let channel = channel.to_string();
+                    let lost = std::mem::take(&mut self.lost);
                     return Ok(Some(Event { channel, publisher, sequence, data: payload, lost }));
                 }
                 Item::Lost { count, .. } => self.lost += count,

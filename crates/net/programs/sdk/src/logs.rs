@@ -68,7 +68,8 @@ fn seconds(ms: u64) -> f64 {
 
 impl From<&TaskRow> for Task {
     fn from(row: &TaskRow) -> Self {
-        let (created, updated) = (seconds(row.created_ms), seconds(row.updated_ms));
+        let created = seconds(row.created_ms);
+        let updated = seconds(row.updated_ms);
         Self { id: row.id, title: row.title.clone(), done: row.done, created, updated }
     }
 }
@@ -250,7 +251,8 @@ pub(crate) struct OpenMemories(pub(crate) Arc<NetDb>);
 operations! {
     "Memories": OpenMemories as db {
         create(content: String, tags: Option<Vec<String>>, source: Option<String>) => {
-            let (tags, source) = (tags.unwrap_or_default(), source.unwrap_or_default());
+            let tags = tags.unwrap_or_default();
+            let source = source.unwrap_or_default();
             Ok(db.0.memories().await?.create(&content, &tags, &source).await?.id)
         };
         retag(id: u64, tags: Vec<String>) => {

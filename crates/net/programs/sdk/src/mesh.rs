@@ -52,7 +52,8 @@ impl From<OfferError> for Error {
 impl Node {
     /// Where other nodes can join this one, for [`Node::connect`].
     pub fn address(&self) -> Result<String, Error> {
-        let (identity, mut addr) = (self.identity(), self.full_mesh()?.local_addr());
+        let identity = self.identity();
+        let mut addr = self.full_mesh()?.local_addr();
         if addr.ip().is_unspecified() {
             addr.set_ip(std::net::Ipv4Addr::LOCALHOST.into());
         }

@@ -97,7 +97,8 @@ impl Neighbours {
         for (entity, addr) in &running {
             if !self.known.contains_key(entity) {
                 self.mesh.add_peer(PeerAddr::direct(*entity, *addr));
-                let (mesh, peer) = (self.mesh.clone(), entity.node_id());
+                let mesh = self.mesh.clone();
+                let peer = entity.node_id();
                 let keeping = net_task::spawn(async move { mesh.keep_session(peer).await });
                 self.known.insert(*entity, (*addr, keeping.abort_handle()));
             }

@@ -223,7 +223,8 @@ impl Node {
         };
         let node = Self::new(&mesh, stored, claim, None);
         node.inner.machine.get_or_init(|| machine.clone());
-        let (followed, secrets) = (mesh.clone(), machine.clone());
+        let followed = mesh.clone();
+        let secrets = machine.clone();
         net_task::spawn(async move {
             secrets.follow_secret(&followed, |text| tracing::info!("{text}")).await;
         });
@@ -293,9 +294,10 @@ impl Node {
 
     /// The mesh node underneath, unless this one is closed.
     pub fn mesh(&self) -> Result<&MeshNode, Error> {
-        match self.is_closed() {
-            true => Err(Error::closed()),
-            false => self.refusal().map_or(Ok(&self.inner.mesh), Err),
+        if self.is_closed() {
+            Err(Error::closed())
+        } else {
+            self.refusal().map_or(Ok(&self.inner.mesh), Err)
         }
     }
 

@@ -86,8 +86,8 @@ fn kind_of(code: Option<i32>) -> ErrorKind {
 impl Running {
     /// The next result, or `None` after a success.
     async fn next(&mut self) -> Result<Option<Json>, Error> {
-        let (mut line, mut results) =
-            (Vec::new(), (&mut self.results).take(MAX_COMMAND_RESULT_BYTES));
+        let mut line = Vec::new();
+        let mut results = (&mut self.results).take(MAX_COMMAND_RESULT_BYTES);
         if results.read_until(b'\n', &mut line).await.map_err(broken)? > 0 {
             serde_json::from_slice::<serde::de::IgnoredAny>(&line).map_err(broken)?;
             return Ok(Some(Json(line.into())));
@@ -142,7 +142,8 @@ impl Operator {
 operations! {
     "Operator": Operator as operator {
         run(words: Vec<String>, options: Json) => {
-            let (mut running, mut last) = (operator.start(&words, &options.parse()?)?, None);
+            let mut running = operator.start(&words, &options.parse()?)?;
+            let mut last = None;
             while let Some(result) = running.next().await? {
                 last = Some(result);
             }

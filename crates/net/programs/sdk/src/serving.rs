@@ -86,7 +86,8 @@ impl Node {
             description.iter().try_for_each(|it| served.0.describe(it))?;
             return Ok(Box::new(served));
         }
-        let (name, new) = (format!("{service}.{method}"), self.mesh()?.service(service));
+        let name = format!("{service}.{method}");
+        let new = self.mesh()?.service(service);
         let new = description.into_iter().fold(new, |new, it| new.describe(&method, it));
         let new = match &shape[..] {
             "server_stream" => new.server_stream(

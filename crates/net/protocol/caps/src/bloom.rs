@@ -27,7 +27,8 @@ impl BloomFilter {
     /// An empty one for `keys` keys, of which `mistakes` others in one seem to be among them. Beyond
     /// [`MAX_BLOOM_BYTES`] there are more mistakes instead.
     pub fn new(keys: usize, mistakes: f64) -> Self {
-        let (keys, mistakes) = (keys.max(1) as f64, mistakes.clamp(1e-9, 0.5));
+        let keys = keys.max(1) as f64;
+        let mistakes = mistakes.clamp(1e-9, 0.5);
         let ln_2 = core::f64::consts::LN_2;
         let bytes = (-keys * mistakes.ln() / (ln_2 * ln_2) / 8.0).ceil();
         let bytes = (bytes as usize).clamp(1, MAX_BLOOM_BYTES);
@@ -72,7 +73,9 @@ impl BloomFilter {
 /// The bits of a key, of which there are eight in each of `bytes`.
 fn places(key: &[u8], probes: u8, bytes: usize) -> impl Iterator<Item = usize> {
     let hash = xxh3_128_with_seed(key, SEED);
-    let (first, step, bits) = (hash as u64, (hash >> 64) as u64 | 1, bytes as u64 * 8);
+    let first = hash as u64;
+    let step = (hash >> 64) as u64 | 1;
+    let bits = bytes as u64 * 8;
     (0..u64::from(probes)).map(move |i| (first.wrapping_add(i.wrapping_mul(step)) % bits) as usize)
 }
 

@@ -63,8 +63,10 @@ impl CapabilitySet {
             VERSION => {}
             version => return Err(DecodeError::UnknownVersion(version)),
         }
-        let (mut tags, mut metadata) = (Rows::default(), Rows::default());
-        let (mut key, mut value) = (String::new(), String::new());
+        let mut tags = Rows::default();
+        let mut metadata = Rows::default();
+        let mut key = String::new();
+        let mut value = String::new();
         for _ in 0..input.count("tags", MAX_TAGS)? {
             take_key(&mut input, &mut key)?;
             let has_value = take_value(&mut input, &mut value)?;

@@ -55,7 +55,8 @@ fn merge<T, I: Iterator<Item = T>, J: Iterator<Item = T>>(
     new: J,
     compare: impl Fn(&T, &T) -> Ordering,
 ) -> impl Iterator<Item = (Option<T>, Option<T>)> {
-    let (mut old, mut new): (Peekable<I>, Peekable<J>) = (old.peekable(), new.peekable());
+    let mut old: Peekable<I> = old.peekable();
+    let mut new: Peekable<J> = new.peekable();
     core::iter::from_fn(move || {
         let order = match (old.peek(), new.peek()) {
             (None, None) => return None,

@@ -93,9 +93,10 @@ impl FromStr for Predicate {
         let mut parser = Parser { text, at: 0, nodes: 0, list: None };
         let predicate = parser.any(0)?;
         parser.skip_blanks();
-        match parser.rest().is_empty() {
-            true => Ok(predicate),
-            false => parser.expected("and, or, or the end"),
+        if parser.rest().is_empty() {
+            Ok(predicate)
+        } else {
+            parser.expected("and, or, or the end")
         }
     }
 }
@@ -151,10 +152,7 @@ impl<'a> Parser<'a> {
 
     fn count(&mut self) -> Parsed<()> {
         self.nodes += 1;
-        match self.nodes > MAX_PREDICATE_NODES {
-            true => self.fail(self.at, Problem::TooMany),
-            false => Ok(()),
-        }
+        if self.nodes > MAX_PREDICATE_NODES { self.fail(self.at, Problem::TooMany) } else { Ok(()) }
     }
 
     fn any(&mut self, depth: usize) -> Parsed<Predicate> {
@@ -240,7 +238,8 @@ impl<'a> Parser<'a> {
 
     fn test(&mut self, subject: Subject) -> Parsed<Predicate> {
         if self.symbol("=~") {
-            let (start, pattern) = (self.next(), self.pattern()?);
+            let start = self.next();
+            let pattern = self.pattern()?;
             return subject.matches(pattern).or_else(|error| self.fail(start, error.into()));
         }
         type Make = fn(Box<str>) -> Test;
@@ -261,7 +260,8 @@ impl<'a> Parser<'a> {
             return Ok(subject.test(test));
         }
         if self.symbol("~") {
-            let (start, text) = (self.next(), self.value()?);
+            let start = self.next();
+            let text = self.value()?;
             let Some(low) = version(&text) else {
                 return self.fail(start, Problem::Expected("a version"));
             };
@@ -280,7 +280,8 @@ impl<'a> Parser<'a> {
 
     /// A range whose limits `limits` finds in the next value: numbers, unless they must be versions or are.
     fn range(&mut self, has_versions: bool, limits: Limits) -> Parsed<Test> {
-        let (start, text) = (self.next(), self.value()?);
+        let start = self.next();
+        let text = self.value()?;
         let (low, high) = limits(&text);
         if !has_versions && let (Some(low), Some(high)) = (bound(low, number), bound(high, number))
         {
@@ -299,7 +300,8 @@ impl<'a> Parser<'a> {
         if !self.symbol("/") {
             return self.expected("a pattern between slashes");
         }
-        let (start, mut is_escaped) = (self.at, false);
+        let start = self.at;
+        let mut is_escaped = false;
         let is_end = |char: char| {
             let is_end = char == '/' && !is_escaped;
             is_escaped = char == '\\' && !is_escaped;
@@ -454,9 +456,8 @@ impl Clause {
             Test::Prefix(text) => write!(f, " ^= {}", Quoted(text)),
             Test::Contains(text) => write!(f, " *= {}", Quoted(text)),
             Test::Pattern(pattern) => write!(f, " =~ {pattern}"),
-            Test::Number(range) => write_range(f, range, |number| match number.abs() < 1e15 {
-                true => number.to_string(),
-                false => format!("{number:e}"),
+            Test::Number(range) => write_range(f, range, |number| {
+                if number.abs() < 1e15 { number.to_string() } else { format!("{number:e}") }
             }),
             Test::Version(range) => write_range(f, range, |[a, b, c]| format!("v{a}.{b}.{c}")),
         }

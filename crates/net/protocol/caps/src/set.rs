@@ -269,7 +269,8 @@ impl Builder {
         }
         net_wire::within("tags", self.tags.len(), MAX_TAGS)?;
         net_wire::within("metadata", self.metadata.len(), MAX_METADATA_ENTRIES)?;
-        let (mut tags, mut metadata) = (Rows::default(), Rows::default());
+        let mut tags = Rows::default();
+        let mut metadata = Rows::default();
         for (key, value) in &self.tags {
             tags.push(Tag { key, value: value.as_deref() })?;
         }

@@ -81,7 +81,8 @@ pub(crate) struct Bits(Vec<u64>);
 
 impl Bits {
     pub(crate) fn insert(&mut self, slot: u16) -> bool {
-        let (word, bit) = (usize::from(slot / 64), 1 << (slot % 64));
+        let word = usize::from(slot / 64);
+        let bit = 1 << (slot % 64);
         if word >= self.0.len() {
             self.0.resize(word + 1, 0);
         }
@@ -91,7 +92,8 @@ impl Bits {
     }
 
     pub(crate) fn remove(&mut self, slot: u16) -> bool {
-        let (word, bit) = (usize::from(slot / 64), 1 << (slot % 64));
+        let word = usize::from(slot / 64);
+        let bit = 1 << (slot % 64);
         let Some(word) = self.0.get_mut(word) else { return false };
         let was_there = *word & bit != 0;
         *word &= !bit;
@@ -141,7 +143,8 @@ mod tests {
 
     #[test]
     fn places_are_the_same_whether_few_or_many() {
-        let (mut slots, mut model) = (Slots::default(), BTreeSet::new());
+        let mut slots = Slots::default();
+        let mut model = BTreeSet::new();
         let places = |step: u32| (0..2_000u32).map(move |i| (i * step % 65_536) as u16);
         for slot in places(7_919) {
             assert_eq!(slots.insert(slot), model.insert(slot));
@@ -172,7 +175,8 @@ mod tests {
             f(&mut out, &bits(b));
             out.iter().collect::<Vec<_>>()
         };
-        let (short, long) = ([1, 2], [2, 3, 65_535]);
+        let short = [1, 2];
+        let long = [2, 3, 65_535];
         assert_eq!(result(Bits::add, &short, &long), [1, 2, 3, 65_535]);
         assert_eq!(result(Bits::keep, &short, &long), [2]);
         assert_eq!(result(Bits::keep, &long, &short), [2]);

@@ -158,7 +158,8 @@ impl Rows {
             self.text.push('=');
             self.text.push_str(value);
         }
-        let (end, number) = (self.text.len() as u16, Number::find(row.key));
+        let end = self.text.len() as u16;
+        let number = Number::find(row.key);
         self.rows.push(Row { start, key_end, end, number });
         Ok(())
     }

@@ -98,10 +98,7 @@ impl<'a> Tag<'a> {
     /// Reads a tag that a user gives to a node; those of [`RESERVED`] are refused.
     pub fn parse_user(text: &'a str) -> Result<Self, BadTag> {
         let tag = Self::parse(text)?;
-        match tag.is_reserved() {
-            true => Err(BadTag::Reserved(tag.key.to_owned())),
-            false => Ok(tag),
-        }
+        if tag.is_reserved() { Err(BadTag::Reserved(tag.key.to_owned())) } else { Ok(tag) }
     }
 
     /// The axis of the key, if it has one.
@@ -184,7 +181,8 @@ impl Number {
     const SEVERAL: Self = Self { at: u8::MAX, len: 0 };
 
     pub(crate) fn find(key: &str) -> Self {
-        let (mut found, mut at) = (Self::NONE, 0);
+        let mut found = Self::NONE;
+        let mut at = 0;
         for part in key.split('.') {
             if at > 0 && part.bytes().all(|b| b.is_ascii_digit()) {
                 if found != Self::NONE {
@@ -200,14 +198,16 @@ impl Number {
     /// Its digits, unless there are several numbers or none.
     #[inline]
     pub(crate) fn digits(self, key: &str) -> Option<&str> {
-        let (at, len) = (usize::from(self.at), usize::from(self.len));
+        let at = usize::from(self.at);
+        let len = usize::from(self.len);
         key.get(at + 1..at + len)
     }
 
     /// The bytes before and behind it, unless there are several.
     #[inline]
     fn around(self, key: &str) -> Option<(&[u8], &[u8])> {
-        let (at, len) = (usize::from(self.at), usize::from(self.len));
+        let at = usize::from(self.at);
+        let len = usize::from(self.len);
         let parts = || (&key.as_bytes()[..at], &key.as_bytes()[at + len..]);
         (self != Self::SEVERAL).then(parts)
     }

@@ -137,7 +137,8 @@ impl Channel {
         if self.open.is_empty() {
             return;
         }
-        let (first, count) = (self.open.first(), self.open.len().into());
+        let first = self.open.first();
+        let count = self.open.len().into();
         let lifetime_ms = self.config.lifetime.map_or(0, whole_millis);
         let bytes = self.open.seal(lifetime_ms, self.chain.as_mut());
         self.queue.push(Queued { bytes, first, count, published: self.opened });
@@ -302,12 +303,13 @@ impl Channel {
         let gone: Vec<Reader> = self.readers.extract_if(.., is_over).collect();
         gone.iter().for_each(|reader| self.give_up(reader));
         self.queue.trim_passed(self.aged);
-        let read = self.readers.iter().map(|reader| match reader.is_remote_subscriber() {
-            true => {
+        let read = self.readers.iter().map(|reader| {
+            if reader.is_remote_subscriber() {
                 let unread = reader.unacknowledged(&unread).map(|events| events.start).min();
                 unread.map_or(reader.next, |first| self.queue.find(first).min(reader.next))
+            } else {
+                reader.next
             }
-            false => reader.next,
         });
         self.aged = read.min().unwrap_or(self.queue.end());
         self.drop_empty();
@@ -347,10 +349,7 @@ impl Channel {
 
     /// Bytes that wait for the reader that is furthest behind.
     pub(crate) fn waiting_bytes(&self) -> usize {
-        match self.readers.is_empty() {
-            true => 0,
-            false => self.open.bytes() + self.queue.waiting_bytes(),
-        }
+        if self.readers.is_empty() { 0 } else { self.open.bytes() + self.queue.waiting_bytes() }
     }
 
     /// Bytes that wait for the reader that is least behind, even if it was cut off.
@@ -373,7 +372,8 @@ impl Channel {
         self.queue.shrink(queue_limit);
         let mut readers = mem::take(&mut self.readers);
         let mut missed = mem::take(&mut self.missed);
-        let (mut has_sent, mut packet_bytes) = (false, usize::MAX);
+        let mut has_sent = false;
+        let mut packet_bytes = usize::MAX;
         for reader in &mut readers {
             if reader.has_work(&self.queue) {
                 missed.add_count(self.end_revoked(work, reader));
@@ -404,9 +404,10 @@ impl Channel {
             work.links.finish(work.cx, member.place);
             // A subscriber that is cut off before it acknowledges may return for the rest.
             let is_waiting = is_reliable && work.cx.unacknowledged_bytes(session, stream) > 0;
-            match is_waiting {
-                true => work.counts.blocked += 1,
-                false => work.ended.push(member.place),
+            if is_waiting {
+                work.counts.blocked += 1
+            } else {
+                work.ended.push(member.place)
             }
             is_waiting
         });

@@ -97,7 +97,9 @@ pub struct SubscribeOptions {
 
 impl Default for SubscribeOptions {
     fn default() -> Self {
-        let (group, chain, publisher_roots) = (String::new(), None, Vec::new());
+        let group = String::new();
+        let chain = None;
+        let publisher_roots = Vec::new();
         Self { group, chain, publisher_roots, wait: SUBSCRIBE_WAIT }
     }
 }

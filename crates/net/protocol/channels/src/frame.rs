@@ -58,7 +58,8 @@ pub(crate) struct FrameBuilder {
 
 impl FrameBuilder {
     pub(crate) fn new(is_signed: bool) -> Self {
-        let (bytes, lengths) = (Vec::new(), Vec::new());
+        let bytes = Vec::new();
+        let lengths = Vec::new();
         Self { bytes, count: 0, first: 0, event_bytes: 0, lengths, is_signed }
     }
 
@@ -144,9 +145,10 @@ impl FrameBuilder {
         let bytes = core::mem::take(&mut self.bytes);
         self.clear();
         // A short frame does not keep the memory of a long one while it waits.
-        match bytes.len() * 2 < bytes.capacity() {
-            true => Bytes::copy_from_slice(&bytes),
-            false => bytes.into(),
+        if bytes.len() * 2 < bytes.capacity() {
+            Bytes::copy_from_slice(&bytes)
+        } else {
+            bytes.into()
         }
     }
 }
@@ -255,7 +257,8 @@ fn take_last(bytes: &mut Bytes, n: usize) -> Result<Bytes, DecodeError> {
 impl Frame {
     fn decode(whole: &Bytes, mut rest: Bytes) -> Result<Self, DecodeError> {
         let head: [u8; HEAD_BYTES - 1] = array(&mut rest)?;
-        let (flags, count) = (head[0], u16::from_le_bytes([head[1], head[2]]));
+        let flags = head[0];
+        let count = u16::from_le_bytes([head[1], head[2]]);
         let lifetime_ms = u32::from_le_bytes([head[3], head[4], head[5], head[6]]);
         let first = u64::from_le_bytes(core::array::from_fn(|i| head[7 + i]));
         if flags & !(LISTED | SIGNED | AGAIN) != 0 {
@@ -360,8 +363,8 @@ impl Iterator for Events {
         if self.next == self.frame.count {
             return None;
         }
-        let (sequence, len) =
-            (self.frame.first + u64::from(self.next), self.frame.event_bytes(self.next));
+        let sequence = self.frame.first + u64::from(self.next);
+        let len = self.frame.event_bytes(self.next);
         self.next += 1;
         Some((sequence, self.frame.payload.split_to(len)))
     }
@@ -466,7 +469,8 @@ mod tests {
                 (*first, *second) = (kind, flags);
             }
             if let Ok(Packet::Events(frame)) = Packet::decode(bytes.into()) {
-                let (len, count) = (frame.payload_bytes(), frame.count);
+                let len = frame.payload_bytes();
+                let count = frame.count;
                 let events: Vec<_> = frame.events().collect();
                 prop_assert_eq!(events.len(), usize::from(count));
                 prop_assert_eq!(events.iter().map(|(_, e)| e.len()).sum::<usize>(), len);

@@ -39,8 +39,10 @@ impl Histories {
         let hash = proved.map_or([0; 32], |(hash, _)| hash);
         let key = (source.publisher, source.channel.clone());
         let (history, newest) = self.0.entry(key).or_insert_with(|| {
-            let (publisher, channel) = (source.publisher, source.channel.clone());
-            let (first, end) = (frame.first, frame.first);
+            let publisher = source.publisher;
+            let channel = source.channel.clone();
+            let first = frame.first;
+            let end = frame.first;
             let previous = proved.map_or([0; 32], |(_, previous)| previous);
             (History { publisher, channel, first, end, is_unbroken: true }, previous)
         });

@@ -70,7 +70,9 @@ pub(crate) struct Links {
 
 impl Links {
     pub(crate) fn new(own: EntityId) -> Self {
-        let (peers, events, unread) = (IdMap::default(), VecDeque::new(), IdMap::default());
+        let peers = IdMap::default();
+        let events = VecDeque::new();
+        let unread = IdMap::default();
         let mut links = Self { own, peers, events, unread, next_stream: 1 };
         links.add(OWN_SESSION, own.node_id(), own, false);
         links
@@ -83,7 +85,8 @@ impl Links {
         entity: EntityId,
         is_initiator: bool,
     ) {
-        let (pace, resumes) = (TokenBucket::default(), TokenBucket::default());
+        let pace = TokenBucket::default();
+        let resumes = TokenBucket::default();
         let waiting = VecDeque::new();
         self.peers.insert(session, Peer { node, entity, is_initiator, pace, resumes, waiting });
     }
@@ -199,9 +202,10 @@ impl Links {
             self.unread.insert(stream, 0);
             return Ok(stream);
         }
-        let window_bytes = match others < WIDE_CHANNELS_PER_PEER {
-            true => CHANNEL_WINDOW_BYTES,
-            false => DEFAULT_STREAM_WINDOW_BYTES,
+        let window_bytes = if others < WIDE_CHANNELS_PER_PEER {
+            CHANNEL_WINDOW_BYTES
+        } else {
+            DEFAULT_STREAM_WINDOW_BYTES
         };
         let subprotocol = Subprotocol::CHANNELS;
         let config =
@@ -225,7 +229,8 @@ impl Links {
             return cx.stream_room(session, stream);
         }
         let queued_bytes = *self.unread.get(&stream)?;
-        let (untaken_bytes, packet_bytes) = (queued_bytes, MAX_PAYLOAD_BYTES);
+        let untaken_bytes = queued_bytes;
+        let packet_bytes = MAX_PAYLOAD_BYTES;
         Some(StreamRoom { queued_bytes, untaken_bytes, packet_bytes })
     }
 
@@ -287,7 +292,8 @@ mod tests {
 
     #[test]
     fn a_session_continues_each_channel_once_and_then_a_few() {
-        let (entity, session) = (EntityId([1; 32]), SessionId(7));
+        let entity = EntityId([1; 32]);
+        let session = SessionId(7);
         let mut links = Links::new(entity);
         links.add(session, entity.node_id(), entity, true);
         let mut resumed = |now| (0..5_000).filter(|_| links.may_resume(now, session)).count();

@@ -246,25 +246,32 @@ impl Membership {
         let mut r = Reader::new(bytes);
         let message = match r.u8()? {
             1 => {
-                let (id, pattern, group) = (r.u64()?, text(&mut r)?, text(&mut r)?);
-                let (marks, chain) = (marks(&mut r)?, chain(&mut r)?);
+                let id = r.u64()?;
+                let pattern = text(&mut r)?;
+                let group = text(&mut r)?;
+                let marks = marks(&mut r)?;
+                let chain = chain(&mut r)?;
                 Self::Subscribe { id, pattern, group, marks, chain }
             }
             2 => Self::Unsubscribe { id: r.u64()?, stream: StreamId(r.u64()?) },
             3 => {
-                let (id, stream) = (r.u64()?, StreamId(r.u64()?));
-                let (epoch, next) = (r.u64()?, r.u64()?);
+                let id = r.u64()?;
+                let stream = StreamId(r.u64()?);
+                let epoch = r.u64()?;
+                let next = r.u64()?;
                 let is_reliable = match r.u8()? {
                     flags @ (0 | 1) => flags == 1,
                     other => {
                         return Err(DecodeError::UnknownTag { what: "flags", value: other.into() });
                     }
                 };
-                let (channel, chain) = (text(&mut r)?, chain(&mut r)?);
+                let channel = text(&mut r)?;
+                let chain = chain(&mut r)?;
                 Self::Accepted { id, stream, epoch, next, is_reliable, channel, chain }
             }
             4 => {
-                let (id, stream) = (r.u64()?, StreamId(r.u64()?));
+                let id = r.u64()?;
+                let stream = StreamId(r.u64()?);
                 Self::Refused { id, stream, reason: Reason::from_wire(r.u8()?)? }
             }
             5 => Self::Announcement { topic: Topic(r.u16()?), body: r.rest().to_vec() },
@@ -347,7 +354,9 @@ mod tests {
 
     #[test]
     fn a_chain_ends_a_message() {
-        let (group, marks, chain) = (String::new(), BTreeMap::new(), Some(some_chain()));
+        let group = String::new();
+        let marks = BTreeMap::new();
+        let chain = Some(some_chain());
         let subscribe = Membership::Subscribe { id: 1, pattern: "a".into(), group, marks, chain };
         let mut out = Vec::new();
         subscribe.encode(&mut out);

@@ -169,9 +169,10 @@ impl Pattern {
 
     /// Whether a channel is among what it names.
     pub fn covers(&self, name: &ChannelName) -> bool {
-        match self.is_prefix() {
-            true => self.is_root() || name.as_str().starts_with(self.as_str()),
-            false => *name == self.0,
+        if self.is_prefix() {
+            self.is_root() || name.as_str().starts_with(self.as_str())
+        } else {
+            *name == self.0
         }
     }
 }

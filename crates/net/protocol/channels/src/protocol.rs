@@ -394,7 +394,8 @@ impl<R: Reader> Protocol for Channels<R> {
         match Membership::decode(&message.bytes) {
             Ok(message) if is_in_pace => self.on_membership(cx, stream.session, message),
             Ok(Membership::Subscribe { id, .. }) => {
-                let (none, reason) = (StreamId(0), Reason::RateLimited);
+                let none = StreamId(0);
+                let reason = Reason::RateLimited;
                 let refused = Membership::Refused { id, stream: none, reason };
                 self.links.tell(cx, stream.session, refused);
             }

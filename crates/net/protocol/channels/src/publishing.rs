@@ -268,7 +268,8 @@ impl Publishing {
         is_gone: impl Fn(&StreamKey) -> bool,
         may_return: bool,
     ) {
-        let (hash, now) = (subscriber.channel, work.cx.now());
+        let hash = subscriber.channel;
+        let now = work.cx.now();
         if may_return {
             self.served.add_offline(*subscriber, now);
         }
@@ -321,7 +322,8 @@ impl Publishing {
 
     /// Gives subscribers what they have room for; true if anything was given.
     pub(crate) fn flush(&mut self, work: &mut Work<'_, '_>) -> bool {
-        let (now, blocked) = (work.cx.now(), work.counts.blocked);
+        let now = work.cx.now();
+        let blocked = work.counts.blocked;
         let retries = self.retry_at.is_none_or(|at| at <= now);
         if retries {
             self.retry();
@@ -329,7 +331,8 @@ impl Publishing {
         let mut has_sent = false;
         for hash in core::mem::take(&mut self.dirty) {
             let Some(channel) = self.channels.get_mut(&hash) else { continue };
-            let (sends, kept) = (channel.dispatch(work, self.queue_limit), channel.charged);
+            let sends = channel.dispatch(work, self.queue_limit);
+            let kept = channel.charged;
             charge(&mut self.kept_bytes, channel);
             if kept == 0 && channel.charged > 0 {
                 self.keeping.insert(hash);

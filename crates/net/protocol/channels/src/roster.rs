@@ -54,7 +54,8 @@ pub(crate) struct Reader {
 impl Reader {
     /// A reader of what is published from now on.
     pub(crate) fn new(id: ReaderId, next: u64, sequence: u64) -> Self {
-        let (members, returned) = (Vec::new(), UnreadFrames::default());
+        let members = Vec::new();
+        let returned = UnreadFrames::default();
         Self { id, members, turn: 0, next, sequence, lost: 0, returned, offline_since: None }
     }
 

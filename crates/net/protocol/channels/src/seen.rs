@@ -43,7 +43,9 @@ impl Seen {
     }
 
     fn merge(&mut self, first: u64, end: u64) -> u64 {
-        let (mut from, mut to, mut new) = (first, end, end - first);
+        let mut from = first;
+        let mut to = end;
+        let mut new = end - first;
         while let Some((&start, &stop)) = self.above.range(..=end).next_back()
             && stop >= first
         {

@@ -142,9 +142,12 @@ impl<R: Reader> Subscribing<R> {
         if self.subscriptions.len() >= MAX_CHANNELS_PER_NODE {
             return Err(SubscribeError::TooMany);
         }
-        let (id, hash) = (self.next_id, pattern.hash());
+        let id = self.next_id;
+        let hash = pattern.hash();
         self.next_id += 1;
-        let (nodes, feeds, left_at) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let nodes = BTreeMap::new();
+        let feeds = BTreeMap::new();
+        let left_at = BTreeMap::new();
         let is_stopping = false;
         let subscription =
             Subscription { pattern, options, reader, nodes, feeds, left_at, is_stopping };
@@ -440,7 +443,8 @@ impl<R: Reader> Subscribing<R> {
         reach.cx.check_right(publisher, Verb::Publish, name.as_str()).map_err(|_| None)?;
         let roots = &subscription.options.publisher_roots;
         let access = Access { require_token: !roots.is_empty(), token_roots: roots.clone() };
-        let (claim, chain) = ((publisher, Scope::PUBLISH, &name), accepted.chain.as_ref());
+        let claim = (publisher, Scope::PUBLISH, &name);
+        let chain = accepted.chain.as_ref();
         let pass = reach.guard.authorize(reach.cx.now(), reach.counts, &access, claim, chain);
         pass.map(|pass| (name, pass)).map_err(Some)
     }

@@ -102,7 +102,8 @@ impl Unpacked {
             self.current = None;
             return None;
         };
-        let (channel, is_again) = (source.channel.clone(), events.is_redelivery());
+        let channel = source.channel.clone();
+        let is_again = events.is_redelivery();
         Some(Item::Event { publisher, channel, sequence, payload, is_again })
     }
 

@@ -103,14 +103,16 @@ impl Callers {
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut nodes, mut groups) = (BTreeSet::new(), BTreeSet::new());
+        let mut nodes = BTreeSet::new();
+        let mut groups = BTreeSet::new();
         let count = r.u8()?;
         for _ in 0..r.bounded("callers", count.into(), MAX_CALLERS)? {
             nodes.insert(NodeId(r.u64()?));
         }
         let count = r.u8()?;
         for _ in 0..r.bounded("groups of callers", count.into(), MAX_CALLERS)? {
-            let (authority, name) = (EntityId(r.array()?), ChannelHash(r.u64()?));
+            let authority = EntityId(r.array()?);
+            let name = ChannelHash(r.u64()?);
             groups.insert(Group { authority, name });
         }
         Ok(Self(Some((nodes, groups))))

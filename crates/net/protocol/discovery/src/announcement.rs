@@ -44,7 +44,8 @@ impl Signed {
         lifetime: Duration,
         body: &[u8],
     ) -> Self {
-        let (entity, seconds) = (keys.entity_id(), lifetime.as_secs().min(u16::MAX.into()) as u16);
+        let entity = keys.entity_id();
+        let seconds = lifetime.as_secs().min(u16::MAX.into()) as u16;
         let mut bytes = vec![0; SIGNATURE_BYTES];
         bytes.extend_from_slice(&topic.0.to_le_bytes());
         bytes.extend_from_slice(entity.as_bytes());
@@ -61,8 +62,10 @@ impl Signed {
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         r.take(SIGNATURE_BYTES)?;
-        let (topic, entity) = (Topic(r.u16()?), EntityId(r.array()?));
-        let (generation, lifetime) = (r.u64()?, Duration::from_secs(r.u16()?.into()));
+        let topic = Topic(r.u16()?);
+        let entity = EntityId(r.array()?);
+        let generation = r.u64()?;
+        let lifetime = Duration::from_secs(r.u16()?.into());
         r.bounded("announcement", r.remaining(), MAX_ANNOUNCEMENT_BYTES)?;
         Ok(Self { topic, entity, generation, lifetime, bytes: Bytes::copy_from_slice(bytes) })
     }

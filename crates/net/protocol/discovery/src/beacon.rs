@@ -51,7 +51,9 @@ impl Beacon {
             return None;
         }
         let mut r = Reader::new(&text[MAGIC.len()..]);
-        let (entity, port, at) = (EntityId(r.array().ok()?), r.u16().ok()?, r.u64().ok()?);
+        let entity = EntityId(r.array().ok()?);
+        let port = r.u16().ok()?;
+        let at = r.u64().ok()?;
         let is_recent = Duration::from_micros(unix_us.abs_diff(at)) <= MAX_CLOCK_SKEW;
         is_recent.then_some(Self { entity, port })
     }
@@ -66,7 +68,8 @@ mod tests {
         let [own, other] = ["one", "two"].map(MeshSecret::from_cookie);
         let [here, elsewhere] = [1, 2].map(|i| Ipv4Addr::new(10, 0, 0, i));
         let beacon = Beacon { entity: EntityId([5; 32]), port: 4_646 };
-        let (bytes, now) = (beacon.encode(&own, here, 1 << 50), 1 << 50);
+        let bytes = beacon.encode(&own, here, 1 << 50);
+        let now = 1 << 50;
         assert_eq!(bytes.len(), BEACON_BYTES);
         assert_eq!(Beacon::decode(&bytes, &own, here, now), Some(beacon));
         assert_eq!(Beacon::decode(&bytes, &other, here, now), None);

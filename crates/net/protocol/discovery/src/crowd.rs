@@ -21,7 +21,8 @@ use crate::nodes::Nodes;
 fn shares(room: usize, sizes: &[usize]) -> Vec<usize> {
     let mut by_size: Vec<usize> = (0..sizes.len()).collect();
     by_size.sort_by_key(|i| sizes[*i]);
-    let (mut shares, mut left) = (vec![0; sizes.len()], room);
+    let mut shares = vec![0; sizes.len()];
+    let mut left = room;
     for (done, i) in by_size.into_iter().enumerate() {
         shares[i] = sizes[i].min(left / (sizes.len() - done));
         left -= shares[i];
@@ -36,7 +37,8 @@ fn surplus(nodes: &Nodes, own: NodeId, peers: &[NodeId], room: usize) -> Vec<Nod
     let mut seen: BTreeSet<NodeId> = [own].into();
     let mut children = Vec::new();
     while let Some((id, _)) = order.get(children.len()).copied() {
-        let (at, first) = (children.len(), order.len());
+        let at = children.len();
+        let first = order.len();
         let named = nodes.get(id).map_or(&[][..], |node| &node.presence.neighbours);
         let mut add = |id: NodeId| {
             if nodes.get(id).is_some() && seen.insert(id) {

@@ -68,7 +68,9 @@ pub(crate) fn has_changed(judged: Duration, found: Duration) -> bool {
 impl Links {
     /// Adds the link of a session; false if it has one.
     pub(crate) fn add(&mut self, now: Instant, stream: StreamRef, is_initiator: bool) -> bool {
-        let (addr, round_trip, debt) = (None, Duration::ZERO, None);
+        let addr = None;
+        let round_trip = Duration::ZERO;
+        let debt = None;
         let link = Link {
             peer: stream.peer,
             stream: stream.id,

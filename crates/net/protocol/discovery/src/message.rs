@@ -86,7 +86,8 @@ impl<'a> Message<'a> {
         let mut r = Reader::new(bytes);
         let message = match r.u8()? {
             1 => {
-                let (hops, time_us) = (r.u8()?, r.u32()?);
+                let hops = r.u8()?;
+                let time_us = r.u32()?;
                 Self::Wave { hops, time_us, signed: r.take(r.remaining())? }
             }
             2 => {
@@ -108,7 +109,8 @@ impl<'a> Message<'a> {
                 Self::Seen(decode_addr(family, &mut r)?)
             }
             5 => {
-                let (is_answer, count) = (r.u8()? != 0, r.u8()?.into());
+                let is_answer = r.u8()? != 0;
+                let count = r.u8()?.into();
                 let count = r.bounded("addresses", count, MAX_OWN_ADDRS)?;
                 let addrs = (0..count).map(|_| {
                     let family = r.u8()?;

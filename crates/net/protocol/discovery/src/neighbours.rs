@@ -32,7 +32,8 @@ const LOOKED_AT: usize = 32;
 /// The buckets to ask for whose digests are others, or that have nodes without a way, the first from `start`
 /// on; and what is known of them. A presence that is told again brings a way.
 fn wanted(nodes: &Nodes, own: NodeId, theirs: &[u64; BUCKETS], start: usize) -> (u64, Vec<u64>) {
-    let (mut buckets, mut has) = (0, Vec::new());
+    let mut buckets = 0;
+    let mut has = Vec::new();
     let has_way = |id, node: &Known| id == own || !node.next_hops.is_empty();
     for i in (0..BUCKETS).map(|i| (start % BUCKETS + i) % BUCKETS) {
         let mut known = nodes.of_bucket(i, NodeId(0));
@@ -116,8 +117,8 @@ impl Discovery {
         let is_all = has.len() < MAX_NAMED_ANNOUNCEMENTS;
         let has: Arc<BTreeSet<u64>> = Arc::new(has.into_iter().collect());
         let Some(link) = self.links.get_mut(session) else { return };
-        let (peer, debt) =
-            (link.peer, PendingUpdates { buckets, from: NodeId(0), has: has.clone() });
+        let peer = link.peer;
+        let debt = PendingUpdates { buckets, from: NodeId(0), has: has.clone() };
         link.debt = Some(debt).filter(|debt| debt.buckets != 0);
         if is_all {
             self.leave_ways(cx, peer, buckets, &has);
@@ -191,7 +192,8 @@ impl Discovery {
     /// Dials a former neighbour now and then, and a node at random while there are few neighbours. Returns when
     /// to look again.
     pub(crate) fn find_neighbours(&mut self, cx: &mut Cx<'_>) -> Duration {
-        let (now, own) = (cx.now(), cx.node_id());
+        let now = cx.now();
+        let own = cx.node_id();
         if self.dial_former_at <= now
             && let Some(former) = self.former.next()
         {

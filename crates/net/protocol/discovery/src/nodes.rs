@@ -136,7 +136,8 @@ pub(crate) struct Nodes {
 
 impl Default for Nodes {
     fn default() -> Self {
-        let (nodes, forgotten) = (BTreeMap::new(), BTreeMap::new());
+        let nodes = BTreeMap::new();
+        let forgotten = BTreeMap::new();
         Self { nodes, digests: [0; BUCKETS], bytes: 0, forgotten }
     }
 }
@@ -231,8 +232,8 @@ impl Nodes {
             Some(node) => {
                 let others = node.announcements.values();
                 let others = others.filter(|s| ![Topic::PRESENCE, signed.topic].contains(&s.topic));
-                let (before, len) =
-                    (bytes_of(node.announcements.values()), signed.as_bytes().len());
+                let before = bytes_of(node.announcements.values());
+                let len = signed.as_bytes().len();
                 let after = bytes_of(others.clone()) + len;
                 let is_full = self.bytes - before + after > MAX_ANNOUNCED_TOTAL_BYTES;
                 let share = if is_full { SURE_ANNOUNCED_BYTES } else { MAX_ANNOUNCED_BYTES };
@@ -245,7 +246,8 @@ impl Nodes {
 
     /// Keeps an announcement in place of an older one.
     pub(crate) fn keep(&mut self, now: Instant, signed: Signed) -> &mut Known {
-        let (id, longest) = (signed.entity.node_id(), longest_lifetime(self.nodes.len()));
+        let id = signed.entity.node_id();
+        let longest = longest_lifetime(self.nodes.len());
         let node = self.nodes.entry(id).or_insert_with(|| Known::new(now, signed.entity));
         let digests = &mut self.digests[bucket_of(id)];
         *digests ^= digest(&signed);
@@ -329,7 +331,8 @@ mod tests {
 
     #[test]
     fn a_node_that_announces_much_has_a_bound_and_may_still_say_where_it_is() {
-        let (mut nodes, now) = (Nodes::default(), Instant::ZERO);
+        let mut nodes = Nodes::default();
+        let now = Instant::ZERO;
         // Not signed: the caller checks that.
         let signed = |topic: u16, len: usize| {
             let mut bytes = vec![0; 108 + len];

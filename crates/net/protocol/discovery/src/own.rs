@@ -46,9 +46,10 @@ impl Scope {
             IpAddr::V4(ip) => {
                 let [first, second, ..] = ip.octets();
                 let is_shared = first == 100 && second & 0xc0 == 64;
-                match ip.is_private() || is_shared {
-                    true => Self::Private(first),
-                    false => Self::Internet { is_v6: false },
+                if ip.is_private() || is_shared {
+                    Self::Private(first)
+                } else {
+                    Self::Internet { is_v6: false }
                 }
             }
             IpAddr::V6(ip) if ip.is_unique_local() => Self::Private(0xfc),
@@ -191,7 +192,8 @@ impl Own {
         random: u64,
     ) -> Duration {
         let is_same = self.last.as_ref().is_some_and(|(_, last)| is_alike(last, &presence));
-        let (shortest, longest) = (shortest(nodes), longest(nodes));
+        let shortest = shortest(nodes);
+        let longest = longest(nodes);
         self.interval =
             if is_same { (self.interval * 2).clamp(shortest, longest) } else { shortest };
         self.last = Some((now, presence));
@@ -274,7 +276,8 @@ mod tests {
 
     #[test]
     fn intervals_grow_while_nothing_changes_and_a_change_is_told_soon() {
-        let (mut own, mut now) = (Own::default(), Instant::ZERO);
+        let mut own = Own::default();
+        let mut now = Instant::ZERO;
         let near = |id| Presence {
             neighbours: vec![(NodeId(id), Duration::from_millis(id))],
             ..Presence::default()

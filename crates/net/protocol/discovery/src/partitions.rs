@@ -122,7 +122,8 @@ impl Discovery {
     /// Looks whether a part of the mesh went out of reach or came back, if anything speaks for it.
     pub(crate) fn detect_partition(&mut self, cx: &mut Cx<'_>) {
         let Some(since) = self.partitions.missed_since() else { return };
-        let (now, own) = (cx.now(), cx.node_id());
+        let now = cx.now();
+        let own = cx.node_id();
         let peers: Vec<NodeId> = self.links.peers(cx).collect();
         let (mut near, mut far) = reach(&self.nodes, (now, since), own, &peers);
         let offers = |id: &NodeId| self.nodes.get(*id).is_some_and(Known::offers);

@@ -58,7 +58,8 @@ impl Presence {
     pub fn decode(body: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(body);
         let flags = r.u8()?;
-        let (relays, is_hidden) = (flags & RELAYS != 0, flags & HIDES != 0);
+        let relays = flags & RELAYS != 0;
+        let is_hidden = flags & HIDES != 0;
         let subnet =
             SubnetPath::from_wire(r.u32()?).map_err(|_| DecodeError::BadValue("subnet"))?;
         let count = r.u8()?;

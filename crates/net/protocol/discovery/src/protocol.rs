@@ -274,7 +274,8 @@ impl Protocol for Discovery {
         if self.has_left {
             return;
         }
-        let (session, peer) = (stream.session, stream.peer);
+        let session = stream.session;
+        let peer = stream.peer;
         let message = Message::decode(&message.bytes);
         // Announcements have paces of their own, by the nodes that signed them.
         let is_question = !matches!(message, Ok(Message::Wave { .. }));

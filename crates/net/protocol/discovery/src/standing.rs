@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn faults_weigh_and_are_forgiven() {
-        let (mut standing, now) = (NeighbourStatus::default(), Instant::ZERO);
+        let mut standing = NeighbourStatus::default();
+        let now = Instant::ZERO;
         assert_eq!(standing.factor(now), 1);
         standing.note(now, Fault::Forged);
         assert_eq!(standing.factor(now), 9);

@@ -45,7 +45,9 @@ impl Discovery {
         (hops, time_us): (u8, u32),
         signed: Signed,
     ) {
-        let (now, id, neighbour) = (cx.now(), signed.entity.node_id(), stream.peer);
+        let now = cx.now();
+        let id = signed.entity.node_id();
+        let neighbour = stream.peer;
         if id == cx.node_id() {
             return self.hear_of_self(cx, stream, &signed);
         }
@@ -109,7 +111,8 @@ impl Discovery {
     fn may_check(&mut self, now: Instant, session: SessionId, is_known: bool) -> bool {
         const RESERVE: u32 = ANNOUNCEMENT_CHECKS_PER_SEC / 2;
         let interval = core::time::Duration::from_secs(1) / ANNOUNCEMENT_CHECKS_PER_SEC;
-        let (links, kind) = (self.links.count().max(1), usize::from(is_known));
+        let links = self.links.count().max(1);
+        let kind = usize::from(is_known);
         let is_modest = self.links.get_mut(session).is_some_and(|link| {
             link.checks[kind].take(now, interval * links, (RESERVE / links).max(1))
         });
@@ -118,7 +121,9 @@ impl Discovery {
     }
 
     fn take(&mut self, cx: &mut Cx<'_>, session: SessionId, copy: Copy, signed: Signed) {
-        let (now, id, topic) = (cx.now(), signed.entity.node_id(), signed.topic);
+        let now = cx.now();
+        let id = signed.entity.node_id();
+        let topic = signed.topic;
         let unix_us = cx.unix_us();
         if is_ahead(&signed, unix_us) || topic == Topic::PRESENCE && !is_timely(&signed, unix_us) {
             self.counts.untimely += 1;
@@ -164,7 +169,8 @@ impl Discovery {
             return;
         };
         self.counts.taken += 1;
-        let (entity, body) = (signed.entity, signed.body());
+        let entity = signed.entity;
+        let body = signed.body();
         let node = self.nodes.keep(now, signed);
         node.pace = pace;
         match presence {
@@ -258,7 +264,8 @@ impl Discovery {
 
     /// Signs that this node is here, and where.
     pub(crate) fn say_presence(&mut self, cx: &mut Cx<'_>) {
-        let (now, own) = (cx.now(), cx.node_id());
+        let now = cx.now();
+        let own = cx.node_id();
         let nearest = self.links.nearest();
         let neighbours = nearest.iter().take(MAX_NAMED_NEIGHBOURS);
         let presence = Presence {
@@ -280,7 +287,8 @@ impl Discovery {
     /// Tells the neighbours what they have not heard.
     pub(crate) fn tell(&mut self, cx: &mut Cx<'_>) {
         self.tell_at = None;
-        let (own, mut nearest) = (cx.node_id(), self.links.nearest());
+        let own = cx.node_id();
+        let mut nearest = self.links.nearest();
         nearest.truncate(MAX_TOLD_NEIGHBOURS);
         let pending = core::mem::take(&mut self.pending);
         if pending.contains_key(&(own, Topic::PRESENCE)) {
@@ -370,7 +378,9 @@ mod tests {
     fn a_neighbour_that_tells_of_many_nodes_silences_no_other() {
         let mut discovery = Discovery::new(Vec::new());
         for i in 0..8 {
-            let (peer, session, subprotocol) = (NodeId(i), SessionId(i), Subprotocol::DISCOVERY);
+            let peer = NodeId(i);
+            let session = SessionId(i);
+            let subprotocol = Subprotocol::DISCOVERY;
             let stream = StreamRef { peer, session, id: StreamId(i), subprotocol };
             assert!(discovery.links.add(Instant::ZERO, stream, false));
         }

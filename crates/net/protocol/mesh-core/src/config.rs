@@ -118,12 +118,13 @@ impl EndpointConfig {
         secrets: &MeshSecrets,
         allow_open_mesh: bool,
     ) -> Result<(), ConfigError> {
-        match !allow_open_mesh && secrets.accepted().any(MeshSecret::is_open) {
-            true => Err(ConfigError {
+        if !allow_open_mesh && secrets.accepted().any(MeshSecret::is_open) {
+            Err(ConfigError {
                 field: "secrets",
                 reason: "an all-zero secret needs allow_open_mesh",
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

@@ -105,9 +105,10 @@ impl Endpoint {
             return None;
         }
         let ready_at = self.contacts.ready_at(count);
-        match ready_at > now {
-            true => Some(ready_at),
-            false => (!self.has_room_for_addrs(now, count)).then_some(now + SWEEP_INTERVAL),
+        if ready_at > now {
+            Some(ready_at)
+        } else {
+            (!self.has_room_for_addrs(now, count)).then_some(now + SWEEP_INTERVAL)
         }
     }
 

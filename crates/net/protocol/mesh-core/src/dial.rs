@@ -130,7 +130,8 @@ impl Endpoint {
     ///
     /// [`EndpointConfig::max_dialled_addrs`]: crate::EndpointConfig::max_dialled_addrs
     pub fn dial(&mut self, now: Instant, peer: &PeerAddr) -> Result<(), DialError> {
-        let (entity, id) = (peer.entity_id, peer.entity_id.node_id());
+        let entity = peer.entity_id;
+        let id = peer.entity_id.node_id();
         net_crypto::check_entity_id(entity.as_bytes()).map_err(DialError::Identity)?;
         if entity == self.entity {
             return Err(DialError::Own);
@@ -153,13 +154,15 @@ impl Endpoint {
 
     /// Sends the first Init to a peer that is not dialled.
     pub(crate) fn begin_dial(&mut self, now: Instant, peer: &PeerAddr) -> Result<(), DialError> {
-        let (entity, id) = (peer.entity_id, peer.entity_id.node_id());
+        let entity = peer.entity_id;
+        let id = peer.entity_id.node_id();
         if self.handshakes.dials.len() >= MAX_INITIATIONS {
             return Err(DialError::Overloaded);
         }
         let init = self.init(now, &entity, self.config.secrets.current.clone())?;
         let handshake_id = init.handshake_id;
-        let (mut peer, relays) = (peer.clone(), peer.relays.clone());
+        let relays = peer.relays.clone();
+        let mut peer = peer.clone();
         peer.addrs.truncate(MAX_PEER_ADDRS);
         let dial = Dial {
             init,
@@ -206,7 +209,8 @@ impl Endpoint {
     /// A peer that does not answer may not know the new secret of the mesh yet, or no longer the old one.
     fn show_other_secret(&mut self, now: Instant, peer: NodeId) {
         let Some(dial) = self.peers.get(&peer).and_then(|p| p.dial.as_ref()) else { return };
-        let (old, entity) = (dial.init.handshake_id, dial.peer.entity_id);
+        let old = dial.init.handshake_id;
+        let entity = dial.peer.entity_id;
         let other = self.config.secrets.accepted().find(|secret| **secret != dial.init.secret);
         let Some(other) = other.cloned() else { return };
         let Ok(init) = self.init(now, &entity, other) else { return };
@@ -337,7 +341,8 @@ impl Endpoint {
     /// A packet seems to have come on a session: one that is live and was heard needs no successor.
     pub(crate) fn end_dial_for_silence(&mut self, now: Instant, slot: usize) {
         let Some(entry) = self.sessions.get(slot) else { return };
-        let (id, is_heard) = (entry.peer, entry.session.last_received() == now);
+        let id = entry.peer;
+        let is_heard = entry.session.last_received() == now;
         let is_needless = |p: &Peer| {
             p.live == Some(slot) && p.dial.as_ref().is_some_and(|dial| dial.is_for_silence)
         };
@@ -384,8 +389,9 @@ impl Endpoint {
         let Ok((established, payload)) = dial.init.initiator.finish(response.noise) else {
             return self.counters.dropped(DropReason::HandshakeNoise);
         };
-        let (entity, addr, secret) =
-            (dial.peer.entity_id, dial.peer.clone(), dial.init.secret.clone());
+        let entity = dial.peer.entity_id;
+        let addr = dial.peer.clone();
+        let secret = dial.init.secret.clone();
         let first_rtt = match dial.attempts {
             1 => now.since(dial.last_sent),
             _ => HANDSHAKE_RETRY_STEP,
@@ -483,13 +489,15 @@ mod tests {
     fn a_dial_succeeds_though_all_places_for_the_dials_of_others_are_taken() {
         let now = Instant::ZERO;
         let [keys, others] = [1, 2].map(|i| EntityKeypair::from_seed([i; 32]));
-        let (entity, addr) = (others.entity_id(), SocketAddr::from(([10, 0, 0, 2], 1)));
+        let entity = others.entity_id();
+        let addr = SocketAddr::from(([10, 0, 0, 2], 1));
         let [mut a, mut b] = [keys, others].map(|keys| {
             let config = EndpointConfig::new(keys, MeshSecret::from_cookie("mesh"));
             Endpoint::new(now, config, [3; 32]).unwrap()
         });
         a.dial(now, &PeerAddr::direct(entity, addr)).unwrap();
-        let (mut init, mut response) = (Vec::new(), Vec::new());
+        let mut init = Vec::new();
+        let mut response = Vec::new();
         a.poll_transmit(now, &mut init, 1).unwrap();
         b.handle_datagram(now, addr, &mut init);
         b.poll_transmit(now, &mut response, 1).unwrap();

@@ -131,7 +131,8 @@ impl Endpoint {
     pub fn connected(&self, now: Instant) -> impl Iterator<Item = (NodeId, PeerStatus)> {
         self.peers.iter().filter_map(move |(id, peer)| {
             let slot = self.sessions.get(peer.live?)?;
-            let (stats, path) = (slot.session.stats(), slot.session.path());
+            let stats = slot.session.stats();
+            let path = slot.session.path();
             let status = PeerStatus {
                 entity: slot.session.peer(),
                 session: slot.session.id(),
@@ -202,7 +203,8 @@ impl Endpoint {
     pub fn way(&self, session: SessionId) -> Option<SessionPath> {
         let session = &self.sessions.by_id(session)?.session;
         let Path { addr, is_routed } = session.path();
-        let (round_trip, is_refuge) = (session.stats().least_rtt, session.has_failed_over());
+        let round_trip = session.stats().least_rtt;
+        let is_refuge = session.has_failed_over();
         Some(SessionPath { addr, is_routed, round_trip, is_refuge })
     }
 
@@ -514,7 +516,9 @@ impl Endpoint {
         self.routes.check_invariants();
         self.check_neighbours();
         assert!(self.scratch.is_empty(), "events of a session are kept back");
-        let (mut listed, mut provisional, mut dials) = (0, 0, 0);
+        let mut listed = 0;
+        let mut provisional = 0;
+        let mut dials = 0;
         for (id, peer) in &self.peers {
             self.check_peer(*id, peer);
             provisional += peer.provisional.len();
@@ -537,7 +541,8 @@ impl Endpoint {
     }
 
     fn check_session(&self, index: usize, slot: &Slot) {
-        let (id, phase) = (slot.session.id(), slot.session.phase());
+        let id = slot.session.id();
+        let phase = slot.session.phase();
         let is_timed = |at| self.timers.covers(Timer::Session(index), at);
         let is_late = !slot.session.next_timeout().is_none_or(is_timed);
         assert!(self.sessions.is_ready(index) || !is_late, "{id} is late");

@@ -78,7 +78,9 @@ pub struct Mesh {
 impl Mesh {
     /// A node of an endpoint without sessions and its protocols. `rng` is for the protocols.
     pub fn new(endpoint: Endpoint, rng: Seeded, protocols: Protocols) -> Self {
-        let (credit, draining, closed) = (CreditBatch::default(), Draining::default(), 0);
+        let credit = CreditBatch::default();
+        let draining = Draining::default();
+        let closed = 0;
         Self { endpoint, rng, protocols, credit, draining, guests: BTreeSet::new(), closed }
     }
 

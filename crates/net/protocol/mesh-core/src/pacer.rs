@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn a_flood_gains_nothing_by_its_moment() {
         for start in [0, 400, 999] {
-            let (mut pacer, start) = (Pacer::default(), Duration::from_millis(start));
+            let mut pacer = Pacer::default();
+            let start = Duration::from_millis(start);
             let at = |ms| Instant::ZERO + start + Duration::from_millis(ms);
             let admitted = (0..200).filter(|i| pacer.admit(at(i / 100), source(1))).count();
             assert_eq!(admitted, HANDSHAKES_PER_SOURCE_PER_SEC as usize, "{start:?}");

@@ -376,7 +376,8 @@ impl Cx<'_> {
     /// Says something of this node to the whole mesh, in place of what it said about the topic before; an
     /// empty body takes that back.
     pub fn announce(&mut self, topic: Topic, body: Bytes) {
-        let (peer, entity) = (self.endpoint.node_id(), self.endpoint.entity_id());
+        let peer = self.endpoint.node_id();
+        let entity = self.endpoint.entity_id();
         self.report(PeerEvent::Announced { peer, entity, topic, body });
     }
 

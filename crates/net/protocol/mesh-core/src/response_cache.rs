@@ -201,7 +201,8 @@ impl Endpoint {
         {
             return self.counters.dropped(DropReason::HandshakeOverload);
         }
-        let (keys, seed) = (&self.config.identity, self.rng.seed_32());
+        let keys = &self.config.identity;
+        let seed = self.rng.seed_32();
         let Some(shown) = self.config.accepted_keys().nth(secret) else { return };
         let read = Responder::read_init(keys, &shown, seed, noise);
         let Ok((responder, init)) = read else {

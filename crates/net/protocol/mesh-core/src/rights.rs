@@ -72,9 +72,10 @@ impl Rights {
     /// Fails unless one of the rights covers a name.
     pub fn check(&self, verb: Verb, name: &str) -> Result<(), NoRight> {
         let covers = |own: Verb| own == verb || (own, verb) == (Verb::Consume, Verb::Subscribe);
-        match self.0.iter().any(|(own, prefix)| covers(*own) && name.starts_with(prefix)) {
-            true => Ok(()),
-            false => Err(NoRight { verb, name: name.to_owned() }),
+        if self.0.iter().any(|(own, prefix)| covers(*own) && name.starts_with(prefix)) {
+            Ok(())
+        } else {
+            Err(NoRight { verb, name: name.to_owned() })
         }
     }
 
@@ -123,9 +124,10 @@ impl Endpoint {
 
     /// Sets whether this node relays between a guest and the other guests for which it does.
     pub fn relay_for_guest(&mut self, guest: NodeId, should_relay: bool) {
-        match should_relay {
-            true => self.relayed_guests.insert(guest),
-            false => self.relayed_guests.remove(&guest),
+        if should_relay {
+            self.relayed_guests.insert(guest)
+        } else {
+            self.relayed_guests.remove(&guest)
         };
         if let Some(slot) = self.peers.get(&guest).and_then(|peer| peer.live) {
             self.note_neighbour(slot);

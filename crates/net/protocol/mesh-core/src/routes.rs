@@ -96,7 +96,8 @@ impl Endpoint {
 
     /// All that is known of where a peer may be: what [`Endpoint::add_peer`] keeps, and then its route.
     pub fn address_of(&self, peer: NodeId) -> Option<PeerAddr> {
-        let (known, route) = (self.peer_addr(peer), self.routes.get(peer));
+        let known = self.peer_addr(peer);
+        let route = self.routes.get(peer);
         let entity_id = known.map(|addr| addr.entity_id).or(route.map(|route| route.entity))?;
         let mut addr =
             known.cloned().unwrap_or(PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() });

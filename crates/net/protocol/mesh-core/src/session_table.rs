@@ -85,9 +85,15 @@ impl SessionTable {
             self.slots.len() - 1
         });
         self.by_id.insert(session.id(), slot);
-        let (peer, is_initiator) = (session.peer().node_id(), ephemeral.is_none());
-        let (age, held_bytes, events, is_ready) = (self.ages, 0, (0, 0), false);
-        let (relayed, neighbour_at, clock_us) = (RelayPace::UNUSED, None, 0);
+        let peer = session.peer().node_id();
+        let is_initiator = ephemeral.is_none();
+        let age = self.ages;
+        let held_bytes = 0;
+        let events = (0, 0);
+        let is_ready = false;
+        let relayed = RelayPace::UNUSED;
+        let neighbour_at = None;
+        let clock_us = 0;
         let entry = Slot {
             session,
             peer,
@@ -213,7 +219,8 @@ impl SessionTable {
         let mut marked = BTreeSet::new();
         assert_eq!(self.held_bytes, self.iter().map(|(_, entry)| entry.held_bytes).sum::<usize>());
         for (slot, entry) in self.iter() {
-            let (id, phase) = (entry.session.id(), entry.session.phase());
+            let id = entry.session.id();
+            let phase = entry.session.phase();
             assert_eq!(self.by_id.get(&id), Some(&slot), "{id} is not found");
             assert_eq!(entry.session.peer().node_id(), entry.peer);
             assert!(phase != Phase::Closed || entry.is_ready, "{id} is closed and kept");

@@ -29,7 +29,8 @@ impl Endpoint {
         call: impl FnOnce(&mut Session, &mut Context<'_>) -> T,
     ) -> Option<T> {
         let session = self.sessions.touch(slot)?;
-        let (rng, counters) = (&mut self.rng, &mut self.counters);
+        let rng = &mut self.rng;
+        let counters = &mut self.counters;
         let mut ctx = Context { now, rng, counters, events: &mut self.scratch };
         let out = call(session, &mut ctx);
         // Its timer is armed once it has nothing more to send: every input is followed by a poll.
@@ -58,7 +59,8 @@ impl Endpoint {
         let mut events = core::mem::take(&mut self.scratch);
         for event in events.drain(..) {
             let Some(entry) = self.sessions.get_mut(slot) else { continue };
-            let (peer, session) = (entry.peer, entry.session.id());
+            let peer = entry.peer;
+            let session = entry.session.id();
             entry.count_event(self.event_round);
             match event {
                 SessionEvent::Confirmed => self.confirm(now, slot),
@@ -88,7 +90,8 @@ impl Endpoint {
     /// which session is in use, in whatever order the proofs come.
     fn confirm(&mut self, now: Instant, slot: usize) {
         let Some(entry) = self.sessions.get(slot) else { return };
-        let (peer, entity) = (entry.peer, entry.session.peer());
+        let peer = entry.peer;
+        let entity = entry.session.peer();
         let live = self.live_slot(peer);
         if live.is_some_and(|l| l.session.peer() != entity) {
             // Another identity took the address meanwhile, and keeps it.
@@ -107,7 +110,8 @@ impl Endpoint {
     /// larger one, which says by its heartbeats what it no longer uses.
     pub(crate) fn follow_peer(&mut self, now: Instant, slot: usize) {
         let Some(entry) = self.sessions.get(slot) else { return };
-        let (peer, entity) = (entry.peer, entry.session.peer());
+        let peer = entry.peer;
+        let entity = entry.session.peer();
         if !entry.session.is_peer_draining() {
             return;
         }
@@ -163,8 +167,10 @@ impl Endpoint {
     /// Reports that a session is up. Its Init is never answered again.
     fn announce(&mut self, slot: usize) -> Option<NodeId> {
         let entry = self.sessions.get_mut(slot)?;
-        let (peer, is_initiator) = (entry.peer, entry.is_initiator);
-        let (entity, session) = (entry.session.peer(), entry.session.id());
+        let peer = entry.peer;
+        let is_initiator = entry.is_initiator;
+        let entity = entry.session.peer();
+        let session = entry.session.id();
         if let Some(ephemeral) = entry.ephemeral.take() {
             self.handshakes.answered.finished(&ephemeral);
         }
@@ -202,7 +208,8 @@ impl Endpoint {
 
     fn on_closed(&mut self, now: Instant, slot: usize, cause: CloseCause) {
         let Some(entry) = self.sessions.get(slot) else { return };
-        let (peer_id, session) = (entry.peer, entry.session.id());
+        let peer_id = entry.peer;
+        let session = entry.session.id();
         if self.forget_provisional(peer_id, slot) {
             self.counters.handshakes_failed += 1;
             return;

@@ -128,7 +128,8 @@ impl Endpoint {
         if is_routed {
             out.extend_from_slice(&routing.encode());
         }
-        let (rng, counters) = (&mut self.rng, &mut self.counters);
+        let rng = &mut self.rng;
+        let counters = &mut self.counters;
         let mut ctx = Context { now, rng, counters, events: &mut self.scratch };
         let sent = entry.session.poll_packet(&mut ctx, out);
         let Some(sent) = sent else {

@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn counts_fade_and_a_hot_key_outlasts_a_scan() {
-        let (mut heat, half_ms) = (Heat::new(100), READS_HALF_LIFE.as_millis() as u64);
+        let mut heat = Heat::new(100);
+        let half_ms = READS_HALF_LIFE.as_millis() as u64;
         (0..16).for_each(|_| heat.add(&0, 1.0, 0));
         (1..1_000).for_each(|key| heat.add(&key, 1.0, 1));
         assert!(heat.counts.len() <= 100);

@@ -46,7 +46,8 @@ fn nodes_get_copies_in_proportion_to_their_free_space() {
 
 #[test]
 fn equal_nodes_are_chosen_by_their_ranks() {
-    let (all, mut ranked) = (topology(&[("a", "1", 0); 5]), ids([0, 1, 2, 3, 4]));
+    let all = topology(&[("a", "1", 0); 5]);
+    let mut ranked = ids([0, 1, 2, 3, 4]);
     sort_by_rank(&mut ranked, b"key");
     assert_eq!(all.complete(b"key", &[], 5), ranked);
 }

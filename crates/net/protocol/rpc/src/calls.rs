@@ -64,7 +64,9 @@ pub struct Calls<U> {
 impl<U> Calls<U> {
     /// No calls.
     pub fn new() -> Self {
-        let (slots, free, ticks) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let slots = Vec::new();
+        let free = Vec::new();
+        let ticks = BTreeMap::new();
         Self { slots, free, ticks, by_session: IdMap::default() }
     }
 
@@ -170,7 +172,8 @@ impl<U> Calls<U> {
     pub fn check_invariants(&self) {
         let mut listed = 0;
         for (&tick, &first) in &self.ticks {
-            let (mut previous, mut slot) = (NONE, first);
+            let mut previous = NONE;
+            let mut slot = first;
             while slot != NONE {
                 let call = self.slots[slot as usize].as_ref().expect("a listed call is open");
                 assert_eq!((call.tick, call.previous), (tick, previous), "slot {slot}");
@@ -262,7 +265,8 @@ mod tests {
 
     #[test]
     fn any_order_of_opening_and_ending_agrees_with_a_map() {
-        let (mut calls, mut model) = (Calls::new(), Model::new());
+        let mut calls = Calls::new();
+        let mut model = Model::new();
         let mut x = 1u64;
         for step in 0..20_000u64 {
             x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

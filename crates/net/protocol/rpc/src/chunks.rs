@@ -31,9 +31,10 @@ impl Unsent {
         self.bytes.extend_from_slice(&[0; CHUNK_PREFIX_BYTES]);
         let written = write(&mut self.bytes);
         let len = self.bytes.len() - at - CHUNK_PREFIX_BYTES;
-        let checked = written.and_then(|()| match len <= MAX_UNARY_BODY_BYTES {
-            true => Ok(()),
-            false => {
+        let checked = written.and_then(|()| {
+            if len <= MAX_UNARY_BODY_BYTES {
+                Ok(())
+            } else {
                 let text = format!("a part of {len} bytes; at most {MAX_UNARY_BODY_BYTES}");
                 Err(RpcError::TooLarge(text))
             }
@@ -67,7 +68,8 @@ impl Unsent {
     /// their bytes.
     pub(crate) fn front(&self, most: u64, bytes: usize) -> (u32, &[u8]) {
         let unsent = &self.bytes[self.start..];
-        let (mut count, mut end) = (0, 0);
+        let mut count = 0;
+        let mut end = 0;
         while u64::from(count) < most
             && let Some(next) = end_of_first(&unsent[end..]).map(|len| end + len)
             && (count == 0 || next <= bytes)
@@ -196,7 +198,8 @@ mod tests {
     fn chunks_come_out_as_they_went_in_whatever_fits_in_a_frame() {
         let bodies: [&[u8]; 5] = [b"one", b"", b"three", b"a longer one", b""];
         for (most, room) in [(5, 100), (2, 100), (5, 16), (5, 1), (1, 1)] {
-            let (mut unsent, mut got) = (Unsent::default(), Vec::new());
+            let mut unsent = Unsent::default();
+            let mut got = Vec::new();
             for body in bodies {
                 unsent.push(append(body)).unwrap();
             }
@@ -205,8 +208,8 @@ mod tests {
                 assert!(
                     count > 0 && u64::from(count) <= most && (count == 1 || bytes.len() <= room)
                 );
-                let (len, chunks) =
-                    (bytes.len(), Chunks::new(count, Bytes::copy_from_slice(bytes)));
+                let len = bytes.len();
+                let chunks = Chunks::new(count, Bytes::copy_from_slice(bytes));
                 got.extend(all(chunks));
                 unsent.pop_front(count, len);
                 unsent.free_sent();

@@ -375,7 +375,8 @@ mod tests {
 
     impl Pair {
         fn new(window: u32) -> Self {
-            let (sending, receiving) = (Sending::new(window), Receiving::new(window));
+            let sending = Sending::new(window);
+            let receiving = Receiving::new(window);
             Self { sending, receiving, chunks: VecDeque::new(), grants: Vec::new() }
         }
 

@@ -213,7 +213,8 @@ mod tests {
 
     #[test]
     fn a_text_begins_with_its_kind() {
-        let (status, kind) = (Status::INTERNAL, String::new());
+        let status = Status::INTERNAL;
+        let kind = String::new();
         let errors = [
             RpcError::NoRoute(String::new()),
             RpcError::Timeout,

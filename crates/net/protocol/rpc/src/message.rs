@@ -143,20 +143,26 @@ pub fn classify(message: Bytes) -> Result<Incoming, EventMetaError> {
     let id = frame.call_id;
     Ok(match frame.body {
         Body::Request { is_last, info, headers, body } => {
-            let (service, budget_ms, codec) = (info.service, info.budget_ms, info.codec);
-            let (headers, at) = (own(&message, &headers), message.len() - body.len());
-            let (response_window, body) = (info.response_window, tail(message, at));
+            let service = info.service;
+            let budget_ms = info.budget_ms;
+            let codec = info.codec;
+            let headers = own(&message, &headers);
+            let at = message.len() - body.len();
+            let response_window = info.response_window;
+            let body = tail(message, at);
             let shape = Shape::new(is_last, response_window);
             let request =
                 Request { shape, response_window, service, budget_ms, codec, headers, body };
             Incoming::Request(id, request)
         }
         Body::Response { headers, body } => {
-            let (headers, at) = (own(&message, &headers), message.len() - body.len());
+            let headers = own(&message, &headers);
+            let at = message.len() - body.len();
             Incoming::Reply(id, Ok(RpcReply { body: tail(message, at), headers }))
         }
         Body::Error { status, kind, detail, body } => {
-            let (kind, detail) = (kind.to_owned(), detail.to_owned());
+            let kind = kind.to_owned();
+            let detail = detail.to_owned();
             let at = message.len() - body.len();
             let body = tail(message, at);
             Incoming::Reply(id, Err(RpcError::answered(status, kind, detail, body)))

@@ -27,7 +27,8 @@ pub(crate) struct Pace {
 
 impl Default for Pace {
     fn default() -> Self {
-        let (since, tried_at) = (Instant::ZERO, Instant::ZERO);
+        let since = Instant::ZERO;
+        let tried_at = Instant::ZERO;
         Self { since, now: Duration::MAX, before: Duration::MAX, tried_at }
     }
 }

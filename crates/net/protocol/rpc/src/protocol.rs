@@ -223,7 +223,8 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         waiter: W,
     ) -> Result<Option<CallId>, RpcError> {
         let Some(session) = self.session_for(cx, peer)? else { return Ok(None) };
-        let (started, class) = (cx.now(), request.options.class);
+        let started = cx.now();
+        let class = request.options.class;
         let deadline = started + request.options.deadline;
         let caller = Caller { started, waiter };
         let call = self
@@ -329,9 +330,10 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         self.waiting_own_calls = 0;
         if core::mem::take(&mut self.has_given_up) {
             for arrived in core::mem::take(out) {
-                match self.services.is_open(arrived.to.session, arrived.to.call) {
-                    true => out.push_back(arrived),
-                    false => unused.push(arrived.handler),
+                if self.services.is_open(arrived.to.session, arrived.to.call) {
+                    out.push_back(arrived)
+                } else {
+                    unused.push(arrived.handler)
                 }
             }
         }
@@ -387,7 +389,9 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         }
         let Some(session) = self.sessions.get(&to.session) else { return };
         let entity = session.entity;
-        let (service, budget, bytes) = (request.service, request.budget_ms, request.body.len());
+        let service = request.service;
+        let budget = request.budget_ms;
+        let bytes = request.body.len();
         self.services.set_now(cx.now());
         match self.services.admit(to.session, to.call, service, budget, bytes) {
             Admission::Run((shape, _)) | Admission::Wait((shape, _))

@@ -133,7 +133,8 @@ impl Caller {
             self.open.remove(&oldest);
         }
         self.early.push_back(call);
-        let (service, stage) = (ChannelHash(0), Stage::Cancelled);
+        let service = ChannelHash(0);
+        let stage = Stage::Cancelled;
         self.open.insert(call, OpenCall { service, stage, bytes: 0, since: None, stop: None });
     }
 }
@@ -191,7 +192,8 @@ impl<H: Clone> Services<H> {
     /// No services. `key` is a secret random number.
     pub fn new(key: u64) -> Self {
         let hash = FixedState::with_seed(key);
-        let (by_hash, callers) = (IdMap::default(), IdMap::default());
+        let by_hash = IdMap::default();
+        let callers = IdMap::default();
         Self { by_hash, callers, hash, bytes: 0, expired: 0, now: Instant::ZERO }
     }
 

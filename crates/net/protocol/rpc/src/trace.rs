@@ -42,8 +42,10 @@ impl TraceContext {
     pub fn parse(parent: &str) -> Result<Self, BadTraceParent> {
         let mut parts = parent.split('-');
         let mut part = |digits| hex(parts.next().unwrap_or_default(), digits);
-        let (version, trace_id) = (part(2)?, part(32)?);
-        let (span_id, flags) = (part(16)? as u64, part(2)? as u8);
+        let version = part(2)?;
+        let trace_id = part(32)?;
+        let span_id = part(16)? as u64;
+        let flags = part(2)? as u8;
         let has_more = parts.next().is_some();
         if version == 0xff || trace_id == 0 || span_id == 0 || (version == 0 && has_more) {
             return Err(BadTraceParent);

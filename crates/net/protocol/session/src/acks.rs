@@ -92,7 +92,8 @@ mod tests {
 
     /// Packets until the acknowledgement does not wait any more.
     fn packets_until_due(debt: &mut AckDebt, is_bulk: bool) -> u32 {
-        let (mut packets, mut timers) = (0, TimerTable::default());
+        let mut packets = 0;
+        let mut timers = TimerTable::default();
         while !debt.is_due() {
             debt.apply(&mut timers, Instant::ZERO, packet(is_bulk));
             packets += 1;
@@ -104,7 +105,8 @@ mod tests {
 
     #[test]
     fn a_lone_packet_waits_for_a_ride_and_not_longer_than_the_delay() {
-        let (mut debt, mut timers) = (AckDebt::default(), TimerTable::default());
+        let mut debt = AckDebt::default();
+        let mut timers = TimerTable::default();
         debt.apply(&mut timers, Instant::ZERO, AckRequest::default());
         assert_eq!(timers.get(Timer::Ack), None);
         debt.apply(&mut timers, Instant::ZERO, packet(false));
@@ -119,7 +121,8 @@ mod tests {
 
     #[test]
     fn what_is_urgent_does_not_wait() {
-        let (mut debt, mut timers) = (AckDebt::default(), TimerTable::default());
+        let mut debt = AckDebt::default();
+        let mut timers = TimerTable::default();
         debt.apply(&mut timers, Instant::ZERO, packet(false));
         let urgent = AckRequest { is_owed: true, is_urgent: true, ..AckRequest::default() };
         debt.apply(&mut timers, Instant::ZERO, urgent);
@@ -130,7 +133,8 @@ mod tests {
 
     #[test]
     fn two_packets_may_be_all_that_a_narrow_window_lets_out() {
-        let (mut debt, mut timers) = (AckDebt::default(), TimerTable::default());
+        let mut debt = AckDebt::default();
+        let mut timers = TimerTable::default();
         let full = AckRequest { packet_bytes: Some(1_000), ..packet(false) };
         debt.apply(&mut timers, Instant::ZERO, full);
         assert!(!debt.is_due());

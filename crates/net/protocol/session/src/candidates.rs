@@ -72,7 +72,8 @@ impl Candidates {
             return None;
         }
         let at = known.unwrap_or_else(|| {
-            let (challenge, expires) = (fresh(), now + PROOF_TIME.max(interval));
+            let challenge = fresh();
+            let expires = now + PROOF_TIME.max(interval);
             let [first_asked_at, asked_at, ask_again_at] = [now; 3];
             self.all.push(Candidate {
                 path,

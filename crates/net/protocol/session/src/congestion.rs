@@ -147,7 +147,8 @@ impl<C: Controller> Congestion<C> {
         let least_rtt = self.controller.least_rtt();
         let (rate, is_round) = self.delivery.on_landed(now, landed, least_rtt);
         self.loss.sent_bytes += landed.bytes;
-        let (bytes, rtt) = (landed.bytes, rtt.filter(|_| self.delivery.is_present(&landed.newest)));
+        let bytes = landed.bytes;
+        let rtt = rtt.filter(|_| self.delivery.is_present(&landed.newest));
         self.controller.on_ack(&Ack { now, bytes, in_flight, rtt, rate, is_round });
         let loss = if is_round { core::mem::take(&mut self.loss) } else { Loss::default() };
         if loss.packets > 0 {

@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn what_finds_no_room_is_dropped_and_counted() {
-        let (mut queue, mut counters) = (ControlQueue::default(), Counters::default());
+        let mut queue = ControlQueue::default();
+        let mut counters = Counters::default();
         for id in 0..=MAX_FRAMES as u32 {
             queue.push(&mut counters, Control::probe(id, 0));
         }

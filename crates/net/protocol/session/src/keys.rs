@@ -34,7 +34,9 @@ pub(crate) struct Sealer {
 impl Sealer {
     pub(crate) fn new(now: Instant, suite: Suite, secret: DirectionSecret) -> Self {
         let key = SealKey::new(suite, &DirectionKeys::derive(&secret, suite));
-        let (epoch, next_counter, epoch_first_counter) = (0, 0, 0);
+        let epoch = 0;
+        let next_counter = 0;
+        let epoch_first_counter = 0;
         Self { suite, secret, key, epoch, next_counter, epoch_first_counter, epoch_since: now }
     }
 
@@ -183,7 +185,8 @@ impl Opener {
         sealed: &'a mut [u8],
     ) -> Result<&'a mut [u8], net_crypto::OpenError> {
         // Derived once and kept, so that forged packets of a next epoch cost no more than a tag.
-        let (suite, current) = (self.suite, &self.secret);
+        let suite = self.suite;
+        let current = &self.secret;
         let next = self.next.get_or_insert_with(|| {
             let secret = current.ratchet();
             Box::new((OpenKey::new(suite, &DirectionKeys::derive(&secret, suite)), secret))
@@ -217,7 +220,8 @@ mod tests {
     const SUITE: Suite = Suite::ChaCha20Poly1305;
 
     fn pair() -> (Sealer, Opener) {
-        let (a, b) = (EntityKeypair::from_seed([1; 32]), EntityKeypair::from_seed([2; 32]));
+        let a = EntityKeypair::from_seed([1; 32]);
+        let b = EntityKeypair::from_seed([2; 32]);
         let secret = MeshSecret::new([3; 32]);
         let (_, init) = Initiator::start(&a, &b.entity_id(), &secret, [4; 32], b"").unwrap();
         let (responder, _) = Responder::read_init(&b, &secret, [5; 32], &init).unwrap();

@@ -91,7 +91,9 @@ const _: () = assert!(MAX_MESSAGE_BYTES <= MAX_REASSEMBLY_BYTES);
 const _: () = assert!(MIN_CWND_PACKETS < INITIAL_CWND_PACKETS);
 // A packet is still sent again after the longest silence that its session survives.
 const _: () = {
-    let (mut timeout, mut time, mut timeouts) = (RTO_MIN.as_millis(), 0, 0);
+    let mut timeout = RTO_MIN.as_millis();
+    let mut time = 0;
+    let mut timeouts = 0;
     while timeouts < MAX_RETRIES {
         time += timeout;
         timeout *= 2;

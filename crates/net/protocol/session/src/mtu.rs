@@ -206,7 +206,8 @@ mod tests {
 
     /// A search that has begun.
     fn searching(peer_max: u16) -> (Mtu, TimerTable) {
-        let (mut mtu, mut timers) = (Mtu::new(peer_max), TimerTable::default());
+        let mut mtu = Mtu::new(peer_max);
+        let mut timers = TimerTable::default();
         mtu.start(&mut timers, START);
         (mtu, timers)
     }
@@ -261,7 +262,8 @@ mod tests {
         let probe = mtu.poll_probe(&mut timers, START, WAIT);
         assert_eq!(probe.map(|(_, bytes)| bytes), Some(1_374));
         for payload in [600, 700, 500] {
-            let (first, second) = (mtu.ping(8_000).unwrap(), mtu.ping(payload).unwrap());
+            let first = mtu.ping(8_000).unwrap();
+            let second = mtu.ping(payload).unwrap();
             assert!(!mtu.on_answer(&mut timers, START, first), "an older question");
             mtu.on_answer(&mut timers, START, second);
         }

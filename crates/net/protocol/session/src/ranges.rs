@@ -165,7 +165,8 @@ mod tests {
     fn agrees_with_a_set_for_every_order_of_a_few_values() {
         // A small linear congruential walk covers merges, extensions and duplicates.
         let mut x = 7u64;
-        let (mut ranges, mut model) = (RangeSet::default(), BTreeSet::new());
+        let mut ranges = RangeSet::default();
+        let mut model = BTreeSet::new();
         for _ in 0..2_000 {
             x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let value = (x >> 33) % 300;
@@ -202,7 +203,8 @@ mod tests {
         for value in (1..400).step_by(2).chain([200_000]) {
             assert_eq!(ranges.insert(value), Inserted::New);
         }
-        let (mut from, mut missing) = (0, 0);
+        let mut from = 0;
+        let mut missing = 0;
         while let Some((gaps, below)) = ranges.gaps(from) {
             assert!(gaps.len() <= MAX_NACK_GAPS && below > from);
             missing += gaps.iter().map(|g| u64::from(g.length)).sum::<u64>();

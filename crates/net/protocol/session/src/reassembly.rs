@@ -205,10 +205,8 @@ impl Partial {
         if end <= capacity {
             return;
         }
-        let (growth, first) = match self.is_paid {
-            true => (GROWTH, FIRST_RESERVE_FRAGMENTS),
-            false => (UNPAID_GROWTH, 1),
-        };
+        let (growth, first) =
+            if self.is_paid { (GROWTH, FIRST_RESERVE_FRAGMENTS) } else { (UNPAID_GROWTH, 1) };
         let wanted = (capacity * growth).max(first * len).min(self.limit).max(end);
         self.buffer.reserve_exact(wanted - self.buffer.len());
         while let Some(stashed) = self.stash.first_entry() {

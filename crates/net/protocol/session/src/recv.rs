@@ -403,7 +403,8 @@ impl RecvStream {
             .sequence
             .checked_sub(arrival.frag_index.into())
             .ok_or(DecodeError::BadValue("fragment sequence"))?;
-        let (index, count) = (arrival.frag_index, arrival.frag_count);
+        let index = arrival.frag_index;
+        let count = arrival.frag_count;
         let is_kept = self.keeps_credit(arrival);
         let credit = if is_kept { arrival.payload.len() as u32 } else { 0 };
         if !is_kept {

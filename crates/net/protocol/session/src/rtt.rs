@@ -32,8 +32,12 @@ pub(crate) struct Rtt {
 impl Rtt {
     /// An estimator that begins with a guess, which the first sample replaces.
     pub(crate) fn new(guess: Duration) -> Self {
-        let (least, period_ends) = ([None; 2], Instant::ZERO);
-        let (smoothed, variance, backoff, is_guess) = (guess, guess / 2, 0, true);
+        let least = [None; 2];
+        let period_ends = Instant::ZERO;
+        let smoothed = guess;
+        let variance = guess / 2;
+        let backoff = 0;
+        let is_guess = true;
         Self { smoothed, variance, least, period_ends, backoff, is_guess }
     }
 

@@ -364,7 +364,8 @@ impl SendStream {
         self.sent_bytes += cost as u64;
         self.unacked_bytes += cost;
         let sequence = self.next_sequence();
-        let (is_resent, state) = (false, State::InFlight);
+        let is_resent = false;
+        let state = State::InFlight;
         self.flying.take_off(&body);
         self.in_flight.push_back(Sent { body, is_fin, stamp, is_resent, state });
         Some(sequence)

@@ -457,7 +457,8 @@ impl Streams {
     /// Ends a stream by force, and tells the peer unless it did so.
     fn end(&mut self, ctx: &mut Context<'_>, slot: usize, reason: ResetReason, by_peer: bool) {
         let Some(stream) = self.get(slot) else { return };
-        let (stream_id, event) = (stream.id, stream.event(StreamEvent::Reset { reason, by_peer }));
+        let stream_id = stream.id;
+        let event = stream.event(StreamEvent::Reset { reason, by_peer });
         let left = self.unacknowledged_bytes(stream_id);
         self.remove(slot, gone(stream_id));
         ctx.counters.stream_reset(reason);
@@ -501,7 +502,8 @@ impl Streams {
     /// Counts what the stream holds now; returns whether the peer counts less than before.
     fn recount(&mut self, slot: usize) -> bool {
         let Some(stream) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return false };
-        let (before, after) = (stream.sums, Sums::of(&stream.send, &stream.recv));
+        let before = stream.sums;
+        let after = Sums::of(&stream.send, &stream.recv);
         stream.sums = after;
         self.sums.remove(before);
         self.sums.add(after);
@@ -539,8 +541,13 @@ impl Streams {
 
     /// Asserts the module's invariants.
     pub(crate) fn check_invariants(&self) {
-        let (mut sums, mut from_peer, mut peer_window_bytes) = (Sums::default(), 0, 0);
-        let (mut ready, mut waiting, mut dirty, mut nacks) = (0, 0, 0, 0);
+        let mut sums = Sums::default();
+        let mut from_peer = 0;
+        let mut peer_window_bytes = 0;
+        let mut ready = 0;
+        let mut waiting = 0;
+        let mut dirty = 0;
+        let mut nacks = 0;
         for (slot, stream) in self.slots.iter().enumerate() {
             let Some(stream) = stream else { continue };
             stream.send.check_invariants();

@@ -28,11 +28,13 @@ pub(crate) struct EventCursor {
 
 impl EventCursor {
     pub(crate) fn new(log: Log, step: &Step, progress: Arc<Mutex<StepResult>>) -> Self {
-        let (left, times) = (step.extent.events.clone(), step.times.clone());
+        let left = step.extent.events.clone();
+        let times = step.times.clone();
         // A plan that reads nothing needs no further step.
         lock(&progress).next = left.end;
         let tail = log.read_until(Position::Event(left.start), left.end);
-        let (max_events, deadline) = (step.max_events, Instant::now() + STEP_TIME);
+        let max_events = step.max_events;
+        let deadline = Instant::now() + STEP_TIME;
         Self { log, tail, left, times, max_events, deadline, has_searched: false, progress }
     }
 

@@ -50,7 +50,8 @@ impl Queries {
         pattern: &str,
         names: &RangeSet,
     ) -> QueryResult<Reply> {
-        let (pattern, mut notices) = (pattern.to_ascii_lowercase(), Vec::new());
+        let pattern = pattern.to_ascii_lowercase();
+        let mut notices = Vec::new();
         let mut logs = if pattern.contains('*') {
             self.list_logs(&mut |notice| notices.push(notice)).await?
         } else {
@@ -75,8 +76,8 @@ impl Queries {
             return Err(ErrorKind::NotFound.error(text));
         }
         logs.retain(|log| names.contains(log.manifest.name.as_bytes()));
-        let (mut found, mut extents) =
-            (iter(logs).map(|log| self.extent(log)).buffered(ASKED_AT_ONCE), Vec::new());
+        let mut found = iter(logs).map(|log| self.extent(log)).buffered(ASKED_AT_ONCE);
+        let mut extents = Vec::new();
         while let Some(extent) = found.next().await {
             extent.map_or_else(|missing| notices.push(missing), |extent| extents.push(extent));
         }
@@ -127,8 +128,8 @@ impl Queries {
             {
                 continue;
             }
-            let (client, request) =
-                (self.node.client(SERVICE).at(replica).deadline(MAX_QUERY_TIME), (caller, &step));
+            let client = self.node.client(SERVICE).at(replica).deadline(MAX_QUERY_TIME);
+            let request = (caller, &step);
             let call = client.call::<_, QueryResult<StepResult>>("step", &request);
             match self.node.while_alive(replica, call).await {
                 Some(Ok(Err(error)))
@@ -154,7 +155,8 @@ impl Queries {
                 return Err(ErrorKind::Unavailable.error("it was replaced during the query"));
             }
             let slot = self.steps.take(&view.team()).await;
-            let (progress, (output, mut outputs)) = (Arc::default(), mpsc::channel(1));
+            let progress = Arc::default();
+            let (output, mut outputs) = mpsc::channel(1);
             let mut session = Session::new(&self, caller, &slot);
             session.output = Some(output);
             session.events = Some(Mutex::new(vec![Box::new(EventCursor::new(

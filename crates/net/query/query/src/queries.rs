@@ -62,7 +62,8 @@ impl Queries {
 
     /// Answers other nodes until the result is dropped.
     pub fn serve(&self) -> Result<Served, ServeError> {
-        let (queries, replica) = (self.clone(), self.clone());
+        let queries = self.clone();
+        let replica = self.clone();
         let service = self.node.service(SERVICE).unlisted();
         let service = service.server_stream(
             "run",
@@ -77,9 +78,10 @@ impl Queries {
         let service = service.unary("step", move |call, (caller, step): (Credentials, Step)| {
             let replica = replica.clone();
             async move {
-                Ok(match replica.catalog.is_member(call.peer) {
-                    true => on_query_threads(replica.run_step(caller, step)).await,
-                    false => Err(ErrorKind::Unavailable.error("only members send steps")),
+                Ok(if replica.catalog.is_member(call.peer) {
+                    on_query_threads(replica.run_step(caller, step)).await
+                } else {
+                    Err(ErrorKind::Unavailable.error("only members send steps"))
                 })
             }
         });

@@ -70,9 +70,11 @@ fn entry<T>(entries: &Mutex<Entries<T>>, id: u64) -> QueryResult<Arc<T>> {
 
 impl Session {
     pub(crate) fn new(queries: &Queries, caller: Credentials, slot: &Slot) -> Self {
-        let (team, page_turn) = (slot.team().clone(), Arc::new(Semaphore::new(1)));
+        let team = slot.team().clone();
+        let page_turn = Arc::new(Semaphore::new(1));
         let (output, events, cancel, pong, statements, cursors) = Default::default();
-        let (queries, turns) = (queries.clone(), Semaphore::new(MAX_ENGINE_CALLS));
+        let queries = queries.clone();
+        let turns = Semaphore::new(MAX_ENGINE_CALLS);
         Self {
             queries,
             caller,
@@ -90,8 +92,10 @@ impl Session {
 
     /// Runs an engine until its task is done.
     pub(crate) async fn run(self, task: Task, client: Option<Socket>) -> QueryResult<()> {
-        let (session, (mut engine, socket)) = (Arc::new(self), Engine::start(client)?);
-        let ((reader, writer), (outbox, queued)) = (socket.into_split(), mpsc::channel(1));
+        let session = Arc::new(self);
+        let (mut engine, socket) = Engine::start(client)?;
+        let (reader, writer) = socket.into_split();
+        let (outbox, queued) = mpsc::channel(1);
         tokio::select! {
             biased;
             Err(error) = session.receive(reader, &outbox) => Err(error),
@@ -108,7 +112,8 @@ impl Session {
         reader: OwnedReadHalf,
         outbox: &mpsc::Sender<(ToEngine, Room)>,
     ) -> QueryResult<()> {
-        let (mut reader, mut tasks) = (BufReader::new(reader), JoinSet::new());
+        let mut reader = BufReader::new(reader);
+        let mut tasks = JoinSet::new();
         let mut calls = HashMap::<u64, AbortHandle>::new();
         while let Ok(message) = read_frame(&mut reader).await {
             while tasks.try_join_next().is_some() {}
@@ -128,7 +133,8 @@ impl Session {
                     if let Call::Fetch(cursor, Some(_)) = &call {
                         enter(&self.cursors, *cursor);
                     }
-                    let (session, outbox) = (self.clone(), outbox.clone());
+                    let session = self.clone();
+                    let outbox = outbox.clone();
                     let task = tasks.spawn(async move {
                         let _turn = session.turns.acquire().await;
                         let room = session.room_for(&call).await;
@@ -223,9 +229,10 @@ impl Session {
         let view = statement.get_or_try_init(|| self.view()).await?;
         let mut parts = view.clone().open(scan).await?;
         parts.extend(tables::open(&self.queries, view, &scan.table));
-        match parts.is_empty() {
-            true => Err(ErrorKind::NotFound.error(format!("no table {:?}", scan.table))),
-            false => Ok(parts),
+        if parts.is_empty() {
+            Err(ErrorKind::NotFound.error(format!("no table {:?}", scan.table)))
+        } else {
+            Ok(parts)
         }
     }
 

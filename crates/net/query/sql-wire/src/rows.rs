@@ -129,7 +129,8 @@ mod tests {
         for value in [&b"a"[..], b"\0", b"\xff"] {
             page.row(&Cell::text_or_binary(value));
         }
-        let (page, null) = (page.finish(false), Cell::Null);
+        let page = page.finish(false);
+        let null = Cell::Null;
         let cells = [null, Cell::Text("a"), Cell::Binary(b"\0"), null, Cell::Binary(b"\xff"), null];
         assert_eq!(page.cells().collect::<Vec<_>>(), cells);
     }

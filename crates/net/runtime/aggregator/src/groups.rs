@@ -80,7 +80,8 @@ impl Groups {
         if running.len() >= MAX_SUMMARY_GROUPS {
             return false;
         }
-        let (groups, group) = (self.clone(), name.to_owned());
+        let groups = self.clone();
+        let group = name.to_owned();
         let task = net_task::spawn(async move {
             let mut ticks = tokio::time::interval(settings.interval());
             loop {
@@ -88,7 +89,8 @@ impl Groups {
                 groups.sum_up(&group, settings.subnet);
             }
         });
-        let (group, template) = (name.to_owned(), template.to_owned());
+        let group = name.to_owned();
+        let template = template.to_owned();
         let replica = Replica { group, template, generation: 0, fault: None };
         running.insert(name.to_owned(), Running { replica, summary: Summary::default(), task });
         true

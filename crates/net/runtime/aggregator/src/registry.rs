@@ -88,7 +88,8 @@ impl Registry {
             templates: settings.templates.clone(),
             groups: groups.clone(),
         });
-        let (all, told) = (registry.clone(), registry.clone());
+        let all = registry.clone();
+        let told = registry.clone();
         let list = node
             .service("aggregator")
             .unary("own", move |_, (): ()| {
@@ -139,9 +140,10 @@ impl Registry {
             let detail = format!("this aggregator has no template {:?}", change.template);
             return Err(refused(kinds::UNKNOWN_TEMPLATE, detail));
         };
-        match self.groups.start(&change.group, &change.template, template.clone()) {
-            true => Ok(()),
-            false => Err(refused(kinds::REJECTED, "this aggregator has as many groups as it may")),
+        if self.groups.start(&change.group, &change.template, template.clone()) {
+            Ok(())
+        } else {
+            Err(refused(kinds::REJECTED, "this aggregator has as many groups as it may"))
         }
     }
 
@@ -263,7 +265,8 @@ impl Registry {
             let detail = format!("a group has 1 to {MAX_GROUP_REPLICAS} aggregators");
             return Err(refused(kinds::REJECTED, detail));
         }
-        let (mut started, mut refusal) = (Vec::new(), None);
+        let mut started = Vec::new();
+        let mut refusal = None;
         let (mut free, others) = self.answering().await;
         free.retain(|(id, known, _)| {
             known.offer.state.takes_calls() && !present.contains_key(&id.to_string())

@@ -31,15 +31,16 @@ fn word(text: &str) -> String {
 impl Summary {
     /// Sums up what these nodes offer.
     pub fn of<'a>(at: u64, offers: impl IntoIterator<Item = &'a Known>) -> Self {
-        let (mut totals, mut parts) = (BTreeMap::new(), BTreeMap::new());
+        let mut totals = BTreeMap::new();
+        let mut parts = BTreeMap::new();
         let add = |values: &mut BTreeMap<String, u64>, key: &str, count: u64| {
             *values.entry(key.to_owned()).or_default() += count;
         };
         for Known { offer, .. } in offers {
             let set: &CapabilitySet = &offer.capabilities;
             // The hardware of a program is that of its machine, whose node is counted.
-            let (is_program, none) =
-                (set.values("role").any(|role| role == "program"), Hardware::default());
+            let is_program = set.values("role").any(|role| role == "program");
+            let none = Hardware::default();
             let hardware = if is_program { &none } else { set.hardware() };
             add(&mut totals, "nodes", 1);
             if offer.state != State::Available {
@@ -101,7 +102,8 @@ mod tests {
     use super::*;
 
     fn node(services: usize) -> Known {
-        let (vendor, model) = ("nvidia".to_owned(), "NVIDIA H200".to_owned());
+        let vendor = "nvidia".to_owned();
+        let model = "NVIDIA H200".to_owned();
         let gpu = Gpu { vendor, model, count: Some(8), ..Gpu::default() };
         let hardware = Hardware { cpu_cores: Some(16), gpus: vec![gpu], ..Hardware::default() };
         let set = CapabilitySet::builder().hardware(&hardware);

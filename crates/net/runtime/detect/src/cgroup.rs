@@ -31,7 +31,8 @@ fn lower(lowest: &mut Lowest, limit: Option<u64>, file: PathBuf) {
 /// Reads all limits.
 pub(crate) fn limits(roots: &Roots) -> Limits {
     let read = |name| fs::read_to_string(roots.proc.join("self").join(name)).unwrap_or_default();
-    let (groups, mounts) = (read("cgroup"), read("mountinfo"));
+    let groups = read("cgroup");
+    let mounts = read("mountinfo");
     let mut limits = Limits::default();
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
@@ -67,7 +68,8 @@ fn folder(roots: &Roots, mount: &str, controllers: &str, path: &str) -> Option<(
         _ => false,
     };
     let mut place = place.split(' ').skip(3);
-    let (root, point) = (place.next()?, place.next().filter(|_| is_hierarchy)?);
+    let root = place.next()?;
+    let point = place.next().filter(|_| is_hierarchy)?;
     let top = match Path::new(point).strip_prefix("/sys") {
         Ok(below) => roots.sys.join(below),
         Err(_) => point.into(),

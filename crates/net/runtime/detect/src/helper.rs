@@ -63,7 +63,8 @@ impl Helper {
     /// of NVIDIA installs; the one of CUDA is then looked for beside it first.
     pub fn new(program: PathBuf, library: Option<PathBuf>) -> Self {
         let times = [GPU_PROBE_TIME, GPU_WORK_TIME];
-        let (asking, working) = (Process::default(), Process::default());
+        let asking = Process::default();
+        let working = Process::default();
         Self { program, library, times, asking, working, last: None, proven: BTreeSet::new() }
     }
 

@@ -164,9 +164,12 @@ impl Detector {
         let keys = withheld.chain(given.tags().map(|tag| tag.key));
         let set = keys.fold(set, |set, key| set.without_key(key));
         let set = given.tags().fold(set, |set, tag| set.own_tag(tag)).build()?;
-        let source = |tag: Tag<'_>| match given.tags().any(|other| other == tag) {
-            true => "settings".to_owned(),
-            false => found.source_of(tag.key),
+        let source = |tag: Tag<'_>| {
+            if given.tags().any(|other| other == tag) {
+                "settings".to_owned()
+            } else {
+                found.source_of(tag.key)
+            }
         };
         Ok(Detection { sources: set.tags().map(source).collect(), set, faults: found.faults })
     }

@@ -52,7 +52,8 @@ pub(crate) fn scan(roots: &Roots, found: &mut Found) {
 fn list(text: &str) -> BTreeSet<u32> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        let first = first.trim().parse().ok()?;
+        let last = last.trim().parse().ok()?;
         Some(first..=last)
     };
     text.split(',').filter_map(range).flatten().take(1 << 16).collect()
@@ -78,7 +79,8 @@ fn cpus(roots: &Roots, limit: Option<(u64, std::path::PathBuf)>, found: &mut Fou
         fs::read_to_string(roots.sys.join(topology)).unwrap_or_else(|_| thread.to_string())
     };
     let cores = threads.iter().map(siblings).collect::<BTreeSet<_>>().len() as u64;
-    let (mut cores, mut threads) = (cores, threads.len() as u64);
+    let mut cores = cores;
+    let mut threads = threads.len() as u64;
     if let Some((limit, file)) = limit.filter(|(limit, _)| *limit < threads) {
         (cores, threads, source) = (cores.min(limit), limit, file.display().to_string());
     }

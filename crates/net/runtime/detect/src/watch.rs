@@ -130,7 +130,8 @@ fn is_alike(told: &CapabilitySet, found: &CapabilitySet) -> bool {
         let value = |tag: Tag<'_>| Some((tag.key.to_owned(), tag.value?.parse().ok()?));
         set.tags().filter(|tag| varies(tag.key)).filter_map(value).collect()
     };
-    let (before, now) = (free(told), free(found));
+    let before = free(told);
+    let now = free(found);
     let is_near = |(key, gb): (&String, &u64)| {
         before.get(key).is_some_and(|before| before.abs_diff(*gb) <= before.max(gb) / 8)
     };
@@ -160,7 +161,8 @@ mod tests {
 
     /// Time until the next look, if the machine wakes after `wakes` and looks are asked for in intervals.
     fn rest(wakes: Duration, interval: Duration) -> Duration {
-        let (first, passed) = (Instant::now(), Cell::new(Duration::ZERO));
+        let first = Instant::now();
+        let passed = Cell::new(Duration::ZERO);
         let asked = |time: Duration| {
             passed.set(passed.get() + time.min(interval));
             if time < interval { Err(RecvTimeoutError::Timeout) } else { Ok(()) }

@@ -160,7 +160,8 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (before, is_known) = (buf.filled().len(), self.client().is_known());
+        let before = buf.filled().len();
+        let is_known = self.client().is_known();
         ready!(self.poll_io(cx, |socket, cx| {
             if !is_known {
                 ready!(socket.poll_stranger(cx));

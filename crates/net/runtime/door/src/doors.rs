@@ -68,7 +68,8 @@ impl Default for Doors {
 impl Doors {
     /// None is open yet. The doors share the descriptors that the process may have at this moment.
     pub fn new() -> Self {
-        let (phase, metrics) = (watch::Sender::new(Phase::Serving), DoorMetrics::new());
+        let phase = watch::Sender::new(Phase::Serving);
+        let metrics = DoorMetrics::new();
         let descriptors = getrlimit(Resource::Nofile).current.and_then(|most| most.try_into().ok());
         let slots = Slots::new(descriptors.unwrap_or(usize::MAX), metrics.stranger_bytes.clone());
         let (open, rounds) = Default::default();

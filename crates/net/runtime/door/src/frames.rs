@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn each_frame_is_charged_once_in_whatever_parts_it_comes() {
-        let (settings, headers) = (b"\0\0\0\x04\0\0\0\0\0", b"\0\0\x0a\x01\0\0\0\0\x01");
+        let settings = b"\0\0\0\x04\0\0\0\0\0";
+        let headers = b"\0\0\x0a\x01\0\0\0\0\x01";
         // The payload looks like the head of a frame.
         let bytes = [PREFACE, settings, headers, headers, b"a", settings].concat();
         for step in 1..=bytes.len() {

@@ -85,9 +85,10 @@ impl Hosts {
             let site = origin.split_once("://").map(|(_, site)| site);
             site.zip(hosts.first()).is_some_and(|(site, host)| site.eq_ignore_ascii_case(host))
         };
-        match headers.get_all(ORIGIN).iter().map(text).all(is_own) {
-            true => Ok(()),
-            false => Err(Foreign::Page),
+        if headers.get_all(ORIGIN).iter().map(text).all(is_own) {
+            Ok(())
+        } else {
+            Err(Foreign::Page)
         }
     }
 

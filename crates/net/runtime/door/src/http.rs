@@ -100,7 +100,8 @@ fn serve_all(
     mut stop: Stop,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     Box::pin(async move {
-        let (settings, mut open) = (Arc::new(settings), JoinSet::new());
+        let settings = Arc::new(settings);
+        let mut open = JoinSet::new();
         loop {
             tokio::select! {
                 connection = listener.accept() => {
@@ -123,9 +124,11 @@ async fn serve(
     handler: Arc<Handler>,
     mut stop: Stop,
 ) {
-    let (client, spent) = (connection.client().clone(), Arc::new(Notify::new()));
+    let client = connection.client().clone();
+    let spent = Arc::new(Notify::new());
     let Connection { stream, place } = connection;
-    let (sender, mut frames) = (client.clone(), Frames::START);
+    let sender = client.clone();
+    let mut frames = Frames::START;
     let stream = InspectReader::new(stream, move |received| {
         if !sender.is_known() {
             sender.charge(frames.charge(received));
@@ -158,7 +161,8 @@ async fn serve(
         }
     });
     if let Some(Err(error)) = client.run(served).await {
-        let (door, peer) = (client.door().name, client.peer());
+        let door = client.door().name;
+        let peer = client.peer();
         tracing::debug!(door, %peer, error, "a connection ended");
     }
 }
@@ -182,12 +186,13 @@ fn respond(
     let mut answer = handler(request);
     async move {
         // An HTTP/2 request has a task of its own, which must take turns like its connection.
-        let mut response = match is_http1 || client.is_known() {
-            true => answer.await,
-            false => client
+        let mut response = if is_http1 || client.is_known() {
+            answer.await
+        } else {
+            client
                 .run(answer.as_mut())
                 .await
-                .unwrap_or_else(|| StatusCode::SERVICE_UNAVAILABLE.into_response()),
+                .unwrap_or_else(|| StatusCode::SERVICE_UNAVAILABLE.into_response())
         };
         if !client.is_known() {
             let len = response.body().size_hint().exact();

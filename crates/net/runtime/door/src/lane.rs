@@ -88,9 +88,8 @@ impl Client {
 /// Returns when the task is woken for any reason.
 async fn next_wake() {
     let mut is_woken = false;
-    let poll = |_: &mut std::task::Context<'_>| match std::mem::replace(&mut is_woken, true) {
-        true => Poll::Ready(()),
-        false => Poll::Pending,
+    let poll = |_: &mut std::task::Context<'_>| {
+        if std::mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending }
     };
     poll_fn(poll).await;
 }

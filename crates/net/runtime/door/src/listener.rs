@@ -168,7 +168,8 @@ impl Listener {
         let tcp = match listen(config.addr) {
             Err(error) if config.may_move && error.kind() == ErrorKind::AddrInUse => {
                 let tcp = listen((config.addr.ip(), 0).into())?;
-                let (taken, port) = (config.addr.port(), tcp.local_addr()?.port());
+                let taken = config.addr.port();
+                let port = tcp.local_addr()?.port();
                 tracing::warn!(door = name, "port {taken} is in use; using port {port}");
                 tcp
             }
@@ -213,7 +214,8 @@ impl Listener {
                 },
                 (tcp, peer) = self.socket.accept() => {
                     let place = Arc::new(self.slots.enter(&self.quota, peer));
-                    let (tls, stop) = (self.tls.clone(), self.stop.clone());
+                    let tls = self.tls.clone();
+                    let stop = self.stop.clone();
                     self.arriving.spawn(arrive(tcp, place, tls, self.idle, stop));
                 }
             }
@@ -230,7 +232,8 @@ async fn arrive(
     stop: Stop,
 ) -> Option<Connection> {
     let client = place.0.clone();
-    let (door, peer) = (client.door(), client.peer());
+    let door = client.door();
+    let peer = client.peer();
     let mut first_byte = [0];
     let spoken = timeout(idle.unwrap_or(DOOR_IDLE_TIMEOUT), tcp.peek(&mut first_byte));
     tokio::select! {

@@ -84,12 +84,14 @@ impl Slots {
     /// Places for a program that may open this many files.
     pub(crate) fn new(descriptors: usize, stranger_bytes: IntGauge) -> Self {
         let (next_id, round, clients, waiting, is_full) = Default::default();
-        let (strangers, large_bodies) = (Ledger::new(1, 1), Ledger::new(1, 1));
+        let strangers = Ledger::new(1, 1);
+        let large_bodies = Ledger::new(1, 1);
         let memory = Ledger::new(4 * STRANGER_BYTES, MAX_STRANGER_CONNECTION_BYTES);
         let table =
             Table { next_id, round, clients, strangers, memory, large_bodies, waiting, is_full };
         let (leaving_bytes, uses, lanes, busy) = Default::default();
-        let (all, known) = (descriptors / 5 * 4, descriptors / 5 * 3);
+        let all = descriptors / 5 * 4;
+        let known = descriptors / 5 * 3;
         Self {
             all,
             known,
@@ -173,9 +175,10 @@ impl Slots {
     fn refuse(&self, table: &mut Table, client: &Client, is_door_full: bool) {
         let door = client.door();
         if !std::mem::replace(&mut table.is_full, true) {
-            let (limit, advice) = match is_door_full {
-                true => (door.limit, "raise the limit of connections"),
-                false => (self.known, "raise the limit of open files"),
+            let (limit, advice) = if is_door_full {
+                (door.limit, "raise the limit of connections")
+            } else {
+                (self.known, "raise the limit of open files")
             };
             tracing::warn!(
                 door = door.name,
@@ -229,10 +232,12 @@ impl Slots {
     /// The queue in which a stranger waits for its turns.
     pub(crate) fn lane(&self, client: &Client) -> &Lane {
         let [small, other, greedy] = &self.lanes;
-        match lock(&self.table).is_in_crowd(client.id()) {
-            _ if client.charges() > 2 * STRANGER_BYTES => greedy,
-            false => small,
-            true => other,
+        if client.charges() > 2 * STRANGER_BYTES {
+            greedy
+        } else if lock(&self.table).is_in_crowd(client.id()) {
+            other
+        } else {
+            small
         }
     }
 

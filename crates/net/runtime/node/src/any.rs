@@ -82,7 +82,8 @@ struct Attempt {
 
 impl Attempt {
     fn end(&mut self, outcome: Outcome) {
-        let (now, deadline) = (self.shared.now(), self.deadline);
+        let now = self.shared.now();
+        let deadline = self.deadline;
         if let Some(pick) = self.pick.take() {
             self.shared.pool(&self.service, |pool| pool.end(now, pick, outcome, deadline));
         }
@@ -160,7 +161,8 @@ fn candidates(
             body,
         });
     }
-    let (entry, own) = (core.directory, core.mesh.endpoint().entity_id().node_id());
+    let entry = core.directory;
+    let own = core.mesh.endpoint().entity_id().node_id();
     let groups: BTreeSet<Group> = core.memberships.keys().copied().collect();
     let directory = core.mesh.get_mut(entry);
     let all = match only {
@@ -207,10 +209,12 @@ impl MeshNode {
         body: Bytes,
         options: &AnyOptions,
     ) -> Result<RpcReply, RpcError> {
-        let (shared, start) = (&*self.shared, self.shared.now());
+        let shared = &*self.shared;
+        let start = self.shared.now();
         let deadline = start + options.call.deadline;
         let mut attempts = Attempts::new(start, options.plan, deadline);
-        let (mut tried, mut last) = (Vec::new(), None);
+        let mut tried = Vec::new();
+        let mut last = None;
         let mut running = FuturesUnordered::new();
         loop {
             let now = shared.now();
@@ -218,7 +222,8 @@ impl MeshNode {
             match attempts.step(now, may_retry) {
                 Step::Start => match self.attempt(service, options, &tried, deadline) {
                     Ok(attempt) => {
-                        let (provider, deadline) = (attempt.provider, deadline.since(now));
+                        let provider = attempt.provider;
+                        let deadline = deadline.since(now);
                         tried.push(provider);
                         let call = self.options_at(provider, service, options);
                         let call = CallOptions { deadline, ..call };
@@ -272,7 +277,9 @@ impl MeshNode {
         deadline: Instant,
     ) -> Result<Attempt, RpcError> {
         let pick = self.pick(service, options, tried)?;
-        let (shared, service, provider) = (self.shared.clone(), service.clone(), pick.provider);
+        let shared = self.shared.clone();
+        let service = service.clone();
+        let provider = pick.provider;
         Ok(Attempt { shared, service, provider, pick: Some(pick), deadline })
     }
 
@@ -282,7 +289,8 @@ impl MeshNode {
         options: &AnyOptions,
         tried: &[NodeId],
     ) -> Result<Pick, RpcError> {
-        let (now, random) = (self.shared.now(), OsRng.next_u64());
+        let now = self.shared.now();
+        let random = OsRng.next_u64();
         let only = options.only.as_deref();
         let nodes = candidates(&mut self.shared.lock(), now, service.as_str(), only)?;
         let pick = |pool: &mut Pool| pool.pick(now, random, options.routing, &nodes, tried);

@@ -47,7 +47,8 @@ pub struct Charge {
 impl MeshNode {
     /// Makes a budget of `limit` units, which the node's metrics show under its name.
     pub fn budget(&self, name: &str, limit: u64, enforcement: Enforcement) -> Budget {
-        let (used, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
+        let used = AtomicU64::new(0);
+        let exhausted = AtomicU64::new(0);
         let budget = Arc::new(Inner { name: name.to_owned(), limit, enforcement, used, exhausted });
         let mut core = self.shared.lock();
         // Of two with one name, the metrics show the newer.

@@ -57,7 +57,8 @@ impl MeshNode {
             let options = CallOptions { deadline: time, ..CallOptions::default() };
             let reply = self.call(node, &service, after.into(), options).await?;
             let text = String::from_utf8_lossy(&reply.body);
-            let (known, last) = (names.len(), names.last().cloned());
+            let known = names.len();
+            let last = names.last().cloned();
             let read = text.lines().map_while(|line| ChannelName::new(line).ok());
             // A reply that does not go on would be asked for again and again.
             names.extend(read.skip_while(|name| last.as_ref().is_some_and(|last| name <= last)));

@@ -233,7 +233,8 @@ impl Drop for Subscription {
 impl MeshNode {
     /// Sets up a channel of this node and announces it to the mesh.
     pub fn publisher(&self, config: ChannelConfig) -> Result<Publisher, RegisterError> {
-        let (now, name) = (self.shared.now(), config.name.clone());
+        let now = self.shared.now();
+        let name = config.name.clone();
         let has_deadline = config.lifetime.is_some();
         let mut core = self.shared.lock();
         let channel = core.channels(now, |channels, cx| channels.register(cx, config))?;
@@ -252,7 +253,8 @@ impl MeshNode {
     ) -> Result<Subscription, SubscribeError> {
         let pattern = Pattern::new(channel)?;
         let (deliveries, inbox) = mpsc::unbounded_channel();
-        let (unread, wait) = (Arc::new(AtomicUsize::new(0)), options.wait);
+        let unread = Arc::new(AtomicUsize::new(0));
+        let wait = options.wait;
         let reader = Inbox { deliveries, unread: unread.clone() };
         let id = {
             let now = self.shared.now();
@@ -264,7 +266,9 @@ impl MeshNode {
             core.wake();
             id
         };
-        let (shared, first, unpacked) = (self.shared.clone(), VecDeque::new(), Unpacked::default());
+        let shared = self.shared.clone();
+        let first = VecDeque::new();
+        let unpacked = Unpacked::default();
         let mut subscription = Subscription { shared, id, inbox, first, unread, unpacked };
         match tokio::time::timeout(wait, subscription.join()).await {
             // Publishers may come later.

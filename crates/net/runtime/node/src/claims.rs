@@ -70,7 +70,8 @@ impl MeshNode {
         let directory = core.directory;
         core.mesh.with(now, directory, |directory, cx| directory.claim(cx, resource))?;
         core.wake();
-        let (resource, settled_at) = (resource.to_owned(), now + CLAIM_SETTLES_AFTER);
+        let resource = resource.to_owned();
+        let settled_at = now + CLAIM_SETTLES_AFTER;
         Ok(Claim { shared: self.shared.clone(), resource, own: self.node_id(), settled_at })
     }
 }

@@ -84,7 +84,8 @@ impl Description {
             Shape::ClientStream => "client_stream",
             Shape::Duplex => "duplex",
         };
-        let (version, hash) = (self.version.as_deref().unwrap_or("-"), self.schema_hash());
+        let version = self.version.as_deref().unwrap_or("-");
+        let hash = self.schema_hash();
         format!("{version} {shape} {}", hash.as_deref().unwrap_or("-"))
     }
 }
@@ -119,7 +120,8 @@ impl MethodSummary {
 }
 
 fn answer(shared: &Shared, context: &RpcContext, method: &str) -> Result<Bytes, RpcFailure> {
-    let (now, mut core) = (shared.now(), shared.lock());
+    let now = shared.now();
+    let mut core = shared.lock();
     core.mesh.endpoint().check_right(context.entity, Verb::Call, method).map_err(|_| denied())?;
     let Some((description, callers)) = core.descriptions.get(method).cloned() else {
         return Err(RpcFailure::new(

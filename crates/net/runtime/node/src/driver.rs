@@ -149,7 +149,8 @@ impl Driver {
         for _ in 0..BATCHES_PER_TURN {
             let now = self.now;
             let mut core = self.shared.lock();
-            let (relayed, max_segments) = (&mut self.relayed, self.socket.max_segments());
+            let relayed = &mut self.relayed;
+            let max_segments = self.socket.max_segments();
             let received = self.socket.poll_receive(cx, &mut self.buffers, |from, at, bytes| {
                 match core.mesh.endpoint_mut().relay(now, from, bytes) {
                     Relayed::Own => core.mesh.handle_datagram(now, from, bytes),
@@ -353,7 +354,8 @@ impl Driver {
 impl Drop for Driver {
     /// Nothing moves without the driver: what waits for the node fails, also after a panic.
     fn drop(&mut self) {
-        let (mut core, now) = (self.shared.lock(), self.shared.now());
+        let mut core = self.shared.lock();
+        let now = self.shared.now();
         // A panic that left the mesh unusable is not to become an abort.
         if !core.is_closed {
             let _ = catch_unwind(AssertUnwindSafe(|| core.close(now)));
@@ -385,7 +387,8 @@ mod tests {
 
     #[test]
     fn only_many_errors_in_a_row_bring_pauses_and_the_first_is_told() {
-        let (mut backoff, mut now) = (ReceiveBackoff::default(), Instant::ZERO);
+        let mut backoff = ReceiveBackoff::default();
+        let mut now = Instant::ZERO;
         for _ in 0..ERRORS_PER_PAUSE - 1 {
             assert!(!backoff.on_error(now, ERRORS_PER_PAUSE) && !backoff.is_waiting(now));
         }

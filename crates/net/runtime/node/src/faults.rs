@@ -74,7 +74,8 @@ fn echoing(seed: u8) -> (MeshNode, Faults) {
 
 /// A node whose socket has faults, and another one that it has a session with; both echo.
 async fn pair() -> (MeshNode, Faults, MeshNode) {
-    let ((node, faults), (peer, _)) = (echoing(1), echoing(2));
+    let (node, faults) = echoing(1);
+    let (peer, _) = echoing(2);
     node.connect(&PeerAddr::direct(peer.entity_id(), peer.local_addr())).await.unwrap();
     (node, faults, peer)
 }
@@ -91,8 +92,10 @@ async fn talk(a: &MeshNode, b: &MeshNode, len: usize) {
 #[tokio::test]
 async fn errors_of_sending_to_some_leave_the_others_alone() {
     let (node, faults, peer) = pair().await;
-    let (failed, trains) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (counts, good) = ((failed.clone(), trains.clone()), peer.local_addr());
+    let failed = Arc::new(AtomicUsize::new(0));
+    let trains = Arc::new(AtomicUsize::new(0));
+    let counts = (failed.clone(), trains.clone());
+    let good = peer.local_addr();
     let mut errors = errnos().cycle();
     faults.set(move |batch| {
         let batch = batch?;
@@ -124,7 +127,8 @@ async fn errors_of_receiving_end_nothing() {
     // Each once, between calls that work; then each many times in a row, a thousand of them together.
     for times in [1, 8] {
         let mut errors = errnos().flat_map(move |errno| std::iter::repeat_n(errno, times));
-        let (is_over, mut calls) = (Arc::new(AtomicBool::new(false)), 0);
+        let is_over = Arc::new(AtomicBool::new(false));
+        let mut calls = 0;
         let tell = is_over.clone();
         faults.set(move |batch| {
             calls += usize::from(batch.is_none());
@@ -160,11 +164,12 @@ async fn what_does_not_pass_in_batches_is_sent_one_by_one_and_to_others_in_batch
         let other = echoing(3).0;
         node.connect(&PeerAddr::direct(other.entity_id(), other.local_addr())).await.unwrap();
         let batches = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
-        let (counts, refused) = (batches.clone(), peer.local_addr());
+        let counts = batches.clone();
+        let refused = peer.local_addr();
         faults.set(move |batch| {
             let batch = batch?;
-            let (is_batch, is_refused) =
-                (batch.segment_size.is_some(), batch.destination == refused);
+            let is_batch = batch.segment_size.is_some();
+            let is_refused = batch.destination == refused;
             counts[usize::from(is_refused)].fetch_add(usize::from(is_batch), Ordering::Relaxed);
             (is_batch && is_refused).then_some(errno)
         });

@@ -32,7 +32,8 @@ impl Core {
         name: &ServiceName,
         answers: Arc<dyn RpcHandler>,
     ) -> Result<Handler, NoRight> {
-        let (endpoint, text) = (self.mesh.endpoint(), name.as_str());
+        let endpoint = self.mesh.endpoint();
+        let text = name.as_str();
         endpoint.check_right(endpoint.entity_id(), Verb::Serve, text)?;
         let is_inside = |rest: &str| rest.is_empty() || rest.starts_with('.');
         let serves_guests = self

@@ -59,7 +59,8 @@ impl Handlers {
     /// Refuses the calls of services whose callers are others.
     fn refuse_strangers(&mut self, core: &mut Core, now: Instant) {
         for arrived in core::mem::take(&mut self.arrived) {
-            let (caller, headers) = (arrived.entity, &arrived.request.headers);
+            let caller = arrived.entity;
+            let headers = &arrived.request.headers;
             let callers = arrived.handler.callers.as_deref();
             if !core.is_closed_to(&arrived)
                 && callers.is_none_or(|callers| core.admits(now, caller, callers, headers))
@@ -97,7 +98,8 @@ impl Handlers {
                 u32::MAX => Duration::MAX,
                 budget_ms => Duration::from_millis(budget_ms.into()),
             };
-            let (codec, headers) = (request.codec, request.headers);
+            let codec = request.codec;
+            let headers = request.headers;
             let context = RpcContext { call: to, peer, entity, budget, codec, headers };
             let started = catch_unwind(AssertUnwindSafe(|| {
                 let mut answer = handler.answers.handle(context, request.body);
@@ -206,7 +208,8 @@ mod tests {
 
     /// As many calls of a node to itself as a turn takes.
     fn calls(core: &mut Core, service: &ServiceName) -> Vec<oneshot::Receiver<CallResult>> {
-        let (own, body) = (core.mesh.endpoint().node_id(), Bytes::new());
+        let own = core.mesh.endpoint().node_id();
+        let body = Bytes::new();
         let options = CallOptions::default();
         let request = Outgoing::new(service, &body, &options).unwrap();
         let call = |_| {

@@ -107,7 +107,8 @@ async fn listen(node: &MeshNode, socket: &UdpSocket, until: tokio::time::Instant
             continue;
         };
         let IpAddr::V4(ip) = from.ip() else { continue };
-        let (secrets, now_us) = (node.secrets(), unix_us());
+        let secrets = node.secrets();
+        let now_us = unix_us();
         let mut accepted = secrets.accepted();
         let heard = accepted.find_map(|one| Beacon::decode(&buffer[..len], one, ip, now_us));
         let Some(beacon) = heard else { continue };
@@ -127,7 +128,8 @@ impl MeshNode {
     /// A node is heard at an address; true if it is to be dialled there. A session with it tries the address if
     /// it falls silent: both ends may have moved.
     fn hear_on_lan(&self, entity: EntityId, addr: SocketAddr) -> bool {
-        let (now, id) = (self.shared.now(), entity.node_id());
+        let now = self.shared.now();
+        let id = entity.node_id();
         if id == self.node_id() {
             return false;
         }

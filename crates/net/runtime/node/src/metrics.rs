@@ -27,7 +27,8 @@ impl MeshNode {
     pub fn collector(&self) -> Box<dyn Collector> {
         let shared = self.shared.clone();
         collector("mesh", move |out| {
-            let (core, now) = (shared.lock(), shared.now());
+            let core = shared.lock();
+            let now = shared.now();
             collect_packets(out, &core);
             collect_sessions(out, &core, now);
             collect_peers(out, &core, now);

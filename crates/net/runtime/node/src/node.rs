@@ -62,8 +62,8 @@ impl MeshNode {
         core.guest_services = config.guest_services;
         let shared = Arc::new(Shared::new(core, socket.local_addr()));
         let reach = config.discovers.then(|| reach::service(&shared)).flatten();
-        let (channels, descriptions) =
-            (channel_names::service(&shared), crate::descriptions::service(&shared));
+        let channels = channel_names::service(&shared);
+        let descriptions = crate::descriptions::service(&shared);
         for (name, handler) in
             reach.into_iter().chain(serve::echo()).chain(channels).chain(descriptions)
         {

@@ -35,7 +35,8 @@ impl MeshNode {
         part: &'static str,
         capabilities: impl Into<Arc<CapabilitySet>>,
     ) -> Result<(), OfferError> {
-        let (now, capabilities) = (self.shared.now(), capabilities.into());
+        let now = self.shared.now();
+        let capabilities = capabilities.into();
         let mut core = self.shared.lock();
         let directory = core.directory;
         core.mesh.with(now, directory, |d, cx| d.declare(cx, part, capabilities))?;

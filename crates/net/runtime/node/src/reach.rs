@@ -89,7 +89,8 @@ async fn reaches(config: EndpointConfig, entity: EntityId, addr: SocketAddr) -> 
     OsRng.try_fill_bytes(&mut seed).ok()?;
     let mut endpoint = Endpoint::new(now(), config, seed).ok()?;
     endpoint.dial(now(), &PeerAddr::direct(entity, addr)).ok()?;
-    let (mut out, mut received) = (Vec::new(), vec![0; MAX_PACKET_BYTES]);
+    let mut out = Vec::new();
+    let mut received = vec![0; MAX_PACKET_BYTES];
     loop {
         while let Some(event) = endpoint.poll_event() {
             match event {

@@ -63,7 +63,8 @@ impl ServeHandle {
         };
         let bytes = description.encode().map_err(invalid)?;
         let pair = (MethodSummary::key(name), description.announcement(*shape));
-        let (now, mut core) = (self.shared.now(), self.shared.lock());
+        let now = self.shared.now();
+        let mut core = self.shared.lock();
         let directory = core.directory;
         core.mesh.with(now, directory, |directory, cx| directory.describe(cx, name, pair))?;
         core.descriptions.insert(name.to_owned(), (bytes, callers.clone()));
@@ -107,8 +108,8 @@ impl MeshNode {
         shape: Shape,
         handler: Arc<dyn RpcHandler>,
     ) -> Result<ServeHandle, ServeError> {
-        let (now, handler) =
-            (self.shared.now(), self.shared.lock().handler(&name, handler.clone())?);
+        let now = self.shared.now();
+        let handler = self.shared.lock().handler(&name, handler.clone())?;
         if !self.shared.lock().rpc(now, |rpc, _| rpc.serve(name.clone(), shape, handler)) {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }

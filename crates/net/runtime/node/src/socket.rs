@@ -295,7 +295,8 @@ impl ReceiveBuffers {
 
     fn each_datagram(&mut self, i: usize, each: &mut impl FnMut(SocketAddr, usize, &mut [u8])) {
         let meta = &self.metas[i];
-        let (from, start) = (canonical(meta.addr), i * BUFFER_BYTES);
+        let from = canonical(meta.addr);
+        let start = i * BUFFER_BYTES;
         let train = &mut self.bytes[start..start + meta.len];
         if meta.stride > 0 {
             for (n, datagram) in train.chunks_mut(meta.stride).enumerate() {

@@ -97,7 +97,8 @@ impl MeshStream {
                 if credit > 0 {
                     let now = self.shared.now();
                     let mut core = self.shared.lock();
-                    let (session, id) = (self.parts.session, self.parts.id);
+                    let session = self.parts.session;
+                    let id = self.parts.id;
                     core.streams(now, |_, cx| cx.consume(session, id, credit));
                     core.wake();
                 }
@@ -125,7 +126,8 @@ impl MeshStream {
     pub async fn finish_and_wait(&self, time: Duration) -> Result<(), StreamError> {
         self.finish();
         tokio::time::timeout(time, self.flushed()).await.unwrap_or_else(|_| {
-            let (session, id) = (self.parts.session, self.parts.id);
+            let session = self.parts.session;
+            let id = self.parts.id;
             let core = self.shared.lock();
             let left = core.mesh.endpoint().undelivered_on(session, id);
             Err(StreamError::Undelivered { bytes: left.bytes })
@@ -153,7 +155,9 @@ impl MeshStream {
 impl Drop for MeshStream {
     fn drop(&mut self) {
         let now = self.shared.now();
-        let (session, id, is_over) = (self.parts.session, self.parts.id, self.is_over);
+        let session = self.parts.session;
+        let id = self.parts.id;
+        let is_over = self.is_over;
         let mut core = self.shared.lock();
         core.streams(now, |streams, cx| streams.release(cx, session, id, is_over));
         core.mesh.process(now);

@@ -77,7 +77,8 @@ impl Unread {
 
     /// Whether there is room for a message of a stream that is not reliable. One of any length has room alone.
     fn has_room(&self, cost: usize) -> bool {
-        let (own, all) = (self.own(), self.all.load(Ordering::Relaxed));
+        let own = self.own();
+        let all = self.all.load(Ordering::Relaxed);
         (own == 0 || own + cost <= MAX_UNREAD_UNRELIABLE_BYTES)
             && (all == 0 || all + cost <= MAX_UNREAD_UNRELIABLE_BYTES_PER_NODE)
     }
@@ -177,7 +178,8 @@ impl StreamTable {
         let (sender, inbox) = mpsc::unbounded_channel();
         let all = self.unread[usize::from(mode.is_reliable)].clone();
         let unread = Unread { own: AtomicUsize::new(0), all };
-        let (changed, unread) = (Arc::new(Notify::new()), Arc::new(unread));
+        let changed = Arc::new(Notify::new());
+        let unread = Arc::new(unread);
         let entry = Entry {
             inbox: sender,
             changed: changed.clone(),
@@ -254,11 +256,12 @@ impl StreamTable {
         }
         let is_flushed = entry.is_flushed;
         self.forget(session, id);
-        match is_over {
+        if !is_over {
+            cx.reset_stream(session, id, ResetReason::Closed)
+        } else if is_flushed {
             // Both halves are done, and the last acknowledgements end it.
-            true if is_flushed => {}
-            true => cx.finish_stream(session, id),
-            false => cx.reset_stream(session, id, ResetReason::Closed),
+        } else {
+            cx.finish_stream(session, id)
         }
     }
 }

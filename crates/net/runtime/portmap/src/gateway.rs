@@ -51,7 +51,8 @@ impl Network {
 fn default_router(routes: &str) -> Option<Ipv4Addr> {
     let router = |line: &str| {
         let mut fields = line.split_whitespace().skip(1);
-        let (to, via) = (fields.next()?, fields.next()?);
+        let to = fields.next()?;
+        let via = fields.next()?;
         let via = u32::from_str_radix(via, 16).ok()?;
         // The kernel shows the bytes as its own integer.
         (to == "00000000" && via != 0).then(|| Ipv4Addr::from(via.to_ne_bytes()))
@@ -164,7 +165,8 @@ impl Gateways {
         use pcp::InvalidResponseKind::IncorrectInternalPort;
         // One of our own, so that a mapping of the wrong port can be removed too.
         let nonce = nonce.unwrap_or_else(|| [(); 3].map(|()| OsRng.next_u32()));
-        let (client, udp) = (self.network.own.into(), InternetProtocol::Udp);
+        let client = self.network.own.into();
+        let udp = InternetProtocol::Udp;
         let base = pcp::BaseMapRequest::new(IpAddr::V4(router).into(), client, udp, self.port);
         let options = self.options(outside_port);
         let mapping = match pcp::port_mapping(base, Some(nonce), None, options).await {
@@ -183,7 +185,8 @@ impl Gateways {
         outside_port: u16,
     ) -> Result<(Lease, Mapping), natpmp::Failure> {
         use natpmp::InvalidResponseKind::IncorrectInternalPort;
-        let (router, udp) = (IpAddr::V4(router).into(), InternetProtocol::Udp);
+        let router = IpAddr::V4(router).into();
+        let udp = InternetProtocol::Udp;
         let ip = natpmp::external_address(router, Some(self.timeouts())).await?;
         let options = self.options(outside_port);
         let mapping = match natpmp::port_mapping(router, udp, self.port, options).await {
@@ -280,7 +283,8 @@ impl Gateways {
     #[net_task::boxed]
     pub async fn remove(&self, lease: Lease, mapping: Mapping) {
         let port = NonZeroU16::new(mapping.port);
-        let (udp, timeouts) = (InternetProtocol::Udp, Some(self.timeouts()));
+        let udp = InternetProtocol::Udp;
+        let timeouts = Some(self.timeouts());
         let router = self.network.router.map(|router| IpAddr::V4(router).into());
         let removed = match (lease, router, port) {
             (Lease::Pcp(nonce), Some(router), Some(internal_port)) => {

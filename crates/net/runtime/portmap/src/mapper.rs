@@ -271,7 +271,8 @@ mod tests {
         let mut ports = [9, PORT].into_iter();
         let given = |_, port| ports.next().map(|inside| mapping(port, inside));
         let done = run(&mut mapper, (minutes(0), minutes(1)), given, |_| Proof::Reached);
-        let (map, told) = (Step::Map { outside_port: PORT }, mapping(PORT, PORT).outside);
+        let map = Step::Map { outside_port: PORT };
+        let told = mapping(PORT, PORT).outside;
         let steps: Vec<_> = done.iter().map(|(_, step)| *step).collect();
         assert_eq!(steps, [map, Step::Remove, map, Step::Prove(told)]);
         assert_eq!((mapper.faults().mismatched, mapper.advertised_addr()), (1, Some(told)));
@@ -286,7 +287,8 @@ mod tests {
     fn a_mapping_that_leads_nowhere_is_replaced_once_and_then_no_longer_told() {
         for is_mended_by_another in [true, false] {
             let mut mapper = PortMapper::new(PORT);
-            let (since, given) = (core::cell::Cell::new(minutes(0)), core::cell::Cell::new(0));
+            let since = core::cell::Cell::new(minutes(0));
+            let given = core::cell::Cell::new(0);
             // The gateway forgets what it mapped after five minutes, and says nothing.
             let map = |now, port| {
                 since.set(now);

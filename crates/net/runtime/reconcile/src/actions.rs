@@ -69,7 +69,9 @@ impl Actions {
             .and_then(|at| self.all.remove(at));
         self.next += 1;
         let attempts = again.map_or(0, |action| action.attempts) + 1;
-        let (what, subject, reason) = (short(what), short(subject), short(reason));
+        let what = short(what);
+        let subject = short(subject);
+        let reason = short(reason);
         let id = self.next;
         self.all.push_back(Action { id, at_ms: now.0, what, subject, reason, attempts, outcome });
         if self.all.len() > MAX_ACTIONS {

@@ -120,7 +120,8 @@ mod tests {
     fn a_caller_that_loses_its_token_and_hangs_up_is_named() {
         let token = Arc::new(Mutex::new(Some("alice".to_owned())));
         let notes = Arc::new(Mutex::new(Vec::new()));
-        let (shown, stored) = (token.clone(), notes.clone());
+        let shown = token.clone();
+        let stored = notes.clone();
         let sink: NoteSink = Arc::new(move |note| lock(&stored).push((note.holder, note.text)));
         let audit = Audit { sink: Some(sink), ..Audit::naming(move |_| lock(&shown).clone()) };
         let work = std::future::pending::<Result<(), Refusal>>();

@@ -60,7 +60,8 @@ fn decode_slots(plain: &[u8]) -> Option<Vec<Slot>> {
     let slot = |entry: &[u8]| {
         let (hash, rest) = entry.split_first_chunk()?;
         let (is_node, len) = rest.split_first()?;
-        let (offset, len) = (end, u32::from_le_bytes(len.try_into().ok()?));
+        let offset = end;
+        let len = u32::from_le_bytes(len.try_into().ok()?);
         end = offset.checked_add(len)?;
         Some(Slot { hash: BlobHash(*hash), is_node: *is_node == 1, offset, len })
     };
@@ -83,9 +84,11 @@ impl Pack {
     ) -> (Self, Bytes, Bytes) {
         let mut pack = Self { id: crate::key::random_id(), ..Self::default() };
         let bytes: usize = chunks.iter().map(|it| it.2.len() + TAG_BYTES + ENTRY_BYTES).sum();
-        let (cipher, mut file) = (key.cipher(&pack.name(), &[]), Vec::with_capacity(bytes + 64));
+        let cipher = key.cipher(&pack.name(), &[]);
+        let mut file = Vec::with_capacity(bytes + 64);
         for (hash, is_node, plain) in chunks {
-            let (offset, len) = (file.len() as u32, (plain.len() + TAG_BYTES) as u32);
+            let offset = file.len() as u32;
+            let len = (plain.len() + TAG_BYTES) as u32;
             cipher.append(&mut file, &hash.0, plain);
             pack.slots.push(Slot { hash: *hash, is_node: *is_node, offset, len });
         }
@@ -150,7 +153,8 @@ pub(crate) struct Index {
 
 impl Index {
     pub(crate) async fn load(archive: &Archive) -> Result<Self> {
-        let (mut packs, mut unfinished) = (BTreeMap::<String, Pack>::new(), Vec::new());
+        let mut packs = BTreeMap::<String, Pack>::new();
+        let mut unfinished = Vec::new();
         // In this order, a pack that is written meanwhile never seems to be missing.
         for folder in ["index", "packs"] {
             for file in archive.objects.list(folder).await? {
@@ -167,7 +171,8 @@ impl Index {
         let packs = iter(packs).map(|(id, pack)| Pack { id, ..pack }.load(archive));
         let mut packs: Vec<Pack> = packs.buffered(PARALLEL_FILES).try_collect().await?;
         packs.sort_by_key(|pack| !pack.is_whole());
-        let (mut first, mut others) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
+        let mut first = HashMap::new();
+        let mut others = HashMap::<_, Vec<_>>::new();
         for (number, pack) in (0..).zip(&packs) {
             let is_there = |slot: &Slot| Some(u64::from(slot.offset + slot.len)) <= pack.bytes;
             for (at, slot) in (0..).zip(&pack.slots).filter(|(_, slot)| is_there(slot)) {
@@ -202,8 +207,10 @@ impl Index {
 
     /// One copy of a chunk; `None` if it is damaged.
     pub(crate) async fn read_at(&self, address: Address) -> Result<Option<Bytes>> {
-        let (name, slot) = (self.packs[address.0 as usize].name(), self.slot(address));
-        let (offset, cipher) = (u64::from(slot.offset), self.archive.key.cipher(&name, &[]));
+        let name = self.packs[address.0 as usize].name();
+        let slot = self.slot(address);
+        let offset = u64::from(slot.offset);
+        let cipher = self.archive.key.cipher(&name, &[]);
         let sealed = self.archive.objects.get(&name, offset..offset + u64::from(slot.len)).await?;
         let open = move || cipher.open(offset, &slot.hash.0, sealed?).map(Bytes::from);
         Ok(if slot.len <= SMALL_CHUNK_BYTES {

@@ -81,7 +81,8 @@ impl Lock {
             Holder { is_exclusive, system: system(), process: std::process::id(), alive_ms: 0 };
         let name = format!("{LOCKS}/{}", random_id());
         holder.write(archive, &name).await?;
-        let (own, beat) = (archive.clone(), format!("{name}.beat"));
+        let own = archive.clone();
+        let beat = format!("{name}.beat");
         let beat = net_task::spawn(async move {
             loop {
                 sleep(BEAT).await;
@@ -98,7 +99,8 @@ impl Lock {
 
     /// Breaks the locks of dead processes. Returns the other holders.
     async fn others(&self) -> Result<Vec<Holder>> {
-        let (archive, mut others) = (&self.archive, Vec::new());
+        let archive = &self.archive;
+        let mut others = Vec::new();
         for name in archive.lock_names().await?.into_iter().filter(|name| *name != self.name) {
             let beat = format!("{name}.beat");
             let newest =
@@ -141,7 +143,8 @@ impl Archive {
 
     /// Waits until no chunks are being deleted, and keeps it so.
     pub(crate) async fn lock_shared(&self) -> Result<Lock> {
-        let (lock, mut is_told) = (Lock::write(self, false).await?, false);
+        let lock = Lock::write(self, false).await?;
+        let mut is_told = false;
         while lock.others().await?.iter().any(|holder| holder.is_exclusive) {
             if !std::mem::replace(&mut is_told, true) {
                 tracing::warn!(target: "net::backup", "waiting until old backups are removed from {self}");

@@ -118,7 +118,9 @@ impl Archive {
     async fn prune_with(&self, lock: &Lock) -> Result<u64> {
         let index = Arc::new(Index::load(self).await?);
         let chosen = chosen(&index, self.needed(&index).await?).await?;
-        let (mut freed, mut sparse, mut moved) = (0, Vec::new(), Vec::new());
+        let mut freed = 0;
+        let mut sparse = Vec::new();
+        let mut moved = Vec::new();
         for file in &index.unfinished {
             self.objects.delete(&file.name).await?;
             freed += file.bytes;

@@ -71,9 +71,10 @@ impl Rebuild {
         key_file: impl FnOnce() -> Result<PathBuf>,
     ) -> Result<Option<Self>> {
         let is_meant = |known: &str| id.is_none_or(|id| id == known);
-        let place = match is_s3(location) {
-            true => location.trim_end_matches('/').to_owned(),
-            false => real_path(location.as_ref()).display().to_string(),
+        let place = if is_s3(location) {
+            location.trim_end_matches('/').to_owned()
+        } else {
+            real_path(location.as_ref()).display().to_string()
         };
         if read_mark(folder, RESTORED)?
             .is_some_and(|(known, from)| is_meant(&known) && from == place)
@@ -105,8 +106,8 @@ impl Rebuild {
             let text = "the clock of this machine is before the time of the backup; set it first";
             return Err(BackupError::Invalid(text.to_owned()));
         }
-        let (needed, path) =
-            (self.restore.check().await?, std::path::absolute(&self.folder).unwrap_or_default());
+        let needed = self.restore.check().await?;
+        let path = std::path::absolute(&self.folder).unwrap_or_default();
         let free =
             path.ancestors().find_map(|it| DiskUsage::of(it).ok()).map(|disk| disk.spare_bytes());
         match free.filter(|free| *free < needed && !self.is_resumed) {
@@ -139,8 +140,8 @@ impl Rebuild {
 
     /// Restores logs and blobs. `report` gets the bytes that are done, and all bytes, every few seconds.
     pub async fn fill(&self, logs: &Logs, blobs: &Blobs, report: impl Fn(u64, u64)) -> Result<()> {
-        let (mut all, progress) =
-            (std::pin::pin!(self.restore.all(logs, blobs)), &self.restore.progress);
+        let mut all = std::pin::pin!(self.restore.all(logs, blobs));
+        let progress = &self.restore.progress;
         loop {
             tokio::select! {
                 done = &mut all => return done,

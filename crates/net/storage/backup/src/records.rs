@@ -85,7 +85,8 @@ impl RecordWriter {
     /// Ends the list.
     #[net_task::boxed]
     pub async fn finish(mut self) -> Result<Tree> {
-        let (bytes, mut depth) = (self.bytes, 0);
+        let bytes = self.bytes;
+        let mut depth = 0;
         self.end_chunk().await?;
         while self.hashes.len() > 1 {
             for hash in std::mem::take(&mut self.hashes) {

@@ -41,8 +41,8 @@ impl Restore {
     pub async fn open(archive: &Archive, id: Option<&str>) -> Result<Self> {
         let lock = archive.lock_to_read().await;
         let manifest = archive.find(id).await?;
-        let (index, pieces) =
-            (Arc::new(Index::load(archive).await?), Semaphore::new(PARALLEL_PIECES));
+        let index = Arc::new(Index::load(archive).await?);
+        let pieces = Semaphore::new(PARALLEL_PIECES);
         Ok(Self { manifest, progress: Arc::default(), index, pieces, lock })
     }
 
@@ -81,15 +81,16 @@ impl Restore {
     /// Stores one piece. Returns its children.
     async fn piece(&self, blobs: &Blobs, hash: BlobHash) -> Result<Vec<BlobHash>> {
         let _turn = self.pieces.acquire().await;
-        let (bytes, is_node) =
-            (self.index.read(&hash).await?, self.index.kind(&hash) == Some(true));
+        let bytes = self.index.read(&hash).await?;
+        let is_node = self.index.kind(&hash) == Some(true);
         blobs.put_piece(bytes.clone(), is_node).await?;
         let children = Some(bytes).filter(|_| is_node).and_then(children_of);
         Ok(children.into_iter().flatten().map(|part| part.hash).collect())
     }
 
     async fn store(&self, blobs: &Blobs, hash: BlobHash, names: &[KeepOptions]) -> Result<()> {
-        let (mut level, mut seen) = (vec![hash], HashSet::new());
+        let mut level = vec![hash];
+        let mut seen = HashSet::new();
         // A single piece is stored as quickly as it is asked for.
         if self.index.kind(&hash) == Some(true) && blobs.has_piece(hash).await? {
             level.clear();
@@ -138,8 +139,8 @@ impl Restore {
         is_wanted: &(dyn Fn(BlobHash, &str) -> bool + Sync),
         is_dry: bool,
     ) -> Result<u64> {
-        let (mut list, mut count) =
-            (RecordReader::new(self.index.clone(), &self.manifest.blobs), 0);
+        let mut list = RecordReader::new(self.index.clone(), &self.manifest.blobs);
+        let mut count = 0;
         while let Some(records) = list.next().await? {
             let mut saved =
                 records.iter().map(|record| decode(record)).collect::<Result<Vec<SavedBlob>>>()?;
@@ -182,7 +183,8 @@ impl Restore {
 
     /// Appends the entries that a log lacks. Fails if it has other events than the backup.
     async fn fill(&self, log: &Log, saved: &SavedLog, has_gap: bool) -> Result<()> {
-        let (mut at, mut last) = (self.end_of(log, saved).await?, None);
+        let mut at = self.end_of(log, saved).await?;
+        let mut last = None;
         for chunk in &saved.chunks {
             if chunk.end >= at {
                 let mut entries = self.entries(chunk).await?;
@@ -235,7 +237,8 @@ impl Restore {
         match logs.status(new).await {
             Err(LogsError::NotFound { .. }) => {}
             status => {
-                let (first, log) = (status?.log.first, logs.open(new).await?);
+                let first = status?.log.first;
+                let log = logs.open(new).await?;
                 if first > saved.first {
                     return Err(exists(&log, &format!("has dropped its events before {first}")));
                 }
@@ -297,7 +300,8 @@ async fn newest_entry(log: &Log, end: u64) -> Result<Option<Entry>> {
 fn batches(mut entries: &[Entry]) -> Vec<&[Entry]> {
     let mut batches = Vec::new();
     while !entries.is_empty() {
-        let (mut bytes, mut events) = (0, 0);
+        let mut bytes = 0;
+        let mut events = 0;
         let fits = |entry: &&Entry| {
             (bytes, events) = (bytes + entry.bytes().len(), events + entry.end() - entry.first());
             bytes <= APPEND.0 && events <= APPEND.1

@@ -33,8 +33,8 @@ fn noise(seed: u8, len: usize) -> Vec<u8> {
 
 impl Mesh {
     async fn start() -> Self {
-        let (keys, folder) =
-            (EntityKeypair::from_seed(crate::key::random()), TempDir::new().unwrap());
+        let keys = EntityKeypair::from_seed(crate::key::random());
+        let folder = TempDir::new().unwrap();
         let config =
             MeshConfig::new(keys, MeshSecret::new([1; 32]), (Ipv4Addr::LOCALHOST, 0).into());
         let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
@@ -48,7 +48,8 @@ impl Mesh {
 
     /// Restores the newest backup on a new mesh.
     async fn from(archive: &Archive) -> Self {
-        let (mesh, restore) = (Self::start().await, Restore::open(archive, None).await.unwrap());
+        let mesh = Self::start().await;
+        let restore = Restore::open(archive, None).await.unwrap();
         // The second time stands for a restore that was interrupted.
         for _ in 0..2 {
             restore.all(mesh.logs.logs(), mesh.blobs.blobs()).await.unwrap();
@@ -72,7 +73,8 @@ impl Mesh {
 
     async fn events(&self) -> Vec<Event> {
         let log = self.logs.logs().open("orders").await.unwrap();
-        let (mut tail, mut events) = (log.read(Position::Start).await.unwrap(), Vec::new());
+        let mut tail = log.read(Position::Start).await.unwrap();
+        let mut events = Vec::new();
         while let Some(event) = tail.next().await {
             events.push(event.unwrap());
         }
@@ -81,7 +83,8 @@ impl Mesh {
 
     fn source(&self) -> Source {
         let (era, rows, needed, left_out, is_scheduled) = Default::default();
-        let (logs, blobs) = (self.logs.logs().clone(), self.blobs.blobs().clone());
+        let logs = self.logs.logs().clone();
+        let blobs = self.blobs.blobs().clone();
         Source {
             logs,
             blobs,
@@ -117,7 +120,8 @@ async fn assert_sound(archive: &Archive, backups: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_keep_their_numbers_and_times_through_trims_and_restores() {
-    let ((_folder, archive), mesh) = (archive().await, Mesh::start().await);
+    let (_folder, archive) = archive().await;
+    let mesh = Mesh::start().await;
     for event in ["a", "b", "c"] {
         mesh.append(event).await;
     }
@@ -140,8 +144,10 @@ async fn events_keep_their_numbers_and_times_through_trims_and_restores() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn later_backups_add_only_changes_and_a_removal_frees_the_rest() {
-    let ((_folder, archive), mesh) = (archive().await, Mesh::start().await);
-    let (kept, released) = (mesh.put(1, 3 << 20).await, mesh.put(2, 2 << 20).await);
+    let (_folder, archive) = archive().await;
+    let mesh = Mesh::start().await;
+    let kept = mesh.put(1, 3 << 20).await;
+    let released = mesh.put(2, 2 << 20).await;
     let first = mesh.back_up(&archive).await;
     assert_eq!((first.added_bytes >> 20, mesh.back_up(&archive).await.added_bytes), (5, 0));
     mesh.blobs.blobs().release(released, None).await.unwrap();
@@ -160,7 +166,8 @@ async fn later_backups_add_only_changes_and_a_removal_frees_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_whose_lock_was_broken_does_not_appear() {
-    let ((folder, archive), mesh) = (archive().await, Mesh::start().await);
+    let (folder, archive) = archive().await;
+    let mesh = Mesh::start().await;
     mesh.put(1, 100).await;
     let first = mesh.back_up(&archive).await;
     let slow = Backup::begin(&archive, Arc::default()).await.unwrap();
@@ -181,7 +188,8 @@ async fn each_damaged_or_missing_file_is_named_and_the_next_backup_is_whole() {
         let (folder, archive) = archive().await;
         mesh.back_up(&archive).await;
         let files = archive.objects.list("").await.unwrap();
-        let (name, path) = (&files[file].name, folder.path().join(&files[file].name));
+        let name = &files[file].name;
+        let path = folder.path().join(&files[file].name);
         let mut bytes = std::fs::read(&path).unwrap();
         let last = bytes.len() - 1;
         match harm {
@@ -205,7 +213,8 @@ async fn each_damaged_or_missing_file_is_named_and_the_next_backup_is_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repair_keeps_a_pack_without_lists_while_a_backup_lacks_data() {
-    let (mesh, progress) = (Mesh::start().await, Progress::default());
+    let mesh = Mesh::start().await;
+    let progress = Progress::default();
     mesh.put(1, 5_000).await;
     for has_copy in [true, false] {
         let (folder, archive) = archive().await;
@@ -218,9 +227,10 @@ async fn a_repair_keeps_a_pack_without_lists_while_a_backup_lacks_data() {
             (path, sound)
         });
         assert!(!archive.repair(&progress).await.unwrap().backups[0].1);
-        match has_copy {
-            true => std::fs::write(index, sound).unwrap(),
-            false => drop(mesh.back_up(&archive).await),
+        if has_copy {
+            std::fs::write(index, sound).unwrap()
+        } else {
+            let _ = mesh.back_up(&archive).await;
         }
         archive.repair(&progress).await.unwrap();
         assert_sound(&archive, if has_copy { 1 } else { 2 }).await;
@@ -229,7 +239,8 @@ async fn a_repair_keeps_a_pack_without_lists_while_a_backup_lacks_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_blob_that_rows_need_is_named_if_it_is_lost() {
-    let ((_folder, archive), mesh) = (archive().await, Mesh::start().await);
+    let (_folder, archive) = archive().await;
+    let mesh = Mesh::start().await;
     let needed =
         BTreeSet::from([mesh.put(1, 9).await, BlobHash([5; 32])].map(|it| (it, "kv".to_owned())));
     mesh.put(2, 9).await;

@@ -54,8 +54,9 @@ async fn check_pack(
     let file = index.archive.objects.get(&pack.name(), 0..pack.expected_bytes() + 1).await?;
     progress.done.fetch_add(pack.bytes.unwrap_or(0), Ordering::Relaxed);
     let check = move || {
-        let (pack, key, file) =
-            (&index.packs[number as usize], &index.archive.key, file.unwrap_or_default());
+        let pack = &index.packs[number as usize];
+        let key = &index.archive.key;
+        let file = file.unwrap_or_default();
         let cipher = key.cipher(&pack.name(), &[]);
         let is_damaged = |address: &Address| {
             let slot = index.slot(*address);
@@ -94,8 +95,8 @@ impl Archive {
             .map(|number| check_pack(index.clone(), number, progress));
         let checks: Vec<_> = checks.buffered(PARALLEL_PACKS).try_collect().await?;
         let damaged = checks.iter().flat_map(|(damaged, _)| damaged).copied().collect();
-        let (reach, mut verified) =
-            (Reach::new(&index, &damaged), Verified { bytes, ..Verified::default() });
+        let reach = Reach::new(&index, &damaged);
+        let mut verified = Verified { bytes, ..Verified::default() };
         for (id, manifest) in backups {
             let is_whole = matches!(&manifest, Some(manifest) if reach.is_whole(manifest).await?);
             let copies = self.check_copies(&id, is_alone).await?;
@@ -106,7 +107,8 @@ impl Archive {
                 verified.backups.push((id, is_whole));
             }
         }
-        let (needed, mut packs) = (reach.needed(), Vec::new());
+        let needed = reach.needed();
+        let mut packs = Vec::new();
         for ((number, pack), (_, is_sound)) in (0..).zip(&index.packs).zip(checks) {
             // A backup that was killed leaves a pack without an index file, which no backup relies on.
             let is_relied_on = |hash| needed.contains(hash) && index.reliable_kind(hash).is_none();
@@ -126,7 +128,8 @@ impl Archive {
 
     /// The bad copies of a manifest; `None` if it has no file.
     async fn check_copies(&self, id: &str, is_alone: bool) -> Result<Option<Vec<Damage>>> {
-        let (mut found, mut files) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut files = 0;
         for name in MANIFESTS.map(|folder| format!("{folder}/{id}")) {
             let file = self.read(&name).await?;
             files += usize::from(file.is_some());

@@ -222,7 +222,8 @@ impl Blobs {
     async fn send_boxed(&self, input: Box<dyn Read + Send>) -> Result<Part, BlobError> {
         let (tell, mut pieces) = mpsc::channel(1);
         net_task::spawn_blocking(move || cut(input, &tell));
-        let (mut builder, mut sending) = (Builder::default(), FuturesUnordered::new());
+        let mut builder = Builder::default();
+        let mut sending = FuturesUnordered::new();
         loop {
             tokio::select! {
                 Some(sent) = sending.next(), if !sending.is_empty() => sent?,
@@ -372,7 +373,8 @@ impl Blobs {
         name: &str,
         before_ms: u64,
     ) -> Result<(), BlobError> {
-        let (name, before_ms) = (Some(name.to_owned()), Some(before_ms));
+        let name = Some(name.to_owned());
+        let before_ms = Some(before_ms);
         let release = Release { blob, name, before_ms, now_ms: 0 };
         match self.release_all(release).await {
             Ok(_) | Err(BlobError::NotFound(_)) => Ok(()),
@@ -401,7 +403,9 @@ impl Blobs {
     /// missing.
     #[net_task::boxed]
     pub async fn list(&self) -> Result<(Vec<BlobInfo>, Vec<NodeId>), BlobError> {
-        let (mut blobs, mut silent, mut after) = (Vec::new(), Vec::new(), None);
+        let mut blobs = Vec::new();
+        let mut silent = Vec::new();
+        let mut after = None;
         loop {
             let part = self.list_page(after).await?;
             blobs.extend(part.blobs);

@@ -91,7 +91,8 @@ impl Cache {
             .hot_allocation(HOT_PART)
             .build()
             .map_err(io::Error::other)?;
-        let (hasher, lifecycle) = (DefaultHashBuilder::default(), DefaultLifecycle::default());
+        let hasher = DefaultHashBuilder::default();
+        let lifecycle = DefaultLifecycle::default();
         let map = Map::with_options(options, Weight, hasher, lifecycle);
         let entries = Mutex::new(Entries { map, released: HashSet::new() });
         let (next_file, hits, misses) = Default::default();

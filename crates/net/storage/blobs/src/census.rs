@@ -29,10 +29,7 @@ pub(crate) struct View {
 
 /// The copies of a blob whose names ask for so many. The usual number rises with what a cluster promises.
 pub(crate) fn copies(named: usize, conditions: &Conditions) -> usize {
-    match named < USUAL_REPLICAS {
-        true => named,
-        false => named.max(conditions.tolerated_failures + 1),
-    }
+    if named < USUAL_REPLICAS { named } else { named.max(conditions.tolerated_failures + 1) }
 }
 
 /// What the nodes know of a blob that has a name.
@@ -160,7 +157,8 @@ impl Peers {
         else {
             return Ok(());
         };
-        let (mut result, mut verified) = (Ok(()), Vec::new());
+        let mut result = Ok(());
+        let mut verified = Vec::new();
         for _ in 0..MAX_CHANGES {
             let Some(change) = next(&placed, &view.topology) else { break };
             let verified = &mut verified;
@@ -267,11 +265,12 @@ impl Step<'_> {
     ) -> BlobResult<()> {
         let others = self.placed.nodes().into_iter().chain(new).map(|node| node.0).collect();
         let leave = Leave { record: self.record.clone(), layout: self.placed.layout, others, into };
-        match self.peers.ask(node, "leave", &leave, 3 * ANSWER_TIME).await? {
-            true => Ok(()),
-            false => Err(BlobError::Storage(format!(
+        if self.peers.ask(node, "leave", &leave, 3 * ANSWER_TIME).await? {
+            Ok(())
+        } else {
+            Err(BlobError::Storage(format!(
                 "node {node} keeps its copy, since the blob or its holders have changed meanwhile"
-            ))),
+            )))
         }
     }
 }

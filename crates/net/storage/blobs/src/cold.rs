@@ -130,7 +130,8 @@ impl Cold {
     }
 
     fn seal(&self, piece: BlobHash, plain: &[u8]) -> Bytes {
-        let ((key, nonce), mut bytes) = (self.cipher(piece), plain.to_vec());
+        let (key, nonce) = self.cipher(piece);
+        let mut bytes = plain.to_vec();
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut bytes).expect("a piece is small");
         bytes.into()
     }
@@ -192,7 +193,8 @@ impl Peers {
 
     /// Whether a server has the folder of a place. Fails if it cannot be used.
     async fn probe(&self, place: &ColdPlace) -> BlobResult<bool> {
-        let (server, name) = (self.server(place).await?, format!("{}/{PROBE}", place.space));
+        let server = self.server(place).await?;
+        let name = format!("{}/{PROBE}", place.space);
         let found = match timeout(PROBE_TIME, server.get(&name, 0..1)).await {
             Ok(found) => found.map_err(BlobError::from),
             Err(_) => Err(BlobError::Storage(format!("the server of {server} does not answer"))),
@@ -210,7 +212,8 @@ impl Peers {
         let known =
             self.store.policies().cold_places().find(|it| it.location == place.location).cloned();
         let space = known.map_or_else(|| HEXLOWER.encode(&random::<8>()), |known| known.space);
-        let (place, probe) = (ColdPlace { space, ..place }, random::<32>());
+        let place = ColdPlace { space, ..place };
+        let probe = random::<32>();
         lock(&self.servers).remove(&place);
         self.server(&place)
             .await?
@@ -230,7 +233,8 @@ impl Peers {
         let listed = self.server(&cold.place).await?.list(&cold.folder(record.hash)).await?;
         let listed =
             listed.iter().filter_map(|object| object.name.rsplit('/').next()?.parse().ok());
-        let (listed, record): (BTreeSet<BlobHash>, _) = (listed.collect(), record.clone());
+        let listed: BTreeSet<BlobHash> = listed.collect();
+        let record = record.clone();
         match self.store.run(move |store| store.data_pieces(&record)).await {
             Err(BlobError::Incomplete(_)) => Ok(false),
             pieces => Ok(pieces?.is_subset(&listed)),
@@ -253,8 +257,8 @@ impl Peers {
         if let Some((_, error)) = outage.filter(|(at, _)| at.elapsed() < OUTAGE_TIME) {
             return Err(error);
         }
-        let (server, name) =
-            (self.server(&cold.place).await?, format!("{}/{piece}", cold.folder(blob)));
+        let server = self.server(&cold.place).await?;
+        let name = format!("{}/{piece}", cold.folder(blob));
         let (bytes, is_damaged) = match server.get(&name, 0..2 * MAX_PIECE_BYTES as u64).await? {
             Some(sealed) => {
                 let bytes = self.store.run(move |_| Ok(cold.open(piece, sealed))).await?;

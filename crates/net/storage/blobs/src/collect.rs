@@ -43,7 +43,8 @@ impl Store {
     /// The pieces of all kept blobs that have a tree or a shard. Other blobs need no memory: their piece has
     /// the hash of their record. Also forgets records that were released long ago.
     fn mark(&self, collect: Collect, now_ms: u64) -> BlobResult<HashSet<BlobHash>> {
-        let (mut marked, mut damaged) = (HashSet::new(), None);
+        let mut marked = HashSet::new();
+        let mut damaged = None;
         self.for_each_record(|record| {
             if record.wanted() > 0 && (!record.is_data || record.shard.is_some()) {
                 let missing = self.walk(&record, &mut |hash| {

@@ -67,7 +67,8 @@ impl Peers {
             Some(bytes) => bytes,
             None => self.fetch(blob, piece, shard).await?,
         };
-        let (len, charge) = (bytes.len() as u64, self.charge_for(record));
+        let len = bytes.len() as u64;
+        let charge = self.charge_for(record);
         self.store.run(move |store| store.put_copy(get, &bytes, charge.as_ref())).await?;
         Ok(len)
     }
@@ -115,12 +116,14 @@ impl Peers {
     /// Sets room aside for a copy that moves here, unless the disk would get too full.
     async fn expect(&self, bytes: u64) -> BlobResult<Arrival<'_>> {
         // No sum of copies overflows, whatever a peer states.
-        let (arriving, bytes) = (&self.store.moves.arriving_bytes, bytes.min(1 << 48));
+        let arriving = &self.store.moves.arriving_bytes;
+        let bytes = bytes.min(1 << 48);
         let all = arriving.fetch_add(bytes, Ordering::SeqCst).saturating_add(bytes);
         let arrival = Arrival(arriving, bytes);
-        match self.store.run(Store::usage).await?.load().has_room_for(all) {
-            true => Ok(arrival),
-            false => Err(BlobError::DiskFull(self.own().to_string())),
+        if self.store.run(Store::usage).await?.load().has_room_for(all) {
+            Ok(arrival)
+        } else {
+            Err(BlobError::DiskFull(self.own().to_string()))
         }
     }
 
@@ -154,9 +157,10 @@ impl Peers {
         }
         self.complete_at(&record, copied, is_move).await?;
         // After the record is written: a handover that begins later finds it.
-        match self.is_leaving() {
-            true => Err(BlobError::Unreachable(format!("node {} is being removed", self.own()))),
-            false => Ok(vec![self.own().0]),
+        if self.is_leaving() {
+            Err(BlobError::Unreachable(format!("node {} is being removed", self.own())))
+        } else {
+            Ok(vec![self.own().0])
         }
     }
 
@@ -167,18 +171,21 @@ impl Peers {
         record: &Record,
         copied: &AtomicU64,
     ) -> (Vec<NodeId>, Option<BlobError>) {
-        let (mut topology, mut doubtful) = (self.topology(), self.doubtful());
+        let mut topology = self.topology();
+        let mut doubtful = self.doubtful();
         let conditions = self.reconciler.conditions();
         let wanted = copies(record.wanted(), &conditions);
         let mut held: Vec<NodeId> = (!self.is_leaving()).then(|| self.own()).into_iter().collect();
         let mut chosen = held.clone();
-        let (mut copying, mut last) = (FuturesUnordered::new(), None);
+        let mut copying = FuturesUnordered::new();
+        let mut last = None;
         loop {
             while chosen.len() < wanted
                 && let Some(node) = topology.next(&record.hash.0, &chosen, |_| true)
             {
                 let is_urgent = topology.nodes[&node].standing == Standing::Full;
-                let (record, from) = (record.clone(), vec![self.own().0]);
+                let record = record.clone();
+                let from = vec![self.own().0];
                 let hold =
                     StoreCopy { record, from, is_urgent, is_move: false, optional_bytes: None };
                 chosen.push(node);

@@ -65,7 +65,8 @@ impl Inventory {
     /// name and its hash, since a release needs the hash.
     #[net_task::boxed]
     pub async fn missing_names(&self, named: Vec<(BlobHash, String)>) -> Result<Page, String> {
-        let (peers, blobs) = (self.peers()?, named.iter().map(|it| it.0).collect::<Vec<_>>());
+        let peers = self.peers()?;
+        let blobs = named.iter().map(|it| it.0).collect::<Vec<_>>();
         let (found, silent) = known(&peers, &blobs).await;
         let is_missing = |(blob, name): &(BlobHash, String)| {
             found.get(blob).is_none_or(|blob| !blob.names.contains_key(name))
@@ -148,18 +149,21 @@ fn unit(peers: &Peers, blob: Option<&BlobInfo>, nodes: usize) -> Unit {
 }
 
 async fn units(peers: &Peers, blobs: &[BlobHash]) -> Page {
-    let ((found, silent), nodes) = (known(peers, blobs).await, peers.topology().nodes.len());
+    let (found, silent) = known(peers, blobs).await;
+    let nodes = peers.topology().nodes.len();
     let units = blobs.iter().map(|blob| unit(peers, found.get(blob), nodes)).collect();
     Page { units, silent, ..Page::default() }
 }
 
 /// Those of some blobs that a node keeps, and the nodes that do not answer.
 async fn known(peers: &Peers, blobs: &[BlobHash]) -> (BTreeMap<BlobHash, BlobInfo>, Vec<u64>) {
-    let (mut all, mut unanswered) = (BTreeMap::new(), Vec::new());
+    let mut all = BTreeMap::new();
+    let mut unanswered = Vec::new();
     for blobs in blobs.chunks(PAGE) {
         let answers: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &blobs).await;
         let answers = answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
-        let (mut answered, mut records) = (Vec::new(), BTreeMap::new());
+        let mut answered = Vec::new();
+        let mut records = BTreeMap::new();
         for (node, answer) in answers {
             answered.push(NodeId(node));
             // A blob may be asked for twice.

@@ -94,16 +94,18 @@ impl Erasure {
 
     /// Restores a piece from enough sound shards, by their indexes.
     pub(crate) fn decode(self, shards: &BTreeMap<u32, Bytes>) -> Option<Bytes> {
-        let (data, parity) = (self.data as usize, self.parity as usize);
+        let data = self.data as usize;
+        let parity = self.parity as usize;
         let (len, _) = split(shards.values().next()?)?;
         let part = |(index, bytes)| Some((index as usize, split(bytes)?.1));
         let parts = shards.iter().map(|(index, bytes)| part((*index, &bytes[..])));
         let parts: BTreeMap<usize, &[u8]> = parts.collect::<Option<_>>()?;
         let originals = parts.range(..data).map(|(index, part)| (*index, *part));
         let recovery = parts.range(data..).map(|(index, part)| (index - data, *part));
-        let restored = match originals.clone().count() == data {
-            true => Default::default(),
-            false => reed_solomon_simd::decode(data, parity, originals, recovery).ok()?,
+        let restored = if originals.clone().count() == data {
+            Default::default()
+        } else {
+            reed_solomon_simd::decode(data, parity, originals, recovery).ok()?
         };
         let all = (0..data).map(|at| parts.get(&at).copied().or_else(|| Some(restored.get(&at)?)));
         let mut piece = all.collect::<Option<Vec<&[u8]>>>()?.concat();
@@ -139,15 +141,15 @@ impl Shard {
     /// Computes this shard of a piece.
     pub(crate) fn of(self, hash: &BlobHash, piece: &[u8]) -> Result<Bytes, BlobError> {
         self.check()?;
-        let (data, size) = (self.code.data as usize, self.code.part_bytes(piece.len()));
+        let data = self.code.data as usize;
+        let size = self.code.part_bytes(piece.len());
         let mut padded = piece.to_vec();
         padded.resize(data * size, 0);
-        let parity = match (self.index as usize) < data {
-            true => Vec::new(),
-            false => {
-                reed_solomon_simd::encode(data, self.code.parity as usize, padded.chunks(size))
-                    .map_err(|error| BlobError::Storage(error.to_string()))?
-            }
+        let parity = if (self.index as usize) < data {
+            Vec::new()
+        } else {
+            reed_solomon_simd::encode(data, self.code.parity as usize, padded.chunks(size))
+                .map_err(|error| BlobError::Storage(error.to_string()))?
         };
         let mut parts = padded.chunks(size).chain(parity.iter().map(Vec::as_slice));
         let part = parts.nth(self.index as usize).ok_or_else(invalid_code)?;
@@ -197,7 +199,8 @@ mod tests {
 
     #[test]
     fn a_changed_or_swapped_shard_is_noticed() {
-        let (hash, all) = (BlobHash::of(b"abc", false), shards(b"abc"));
+        let hash = BlobHash::of(b"abc", false);
+        let all = shards(b"abc");
         let key = Shard { code: CODE, index: 4 }.key(&hash);
         assert!(is_shard(&key, &all[&4]) && !is_shard(&key, &all[&5]) && !is_shard(&key, b""));
         for at in 0..all[&4].len() {

@@ -108,9 +108,11 @@ impl Attempt<'_> {
     async fn decode(&mut self, code: Erasure) -> Option<Bytes> {
         let coded =
             |holder: &Holder| Some((holder.node, holder.shard.filter(|it| it.code == code)?));
-        let (this, mut shards, mut silent) = (&*self, BTreeMap::new(), Vec::new());
-        let (mut rest, mut asking) =
-            (this.holders.iter().filter_map(coded), FuturesUnordered::new());
+        let this = &*self;
+        let mut shards = BTreeMap::new();
+        let mut silent = Vec::new();
+        let mut rest = this.holders.iter().filter_map(coded);
+        let mut asking = FuturesUnordered::new();
         while shards.len() < code.data as usize {
             while shards.len() + asking.len() < code.data as usize
                 && let Some((node, shard)) = rest.next()
@@ -152,16 +154,18 @@ impl Peers {
     /// Asks the nodes who has a blob. Returns the nodes that do not answer.
     async fn locate(&self, blob: BlobHash, waits_for_all: bool) -> (Vec<Source>, BTreeSet<NodeId>) {
         self.settle().await;
-        let (mut found, mut silent) = (Vec::new(), BTreeSet::new());
+        let mut found = Vec::new();
+        let mut silent = BTreeSet::new();
         let ask = |node| async move {
             (node, self.ask::<_, Option<Holding>>(node, "locate", &blob, ANSWER_TIME).await)
         };
         let mut answers = std::pin::pin!(iter(self.nodes()).map(ask).buffer_unordered(ASKED));
         loop {
-            let next = match waits_for_all || margin(&found).is_none() {
-                true => answers.next().await,
+            let next = if waits_for_all || margin(&found).is_none() {
+                answers.next().await
+            } else {
                 // No reader waits for a silent node if others have the blob.
-                false => timeout(OTHERS_TIME, answers.next()).await.unwrap_or_default(),
+                timeout(OTHERS_TIME, answers.next()).await.unwrap_or_default()
             };
             match next {
                 // The caller has looked for a whole piece on this node.

@@ -152,10 +152,12 @@ impl Blobs {
         part: Part,
         range: Range<u64>,
     ) -> impl Stream<Item = Result<Bytes, BlobError>> + Send + 'static {
-        let (blobs, blob) = (self.clone(), part.hash);
+        let blobs = self.clone();
+        let blob = part.hash;
         let leaves = Leaves::new(self, blob, part, range.clone()).stream();
         let get = move |(at, leaf): (u64, Part)| {
-            let (blobs, range) = (blobs.clone(), range.clone());
+            let blobs = blobs.clone();
+            let range = range.clone();
             async move {
                 let bytes = blobs.leaf(blob, leaf).await?;
                 let end = range.end.min(at + leaf.bytes) - at;

@@ -39,15 +39,17 @@ pub struct SentFolder {
 
 /// Lists what is in a folder, sorted by name.
 fn scan(root: &Path) -> BlobResult<List> {
-    let (mut entries, mut rest) = (Vec::new(), vec![String::new()]);
+    let mut entries = Vec::new();
+    let mut rest = vec![String::new()];
     while let Some(path) = rest.pop() {
         let place = root.join(&path);
         let fail = |error: io::Error| cannot("read", &place, &error);
         // The folder itself may be named by a link.
         let found = if path.is_empty() { place.metadata() } else { place.symlink_metadata() };
         let found = found.map_err(fail)?;
-        let (mut kind, mut target, mode) =
-            (EntryKind::File, String::new(), found.permissions().mode());
+        let mut kind = EntryKind::File;
+        let mut target = String::new();
+        let mode = found.permissions().mode();
         if found.is_symlink() {
             kind = EntryKind::Link;
             target = text(fs::read_link(&place).map_err(fail)?)?;
@@ -194,7 +196,8 @@ impl Sink for Files {
 
 /// Creates the folders of a list, and what is needed to write its files.
 fn prepare(root: &Path, list: &List) -> io::Result<Files> {
-    let (mut all, mut at) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut at = 0;
     for entry in &list.entries {
         let path = root.join(&entry.path);
         match entry.kind {
@@ -253,12 +256,14 @@ impl Blobs {
         let list = scan(path)?;
         let faults: Vec<String> = list.faults().into_iter().map(|(_, fault)| fault).collect();
         if !faults.is_empty() {
-            let (shown, all) = (faults[..faults.len().min(5)].join("; "), faults.len());
+            let shown = faults[..faults.len().min(5)].join("; ");
+            let all = faults.len();
             return Err(BlobError::Invalid(format!("{all} entries cannot be sent: {shown}")));
         }
         let files = list.entries.iter().filter(|entry| entry.kind == EntryKind::File);
         let rest: VecDeque<_> = files.map(|file| (path.join(&file.path), file.bytes)).collect();
-        let (files, bytes) = (rest.len(), rest.iter().map(|(_, bytes)| bytes).sum());
+        let files = rest.len();
+        let bytes = rest.iter().map(|(_, bytes)| bytes).sum();
         self.progress().total.store(bytes, Ordering::Relaxed);
         let upload = async {
             let contents = self.send(Contents { rest, open: None }).await?;

@@ -77,7 +77,8 @@ async fn keep_once(
     }
     let get = Get { blob, piece: blob, is_routed: true, shard: None };
     let root = peers.get(get).await?.ok_or(BlobError::NotFound(blob))?;
-    let (mut bytes, mut is_folder) = (root.len() as u64, false);
+    let mut bytes = root.len() as u64;
+    let mut is_folder = false;
     let is_node = blob.kind_of(&root) == Some(true);
     if is_node {
         let node = Node::decode(root).map_err(|_| BlobError::Malformed(blob))?;
@@ -115,9 +116,10 @@ async fn keep_once(
         spread.await
     };
     // The removal began during the upload, and its handover may have passed this blob.
-    let (held, fault) = match peers.is_leaving() && held.contains(&peers.own()) {
-        true => peers.spread(&record, copied).await,
-        false => (held, fault),
+    let (held, fault) = if peers.is_leaving() && held.contains(&peers.own()) {
+        peers.spread(&record, copied).await
+    } else {
+        (held, fault)
     };
     let need = if replicas > 0 { replicas } else { majority(peers, &record) };
     if need > held.len() {
@@ -258,7 +260,8 @@ pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<L
 /// The same for some nodes.
 pub(crate) async fn list_at(peers: &Peers, nodes: Vec<NodeId>, after: Option<BlobHash>) -> Listed {
     let pages: NodeResults<Vec<Record>> = peers.ask_each(nodes, "records", &after).await;
-    let (mut next, mut silent) = (None::<BlobHash>, Vec::new());
+    let mut next = None::<BlobHash>;
+    let mut silent = Vec::new();
     let mut records = Vec::new();
     for (node, page) in pages {
         let Ok(page) = page else {
@@ -285,7 +288,8 @@ pub(crate) async fn list_at(peers: &Peers, nodes: Vec<NodeId>, after: Option<Blo
 pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> BlobResult<Option<BlobInfo>> {
     peers.settle().await;
     let known: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
-    let (nodes, answers) = (peers.nodes().len(), known.iter().filter(|(_, it)| it.is_ok()).count());
+    let nodes = peers.nodes().len();
+    let answers = known.iter().filter(|(_, it)| it.is_ok()).count();
     let why = known.iter().find_map(|(_, answer)| Some(format!(": {}", answer.as_ref().err()?)));
     let known = known.into_iter().flat_map(|(node, records)| {
         records.into_iter().flatten().flatten().map(move |record| (node, record))
@@ -327,7 +331,8 @@ pub(crate) fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<Bl
                 .collect()
         };
         let shards = nodes.iter().filter_map(|(node, _, shard)| Some((*node, (*shard)?))).collect();
-        let (nodes, damaged) = (with(false), with(true));
+        let nodes = with(false);
+        let damaged = with(true);
         let names = record.names.into_iter().filter(|(_, name)| name.replicas > 0);
         let (names, named_ms) = names
             .map(|(name, state)| ((name.clone(), state.replicas), (name, state.changed_ms)))

@@ -28,7 +28,8 @@ pub(crate) fn fingerprint(numbers: impl IntoIterator<Item = u64>) -> u64 {
 pub(crate) fn context(topology: &Topology) -> u64 {
     fingerprint(topology.nodes.iter().flat_map(|(id, node)| {
         let text = |text: &Option<String>| xxh3_64(text.as_deref().unwrap_or_default().as_bytes());
-        let (zone, machine) = (text(&node.location.zone), text(&node.location.machine));
+        let zone = text(&node.location.zone);
+        let machine = text(&node.location.machine);
         [id.0, zone, machine, node.standing as u64, topology.welcomes(*id, 0).into()]
     }))
 }

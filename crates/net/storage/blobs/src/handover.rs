@@ -99,10 +99,12 @@ impl HandoverTask {
 
     /// Hands over the next page of blobs.
     async fn step(&mut self) -> BlobResult<()> {
-        let (peers, after) = (&*self.peers, self.after);
+        let peers = &*self.peers;
+        let after = self.after;
         let records = peers.store.run(move |store| store.records(after)).await?;
         let kept = || records.iter().filter(|record| record.wanted() > 0);
-        let (blobs, view) = (kept().map(|record| record.hash).collect(), peers.view());
+        let blobs = kept().map(|record| record.hash).collect();
+        let view = peers.view();
         let (found, is_complete) = peers.census(blobs, peers.nodes(), &view).await?;
         if !is_complete && !found.is_empty() {
             return Err(BlobError::Unreachable(
@@ -144,7 +146,8 @@ impl HandoverTask {
 impl Task for HandoverTask {
     async fn reconcile(&mut self) -> Duration {
         let peers = self.peers.clone();
-        let (leavers, now) = (peers.leavers(), peers.handover());
+        let leavers = peers.leavers();
+        let now = peers.handover();
         if lock(&peers.handover).as_ref().map(|(of, _)| of) != leavers.as_ref() {
             *lock(&peers.handover) = leavers.clone().map(|leavers| (leavers, now.clone()));
             (self.after, self.failures) = (None, 0);

@@ -28,9 +28,10 @@ const GROUP_SHIFT: u32 = 16 - crate::limits::PLACEMENT_GROUPS.ilog2();
 impl BlobHash {
     /// The name of a piece.
     pub fn of(bytes: &[u8], is_node: bool) -> Self {
-        match is_node {
-            true => Self(blake3::derive_key(NODE_CONTEXT, bytes)),
-            false => Self(*blake3::hash(bytes).as_bytes()),
+        if is_node {
+            Self(blake3::derive_key(NODE_CONTEXT, bytes))
+        } else {
+            Self(*blake3::hash(bytes).as_bytes())
         }
     }
 
@@ -41,7 +42,9 @@ impl BlobHash {
 
     /// The first and the last name of a placement group.
     pub(crate) fn bounds_of(group: u32) -> (Self, Self) {
-        let (mut first, mut last, start) = ([0; 32], [u8::MAX; 32], (group as u16) << GROUP_SHIFT);
+        let mut first = [0; 32];
+        let mut last = [u8::MAX; 32];
+        let start = (group as u16) << GROUP_SHIFT;
         first[..2].copy_from_slice(&start.to_be_bytes());
         last[..2].copy_from_slice(&(start | ((1 << GROUP_SHIFT) - 1)).to_be_bytes());
         (Self(first), Self(last))
@@ -78,20 +81,20 @@ impl FromStr for BlobHash {
 /// A text in JSON, and 32 bytes elsewhere.
 impl Serialize for BlobHash {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match serializer.is_human_readable() {
-            true => serializer.collect_str(self),
-            false => serializer.serialize_bytes(&self.0),
+        if serializer.is_human_readable() {
+            serializer.collect_str(self)
+        } else {
+            serializer.serialize_bytes(&self.0)
         }
     }
 }
 
 impl<'de> Deserialize<'de> for BlobHash {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match deserializer.is_human_readable() {
-            true => String::deserialize(deserializer)?.parse().map_err(D::Error::custom),
-            false => {
-                Bytes::deserialize(deserializer)?[..].try_into().map(Self).map_err(D::Error::custom)
-            }
+        if deserializer.is_human_readable() {
+            String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+        } else {
+            Bytes::deserialize(deserializer)?[..].try_into().map(Self).map_err(D::Error::custom)
         }
     }
 }

@@ -56,7 +56,8 @@ impl Store {
             let help = "Copies and shards that are missing of the blobs that this node repairs.";
             out.gauge("net_blob_copies_missing", help, missing as f64);
         }
-        let (moves, cache) = (&self.moves, &self.cache);
+        let moves = &self.moves;
+        let cache = &self.cache;
         for (name, help, count) in [
             (
                 "net_blob_moved_bytes_total",

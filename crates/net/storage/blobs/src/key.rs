@@ -122,13 +122,15 @@ fn read(path: &Path) -> io::Result<Zeroizing<[u8; 32]>> {
     let is_exposed = file.metadata()?.permissions().mode() & 0o077 != 0;
     let mut text = Zeroizing::new(Vec::with_capacity(2 * FILE_BYTES as usize));
     file.take(FILE_BYTES).read_to_end(&mut text)?;
-    let (digits, mut secret) = (text.trim_ascii(), Zeroizing::new([0; 32]));
+    let digits = text.trim_ascii();
+    let mut secret = Zeroizing::new([0; 32]);
     if digits.len() != 64 || HEXLOWER_PERMISSIVE.decode_mut(digits, &mut *secret).is_err() {
         return Err(io::Error::other("expected 64 hexadecimal digits. Restore it from a copy"));
     }
-    match is_exposed {
-        true => Err(io::Error::other("other users can read it. Run chmod 600 on it")),
-        false => Ok(secret),
+    if is_exposed {
+        Err(io::Error::other("other users can read it. Run chmod 600 on it"))
+    } else {
+        Ok(secret)
     }
 }
 

@@ -89,8 +89,10 @@ impl Layout {
 pub(crate) fn check_fit(code: Erasure, topology: &Topology) -> Result<(), BlobError> {
     let mut steady = topology.clone();
     steady.nodes.retain(|_, node| node.standing == Standing::Steady);
-    let (total, chosen) = (code.total(), steady.complete(b"", &[], code.total()));
-    let (machines, zones) = (steady.count_machines(&chosen), steady.zones_of(&chosen));
+    let total = code.total();
+    let chosen = steady.complete(b"", &[], code.total());
+    let machines = steady.count_machines(&chosen);
+    let zones = steady.zones_of(&chosen);
     let most = zones.values().max().copied().unwrap_or(0);
     let text = if machines < total {
         format!(
@@ -184,9 +186,11 @@ impl Placed {
     /// The next step towards the layout, with the least risk. `None` if nothing better can be had.
     pub(crate) fn next_change(&self, topology: &Topology) -> Option<Change> {
         margin(&self.sources())?;
-        let (key, useful) = (&self.hash.0[..], self.layout.useful(&self.holders));
+        let key = &self.hash.0[..];
+        let useful = self.layout.useful(&self.holders);
         let useless = self.holders.iter().find(|holder| !useful.contains(holder));
-        let (absent, held) = (self.absent_shards(), nodes(&useful));
+        let absent = self.absent_shards();
+        let held = nodes(&useful);
         if useful.len() < self.layout.needed() {
             if let (Some(holder), Some(shard)) = (useless, absent.last()) {
                 return Some(Change::Convert(holder.node, *shard));
@@ -264,7 +268,8 @@ impl Placed {
 
     /// Whether a move is allowed that the layout does not ask for.
     pub(crate) fn may_move(&self, topology: &Topology, change: Move) -> bool {
-        let (held, bytes) = (self.nodes(), self.bytes_of(self.shard_at(change.from)));
+        let held = self.nodes();
+        let bytes = self.bytes_of(self.shard_at(change.from));
         held.contains(&change.from)
             && held.len() == self.layout.needed()
             && !self.excluded.contains(&change.to)

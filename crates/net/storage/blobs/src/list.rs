@@ -66,7 +66,8 @@ fn stays(link: &Entry, links: &HashMap<&str, &Entry>) -> bool {
     }
     let mut place: Vec<&str> = link.path.split('/').collect();
     place.pop();
-    let (mut rest, mut followed): (Vec<&str>, _) = (link.target.split('/').rev().collect(), 0);
+    let mut rest: Vec<&str> = link.target.split('/').rev().collect();
+    let mut followed = 0;
     while let Some(part) = rest.pop() {
         match part {
             "" | "." => {}

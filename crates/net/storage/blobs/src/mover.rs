@@ -100,7 +100,8 @@ pub(crate) fn untidiness(peers: &Peers, placed: &Placed, topology: &Topology) ->
 
 impl Mover {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        let (coldest, listed) = (VecDeque::new(), Instant::now());
+        let coldest = VecDeque::new();
+        let listed = Instant::now();
         let offered = HashMap::new();
         Self {
             peers,
@@ -155,7 +156,8 @@ impl Mover {
     /// Moves a copy of a hot blob here, from the holder whose clients read it least.
     async fn attract(&mut self) -> BlobResult<bool> {
         let Some(blob) = self.next_hot() else { return Ok(false) };
-        let (peers, own) = (&self.peers, self.peers.own());
+        let peers = &self.peers;
+        let own = self.peers.own();
         if peers.store.run(move |store| store.record(&blob)).await?.is_some_and(|it| it.is_copy()) {
             return Ok(true);
         }
@@ -163,7 +165,8 @@ impl Mover {
         let Some(census) = peers.census(vec![blob], peers.present(), &view).await?.0.pop() else {
             return Ok(true);
         };
-        let (placed, conditions) = (census.placed, peers.reconciler.conditions());
+        let placed = census.placed;
+        let conditions = peers.reconciler.conditions();
         let answers: NodeResults<f64> = peers.ask_each(placed.nodes(), "reads", &blob).await;
         let own_reads = lock(&peers.heat).reads(&blob, unix_ms());
         let colder =
@@ -205,7 +208,8 @@ impl Mover {
         if page.is_empty() {
             return Ok(false);
         }
-        let (peers, mut view) = (&*self.peers, self.peers.view());
+        let peers = &*self.peers;
+        let mut view = self.peers.view();
         let next = |placed: &Placed, topology: &Topology| untidiness(peers, placed, topology);
         let mut found = peers.census(page, peers.present(), &view).await?.0;
         found.retain(|it| {
@@ -251,7 +255,8 @@ impl Mover {
 
     /// Lists the next coldest blobs. If the last list gave no move, the node rests first.
     async fn list_coldest(&mut self, topology: &Topology) -> BlobResult<()> {
-        let (heat, after) = (lock(&self.peers.heat).clone(), self.after);
+        let heat = lock(&self.peers.heat).clone();
+        let after = self.after;
         let found = self.peers.store.run(move |store| store.coldest(&heat, after, COLDEST)).await?;
         self.after = found.last().copied().filter(|_| found.len() == COLDEST);
         self.coldest = found.into_iter().map(|(_, blob)| blob).collect();
@@ -262,7 +267,8 @@ impl Mover {
 
     fn rest_if_done(&mut self, topology: &Topology) {
         if self.coldest.is_empty() && !self.has_moved {
-            let (context, used_bytes) = (context(topology), used_bytes(topology, self.peers.own()));
+            let context = context(topology);
+            let used_bytes = used_bytes(topology, self.peers.own());
             self.rest = Some(Rest { since: Instant::now(), context, used_bytes });
         }
     }
@@ -276,7 +282,8 @@ impl Mover {
             return Ok(false);
         }
         // Other nodes may move blobs to the same targets.
-        let (peers, own) = (self.peers.clone(), self.peers.own());
+        let peers = self.peers.clone();
+        let own = self.peers.own();
         peers.survey().await;
         let mut view = peers.view();
         if !view.topology.is_overloaded(own) {
@@ -288,9 +295,10 @@ impl Mover {
         let page: Vec<BlobHash> = self.coldest.drain(..PAGE.min(self.coldest.len())).collect();
         let mut found = peers.census(page, peers.present(), &view).await?.0;
         found.retain(|it| lock(&peers.heat).reads(&it.placed.hash, unix_ms()) < HOT / CLEAR_GAIN);
-        let (mut found, mut moved_bytes) = (found.into_iter().map(|census| census.placed), 0);
-        let (choose, mut failed) =
-            (|placed: &Placed, topology: &Topology| placed.relief(topology, own), BTreeSet::new());
+        let mut found = found.into_iter().map(|census| census.placed);
+        let mut moved_bytes = 0;
+        let choose = |placed: &Placed, topology: &Topology| placed.relief(topology, own);
+        let mut failed = BTreeSet::new();
         while moved_bytes < MOVE_BYTES_PER_SECOND
             && view.topology.is_overloaded(own)
             && let Some(placed) = found.next()

@@ -128,9 +128,10 @@ impl Peers {
 
     /// Refuses nodes that may not do something.
     pub(crate) fn admit(&self, node: NodeId, needed: Access) -> BlobResult<()> {
-        match node == self.own() || (self.admission)(node) >= needed {
-            true => Ok(()),
-            false => Err(BlobError::Denied(self.own().to_string())),
+        if node == self.own() || (self.admission)(node) >= needed {
+            Ok(())
+        } else {
+            Err(BlobError::Denied(self.own().to_string()))
         }
     }
 
@@ -188,7 +189,8 @@ impl Peers {
     /// Nodes that did not answer lately and may take a copy. Those without a session are left out, since they
     /// would have to be dialled for each blob again.
     pub(crate) fn doubtful(&self) -> Vec<NodeId> {
-        let (conditions, mesh) = (self.reconciler.conditions(), &self.node);
+        let conditions = self.reconciler.conditions();
+        let mesh = &self.node;
         let away = self.nodes().into_iter().filter(|node| self.is_away(*node));
         away.filter(|it| {
             conditions.takes_work(*it) && mesh.has_session(*it) && !mesh.is_silent(*it)
@@ -203,7 +205,8 @@ impl Peers {
         request: &Q,
         time: Duration,
     ) -> BlobResult<A> {
-        let (begun, client) = (Instant::now(), self.node.client(BLOBS).at(peer).deadline(time));
+        let begun = Instant::now();
+        let client = self.node.client(BLOBS).at(peer).deadline(time);
         let answer = self.node.while_alive(peer, client.call::<Q, BlobResult<A>>(method, request));
         let silent = || BlobError::Unreachable(format!("node {peer} does not answer"));
         let answer = answer.await.ok_or_else(silent).and_then(|answer| Ok(answer?));
@@ -329,7 +332,8 @@ mod tests {
         let (first, storage) = start(folder.path(), 1).await;
         let (second, other) = start(folder.path(), 2).await;
         second.connect(&PeerAddr::direct(first.entity_id(), first.local_addr())).await.unwrap();
-        let (peers, peer) = (&storage.peers, second.node_id());
+        let peers = &storage.peers;
+        let peer = second.node_id();
         // Each node hears of the other one at a time of its own.
         for own in [peers, &other.peers] {
             own.node.until(|_| (own.nodes().len() == 2).then_some(())).await;

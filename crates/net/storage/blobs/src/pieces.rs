@@ -140,7 +140,8 @@ impl Pieces {
     pub(crate) fn renew(&self, hash: &BlobHash) -> io::Result<()> {
         let _turn = self.turn(hash);
         let Some(entry) = self.segments.get(&key(PIECE, hash))? else { return Ok(()) };
-        let ((last_ns, state), renewed_ns) = (self.age(hash, &entry)?, unix_ns(SystemTime::now()));
+        let (last_ns, state) = self.age(hash, &entry)?;
+        let renewed_ns = unix_ns(SystemTime::now());
         if renewed_ns.saturating_sub(last_ns) < RENEWAL_NS {
             self.unwritten_ns.store(renewed_ns, Ordering::Relaxed);
         } else {
@@ -166,7 +167,8 @@ impl Pieces {
         if self.get(hash)?.is_some() {
             return Ok(false);
         }
-        let (_turn, key) = (self.turn(hash), key(PIECE, hash));
+        let _turn = self.turn(hash);
+        let key = key(PIECE, hash);
         let old = self.segments.get(&key)?.map(|entry| decode::<PieceMeta>(&entry)).transpose()?;
         let share = old.as_ref().map_or(share, |old| old.share);
         let meta = PieceMeta { stored_ns: unix_ns(SystemTime::now()), share };
@@ -221,9 +223,12 @@ impl Pieces {
         if missing.is_empty() {
             return Ok(());
         }
-        self.for_each(|hash, entry| match missing.contains(&entry.segment) && self.has(&hash)? {
-            true => self.get(&hash).map(drop),
-            false => Ok(()),
+        self.for_each(|hash, entry| {
+            if missing.contains(&entry.segment) && self.has(&hash)? {
+                self.get(&hash).map(drop)
+            } else {
+                Ok(())
+            }
         })
     }
 

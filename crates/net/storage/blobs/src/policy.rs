@@ -80,9 +80,10 @@ impl Policies {
 
     /// A number that differs between different policies; 0 if there have never been any.
     pub(crate) fn digest(&self) -> u64 {
-        match self.0.is_empty() {
-            true => 0,
-            false => xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(self).unwrap_or_default()),
+        if self.0.is_empty() {
+            0
+        } else {
+            xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(self).unwrap_or_default())
         }
     }
 
@@ -146,7 +147,8 @@ impl Policies {
     /// have a policy; the longest prefix counts. Of several names, shards win over the cold tier, and the code
     /// with the most parity over other codes.
     pub(crate) fn of(&self, record: &Record) -> Option<(Tier, u64)> {
-        let (mut tier, mut due_ms) = (None::<&Tier>, 0);
+        let mut tier = None::<&Tier>;
+        let mut due_ms = 0;
         let code = |tier: &Tier| match tier {
             Tier::Shards(code) => Some((code.parity, code.data)),
             Tier::Cold(_) => None,

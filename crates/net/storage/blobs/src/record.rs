@@ -100,7 +100,8 @@ impl Record {
             replicas: state.replicas as u32,
             changed_ms: state.changed_ms,
         };
-        let (names, team) = (self.names.iter().map(stored).collect(), self.team.clone());
+        let names = self.names.iter().map(stored).collect();
+        let team = self.team.clone();
         let cold = self.cold.clone();
         StoredRecord {
             bytes,

@@ -87,7 +87,8 @@ impl Store {
     ) -> BlobResult<Vec<BlobHash>> {
         // Others may send trees whose nodes name each other thousands of times.
         let mut seen = HashSet::new();
-        let (mut missing, mut rest) = (Vec::new(), vec![(record.hash, !record.is_data, 0)]);
+        let mut missing = Vec::new();
+        let mut rest = vec![(record.hash, !record.is_data, 0)];
         while let Some((hash, may_be_node, depth)) = rest.pop() {
             if missing.len() >= MAX_MISSING {
                 break;
@@ -149,7 +150,8 @@ impl Store {
 
     /// Keeps a running collection from removing the pieces of a blob. Returns their bytes, or the missing ones.
     fn pin(&self, record: &Record) -> BlobResult<Result<u64, Vec<BlobHash>>> {
-        let (mut seen, mut bytes) = (HashSet::new(), 0);
+        let mut seen = HashSet::new();
+        let mut bytes = 0;
         let missing = self.walk(record, &mut |hash| {
             if seen.insert(*hash) {
                 bytes +=

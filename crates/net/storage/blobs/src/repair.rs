@@ -122,7 +122,8 @@ struct Look<'p> {
 impl Repair {
     /// Asks the other nodes for the digests that have changed.
     async fn update_digests(&mut self) {
-        let (peers, mut known) = (&self.peers, std::mem::take(&mut self.digests));
+        let peers = &self.peers;
+        let mut known = std::mem::take(&mut self.digests);
         let others = peers.nodes().into_iter().filter(|node| *node != peers.own());
         let others: Vec<_> =
             others.map(|node| (node, known.remove(&node).unwrap_or_default())).collect();
@@ -138,7 +139,8 @@ impl Repair {
 
     /// Finds the groups in which something has changed.
     fn begin<'p>(&mut self, peers: &'p Peers) -> Look<'p> {
-        let (mut view, conditions) = (peers.view(), peers.reconciler.conditions());
+        let mut view = peers.view();
+        let conditions = peers.reconciler.conditions();
         let is_away = |node: &NodeId| *node != peers.own() && !self.digests.contains_key(node);
         for (_, node) in view.topology.nodes.iter_mut().filter(|(id, _)| is_away(id)) {
             node.standing = Standing::Closed;
@@ -169,7 +171,8 @@ impl Repair {
         self.update_digests().await;
         let peers = self.peers.clone();
         let nodes = (peers.nodes(), peers.present());
-        let (mut look, mut page) = (self.begin(&peers), Vec::new());
+        let mut look = self.begin(&peers);
+        let mut page = Vec::new();
         for group in look.due.keys().copied().collect::<Vec<_>>() {
             let mut after = None;
             loop {
@@ -236,14 +239,16 @@ impl Look<'_> {
     /// Repairs this node's copy of a blob. If this node leads the holders, it also has missing copies made, and
     /// tells the mover of other work.
     async fn tend(&mut self, census: Census, is_overdue: bool) -> Verdict {
-        let (Census { damaged, placed, wake_ms, .. }, peers) = (census, self.peers);
+        let Census { damaged, placed, wake_ms, .. } = census;
+        let peers = self.peers;
         if let Some(record) = damaged {
             return Verdict { finding: restore(peers, record).await, ..Verdict::default() };
         }
         if placed.leader() != Some(peers.own()) {
             return Verdict::default();
         }
-        let (nodes, resting) = (self.view.topology.nodes.len(), self.resting);
+        let nodes = self.view.topology.nodes.len();
+        let resting = self.resting;
         let mut missing = placed.missing(nodes);
         let mut next = |placed: &Placed, topology: &Topology| {
             missing = placed.missing(nodes);
@@ -258,8 +263,8 @@ impl Look<'_> {
             // A node that starts again is not replaced, unless the loss of one more disk would lose the blob.
             Finding::Pending
         } else {
-            let (has, needed) =
-                (placed.layout.useful(&placed.holders).len(), placed.layout.needed());
+            let has = placed.layout.useful(&placed.holders).len();
+            let needed = placed.layout.needed();
             let reason = format!("it has {has} of {} copies", needed.min(nodes));
             let work = peers.change(&placed, &mut self.view, false, next);
             peers.act(("copy blob", &reason), placed.hash, work).await

@@ -69,7 +69,8 @@ impl Peers {
         if self.has_members() {
             return Vec::new();
         }
-        let (nodes, roster) = (self.nodes(), lock(&self.roster));
+        let nodes = self.nodes();
+        let roster = lock(&self.roster);
         roster.remembered.keys().map(|id| NodeId(*id)).filter(|id| !nodes.contains(id)).collect()
     }
 
@@ -104,7 +105,8 @@ impl Peers {
     /// Whether all nodes of the last survey had this node's policies. Otherwise they would undo each other's
     /// changes.
     pub(crate) fn agrees_on_policies(&self) -> bool {
-        let (own, roster) = (self.store.policies().digest(), lock(&self.roster));
+        let own = self.store.policies().digest();
+        let roster = lock(&self.roster);
         !roster.usages.is_empty() && roster.usages.values().all(|usage| usage.policies == own)
     }
 

@@ -48,12 +48,14 @@ impl Source for Pieces {
     type Error = BlobError;
 
     async fn step(&self, pass: &mut Pass<Position>) -> BlobResult<bool> {
-        let (store, after) = (&self.0.store, pass.state.position.after);
+        let store = &self.0.store;
+        let after = pass.state.position.after;
         store.segments.key_known().await;
         let page = store.run(move |store| read_page(store, after)).await?;
         let has_more = !page.is_empty();
         for (record, sound_bytes) in page {
-            let (blob, is_kept) = (record.hash, record.wanted() > 0);
+            let blob = record.hash;
+            let is_kept = record.wanted() > 0;
             let is_current = match sound_bytes {
                 Some(bytes) => pass.read(self, bytes).await,
                 None => !is_kept || self.check(record, pass).await?,
@@ -84,7 +86,8 @@ impl Source for Pieces {
 impl Pieces {
     /// Reads a blob, and repairs it. `false` if another pass has taken the place of this one.
     async fn check(&self, record: Record, pass: &mut Pass<Position>) -> BlobResult<bool> {
-        let (store, blob) = (&self.0.store, record.hash);
+        let store = &self.0.store;
+        let blob = record.hash;
         let is_on_server = match &record.cold {
             // A server that does not answer is a fault of the node, and no damage.
             Some(cold) => self.0.is_on_server(&record, cold).await.unwrap_or_else(|error| {

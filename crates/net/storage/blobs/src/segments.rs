@@ -187,8 +187,8 @@ impl Segments {
             let name = lock(&self.names).get(&entry.segment).copied();
             match name.map(|name| self.disk.open(&file_name(entry.segment, name))) {
                 Some(Ok(file)) => {
-                    let (start, end) =
-                        (start(&entry, key), u64::from(entry.offset) + entry.frame_bytes(key));
+                    let start = start(&entry, key);
+                    let end = u64::from(entry.offset) + entry.frame_bytes(key);
                     let mut bytes = vec![0; (end - start) as usize];
                     let read = file.read_at(&mut bytes, start);
                     return Ok(Some((entry, read.ok().map(|()| bytes))));

@@ -127,8 +127,10 @@ impl BlobStorage {
         folder: &Path,
         options: StorageOptions,
     ) -> Result<Self, BlobError> {
-        let (own, place) = (node.node_id(), folder.to_owned());
-        let (settings, reconciler) = (options.clone(), options.reconciler.clone());
+        let own = node.node_id();
+        let place = folder.to_owned();
+        let settings = options.clone();
+        let reconciler = options.reconciler.clone();
         let open = move || {
             Store::open(own, &place, &settings)
                 .map(|store| (Roster::of(store.saved(ROSTER)), store))
@@ -145,7 +147,8 @@ impl BlobStorage {
         let storage = node.service(STORAGE).on(runtime.clone()).server_stream(
             HOLD,
             move |context: CallContext, hold: StoreCopy, steps: RpcSender<BlobResult<Step>>| {
-                let (peers, copied) = (holding.clone(), AtomicU64::new(0));
+                let peers = holding.clone();
+                let copied = AtomicU64::new(0);
                 async move {
                     let work = async {
                         peers.admit(context.peer, Access::Member)?;
@@ -254,7 +257,8 @@ where
 {
     let peers = peers.clone();
     service.unary(method, move |context: CallContext, request: Q| {
-        let (peers, caller) = (peers.clone(), context.peer);
+        let peers = peers.clone();
+        let caller = context.peer;
         // The node's own sweeps would push everything else out of the audit.
         let words = words(&request).filter(|_| caller != peers.own());
         let work =
@@ -273,7 +277,8 @@ where
 fn local(service: Service, peers: &Arc<Peers>) -> Service {
     let putting = peers.clone();
     let service = service.unary("put", move |context: CallContext, put: Put| {
-        let (peers, caller) = (putting.clone(), context.peer);
+        let peers = putting.clone();
+        let caller = context.peer;
         let work = async move {
             peers.admit(caller, Access::Write)?;
             let charge = peers.team_of(caller, put.team).map(Charge::upload);
@@ -415,7 +420,8 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
     service.server_stream(
         "keep",
         move |context: CallContext, request: Keep, steps: RpcSender<BlobResult<Step>>| {
-            let (peers, copied) = (keeping.clone(), AtomicU64::new(0));
+            let peers = keeping.clone();
+            let copied = AtomicU64::new(0);
             async move {
                 let work = async {
                     peers.admit(context.peer, Access::Write)?;

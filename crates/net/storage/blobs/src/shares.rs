@@ -155,7 +155,8 @@ impl Shares {
         more: u64,
         free: impl FnOnce() -> io::Result<u64>,
     ) -> Result<Pending, Refusal> {
-        let (id, mut sums) = (charge.id(), lock_for_disk(&self.sums));
+        let id = charge.id();
+        let mut sums = lock_for_disk(&self.sums);
         let fits = self.fits(&sums, (id, charge.growth), more, free()?);
         fits.inspect_err(|_| self.room.note_refusal())?;
         self.count(&mut sums, id, 0, more);
@@ -179,7 +180,8 @@ impl Shares {
         (hash, bytes): (&BlobHash, &[u8]),
         free: impl FnOnce() -> io::Result<u64>,
     ) -> Result<(), Refusal> {
-        let (id, more) = (charge.id(), on_disk(bytes.len() as u64));
+        let id = charge.id();
+        let more = on_disk(bytes.len() as u64);
         let pending = self.reserve(charge, more, free)?;
         let is_new = pieces.put(hash, bytes, Some(id));
         drop(pending);
@@ -196,7 +198,8 @@ impl Shares {
 
     /// Whether some team has no room for one more piece, or was refused lately.
     pub(crate) fn is_any_full(&self, free_bytes: u64) -> bool {
-        let (sums, piece) = (lock_for_disk(&self.sums), on_disk(MAX_PIECE_BYTES as u64));
+        let sums = lock_for_disk(&self.sums);
+        let piece = on_disk(MAX_PIECE_BYTES as u64);
         let is_full =
             |id: &ShareId| self.fits(&sums, (*id, Growth::New), piece, free_bytes).is_err();
         self.room.has_refused_within(REFUSAL_TIME) || sums.keys().any(is_full)

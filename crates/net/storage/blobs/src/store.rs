@@ -79,7 +79,8 @@ pub(crate) fn unix_ms() -> u64 {
 
 impl Store {
     pub(crate) fn open(own: NodeId, folder: &Path, options: &StorageOptions) -> io::Result<Self> {
-        let (capacity_bytes, room) = (options.capacity_bytes, options.room.clone());
+        let capacity_bytes = options.capacity_bytes;
+        let room = options.room.clone();
         private_folder(folder)?;
         if folder.join("records").read_dir().is_ok_and(|mut files| files.next().is_some()) {
             return Err(io::Error::other(
@@ -165,9 +166,10 @@ impl Store {
     }
 
     fn fault(&self, error: &io::Error) -> BlobError {
-        match is_full(error) {
-            true => BlobError::DiskFull(self.own.to_string()),
-            false => BlobError::Storage(format!("node {}: {error}", self.own)),
+        if is_full(error) {
+            BlobError::DiskFull(self.own.to_string())
+        } else {
+            BlobError::Storage(format!("node {}: {error}", self.own))
         }
     }
 
@@ -202,7 +204,8 @@ impl Store {
     fn refused(&self, charge: &Charge, refusal: Refusal) -> BlobError {
         match refusal {
             Refusal::Share { used_bytes, free_bytes } => {
-                let (team, node) = (charge.team.clone(), self.own.to_string());
+                let team = charge.team.clone();
+                let node = self.own.to_string();
                 BlobError::ShareFull { team, node, used_bytes, free_bytes }
             }
             Refusal::Disk(error) => self.fault(&error),
@@ -271,9 +274,10 @@ impl Store {
     /// Caches a piece that came from another node, unless room is short.
     pub(crate) fn cache_piece(&self, get: Get, bytes: &[u8]) -> BlobResult<()> {
         let (free_bytes, disk_bytes) = self.room()?;
-        match (Usage { free_bytes, disk_bytes, ..Usage::default() }).is_short() {
-            true => Ok(()),
-            false => self.checked(self.cache.put((get.blob, get.piece), bytes, unix_ms())),
+        if (Usage { free_bytes, disk_bytes, ..Usage::default() }).is_short() {
+            Ok(())
+        } else {
+            self.checked(self.cache.put((get.blob, get.piece), bytes, unix_ms()))
         }
     }
 
@@ -364,7 +368,8 @@ impl Store {
         change: impl FnOnce(&mut Policies) -> BlobResult<()>,
     ) -> BlobResult<Policies> {
         let _turn = lock_for_disk(&self.changing_policies);
-        let (before, mut now) = (self.policies(), Policies::clone(&self.policies()));
+        let before = self.policies();
+        let mut now = Policies::clone(&self.policies());
         change(&mut now)?;
         if now != *before {
             self.save(POLICIES, &now)?;
@@ -391,9 +396,10 @@ impl Store {
         let for_teams = self.free_for_teams().map_err(|error| self.fault(&error))?;
         let has_full_share = self.shares.is_any_full(for_teams);
         let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.blob_bytes));
-        let (cache_bytes, policies) = (self.cache.bytes(), self.policies().digest());
-        let (missing_copies, plain_bytes) =
-            (*lock(&self.missing_copies), self.segments.plain_bytes());
+        let cache_bytes = self.cache.bytes();
+        let policies = self.policies().digest();
+        let missing_copies = *lock(&self.missing_copies);
+        let plain_bytes = self.segments.plain_bytes();
         Ok(Usage {
             blobs,
             bytes,

@@ -93,7 +93,8 @@ async fn search(
     for (name, hashes) in unlisted {
         all.extend(hashes.into_iter().take(MAX_SEARCHED - all.len()).map(|hash| (name, hash)));
     }
-    let (blobs, mut lost) = (blobs.for_team(Some(UNKNOWN_TEAM)), Vec::new());
+    let blobs = blobs.for_team(Some(UNKNOWN_TEAM));
+    let mut lost = Vec::new();
     for (name, hash) in all {
         // Most were stored after the list was made.
         if matches!(blobs.info(hash).await, Ok(Some(blob)) if blob.names.contains_key(name)) {

@@ -64,7 +64,8 @@ impl Node {
 
     /// The node as a child, and its bytes.
     pub(crate) fn seal(self) -> (Part, bytes::Bytes) {
-        let (total, bytes) = (self.bytes(), self.to_bytes());
+        let total = self.bytes();
+        let bytes = self.to_bytes();
         (Part { hash: BlobHash::of(&bytes, true), bytes: total, is_node: true }, bytes)
     }
 }
@@ -78,7 +79,8 @@ pub(crate) struct Builder {
 impl Builder {
     /// Adds the next piece. Returns nodes that are complete; they are to be stored.
     pub(crate) fn add(&mut self, child: Part) -> Vec<(Part, bytes::Bytes)> {
-        let (mut next, mut complete) = (child, Vec::new());
+        let mut next = child;
+        let mut complete = Vec::new();
         for level in 0.. {
             if self.levels.len() == level {
                 self.levels.push(Vec::new());
@@ -97,7 +99,8 @@ impl Builder {
 
     /// The root, and the last nodes to be stored. `None` if nothing was added.
     pub(crate) fn finish(self) -> (Option<Part>, Vec<(Part, bytes::Bytes)>) {
-        let (mut rest, mut complete) = (None::<Part>, Vec::new());
+        let mut rest = None::<Part>;
+        let mut complete = Vec::new();
         let top = self.levels.len();
         for (level, mut children) in self.levels.into_iter().enumerate() {
             children.extend(rest.take());
@@ -145,7 +148,8 @@ mod tests {
                 bytes: number as u64 + 1,
                 is_node: false,
             };
-            let (mut builder, mut nodes) = (Builder::default(), HashMap::new());
+            let mut builder = Builder::default();
+            let mut nodes = HashMap::new();
             let mut store = |new: Vec<(Part, bytes::Bytes)>| {
                 nodes.extend(new.into_iter().map(|(child, bytes)| (child.hash, bytes)));
             };

@@ -25,9 +25,12 @@ impl Store {
         }
         let check = || {
             self.checked(self.pieces.note_missing_segments())?;
-            self.for_each_record(|record| match record.is_copy() && !self.is_whole(&record)? {
-                true => self.note_damage(&record.hash),
-                false => Ok(()),
+            self.for_each_record(|record| {
+                if record.is_copy() && !self.is_whole(&record)? {
+                    self.note_damage(&record.hash)
+                } else {
+                    Ok(())
+                }
             })
         };
         check().inspect_err(|_| self.segments.note_loss())

@@ -34,7 +34,8 @@ type Start = (SystemTime, Instant);
 
 impl Uploads {
     pub(crate) fn note(&self, Upload { id, is_over }: Upload) {
-        let (mut all, now) = (lock(&self.0), Instant::now());
+        let mut all = lock(&self.0);
+        let now = Instant::now();
         if all.len() >= MAX_BLOB_UPLOADS {
             all.retain(|_, (_, heard)| heard.elapsed() < SILENCE);
         }
@@ -51,10 +52,9 @@ impl Uploads {
         let ago = |age| now.checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH);
         let mut all = lock(&self.0);
         all.retain(|_, (_, heard)| heard.elapsed() < SILENCE);
-        let held = all.values().map(|((begun, since), _)| match since.elapsed() < LONGEST {
-            true => *begun,
-            false => ago(LONGEST),
-        });
+        let held = all.values().map(
+            |((begun, since), _)| if since.elapsed() < LONGEST { *begun } else { ago(LONGEST) },
+        );
         held.fold(ago(age), SystemTime::min)
     }
 }

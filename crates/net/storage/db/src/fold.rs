@@ -70,7 +70,8 @@ impl<F: Fold> Positioned<F> {
         if event.seq < self.next {
             return Ok(());
         }
-        let (next, follows) = (self.next, event.follows);
+        let next = self.next;
+        let follows = event.follows;
         if follows > next && !F::begins_with(event) {
             return Err(FoldError(format!(
                 "the events from {next} to {} were dropped",
@@ -101,7 +102,8 @@ impl<F: Fold> Positioned<F> {
     pub fn save(&self, log: &str) -> Result<SavedState, SnapshotError> {
         let state = serde_json::to_vec(&(&self.state, &self.skipped))
             .map_err(|error| SnapshotError::State(error.to_string()))?;
-        let (name, version) = (F::NAME.to_owned(), F::VERSION);
+        let name = F::NAME.to_owned();
+        let version = F::VERSION;
         Ok(SavedState { name, version, log: log.to_owned(), next: self.next, state: state.into() })
     }
 

@@ -192,9 +192,10 @@ impl<F: Fold> Folded<F> {
                 LogsError::Lost { name: self.log.name().to_owned(), from: gap.start }.into()
             );
         }
-        match self.shared.read(|place| place.skipped.contains(&token.seq())) {
-            true => Err(DbError::Skipped(token.seq())),
-            false => Ok(()),
+        if self.shared.read(|place| place.skipped.contains(&token.seq())) {
+            Err(DbError::Skipped(token.seq()))
+        } else {
+            Ok(())
         }
     }
 
@@ -259,7 +260,8 @@ async fn save<F: Fold>(
     log: &str,
     file: PathBuf,
 ) -> Result<(), SnapshotError> {
-    let (shared, log) = (shared.clone(), log.to_owned());
+    let shared = shared.clone();
+    let log = log.to_owned();
     let saved = net_task::spawn_blocking(move || {
         let state = shared.read(|place| place.save(&log))?;
         Bundle(vec![state]).write(&file)

@@ -190,7 +190,8 @@ impl Memories {
         tags: &[String],
         source: &str,
     ) -> Result<Write, DbError> {
-        let (content, tags) = (content.to_owned(), Texts(tags.to_vec()));
+        let content = content.to_owned();
+        let tags = Texts(tags.to_vec());
         let new = NewMemory { content, tags, source: source.to_owned() };
         let token = self.0.write(STORED, &new).await?;
         let is_new = |memory: &&Arc<Memory>| memory.seq == token.seq();

@@ -108,7 +108,10 @@ impl<M: Model> Fold for Stored<M> {
             self.0.merge(rows.map_err(|error| FoldError(format!("invalid rows: {error}")))?);
             return Ok(());
         }
-        let (dispatch, origin, seq, time) = (meta.dispatch, meta.origin, event.seq, event.time);
+        let dispatch = meta.dispatch;
+        let origin = meta.origin;
+        let seq = event.seq;
+        let time = event.time;
         self.0.apply(&Change { dispatch, origin, seq, time, body })
     }
 

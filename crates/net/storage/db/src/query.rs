@@ -17,7 +17,8 @@ pub enum Order {
 /// Whether a text has another one in it, in any case of its letters.
 pub(crate) fn contains(text: &str, part: &str) -> bool {
     if part.is_ascii() {
-        let (text, part) = (text.as_bytes(), part.as_bytes());
+        let text = text.as_bytes();
+        let part = part.as_bytes();
         return part.is_empty()
             || text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
     }

@@ -95,7 +95,10 @@ impl SavedState {
             let text = std::str::from_utf8(r.take(bytes)?).map(str::to_owned);
             text.map_err(|_| DecodeError::BadValue("name"))
         };
-        let (name, version, log, next) = (text(r)?, r.u32()?, text(r)?, r.u64()?);
+        let name = text(r)?;
+        let version = r.u32()?;
+        let log = text(r)?;
+        let next = r.u64()?;
         let state_bytes = r.u32()? as usize;
         let state = all.slice_ref(r.take(state_bytes)?);
         let end = r.position();

@@ -109,7 +109,10 @@ impl Model for TaskState {
             CREATED => {
                 let title = change.body::<Created>()?.title;
                 self.last_id += 1;
-                let (id, seq, created_ms, updated_ms) = (self.last_id, change.seq, time, time);
+                let id = self.last_id;
+                let seq = change.seq;
+                let created_ms = time;
+                let updated_ms = time;
                 let task = Task { id, title, done: false, created_ms, updated_ms, seq };
                 self.tasks.insert(id, Arc::new(task));
             }

@@ -96,7 +96,8 @@ fn a_gap_stops_a_fold_unless_an_event_has_all_rows() {
 #[test]
 fn bytes_are_pinned() {
     let tags = Texts(vec!["t".to_owned()]);
-    let (content, source) = ("c".to_owned(), String::new());
+    let content = "c".to_owned();
+    let source = String::new();
     for (body, bytes) in [
         (Created { title: "a".to_owned() }.to_bytes(), &b"\x01a"[..]),
         (Renamed { id: 300, title: "a".to_owned() }.to_bytes(), b"\xac\x02\x01a"),
@@ -127,7 +128,8 @@ fn rows_that_were_split_are_the_same_again() {
     let changes: Vec<_> = (0..50).map(|number| (1, 0, "a".repeat(number))).collect();
     let whole = fold(Positioned::default(), &events(&changes)).state.0;
     let mut first = fold(Positioned::default(), &events(&changes)).state.0;
-    let (mut rest, mut parts) = (first.split(1_000), 1);
+    let mut rest = first.split(1_000);
+    let mut parts = 1;
     while let Some(mut rows) = rest {
         rest = rows.split(1_000);
         first.merge(rows);

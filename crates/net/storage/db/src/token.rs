@@ -64,7 +64,8 @@ impl FromStr for WriteToken {
         if text.len() != 34 || number(0, 2)? != u64::from(VERSION) {
             return Err(TokenError);
         }
-        let (log, seq) = (number(2, 18)?.swap_bytes(), number(18, 34)?.swap_bytes());
+        let log = number(2, 18)?.swap_bytes();
+        let seq = number(18, 34)?.swap_bytes();
         Ok(Self { log: ChannelHash(log), seq })
     }
 }

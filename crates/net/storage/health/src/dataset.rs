@@ -169,7 +169,8 @@ impl Handover {
     /// The sum with the handover of another part of the node.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
-        let (left, bytes) = (self.left + other.left, self.bytes + other.bytes);
+        let left = self.left + other.left;
+        let bytes = self.bytes + other.bytes;
         Self { left, bytes, problem: self.problem.or(other.problem) }
     }
 }

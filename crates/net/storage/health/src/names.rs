@@ -48,7 +48,8 @@ impl Names {
 
     /// A message with names in place of the ids of nodes. Longer numbers, such as hashes, stay.
     pub fn apply(&self, text: &str) -> String {
-        let (mut out, mut rest) = (String::new(), text);
+        let mut out = String::new();
+        let mut rest = text;
         while let Some(start) = rest.find(|c: char| c.is_ascii_alphanumeric()) {
             let (before, word) = rest.split_at(start);
             let end = word.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(word.len());

@@ -159,7 +159,8 @@ impl Survey {
     }
 
     fn judge(&self, unit: &Unit, silent: &[u64]) -> Option<Finding> {
-        let (gone, now) = (&self.question.without, unit.condition(silent));
+        let gone = &self.question.without;
+        let now = unit.condition(silent);
         if gone.is_empty() {
             return (now != Condition::Sound).then_some(Finding::Is(now));
         }

@@ -72,9 +72,10 @@ pub struct Fault {
 pub(crate) fn quoted(name: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || matches!(c, '/' | '-' | '_' | '.');
     let name = visible(name);
-    match !name.is_empty() && name.chars().all(is_plain) {
-        true => name.into_owned(),
-        false => format!("'{}'", name.replace('\'', "'\\''")),
+    if !name.is_empty() && name.chars().all(is_plain) {
+        name.into_owned()
+    } else {
+        format!("'{}'", name.replace('\'', "'\\''"))
     }
 }
 
@@ -95,9 +96,10 @@ impl Fault {
     pub fn summary(&self) -> String {
         let shown = &self.names[..self.names.len().min(SHOWN_NAMES)];
         let more = if self.count > shown.len() as u64 { ", ..." } else { "" };
-        match shown.is_empty() {
-            true => self.text.clone(),
-            false => format!("{} ({}{more})", self.text, shown.join(", ")),
+        if shown.is_empty() {
+            self.text.clone()
+        } else {
+            format!("{} ({}{more})", self.text, shown.join(", "))
         }
     }
 }

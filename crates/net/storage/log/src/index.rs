@@ -69,7 +69,8 @@ impl Index {
 
     /// Drops all entries; the log continues after `last`. The vote and the commit index stay.
     pub(crate) fn restart_after(&mut self, last: Option<EntryId>, head: ChainHash) {
-        let (vote, committed_next) = (self.vote, self.committed_next);
+        let vote = self.vote;
+        let committed_next = self.committed_next;
         *self = Self { vote, committed_next, ..Self::starting_after(last, head) };
     }
 

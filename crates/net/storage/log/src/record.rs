@@ -178,7 +178,8 @@ fn put_id(id: Option<EntryId>, out: &mut Vec<u8>) {
 }
 
 fn get_id(r: &mut Reader<'_>) -> Result<Option<EntryId>, DecodeError> {
-    let (next, term) = (r.u64()?, r.u64()?);
+    let next = r.u64()?;
+    let term = r.u64()?;
     Ok(next.checked_sub(1).map(|index| EntryId { term, index }))
 }
 
@@ -236,7 +237,9 @@ impl SegmentHeader {
             head: r.array()?,
             purged: get_id(&mut r)?,
             vote: {
-                let (term, node, flags) = (r.u64()?, r.u64()?, r.u8()?);
+                let term = r.u64()?;
+                let node = r.u64()?;
+                let flags = r.u8()?;
                 (flags & 1 != 0).then_some(StoredVote { term, node, committed: flags & 2 != 0 })
             },
             committed_next: {

@@ -66,7 +66,8 @@ pub(crate) fn recover_from(
         if let Some(before) = segments.last()
             && before.sequence + 1 != sequence
         {
-            let (sequence, what) = (before.sequence + 1, "segment missing");
+            let sequence = before.sequence + 1;
+            let what = "segment missing";
             return Err(LogError::Corrupt { sequence, offset: 0, what, from });
         }
         let bytes = read_segment(disk, sequence)?;
@@ -91,7 +92,8 @@ pub(crate) fn recover_from(
     }
     let Some(scan) = scan else { return Ok(None) };
     if first == 0 && scan.purged_next < scan.removed_next {
-        let (sequence, what) = (sequences[0], "the segments before this one are missing");
+        let sequence = sequences[0];
+        let what = "the segments before this one are missing";
         return Err(LogError::Corrupt { sequence, offset: 0, what, from: scan.purged_next });
     }
     let Scan { index, end, durable, membership_next, .. } = scan;
@@ -249,7 +251,8 @@ impl Scan {
                     [flag @ (0 | 1)] => *flag == 1,
                     _ => return Err(self.corrupt("a vote is malformed")),
                 };
-                let (term, node) = (header.term, header.index);
+                let term = header.term;
+                let node = header.index;
                 self.index.vote = Some(StoredVote { term, node, committed });
             }
             RecordKind::Truncate => self.truncate(header),
@@ -286,9 +289,10 @@ impl Scan {
             // A purge of these entries, this one or a later one, has removed their segments.
             return;
         }
-        let base = match range.contains(&id.index) {
-            true => self.hashes[(id.index - range.start) as usize],
-            false => head,
+        let base = if range.contains(&id.index) {
+            self.hashes[(id.index - range.start) as usize]
+        } else {
+            head
         };
         let drop = (id.index + 1).saturating_sub(range.start);
         let drop = usize::try_from(drop).unwrap_or(usize::MAX).min(self.hashes.len());

@@ -21,9 +21,10 @@ const STUCK: u64 = 2;
 
 impl Stubborn {
     fn check(&self, name: &str) -> io::Result<()> {
-        match name == file_name(STUCK) && self.is_stuck.load(Ordering::Relaxed) {
-            true => Err(io::Error::other("stuck")),
-            false => Ok(()),
+        if name == file_name(STUCK) && self.is_stuck.load(Ordering::Relaxed) {
+            Err(io::Error::other("stuck"))
+        } else {
+            Ok(())
         }
     }
 }

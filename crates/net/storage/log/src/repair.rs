@@ -95,7 +95,8 @@ pub fn fill(
     entries: &[LogEntry],
 ) -> Result<(), LogError> {
     let site = Site::open(disk, log_id, hole.sequence)?;
-    let (start, room) = (hole.bytes.start, (hole.bytes.end - hole.bytes.start) as usize);
+    let start = hole.bytes.start;
+    let room = (hole.bytes.end - hole.bytes.start) as usize;
     let mut hash = site.scan.index.head;
     let mut records = Vec::with_capacity(room);
     for LogEntry { id, kind, payload } in entries {
@@ -221,9 +222,10 @@ impl Site {
         let mut scan = Scan::new(&header);
         scan.check_length(&header, &bytes)?;
         scan.read_records(&segment, &bytes)?;
-        let next = match sequences(disk)?.contains(&(sequence + 1)) {
-            true => Some(read_header(&read_start(disk, sequence + 1)?, log_id, sequence + 1, 0)?),
-            false => None,
+        let next = if sequences(disk)?.contains(&(sequence + 1)) {
+            Some(read_header(&read_start(disk, sequence + 1)?, log_id, sequence + 1, 0)?)
+        } else {
+            None
         };
         Ok(Self { segment, bytes, scan, next })
     }
@@ -254,7 +256,8 @@ impl Site {
         let Some((at, bit)) = flipped_in_record(self.rest(), self.segment.seed) else {
             return Ok(false);
         };
-        let (at, end) = (self.scan.end as usize + at, self.scan.end + 1);
+        let at = self.scan.end as usize + at;
+        let end = self.scan.end + 1;
         let patch = [self.bytes[at] ^ bit];
         match self.write(disk, at, &patch, end) {
             Ok(()) => Ok(true),
@@ -266,7 +269,8 @@ impl Site {
 
     /// The damaged bytes and the entries that they held.
     fn hole(&self) -> Option<Hole> {
-        let (rest, seed) = (self.rest(), self.segment.seed);
+        let rest = self.rest();
+        let seed = self.segment.seed;
         let next = Search::new(rest, seed).next(RECORD_ALIGN, |rest, _| is_record(rest));
         let end = next.or_else(|| self.next.map(|_| rest.len()))?;
         let from = self.scan.index.next().unwrap_or(0);

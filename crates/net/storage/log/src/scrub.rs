@@ -43,7 +43,8 @@ impl<D> Shared<D> {
             (state.durable_segment(from), state.log_id)
         };
         let Some((segment, end)) = found else { return Ok(None) };
-        let (sequence, mut flipped) = (segment.sequence, None);
+        let sequence = segment.sequence;
+        let mut flipped = None;
         let checked = self.check(&log_id, &segment, end, &mut flipped);
         let mut scrubbed = Scrubbed { next: sequence + 1, bytes: end, soundness: Soundness::Sound };
         let mut state = self.lock();
@@ -95,7 +96,8 @@ impl<D> Shared<D> {
             if scan.end >= end {
                 return Ok(());
             }
-            let (error, start) = (scan.corrupt("a durable record is damaged"), scan.end as usize);
+            let error = scan.corrupt("a durable record is damaged");
+            let start = scan.end as usize;
             let is_new = patched_at.replace(start) != Some(start);
             match flipped_in_record(&bytes[start..], segment.seed).filter(|_| is_new) {
                 Some((at, bit)) => bytes[start + at] ^= bit,

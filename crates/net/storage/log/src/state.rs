@@ -231,7 +231,8 @@ impl<D> State<D> {
         match (is_new, is_unused) {
             (true, _) => state.open_segment(0, 0, 0),
             (false, true) => {
-                let (sequence, previous_end) = (state.active.sequence, state.active.previous_end);
+                let sequence = state.active.sequence;
+                let previous_end = state.active.previous_end;
                 state.open_segment(sequence, previous_end, 0);
             }
             (false, false) => state.roll(0),
@@ -248,9 +249,10 @@ impl<D> State<D> {
 
     fn open_segment(&mut self, sequence: u64, previous_end: u64, record_bytes: usize) {
         let least = self.options.segment_bytes / FRUGAL_SHARE;
-        let nominal = match self.is_frugal {
-            true => least,
-            false => self.next_bytes.min(self.segment_limit / least.max(1) * least).max(least),
+        let nominal = if self.is_frugal {
+            least
+        } else {
+            self.next_bytes.min(self.segment_limit / least.max(1) * least).max(least)
         };
         self.next_bytes = (self.next_bytes * 2).min(self.options.max_segment_bytes);
         let capacity = capacity_for(nominal, record_bytes);
@@ -288,9 +290,10 @@ impl<D> State<D> {
         if self.end + size as u64 > self.active.capacity {
             self.roll(size);
         }
-        let durable_units = match self.durable.sequence == self.active.sequence {
-            true => (self.durable.offset / RECORD_ALIGN as u64) as u32,
-            false => 0,
+        let durable_units = if self.durable.sequence == self.active.sequence {
+            (self.durable.offset / RECORD_ALIGN as u64) as u32
+        } else {
+            0
         };
         let committed_next = self.index.committed_next;
         let header =
@@ -390,9 +393,10 @@ impl<D> State<D> {
     pub(crate) fn durable_segment(&self, from: u64) -> Option<(Arc<Segment>, u64)> {
         let mut segments = self.segments.range(from..).map(|(_, segment)| segment);
         let segment = segments.next().filter(|it| it.sequence <= self.durable.sequence)?;
-        let end = match segment.sequence == self.durable.sequence {
-            true => self.durable.offset,
-            false => segments.next()?.previous_end,
+        let end = if segment.sequence == self.durable.sequence {
+            self.durable.offset
+        } else {
+            segments.next()?.previous_end
         };
         (end > 0).then(|| (segment.clone(), end))
     }

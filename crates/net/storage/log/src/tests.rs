@@ -261,10 +261,11 @@ fn every_damaged_byte_of_durable_records_is_found() {
     drop(filled(&shared, 12));
     let last = shared.list().unwrap().into_iter().filter(|n| n.ends_with(".seg")).max().unwrap();
     for name in shared.list().unwrap() {
-        let end = match name == last {
+        let end = if name == last {
             // The newest segment's last record has no successor that vouches for it.
-            true => 192 + 172usize.next_multiple_of(8) * (12 % 10),
-            false => 192 + 172usize.next_multiple_of(8) * 10,
+            192 + 172usize.next_multiple_of(8) * (12 % 10)
+        } else {
+            192 + 172usize.next_multiple_of(8) * 10
         };
         for at in (0..end).step_by(7) {
             let copy = disk.crash();
@@ -524,7 +525,8 @@ fn a_busy_log_leaves_the_others_of_its_pool_their_turn() {
     let open = |disk: Arc<MemoryDisk>, id| {
         Log::<Either>::open(disk, [id; 16], options(), WriterDrive::Pool(pool.clone())).unwrap()
     };
-    let (busy, quiet) = (open(disk(), 1), open(disk(), 2));
+    let busy = open(disk(), 1);
+    let quiet = open(disk(), 2);
     let cell = Arc::new(std::sync::OnceLock::new());
     assert!(cell.set(busy.clone()).is_ok());
     busy.append([entry(1, 0, 10)], Either::Busy(Busy(cell, 1))).unwrap();

@@ -293,10 +293,8 @@ impl<D> Files<'_, D> {
     fn open(&mut self, segment: &Segment, header: &[u8]) -> Result<(), Stop> {
         let disk = &*self.shared.disk;
         let fits = segment.capacity <= self.shared.options.segment_bytes;
-        let spare = match fits {
-            true => take_spare(disk, segment.capacity).map_err(Stop::of_write)?,
-            false => None,
-        };
+        let spare =
+            if fits { take_spare(disk, segment.capacity).map_err(Stop::of_write)? } else { None };
         let file = match spare {
             Some(file) => file,
             None => disk.create(FRESH_NAME, segment.capacity).map_err(Stop::of_write)?,

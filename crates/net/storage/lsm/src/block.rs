@@ -133,13 +133,11 @@ impl Block {
 
     /// The first row whose key is not below `key`.
     pub(crate) fn lower_bound(&self, key: &[u8]) -> usize {
-        let (mut from, mut to) = (0, self.rows);
+        let mut from = 0;
+        let mut to = self.rows;
         while from < to {
             let middle = from.midpoint(to);
-            match self.key(middle) < key {
-                true => from = middle + 1,
-                false => to = middle,
-            }
+            if self.key(middle) < key { from = middle + 1 } else { to = middle }
         }
         from
     }
@@ -191,7 +189,8 @@ mod tests {
         let mut writer = BlockWriter::default();
         writer.push(b"a", Some(b"one"));
         writer.push(b"b", None);
-        let (len, mut bytes) = (writer.len(), Vec::new());
+        let len = writer.len();
+        let mut bytes = Vec::new();
         writer.finish(place(7, 0), &mut bytes);
         assert_eq!(bytes.len(), len);
         let rows = [&[1, 0, 3, 0, 0, 0][..], b"aone", &[1, 0, 255, 255, 255, 255], b"b"].concat();

@@ -55,7 +55,8 @@ impl View {
         let mut best: Option<Candidate> = None;
         for (run_at, run) in self.0.iter().enumerate().skip(1) {
             for file in &run.files {
-                let (mut seen, mut hidden) = (0, 0);
+                let mut seen = 0;
+                let mut hidden = 0;
                 for (key, bytes) in file.samples(SAMPLES)? {
                     seen += bytes;
                     hidden += if self.is_hidden(run_at, key)? { bytes } else { 0 };

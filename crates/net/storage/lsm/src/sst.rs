@@ -137,7 +137,8 @@ impl SstWriter {
     }
 
     fn end_block(&mut self) -> Result<(), TreeError> {
-        let (offset, start) = (self.offset(), self.buffer.len());
+        let offset = self.offset();
+        let start = self.buffer.len();
         self.block.finish(place(self.number, offset), &mut self.buffer);
         if std::mem::take(&mut self.is_warm)
             && let Ok(block) = self.written_block(start, offset)
@@ -148,10 +149,7 @@ impl SstWriter {
         entry[..8].copy_from_slice(&offset.to_le_bytes());
         entry[8..].copy_from_slice(&((self.buffer.len() - start) as u32).to_le_bytes());
         self.index.push(&self.last_key, Some(&entry));
-        match self.buffer.len() >= WRITE_BYTES {
-            true => self.write(),
-            false => Ok(()),
-        }
+        if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
     }
 
     /// The block that is last in the buffer, from `start` on, and stands at `offset` of the file.
@@ -176,7 +174,8 @@ impl SstWriter {
     pub(crate) fn finish(mut self) -> Result<Arc<Sst>, TreeError> {
         self.end_block()?;
         let number = self.number;
-        let (index_at, start) = (self.offset(), self.buffer.len());
+        let index_at = self.offset();
+        let start = self.buffer.len();
         self.index.finish(place(number, index_at), &mut self.buffer);
         let index = self.written_block(start, index_at);
         let filter_at = self.offset();
@@ -376,10 +375,11 @@ impl Sst {
         let Some((block, is_warm)) = self.block(block_at, is_kept)? else { return Ok(None) };
         let row_at = block.lower_bound(from);
         let position = Position { block, block_at, row_at, is_warm };
-        match row_at < position.block.rows() {
-            true => Ok(Some(position)),
+        if row_at < position.block.rows() {
+            Ok(Some(position))
+        } else {
             // The block's last key is not below `from`, unless the index is wrong.
-            false => Err(self.damaged(self.record.index_at, "the index does not fit its blocks")),
+            Err(self.damaged(self.record.index_at, "the index does not fit its blocks"))
         }
     }
 

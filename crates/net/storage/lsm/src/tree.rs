@@ -86,7 +86,8 @@ impl Tree {
             .collect();
         let manifest = Manifest::read(&*disk)?;
         let mut next_file = numbers.last().map_or(0, |last| last + 1);
-        let (mut runs, mut note) = (Vec::new(), Bytes::new());
+        let mut runs = Vec::new();
+        let mut note = Bytes::new();
         if let Some(manifest) = manifest {
             for run in manifest.runs {
                 let open = |record| Sst::open(&*disk, record, &cache);
@@ -174,9 +175,8 @@ impl Tree {
         let files = self.write(&self.added_bytes, fill)?;
         let bytes = files.iter().map(|file| file.record.bytes).sum();
         let level = level_of(bytes, self.options.level_bytes);
-        Ok(self.commit(Some(note), |_| match files.is_empty() {
-            true => Vec::new(),
-            false => vec![Run { level, files: files.clone() }],
+        Ok(self.commit(Some(note), |_| {
+            if files.is_empty() { Vec::new() } else { vec![Run { level, files: files.clone() }] }
         })?)
     }
 
@@ -291,7 +291,8 @@ impl Tree {
         let runs = view.0.iter().map(record).collect();
         let note = note.unwrap_or(last_note);
         let manifest = Manifest { next_file, note, runs };
-        let (old, new) = (before.numbers(), view.numbers());
+        let old = before.numbers();
+        let new = view.numbers();
         if let Err(error) = manifest.write(&*self.disk) {
             self.remove(new.difference(&old).copied());
             return Err(error);

@@ -97,7 +97,8 @@ impl Backend for Folder {
 
     fn list(&self, folder: &str, limit: usize) -> Result<Vec<Listed>> {
         self.check()?;
-        let (top, mut all) = (self.0.join(folder), Vec::new());
+        let top = self.0.join(folder);
+        let mut all = Vec::new();
         let entries = WalkDir::new(&top).follow_root_links(folder.is_empty()).into_iter();
         for entry in entries.filter_entry(|entry| entry.file_name() != "lost+found") {
             match entry.and_then(|entry| Ok((entry.metadata()?, entry))) {

@@ -126,7 +126,8 @@ impl Objects {
         name: &str,
         work: impl FnOnce(&dyn Backend, &str) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (backend, name) = (self.backend.clone(), name.to_owned());
+        let backend = self.backend.clone();
+        let name = name.to_owned();
         let done = net_task::spawn_blocking(move || work(&*backend, &name)).await;
         done.map_err(|error| ObjectsError::Failed(format!("{self}: {error}")))?
     }
@@ -171,11 +172,13 @@ impl Objects {
 
     /// The same for a destructor. It blocks for a folder, and leaves a server's object to a thread.
     pub fn discard(&self, name: &str) {
-        let (backend, name) = (self.backend.clone(), name.to_owned());
+        let backend = self.backend.clone();
+        let name = name.to_owned();
         let delete = move || drop(backend.delete(&name));
-        match is_s3(&self.location) {
-            true => drop(std::thread::Builder::new().spawn(delete)),
-            false => delete(),
+        if is_s3(&self.location) {
+            let _ = std::thread::Builder::new().spawn(delete);
+        } else {
+            delete()
         }
     }
 }

@@ -119,13 +119,15 @@ impl Server {
         request: impl Fn() -> core::result::Result<Response<Body>, ureq::Error>,
     ) -> Result<Reply> {
         let attempt = || -> core::result::Result<Reply, ureq::Error> {
-            let (response, mut body) = (request()?, Vec::new());
+            let response = request()?;
+            let mut body = Vec::new();
             let status = response.status();
             let limit = if status.is_success() { limit } else { MAX_TEXT_BYTES };
             response.into_body().into_reader().take(limit).read_to_end(&mut body)?;
             Ok((status.as_u16(), body))
         };
-        let (mut backoff, mut reply) = (Backoff::new(PAUSES), attempt());
+        let mut backoff = Backoff::new(PAUSES);
+        let mut reply = attempt();
         for _ in 1..ATTEMPTS {
             if reply.as_ref().is_ok_and(|(status, _)| !matches!(status, 408 | 429 | 500..)) {
                 break;
@@ -163,8 +165,8 @@ impl Backend for Server {
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<()> {
         let key = self.key(name);
-        let (action, what) =
-            (self.bucket.put_object(Some(&self.credentials), &key), self.title("write", &key));
+        let action = self.bucket.put_object(Some(&self.credentials), &key);
+        let what = self.title("write", &key);
         match self.send(&what, MAX_TEXT_BYTES, || {
             self.agent.put(action.sign(SIGNED).as_str()).send(bytes)
         })? {
@@ -175,8 +177,8 @@ impl Backend for Server {
 
     fn get(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>> {
         let key = self.key(name);
-        let (action, what) =
-            (self.bucket.get_object(Some(&self.credentials), &key), self.title("read", &key));
+        let action = self.bucket.get_object(Some(&self.credentials), &key);
+        let what = self.title("read", &key);
         let wanted = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
         let request =
             || self.agent.get(action.sign(SIGNED).as_str()).header("range", &wanted).call();
@@ -192,7 +194,9 @@ impl Backend for Server {
 
     fn list(&self, folder: &str, limit: usize) -> Result<Vec<Listed>> {
         let prefix = if folder.is_empty() { self.key("") } else { self.key(folder) + "/" };
-        let (what, mut all, mut token) = (self.title("list", &prefix), Vec::new(), None::<String>);
+        let what = self.title("list", &prefix);
+        let mut all = Vec::new();
+        let mut token = None::<String>;
         loop {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
             action.with_prefix(prefix.as_str());
@@ -222,8 +226,8 @@ impl Backend for Server {
 
     fn delete(&self, name: &str) -> Result<()> {
         let key = self.key(name);
-        let (action, what) =
-            (self.bucket.delete_object(Some(&self.credentials), &key), self.title("delete", &key));
+        let action = self.bucket.delete_object(Some(&self.credentials), &key);
+        let what = self.title("delete", &key);
         match self.send(&what, MAX_TEXT_BYTES, || {
             self.agent.delete(action.sign(SIGNED).as_str()).call()
         })? {

@@ -65,9 +65,10 @@ impl Guard {
             }
             Intent::Store => Intent::Store,
         };
-        match admission(caller, want) {
-            true => Ok(()),
-            false => Err(LogsError::Denied(format!("the node {caller} may not {want}"))),
+        if admission(caller, want) {
+            Ok(())
+        } else {
+            Err(LogsError::Denied(format!("the node {caller} may not {want}")))
         }
     }
 
@@ -79,9 +80,10 @@ impl Guard {
     /// Checks a caller that changes one replica. No client may, since that would bypass the audit.
     pub(crate) fn check_replica(&self, caller: NodeId) -> LogsResult<()> {
         self.check(caller, Intent::Store)?;
-        match self.admission.is_some() && self.is_client(caller) {
-            true => Err(LogsError::Denied("only members change single replicas".to_owned())),
-            false => Ok(()),
+        if self.admission.is_some() && self.is_client(caller) {
+            Err(LogsError::Denied("only members change single replicas".to_owned()))
+        } else {
+            Ok(())
         }
     }
 

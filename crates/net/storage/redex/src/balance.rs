@@ -85,7 +85,8 @@ impl Balancer {
         let Some(choice) = self.choose(None) else { return interval };
         // In one order for all leaders, so that one of two rivals gets both nodes.
         let Move { from, to } = choice.change;
-        let (mut reserved, mut pause) = (Vec::new(), None);
+        let mut reserved = Vec::new();
+        let mut pause = None;
         for node in [from.min(to), from.max(to)] {
             match self.logs.reserve(node, RESERVATION).await {
                 Ok(true) => reserved.push(node),
@@ -123,9 +124,11 @@ impl Balancer {
 
     /// The best move of the logs that this node leads, or of the one with an id.
     fn choose(&self, only: Option<&str>) -> Option<Choice> {
-        let ((nodes, topology), held) = (self.nodes()?, self.logs.store()?.all());
+        let (nodes, topology) = self.nodes()?;
+        let held = self.logs.store()?.all();
         let decide = |handle: &ReplicaHandle| {
-            let (manifest, weight) = (handle.manifest(), handle.weight());
+            let manifest = handle.manifest();
+            let weight = handle.weight();
             let members = &voters(&manifest);
             let is_movable = only.is_none_or(|id| id == manifest.id)
                 && !self.postponed.contains_key(&manifest.id)
@@ -137,7 +140,8 @@ impl Balancer {
                 return None;
             }
             let reads = &|node| lock(&self.logs.placing).reads(node, &manifest.id);
-            let (key, leader) = (manifest.name.as_bytes(), self.logs.node.node_id());
+            let key = manifest.name.as_bytes();
+            let leader = self.logs.node.node_id();
             let (why, change) =
                 improve(&topology, &Subject { key, members, leader, weight, reads })?;
             Some(Choice { manifest, weight, why, change })
@@ -189,7 +193,8 @@ impl Balancer {
 
     /// Waits for the end of a move, and keeps its nodes reserved.
     async fn watch(&mut self, choice: &Choice) -> Result<(), String> {
-        let (Move { from, to }, begun) = (choice.change, Instant::now());
+        let Move { from, to } = choice.change;
+        let begun = Instant::now();
         let limit = JOIN_TIME + Duration::from_secs(choice.weight / LEAST_BYTES_PER_SECOND);
         let mut renewed = begun;
         loop {

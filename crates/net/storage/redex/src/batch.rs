@@ -86,10 +86,12 @@ impl Head {
     }
 
     fn take(input: &mut Input) -> Result<Self, DecodeError> {
-        let (first, time) = (u64::take(input)?, UnixMillis(u64::take(input)?));
+        let first = u64::take(input)?;
+        let time = UnixMillis(u64::take(input)?);
         let id = input.array()?;
         let count = input.count("events", MAX_LOG_BATCH_EVENTS)? as u64;
-        let (gap, unused) = (u64::take(input)?, u64::take(input)?);
+        let gap = u64::take(input)?;
+        let unused = u64::take(input)?;
         if first.checked_add(count).is_none() || gap > unused || unused > first {
             return Err(DecodeError::BadValue("sequence"));
         }
@@ -122,7 +124,8 @@ mod tests {
 
     #[test]
     fn bytes_are_pinned() {
-        let (time, id) = (UnixMillis(5), [7; 16]);
+        let time = UnixMillis(5);
+        let id = [7; 16];
         let head = Head { first: 300, time, id, count: 2, follows: 297, unused: 4 };
         let events = [Bytes::from_static(b"ab"), Bytes::new()];
         let bytes = head.encode(&events);

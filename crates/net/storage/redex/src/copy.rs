@@ -138,7 +138,8 @@ impl Logs {
         let (Some(registry), Some(store)) = (&self.registry, self.store()) else {
             return Err(LogsError::TooFewNodes { have: 0, need: 1 });
         };
-        let (what, mut patience) = (format!("restore {:?}", old.name), Retry::new(SEARCH_TIME));
+        let what = format!("restore {:?}", old.name);
+        let mut patience = Retry::new(SEARCH_TIME);
         let home = loop {
             match registry.home() {
                 Some(home) => break home,

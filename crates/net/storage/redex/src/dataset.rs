@@ -99,7 +99,8 @@ impl Logs {
             (node, if self.is_present(node) { self.replicas_of(node).await.ok() } else { None })
         };
         let answers: Vec<_> = iter(nodes).map(ask).buffer_unordered(ASKED).collect().await;
-        let (mut seen, mut silent) = (BTreeMap::<String, Vec<Seen>>::new(), Vec::new());
+        let mut seen = BTreeMap::<String, Vec<Seen>>::new();
+        let mut silent = Vec::new();
         for (node, replicas) in answers {
             silent.extend(replicas.is_none().then_some(node.0));
             for replica in replicas.into_iter().flatten() {
@@ -118,7 +119,8 @@ impl Logs {
                 && matches!(&*replica.role, "leader" | "follower" | "candidate")
         };
         let holders = replicas.iter().filter(is_sound).map(|(_, it)| Holder::whole(it.node));
-        let (has, wanted) = (log.members.len(), self.wanted(log));
+        let has = log.members.len();
+        let wanted = self.wanted(log);
         let possible = has + takers.iter().filter(|node| !log.members.contains(&node.0)).count();
         let reachable = self.size_within(possible, wanted);
         (!log.has_ended()).then(|| Unit {
@@ -138,9 +140,11 @@ impl Logs {
 
     /// The logs that this node has yet to hand over, if it is being removed.
     pub fn handover(&self) -> Handover {
-        let (own, held) = (self.node.node_id(), self.store().map(|store| store.all()));
+        let own = self.node.node_id();
+        let held = self.store().map(|store| store.all());
         let left = held.iter().flatten().filter_map(|held| {
-            let (handle, log) = (held.running().ok()?, held.manifest());
+            let handle = held.running().ok()?;
+            let log = held.manifest();
             let is_due = log.members().any(|node| node == own) && self.name_of(&log.id).is_some();
             is_due.then(|| Handover { left: 1, bytes: handle.file_bytes(), problem: None })
         });

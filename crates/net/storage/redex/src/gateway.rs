@@ -13,9 +13,10 @@ use crate::tail::Pages;
 use crate::{Appended, Logs};
 
 pub(crate) async fn append(store: &Store, logs: &Logs, append: Append) -> LogsResult<Appended> {
-    match append.is_routed {
-        true => logs.append(append).await,
-        false => append_here(store, logs, append).await,
+    if append.is_routed {
+        logs.append(append).await
+    } else {
+        append_here(store, logs, append).await
     }
 }
 
@@ -68,9 +69,10 @@ pub(crate) async fn follow(
     mut pages: RpcSender<LogsResult<Page>>,
     check: impl Fn() -> LogsResult<()>,
 ) -> Result<(), RpcFailure> {
-    let source = match follow.is_routed {
-        true => Ok(Source::Elsewhere(Box::new(Pages::new(logs.clone(), follow.clone())))),
-        false => read(store, &follow).await.map(Source::Here),
+    let source = if follow.is_routed {
+        Ok(Source::Elsewhere(Box::new(Pages::new(logs.clone(), follow.clone()))))
+    } else {
+        read(store, &follow).await.map(Source::Here)
     };
     let mut source = match source {
         Ok(source) => source,

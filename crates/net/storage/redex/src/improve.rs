@@ -89,7 +89,8 @@ mod tests {
     fn decide(all: &Topology, members: &[u64], reads: &[u64]) -> Option<(Why, u64, u64)> {
         let members: Vec<NodeId> = members.iter().copied().map(NodeId).collect();
         let reads = &|node: NodeId| reads.get(node.0 as usize).copied().unwrap_or(0);
-        let (leader, weight) = (members[0], LOG_SEGMENT_BYTES);
+        let leader = members[0];
+        let weight = LOG_SEGMENT_BYTES;
         let log = Subject { key: b"x", members: &members, leader, weight, reads };
         improve(all, &log).map(|(why, change)| (why, change.from.0, change.to.0))
     }

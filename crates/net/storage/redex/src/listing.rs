@@ -85,7 +85,8 @@ impl Logs {
             (node, list)
         });
         let lists: Vec<_> = lists.buffer_unordered(ASKED).collect().await;
-        let (mut logs, mut silent) = (BTreeMap::<String, LogSummary>::new(), Vec::new());
+        let mut logs = BTreeMap::<String, LogSummary>::new();
+        let mut silent = Vec::new();
         for (node, list) in lists {
             silent.extend(list.is_err().then_some(node));
             for (log, _) in list.unwrap_or_default() {
@@ -102,7 +103,8 @@ impl Logs {
     }
 
     pub(crate) async fn replicas_of(&self, node: NodeId) -> LogsResult<Vec<Seen>> {
-        let (mut logs, mut after) = (Vec::new(), String::new());
+        let mut logs = Vec::new();
+        let mut after = String::new();
         loop {
             let page: Vec<(LogSummary, ReplicaReport)> =
                 self.ask_replica(node, "list", &after).await?;

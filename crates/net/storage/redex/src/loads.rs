@@ -62,7 +62,8 @@ pub(crate) struct Placing {
 
 impl Placing {
     pub(crate) fn new(interval: Duration) -> Self {
-        let (heat, created) = (Heat::new(MAX_COUNTED_LOGS), Instant::now());
+        let heat = Heat::new(MAX_COUNTED_LOGS);
+        let created = Instant::now();
         let loads = BTreeMap::new();
         Self { interval, loads, reserved: None, heat, created, calm: None, moving: None }
     }
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn a_node_is_reserved_for_one_leader_at_a_time() {
-        let (mut placing, long) = (Placing::new(Duration::ZERO), Duration::MAX);
+        let mut placing = Placing::new(Duration::ZERO);
+        let long = Duration::MAX;
         assert!(placing.reserve(NodeId(1), long) && !placing.reserve(NodeId(2), Duration::ZERO));
         assert!(placing.reserve(NodeId(1), Duration::ZERO) && placing.reserve(NodeId(2), long));
     }

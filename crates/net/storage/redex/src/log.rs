@@ -55,12 +55,14 @@ impl Log {
     }
 
     pub(crate) fn to_append(&self, id: AppendId, events: Vec<Bytes>) -> Append {
-        let (log, log_id) = (self.name.to_string(), self.id.to_string());
+        let log = self.name.to_string();
+        let log_id = self.id.to_string();
         Append { log, log_id, age_ms: 0, id, events, at: None, is_routed: false, is_import: false }
     }
 
     pub(crate) fn to_follow(&self, from: Position, until: Option<u64>) -> Follow {
-        let (log, log_id) = (self.name.to_string(), self.id.to_string());
+        let log = self.name.to_string();
+        let log_id = self.id.to_string();
         Follow { log, log_id, from, until, is_routed: false }
     }
 
@@ -78,9 +80,10 @@ impl Log {
     pub async fn append_batch(&self, events: Vec<Bytes>) -> Result<Appended, LogsError> {
         let send = |events| self.send(events);
         // A system log rejects some events for their contents, which must not fail the events of others.
-        match events.is_empty() || is_system(&self.name) {
-            true => send(events).await,
-            false => self.grouping.append(events, send).await,
+        if events.is_empty() || is_system(&self.name) {
+            send(events).await
+        } else {
+            self.grouping.append(events, send).await
         }
     }
 

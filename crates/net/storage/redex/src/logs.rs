@@ -124,9 +124,12 @@ impl Logs {
         registry: Registry,
         options: &StorageOptions,
     ) -> Self {
-        let (store, registry) = (Some(Arc::downgrade(store)), Some(Arc::new(registry)));
-        let (members, reconciler) = (options.members.clone(), options.reconciler.clone());
-        let (authority, audit) = (options.authority.clone(), options.audit.clone());
+        let store = Some(Arc::downgrade(store));
+        let registry = Some(Arc::new(registry));
+        let members = options.members.clone();
+        let reconciler = options.reconciler.clone();
+        let authority = options.authority.clone();
+        let audit = options.audit.clone();
         let placing = Arc::new(Mutex::new(Placing::new(options.balance_interval)));
         Self { store, registry, members, reconciler, authority, audit, placing, ..Self::new(node) }
     }
@@ -293,8 +296,8 @@ impl Logs {
         let mut patience = Retry::new(SEARCH_TIME);
         loop {
             // While two lists are not merged, the list of this machine counts.
-            let (nodes, machine) =
-                (self.storage_nodes(""), self.node.machine_of(self.node.node_id()));
+            let nodes = self.storage_nodes("");
+            let machine = self.node.machine_of(self.node.node_id());
             let is_near =
                 |node: &&NodeId| machine.is_some() && self.node.machine_of(**node) == machine;
             if let Some(node) = nodes.iter().find(is_near).or(nodes.first()) {

@@ -60,7 +60,8 @@ impl Settings {
             return Err(LogsError::Settings(text));
         }
         if self.replicas > 0 && self.min_in_sync > self.replicas {
-            let (needed, all) = (self.min_in_sync, self.replicas);
+            let needed = self.min_in_sync;
+            let all = self.replicas;
             let text =
                 format!("{needed} replicas in sync are more than the {all} that the log has");
             return Err(LogsError::Settings(text));
@@ -124,7 +125,8 @@ impl Manifest {
     pub(crate) fn check(&self, own: NodeId) -> Result<(), LogsError> {
         self.settings.check()?;
         let members: BTreeSet<u64> = self.members.iter().copied().collect();
-        let (count, next) = (self.members.len(), self.change.as_ref().map(|change| &change.next));
+        let count = self.members.len();
+        let next = self.change.as_ref().map(|change| &change.next);
         let is_new = self.change.is_none();
         let is_right = ChannelName::new(&self.name)?.as_str() == self.name
             && members.len() == count

@@ -157,7 +157,8 @@ impl ListExchange {
 
     /// Asks the nodes whose turn it is. Returns the lists that they follow.
     async fn ask(&mut self) -> Vec<Followed> {
-        let (own, now) = (self.logs.node.node_id(), Instant::now());
+        let own = self.logs.node.node_id();
+        let now = Instant::now();
         let mut nodes = self.logs.all_providers(LIST);
         nodes.retain(|node| *node != own);
         let list = self.registry.home().map(|home| home.id);
@@ -217,8 +218,8 @@ impl ListExchange {
                     .to_owned(),
             );
         }
-        let (own, is_held) =
-            (self.logs.node.node_id(), self.logs.store()?.find(NAMES, &home.id).is_ok());
+        let own = self.logs.node.node_id();
+        let is_held = self.logs.store()?.find(NAMES, &home.id).is_ok();
         let has_list =
             |node: NodeId| if node == own { is_held } else { self.logs.is_present(node) };
         let present =
@@ -231,7 +232,8 @@ impl ListExchange {
             home = Home::of(&list.manifest);
             self.registry.settle(home.clone()).await.ok()?;
         }
-        let (have, all) = (present(&home), home.members.len());
+        let have = present(&home);
+        let all = home.members.len();
         if home.members == [own.0] && !is_held {
             return Some(
                 "the only copy of the list of logs is missing or damaged in this node's data folder, so no log can be \

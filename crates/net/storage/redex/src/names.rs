@@ -232,7 +232,8 @@ mod tests {
     const NOW: UnixMillis = UnixMillis(10);
 
     fn log(name: &str, id: &str) -> Listed {
-        let (name, id) = (name.to_owned(), id.to_owned());
+        let name = name.to_owned();
+        let id = id.to_owned();
         Listed { name, id, members: Vec::new(), epoch: [0; 3], manifest: None, wish: None }
     }
 

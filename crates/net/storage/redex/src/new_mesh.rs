@@ -22,7 +22,8 @@ pub fn mark_new_mesh(secret: &Path) -> io::Result<()> {
 
 /// Whether the mesh of a secret is new.
 pub fn is_new_mesh(secret: &Path) -> bool {
-    let (marked, hash) = (fs::read_to_string(mark(secret)), hash(secret));
+    let marked = fs::read_to_string(mark(secret));
+    let hash = hash(secret);
     matches!((marked, hash), (Ok(marked), Ok(hash)) if marked == hash)
 }
 

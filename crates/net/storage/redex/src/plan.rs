@@ -84,10 +84,12 @@ pub(crate) fn plan(
         let is_final = lost.iter().all(|id| nodes.get(id) == Some(&Presence::Removed));
         return if is_final && size > 0 { Plan::Move(best) } else { Plan::Wait };
     }
-    match best.iter().all(|id| members.contains(id)) {
-        true if is_missing => Plan::Wait,
-        true => Plan::Keep,
-        false => Plan::Move(best),
+    if !best.iter().all(|id| members.contains(id)) {
+        Plan::Move(best)
+    } else if is_missing {
+        Plan::Wait
+    } else {
+        Plan::Keep
     }
 }
 
@@ -147,7 +149,8 @@ mod tests {
     #[test]
     fn a_lost_node_is_replaced_unless_many_are_gone() {
         use Presence::{Gone, Steady};
-        let (lately, long_ago) = (Gone(PATIENCE / 2), Gone(PATIENCE));
+        let lately = Gone(PATIENCE / 2);
+        let long_ago = Gone(PATIENCE);
         let with = |three| [(1, Steady), (2, Steady), (3, three), (4, Steady)];
         assert_eq!(decide(&[1, 2, 3], 3, &with(lately)), Plan::Wait);
         assert_eq!(decide(&[1, 2, 3], 3, &with(long_ago)), moved(&[1, 2, 4]));

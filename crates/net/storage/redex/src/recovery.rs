@@ -149,7 +149,8 @@ impl Storage {
     /// removed. For the last member of a cluster. Returns the names of the logs, each with its result.
     #[net_task::boxed]
     pub async fn continue_alone(&self) -> Vec<(String, Result<(), LogsError>)> {
-        let (logs, mut results) = (self.logs(), Vec::new());
+        let logs = self.logs();
+        let mut results = Vec::new();
         for held in logs.store().map(|store| store.all()).unwrap_or_default() {
             let manifest = held.manifest();
             let is_left = manifest.members().any(|node| node == logs.node.node_id());

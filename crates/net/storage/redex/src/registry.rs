@@ -117,7 +117,8 @@ impl Registry {
     /// The list that the node follows, as it tells other nodes.
     pub(crate) fn followed(&self) -> Option<Followed> {
         let names = self.names();
-        let (logs, merged) = (names.all().count(), names.merged.iter().cloned().collect());
+        let logs = names.all().count();
+        let merged = names.merged.iter().cloned().collect();
         Some(Followed { home: self.home()?, logs, merged })
     }
 
@@ -180,7 +181,8 @@ impl Registry {
 
     /// Writes the file that names the list.
     pub(crate) async fn write(&self, home: &Home) -> LogsResult<()> {
-        let (file, bytes) = (self.file.clone(), encode(home)?);
+        let file = self.file.clone();
+        let bytes = encode(home)?;
         apart(move || {
             let fail = |e| LogsError::Storage(format!("cannot write {}: {e}", file.display()));
             write_whole(&file, &bytes).map_err(fail)
@@ -449,7 +451,8 @@ impl Logs {
             return done.map_err(|error| LogsError::Unreachable(format!("cannot {what}: {error}")));
         }
         let home = registry.found().await?;
-        let (list, data) = (self.list_log(&home), encode(change)?);
+        let list = self.list_log(&home);
+        let data = encode(change)?;
         let seq = list.append(data).await.map_err(|error| Self::undecided(what, &home, &error))?;
         registry.reach(&home.id, seq + 1).await?;
         let is_closed = registry.names().closed.is_some();

@@ -92,7 +92,8 @@ impl Replication {
 
     /// All nodes that store logs, and those that should.
     fn nodes(&mut self, held: &[Arc<Held>], conditions: &Conditions) -> BTreeMap<NodeId, Presence> {
-        let (node, now) = (&self.logs.node, Instant::now());
+        let node = &self.logs.node;
+        let now = Instant::now();
         let steady = self.logs.providers(JOIN);
         let mut nodes: BTreeMap<NodeId, Presence> = BTreeMap::new();
         for id in self.logs.storage_nodes("") {
@@ -125,21 +126,20 @@ impl Replication {
 
     /// Says which machines are gone, for people.
     pub(crate) fn describe(&self) -> Vec<String> {
-        let (now, patience) = (Instant::now(), self.patience);
+        let now = Instant::now();
+        let patience = self.patience;
         let conditions = self.reconciler.conditions();
         let missed = self.gone.iter().filter(|(id, _)| !conditions.is_in_maintenance(**id));
         let gone = missed.map(|(id, since)| (id, now.duration_since(*since)));
         let named =
             gone.filter(|(_, time)| *time >= NAMED_AFTER.min(patience)).map(|(id, time)| {
                 let minutes = time.as_secs() / 60;
-                let next = match time < patience {
-                    true => {
-                        format!("move to other nodes after {} min", patience.as_secs().div_ceil(60))
-                    }
-                    false if conditions.freeze.is_some() => {
-                        "stay there, because the mesh is frozen".to_owned()
-                    }
-                    false => "are moving to other nodes, if there are enough".to_owned(),
+                let next = if time < patience {
+                    format!("move to other nodes after {} min", patience.as_secs().div_ceil(60))
+                } else if conditions.freeze.is_some() {
+                    "stay there, because the mesh is frozen".to_owned()
+                } else {
+                    "are moving to other nodes, if there are enough".to_owned()
                 };
                 format!("the node {id} is gone for {minutes} min. Its replicas of logs {next}")
             });
@@ -221,17 +221,22 @@ impl Replication {
             Presence::Passing => Some(format!("node {} may end soon", NodeId(*id))),
             Presence::Gone(_) | Presence::Steady | Presence::Cordoned => None,
         };
-        let (has, wanted) = (manifest.members.len(), self.logs.wanted(manifest));
-        let grows = || match has < wanted {
-            true => format!("the log has {has} of {wanted} replicas, and there are new nodes"),
-            false => "a user has asked for that".to_owned(),
+        let has = manifest.members.len();
+        let wanted = self.logs.wanted(manifest);
+        let grows = || {
+            if has < wanted {
+                format!("the log has {has} of {wanted} replicas, and there are new nodes")
+            } else {
+                "a user has asked for that".to_owned()
+            }
         };
         manifest.members.iter().find_map(why).unwrap_or_else(grows)
     }
 
     /// Has other nodes take a log that this one leads, if that is due.
     fn replicate(&mut self, held: &[Arc<Held>], conditions: &Conditions) {
-        let (mut nodes, patience) = (self.nodes(held, conditions), self.patience);
+        let mut nodes = self.nodes(held, conditions);
+        let patience = self.patience;
         self.unable.retain(|_, since| since.elapsed() < PUNISHMENT);
         for id in self.unable.keys() {
             nodes.entry(*id).and_modify(|presence| {
@@ -241,13 +246,16 @@ impl Replication {
             });
         }
         let led: Vec<&ReplicaHandle> = held.iter().filter_map(leads).collect();
-        let (topology, logs) = (self.logs.topology(&nodes), self.logs.clone());
+        let topology = self.logs.topology(&nodes);
+        let logs = self.logs.clone();
         let decide = |handle: &ReplicaHandle| {
             let manifest = handle.manifest();
             let all: Vec<NodeId> = manifest.members().collect();
             let (members, joining) = all.split_at(manifest.members.len());
-            let (key, wanted) = (manifest.name.as_bytes(), logs.wanted(&manifest));
-            let (evictions, mut nodes) = (logs.evictions(&manifest), Cow::Borrowed(&nodes));
+            let key = manifest.name.as_bytes();
+            let wanted = logs.wanted(&manifest);
+            let evictions = logs.evictions(&manifest);
+            let mut nodes = Cow::Borrowed(&nodes);
             for eviction in &evictions {
                 nodes.to_mut().insert(NodeId(eviction.node), Presence::Removed);
             }
@@ -331,11 +339,10 @@ impl Replication {
 fn undelivered(store: &Store) -> Vec<(String, String)> {
     let held = store.all();
     let led = held.iter().filter_map(leads).map(|handle| {
-        let why = match handle.is_shared() {
-            true => {
-                "no other replica has taken over. Another node must be there, and have all events"
-            }
-            false => "this node has the only replica",
+        let why = if handle.is_shared() {
+            "no other replica has taken over. Another node must be there, and have all events"
+        } else {
+            "this node has the only replica"
         };
         (format!("log {}", handle.manifest().name), why.to_owned())
     });

@@ -146,7 +146,8 @@ impl Logs {
         wanted: &Inspect,
         nodes: Vec<NodeId>,
     ) -> (Option<Seen>, BTreeSet<String>) {
-        let (mut silent, mut found) = (BTreeSet::new(), None::<Seen>);
+        let mut silent = BTreeSet::new();
+        let mut found = None::<Seen>;
         let inspect = |node: NodeId| async move { (node, self.inspect(node, wanted).await) };
         let mut answers = std::pin::pin!(iter(nodes).map(inspect).buffer_unordered(ASKED));
         loop {
@@ -186,7 +187,8 @@ impl Logs {
             },
             None => self.search_listed(&wanted, id).await?,
         };
-        let (members, leader) = (log.manifest.members().collect(), log.leader.map(NodeId));
+        let members = log.manifest.members().collect();
+        let leader = log.leader.map(NodeId);
         self.note(id, Known { members, leader });
         Ok((log, replica))
     }
@@ -300,10 +302,14 @@ impl Logs {
         id: &str,
         mut request: ToLeader,
     ) -> LogsResult<Appended> {
-        let (started, mut patience) = (Instant::now(), Retry::new(self.patience));
-        let (mut searched, mut named) = (started, None);
+        let started = Instant::now();
+        let mut patience = Retry::new(self.patience);
+        let mut searched = started;
+        let mut named = None;
         loop {
-            let (known, mut last, mut answers) = (self.locate(name, id).await?, None, 0);
+            let known = self.locate(name, id).await?;
+            let mut last = None;
+            let mut answers = 0;
             let told = named.take();
             for member in known.candidates() {
                 if Some(member) != told && !self.is_present(member) {
@@ -350,7 +356,8 @@ impl Logs {
                 known.members.len() == 1 && matches!(last, Some(LogsError::Storage(_)));
             if is_hopeless || !patience.wait().await {
                 self.forget(id);
-                let (all, need) = (known.members.len(), known.members.len() / 2 + 1);
+                let all = known.members.len();
+                let need = known.members.len() / 2 + 1;
                 return Err(match last {
                     _ if answers > 0 && answers < need => LogsError::UnderReplicated {
                         name: name.to_owned(),
@@ -377,12 +384,14 @@ impl Logs {
     pub(crate) async fn append(&self, append: Append) -> LogsResult<Appended> {
         let _turn = self.turns.acquire().await.map_err(|_| LogsError::Stopping)?;
         let Some(gate) = &self.gate else {
-            let (name, id) = (append.log.clone(), append.log_id.clone());
+            let name = append.log.clone();
+            let id = append.log_id.clone();
             let append = ToLeader::Append(Append { is_routed: false, ..append });
             return self.lead(&name, &id, append).await;
         };
         // The node may start again meanwhile; it knows by the id what it has appended already.
-        let (started, mut patience) = (Instant::now(), Retry::new(self.patience));
+        let started = Instant::now();
+        let mut patience = Retry::new(self.patience);
         let mut append = Append { is_routed: true, ..append };
         loop {
             append.age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);

@@ -183,7 +183,8 @@ impl Storage {
 
     /// The same for later, while the node stores logs.
     pub fn health(&self) -> impl Fn() -> Vec<String> + Send + Sync + 'static {
-        let (store, logs) = (Arc::downgrade(&self.store), self.logs.clone());
+        let store = Arc::downgrade(&self.store);
+        let logs = self.logs.clone();
         move || store.upgrade().map(|store| faults(&store, &logs)).unwrap_or_default()
     }
 
@@ -232,7 +233,8 @@ fn faults(store: &Store, logs: &Logs) -> Vec<String> {
 /// Says which replicas have no name, and which names have no replica.
 fn name_faults(store: &Store, registry: &Registry) -> Vec<String> {
     let held = store.all();
-    let (mismatch, names) = (lock(&registry.mismatch), registry.names());
+    let mismatch = lock(&registry.mismatch);
+    let names = registry.names();
     let lacks_name = |log: &Arc<Manifest>| {
         let is_unlisted = mismatch.unlisted.iter().any(|it| it.id == log.id);
         log.name != NAMES

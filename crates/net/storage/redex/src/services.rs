@@ -110,22 +110,21 @@ where
 
 /// What a node does for those that use logs, with the whole mesh.
 fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
-    let append = |guard: &Guard, caller, append: &Append| match append.is_routed {
-        // Imports choose their times, and pass the shares of teams.
-        true if append.is_import => {
+    let append = |guard: &Guard, caller, append: &Append| {
+        if !append.is_routed {
+            guard.check_replica(caller)
+        } else if append.is_import {
+            // Imports choose their times, and pass the shares of teams.
             guard.check(caller, Intent::Store)?;
             guard.logs.check_client("append to", &append.log_id)
-        }
-        // Readers ask for the end of a log without events.
-        true if append.events.is_empty() => {
+        } else if append.events.is_empty() {
+            // Readers ask for the end of a log without events.
             let may_read = guard.check_id(caller, &append.log_id, Use::Read);
             may_read.or_else(|_| guard.check_id(caller, &append.log_id, Use::Append))
-        }
-        true => {
+        } else {
             guard.check_id(caller, &append.log_id, Use::Append)?;
             guard.logs.check_client("append to", &append.log_id)
         }
-        false => guard.check_replica(caller),
     };
     let service =
         on(service, parts, "append", append, async |parts, caller, mut append: Append| {
@@ -184,7 +183,8 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     let recover =
         |guard: &Guard, caller, it: &Recover| guard.check_log(caller, &it.log, Use::Remove);
     let service = on(service, parts, "recover", recover, async |parts, caller, it: Recover| {
-        let (logs, from) = (parts.logs(), NodeId(it.from));
+        let logs = parts.logs();
+        let from = NodeId(it.from);
         let words = (["recover", "recovered"], &*it.log, format!(" from {from}"));
         logs.audited(caller, words, logs.recover(&it.log, from)).await
     });
@@ -192,11 +192,15 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     service.server_stream("follow", move |context: CallContext, follow: Follow, mut pages| {
         let parts = following.clone();
         async move {
-            let (is_routed, id) = (follow.is_routed, follow.log_id.clone());
+            let is_routed = follow.is_routed;
+            let id = follow.log_id.clone();
             // A reader may lose its right while it reads.
-            let check = || match is_routed {
-                true => parts.guard.check_id(context.peer, &id, Use::Read),
-                false => parts.guard.check(context.peer, Intent::Store),
+            let check = || {
+                if is_routed {
+                    parts.guard.check_id(context.peer, &id, Use::Read)
+                } else {
+                    parts.guard.check(context.peer, Intent::Store)
+                }
             };
             match check() {
                 Ok(()) => gateway::follow(&parts.store, parts.logs(), follow, pages, check).await,

@@ -219,9 +219,10 @@ impl Pages {
         if has_moved || self.attempts.is_multiple_of(ATTEMPTS_PER_SEARCH) {
             self.logs.forget(log_id);
         }
-        let error = match has_moved {
-            true => self.logs.locate(log, log_id).await.err().unwrap_or_else(|| away(log)),
-            false => error,
+        let error = if has_moved {
+            self.logs.locate(log, log_id).await.err().unwrap_or_else(|| away(log))
+        } else {
+            error
         };
         if !error.is_passing() || is_over {
             self.logs.forget(log_id);

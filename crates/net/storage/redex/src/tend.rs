@@ -63,8 +63,10 @@ impl Task for Maintainer {
 
 impl Maintainer {
     pub(crate) fn new(logs: Logs, options: &StorageOptions) -> Self {
-        let (replication, now) = (Replication::new(logs.clone(), options), Instant::now());
-        let (comparison, merged) = (Comparison::new(), BTreeSet::new());
+        let replication = Replication::new(logs.clone(), options);
+        let now = Instant::now();
+        let comparison = Comparison::new();
+        let merged = BTreeSet::new();
         Self { logs, replication, comparison, merged, tell_at: now, search_at: now }
     }
 

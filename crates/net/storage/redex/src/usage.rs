@@ -76,9 +76,10 @@ impl Logs {
         }
         nodes.retain(|node| !self.has_removed(*node));
         let ask = |node: NodeId| async move {
-            let answer = match self.is_present(node) {
-                true => self.ask_replica(node, method, &()).await,
-                false => Err(LogsError::Unreachable(format!("node {node} does not answer"))),
+            let answer = if self.is_present(node) {
+                self.ask_replica(node, method, &()).await
+            } else {
+                Err(LogsError::Unreachable(format!("node {node} does not answer")))
             };
             (node.0, answer)
         };

@@ -36,9 +36,10 @@ impl Logs {
     /// Replicas of a log on so many nodes. An even number keeps working no longer than the odd one below it.
     /// But each event is on one more disk, which a cluster needs for its promise.
     pub(crate) fn size_within(&self, nodes: usize, wanted: usize) -> usize {
-        match nodes >= wanted || self.has_promise() {
-            true => nodes.min(wanted),
-            false => nodes.saturating_sub(1) | 1,
+        if nodes >= wanted || self.has_promise() {
+            nodes.min(wanted)
+        } else {
+            nodes.saturating_sub(1) | 1
         }
     }
 
@@ -197,15 +198,17 @@ impl Logs {
         let unlisted =
             || LogsError::Settings(format!("cannot {what}: it is not in the list of logs"));
         let listed = registry.names().by_id(&log.id).cloned().ok_or_else(unlisted)?;
-        let (mut nodes, conditions) = (self.providers(JOIN), self.reconciler.conditions());
+        let mut nodes = self.providers(JOIN);
+        let conditions = self.reconciler.conditions();
         nodes.retain(|node| conditions.takes_work(*node) && !self.node.is_silent(*node));
         let last = listed.wish.clone().unwrap_or_default();
         let wish = Some(Wish { version: last.version + 1, ..decide(log, last, &nodes)? });
         self.decide(registry, &what, &Change::Moved(Listed { wish: wish.clone(), ..listed }))
             .await?;
-        match self.wish(&log.id) == wish {
-            true => Ok(()),
-            false => Err(LogsError::Settings(format!("cannot {what}: another change came first"))),
+        if self.wish(&log.id) == wish {
+            Ok(())
+        } else {
+            Err(LogsError::Settings(format!("cannot {what}: another change came first")))
         }
     }
 }

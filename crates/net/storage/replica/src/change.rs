@@ -178,7 +178,8 @@ impl Replica {
         }
         // This log may have what the one that was chosen lacks.
         self.has_diverged |= is_forced && store.last().is_some();
-        let (own, next) = (self.config.own, after(store.last()));
+        let own = self.config.own;
+        let next = after(store.last());
         let all: Vec<NodeId> = self.config.members.all().filter(|id| *id != own).collect();
         if let Some(others) = self.others() {
             others.retain(|id, _| all.contains(id));
@@ -194,13 +195,15 @@ impl Replica {
     }
 
     fn tell_epoch(&mut self, to: NodeId) {
-        let (term, epoch) = (self.term, self.config.members.epoch);
+        let term = self.term;
+        let epoch = self.config.members.epoch;
         self.send(to, Message::HasMembers { term, epoch, is_late: self.is_late() });
     }
 
     /// Tells those who the members are that have not said that they know.
     pub(crate) fn tell_members(&mut self) {
-        let (term, members) = (self.term, self.config.members.clone());
+        let term = self.term;
+        let members = self.config.members.clone();
         let others = self.others().into_iter().flatten();
         let lacking: Vec<NodeId> =
             others.filter(|(_, member)| member.epoch < members.epoch).map(|(id, _)| *id).collect();

@@ -36,9 +36,10 @@ impl Replica {
 
     fn ask_votes(&mut self, term: u64, last: Option<EntryId>, is_trial: bool, is_handover: bool) {
         let epoch = self.config.members.epoch;
-        self.broadcast(&match epoch == Epoch::default() {
-            true => Message::AskVote { term, last, is_trial, is_handover },
-            false => Message::AskVoteIn { term, last, is_trial, is_handover, epoch },
+        self.broadcast(&if epoch == Epoch::default() {
+            Message::AskVote { term, last, is_trial, is_handover }
+        } else {
+            Message::AskVoteIn { term, last, is_trial, is_handover, epoch }
         });
     }
 
@@ -170,9 +171,6 @@ impl Replica {
         if !self.config.members.is_quorum(|id| votes.contains(&id)) {
             return;
         }
-        match of_trial {
-            true => self.campaign(now, false, store),
-            false => self.lead(now, store),
-        }
+        if of_trial { self.campaign(now, false, store) } else { self.lead(now, store) }
     }
 }

@@ -132,7 +132,8 @@ impl Replica {
     pub(crate) fn tell_stored(&mut self) {
         if let Some(leader) = self.leader {
             let matched = self.verified.min(self.stored);
-            let (term, question) = (self.term, self.question);
+            let term = self.term;
+            let question = self.question;
             let is_late = self.is_late();
             self.send(leader, Message::Stored { term, matched, question, is_late });
         }

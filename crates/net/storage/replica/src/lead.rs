@@ -148,8 +148,12 @@ impl Replica {
 
     /// Sends what others lack. To be called after each turn.
     pub fn flush(&mut self, store: &impl Store) {
-        let (end, purged, committed) = (after(store.last()), store.purged(), self.committed);
-        let (mut reads, mut skips, mut signs) = (Vec::new(), Vec::new(), Vec::new());
+        let end = after(store.last());
+        let purged = store.purged();
+        let committed = self.committed;
+        let mut reads = Vec::new();
+        let mut skips = Vec::new();
+        let mut signs = Vec::new();
         for (id, member) in self.others().into_iter().flatten() {
             let most = if member.is_probed { 1 } else { MAX_REPLICATION_UNDER_WAY };
             let is_busy = member.is_reading || member.under_way >= most;
@@ -191,7 +195,9 @@ impl Replica {
         entries: Vec<LogEntry>,
         store: &impl Store,
     ) {
-        let (term, committed, trimmed) = (self.term, self.committed, after(store.purged()));
+        let term = self.term;
+        let committed = self.committed;
+        let trimmed = after(store.purged());
         let previous = match from.checked_sub(1) {
             None => None,
             Some(index) => match store.term(index) {

@@ -143,7 +143,8 @@ mod tests {
         let entry = LogEntry { id, kind: RecordKind::Command, payload };
         let ask = Message::AskVote { term: 3, last: Some(id), is_trial: true, is_handover: false };
         let epoch = Epoch { generation: 1, term: 2, version: 3 };
-        let (voters, next) = (vec![NodeId(5), NodeId(6)], vec![NodeId(7)]);
+        let voters = vec![NodeId(5), NodeId(6)];
+        let next = vec![NodeId(7)];
         let members = Members { epoch, stage: Stage::Joint, voters, next };
         let vote = Message::Vote { term: 3, known: 4, is_trial: false, is_granted: true };
         let append = Message::Append {

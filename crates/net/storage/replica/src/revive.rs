@@ -40,7 +40,9 @@ impl Replica {
 
     /// Says what this member has, and asks all others the same.
     pub(crate) fn report(&mut self, store: &impl Store) {
-        let (term, last, is_late) = (self.term, store.last(), self.is_late());
+        let term = self.term;
+        let last = store.last();
+        let is_late = self.is_late();
         self.broadcast(&Message::Report { term, last, is_late, asks: true });
     }
 
@@ -57,7 +59,9 @@ impl Replica {
         if !matches!(self.standing, RoleState::Leader(_)) && self.leader.is_none() {
             self.reports.insert(from, report);
             if asks {
-                let (term, last, is_late) = (self.term, store.last(), self.is_late());
+                let term = self.term;
+                let last = store.last();
+                let is_late = self.is_late();
                 self.send(from, Message::Report { term, last, is_late, asks: false });
             }
         }

@@ -69,7 +69,8 @@ impl<P: Default> State<P> {
     }
 
     fn begin(&mut self, is_urgent: bool) {
-        let (pass, ended_ms) = (self.status.pass.saturating_add(1), self.status.ended_ms);
+        let pass = self.status.pass.saturating_add(1);
+        let ended_ms = self.status.ended_ms;
         let status = ScrubStatus { pass, is_running: true, ended_ms, ..ScrubStatus::default() };
         *self = Self { status, is_urgent, ..Self::new(self.since_ms) };
     }

@@ -40,7 +40,9 @@ impl fmt::Display for Report {
         let seconds = self.time.as_secs_f64().max(1e-9);
         let mbit = self.bytes.map(|bytes| bytes as f64 * 8e-6 / seconds);
         writeln!(f, "{:.1} Mbit/s there, {:.1} Mbit/s back in {seconds:.1} s", mbit[0], mbit[1])?;
-        let (sent, lost, full) = (c.sent, c.lost, c.queue_full);
+        let sent = c.sent;
+        let lost = c.lost;
+        let full = c.queue_full;
         writeln!(f, "{sent} packets, {lost} lost by chance, {full} for want of room")?;
         let share = self.processor.as_secs_f64() / seconds * 100.0;
         write!(f, "{share:.1} % of a processor")
@@ -72,7 +74,8 @@ pub(crate) fn carry(
         network.set_link(addrs[from], addrs[1 - from], config);
         network.bind(addrs[from]);
     }
-    let (started, mut bytes) = (clock(ClockId::Monotonic), [0; 2]);
+    let started = clock(ClockId::Monotonic);
+    let mut bytes = [0; 2];
     let mut packet = vec![0; 65_536];
     while !is_over.load(Ordering::Relaxed) {
         let now = clock(ClockId::Monotonic);

@@ -91,7 +91,8 @@ fn run(arguments: &Arguments) -> std::io::Result<()> {
     let sides =
         [('a', 1), ('b', 2)].map(|(side, host)| (format!("{}-{side}", arguments.name), host));
     let [a, b] = sides.map(|(name, host)| namespace::with_device(&name, host, arguments.mtu));
-    let (a, b) = (a?, b?);
+    let a = a?;
+    let b = b?;
     println!("{} 10.77.0.1 fd77::1 and {} 10.77.0.2 fd77::2 are joined", a.name, b.name);
     let is_over = Arc::new(AtomicBool::new(false));
     std::thread::spawn({

@@ -214,7 +214,8 @@ impl Disk {
         let mut state = lock(&self.0);
         let Some(&file) = state.names.get(name) else { return false };
         let Some(contents) = state.files.get_mut(&file) else { return false };
-        let (byte, mask) = ((bit / 8) as usize, 1 << (bit % 8));
+        let byte = (bit / 8) as usize;
+        let mask = 1 << (bit % 8);
         let flip = |bytes: &mut Vec<u8>| bytes.get_mut(byte).map(|byte| *byte ^= mask).is_some();
         flip(&mut contents.durable) | flip(&mut contents.live)
     }

@@ -40,7 +40,8 @@ impl Origin {
         } else {
             format!("--test {}", self.binary)
         };
-        let (package, test) = (self.package, self.test());
+        let package = self.package;
+        let test = self.test();
         format!("{SEED_VARIABLE}={seed} cargo test -p {package} {target} {test} -- --exact")
     }
 

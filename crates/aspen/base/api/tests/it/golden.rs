@@ -23,7 +23,8 @@ fn requests_and_replies_are_pinned() {
     let found: Vec<_> = samples
         .iter()
         .map(|sample| {
-            let (request, reply) = (hex(&sample.request), hex(&sample.reply));
+            let request = hex(&sample.request);
+            let reply = hex(&sample.reply);
             format!("{} {} {request} > {reply}", sample.number, sample.name)
         })
         .collect();
@@ -75,8 +76,10 @@ fn fields_of_later_versions_stand_at_the_end_and_may_be_missing() {
     let asks_for_more = ReadChanges { should_include_previous: true, ..waits };
     assert_eq!(asks_for_more.to_bytes(), [&old[..], &[0xac, 2, 1]].concat());
     assert_eq!(ReadChanges::from_bytes(asks_for_more.to_bytes()), Ok(asks_for_more));
-    let (state, since) = (ClusterStateResult { nodes: Vec::new(), level: Level(1) }, Revision(3));
-    let (told_by, machines) = (MemberId(1), Vec::new());
+    let state = ClusterStateResult { nodes: Vec::new(), level: Level(1) };
+    let since = Revision(3);
+    let told_by = MemberId(1);
+    let machines = Vec::new();
     let members = MembersResult { state, since, told_by, age_ms: 0, is_removed: false, machines };
     let machines = vec![Machine { node_id: MemberId(3), name: "db-1".into() }];
     let named = MembersResult { machines, ..members.clone() };
@@ -103,7 +106,8 @@ fn the_frame_of_a_request_is_pinned() {
     ]
     .concat();
     assert_eq!(frame, expected);
-    let (number, body) = (Ping::NUMBER, Bytes::new());
+    let number = Ping::NUMBER;
+    let body = Bytes::new();
     let read = RequestFrame {
         request_id,
         is_passed_on: false,

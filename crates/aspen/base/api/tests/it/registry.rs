@@ -150,9 +150,10 @@ impl Guard for Gate {
     }
 
     fn admit(&self, kind: Kind) -> Result<(), ApiError> {
-        match kind.is_for_leader() && !self.is_leader {
-            true => Err(ApiError::not_leader(None)),
-            false => Ok(()),
+        if kind.is_for_leader() && !self.is_leader {
+            Err(ApiError::not_leader(None))
+        } else {
+            Ok(())
         }
     }
 
@@ -324,18 +325,23 @@ impl Guard for Revoker {
         kind: Kind,
         needs: &dyn Fn() -> Needs<'r>,
     ) -> Result<(Caller, Option<Confirmation>), ApiError> {
-        let confirmed = match self.is_revoked.load(Ordering::Relaxed) {
-            true => Err(ApiError::new(ErrorCode::Unauthorized, "revoked")),
-            false => Ok(()),
+        let confirmed = if self.is_revoked.load(Ordering::Relaxed) {
+            Err(ApiError::new(ErrorCode::Unauthorized, "revoked"))
+        } else {
+            Ok(())
         };
         Ok((open_gate().authorize(origin, frame, kind, needs)?.0, Some(Box::pin(ready(confirmed)))))
     }
 
     fn token_change(&self, _: Origin, _: &RequestFrame) -> BoxFuture<'static, ()> {
-        let (is_revoked, tells) = (self.is_revoked.clone(), self.tells);
-        Box::pin(std::future::poll_fn(move |_| match tells && is_revoked.load(Ordering::Relaxed) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        let is_revoked = self.is_revoked.clone();
+        let tells = self.tells;
+        Box::pin(std::future::poll_fn(move |_| {
+            if tells && is_revoked.load(Ordering::Relaxed) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         }))
     }
 

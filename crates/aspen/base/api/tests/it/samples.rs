@@ -59,7 +59,8 @@ impl Sample {
 
     /// The request's frame, without id and token.
     pub(crate) fn frame(&self) -> Bytes {
-        let (number, body) = (self.number, self.request.clone());
+        let number = self.number;
+        let body = self.request.clone();
         RequestFrame {
             request_id: RequestId::NONE,
             is_passed_on: false,
@@ -170,7 +171,8 @@ fn node_samples() -> Vec<Sample> {
 }
 
 fn member_samples() -> Vec<Sample> {
-    let (node_id, addr) = (MemberId(3), addr());
+    let node_id = MemberId(3);
+    let addr = addr();
     let promote =
         PromoteLearner { learner_id: node_id, replace_node: Some(MemberId(2)), is_force: true };
     let ticket = TicketResult { ticket: SecretText::new("aspenx".into()) };
@@ -244,7 +246,9 @@ fn transaction() -> Transact {
         WriteOperation::Delete { key: key() },
     ];
     let target = |target| Compare { key: key(), relation: Relation::Less, target };
-    let (amount, is_subtraction, range) = (300, true, NumberRange::Signed);
+    let amount = 300;
+    let is_subtraction = true;
+    let range = NumberRange::Signed;
     Transact {
         compares: vec![
             target(CompareTarget::ModRevision { revision: Revision(4) }),
@@ -270,7 +274,8 @@ fn transaction() -> Transact {
 
 fn store_samples() -> Vec<Sample> {
     let revision = Revision(300);
-    let (consistency, at) = (Consistency::Stale, Some(revision));
+    let consistency = Consistency::Stale;
+    let at = Some(revision);
     let scan = ScanKeys {
         range: range(),
         order: Order::Descending,

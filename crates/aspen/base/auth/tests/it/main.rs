@@ -28,7 +28,8 @@ fn a_role_covers_lower_roles_in_one_repository_or_in_a_team() {
 
 #[test]
 fn a_holder_cannot_delegate_the_name_of_another_person() {
-    let (root, alice) = (EntityKeypair::from_seed([1; 32]), EntityKeypair::from_seed([2; 32]));
+    let root = EntityKeypair::from_seed([1; 32]);
+    let alice = EntityKeypair::from_seed([2; 32]);
     let claims =
         |audience| Claims::root(root.entity_id(), audience, vec![Capability::Delegate {}], 0, 100);
     let own = || claims(Audience::Key { key: alice.entity_id() });
@@ -37,7 +38,8 @@ fn a_holder_cannot_delegate_the_name_of_another_person() {
         let verifier = Verifier { roots: &[root.entity_id()], caller: None, now: 1 };
         verifier.verify(token.record().clone()).unwrap().holder
     };
-    let (named, bearer) = (|| own().named("alice").unwrap(), || claims(Audience::Bearer {}));
+    let named = || own().named("alice").unwrap();
+    let bearer = || claims(Audience::Bearer {});
     assert_eq!(holder(named(), bearer().named("bob").unwrap()), "alice/bob");
     assert_eq!(holder(named(), bearer()), "alice");
     let unnamed = Token::sign(&root, own()).unwrap().id().to_string();

@@ -122,7 +122,8 @@ impl State {
             lacks_room: false,
         };
         let nodes = self.listed.as_ref().unwrap_or(&all).iter().map(node).collect();
-        let (since, told_by) = (Revision(self.changes), MemberId(0));
+        let since = Revision(self.changes);
+        let told_by = MemberId(0);
         let state = ClusterStateResult { nodes, level: Level::FIRST };
         MembersResult { state, since, told_by, age_ms: 0, is_removed: false, machines: Vec::new() }
     }
@@ -146,9 +147,10 @@ impl State {
         let is_of_itself = frame.number == GetRaftMetrics::NUMBER;
         let is_unreadable = self.moods[member] == Mood::AnswersUnreadably && !is_of_itself;
         let result = self.respond(member, frame)?.map(EncodedReply);
-        match is_unreadable {
-            true => Some(Bytes::from_static(&[1, 0xff, 0xff])),
-            false => Some(Response { applied: Revision(self.revision), result }.encode()),
+        if is_unreadable {
+            Some(Bytes::from_static(&[1, 0xff, 0xff]))
+        } else {
+            Some(Response { applied: Revision(self.revision), result }.encode())
         }
     }
 

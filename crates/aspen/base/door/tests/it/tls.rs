@@ -31,7 +31,8 @@ impl Files {
         let names = vec!["localhost".to_owned()];
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).unwrap();
         let folder = TempDir::new().unwrap();
-        let (certificate, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
+        let certificate = folder.path().join("cert.pem");
+        let key = folder.path().join("key.pem");
         std::fs::write(&certificate, cert.pem()).unwrap();
         std::fs::write(&key, signing_key.serialize_pem()).unwrap();
         Self { folder, certificate, key, trusted: cert.der().clone() }
@@ -70,7 +71,8 @@ async fn a_door_with_tls_serves_its_clients_and_counts_plain_ones() {
 
 #[tokio::test]
 async fn an_open_door_gets_a_new_certificate_once_its_key_is_there_too() {
-    let (old, new) = (Files::new(), Files::new());
+    let old = Files::new();
+    let new = Files::new();
     let tls = old.load();
     let door = open(LIMITS, Some(Arc::new(tls.with(&[], None)))).await;
     let trusts = async |files: &Files| {

@@ -33,9 +33,10 @@ impl Guard for OneToken {
         kind: Kind,
         needs: &dyn Fn() -> Needs<'r>,
     ) -> Result<(Caller, Option<Confirmation>), ApiError> {
-        match frame.token.as_ref() == Some(&self.0) || origin == Origin::Process {
-            true => OpenGuard.authorize(origin, frame, kind, needs),
-            false => Err(ApiError::new(ErrorCode::Unauthorized, "a token is required")),
+        if frame.token.as_ref() == Some(&self.0) || origin == Origin::Process {
+            OpenGuard.authorize(origin, frame, kind, needs)
+        } else {
+            Err(ApiError::new(ErrorCode::Unauthorized, "a token is required"))
         }
     }
 

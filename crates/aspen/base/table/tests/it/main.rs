@@ -62,7 +62,8 @@ fn a_key_names_one_row() {
 #[tokio::test]
 async fn a_name_can_have_any_bytes() {
     const PAIRS: Table<(Key, Key), u64> = Table::new("pairs", "_sys:pair/{}:{}");
-    let ((store, _), key) = (store(), |bytes: &'static [u8]| Key::new(bytes).unwrap());
+    let (store, _) = store();
+    let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
     // The last one is how the others are shown.
     let all = [b"\0", b"\xff", &br"\xff"[..]].map(|first| (key(first), key(b":\xff")));
     store.write(all.iter().map(|pair| PAIRS.set(pair, &1).unwrap()).collect()).await.unwrap();
@@ -127,7 +128,8 @@ async fn a_scan_has_bounds_pages_and_an_order() {
             store.write(rows.collect()).await.unwrap();
         }
     }
-    let (of_a, run) = (|| RUNS.scan().under(&name("a")), |n| (name("a"), Hex(n)));
+    let of_a = || RUNS.scan().under(&name("a"));
+    let run = |n| (name("a"), Hex(n));
     let values = async |scan: Scan<_, u64>| -> Vec<u64> {
         scan.all(&store).await.unwrap().values().collect()
     };
@@ -158,7 +160,8 @@ async fn a_damaged_row_fails_a_read_and_is_skipped_and_named_by_a_scan() {
 #[tokio::test(start_paused = true)]
 async fn a_transaction_runs_again_if_a_row_changes_or_appears() {
     let (store, transactor) = store();
-    let (store, attempts) = (&store, &AtomicUsize::new(0));
+    let store = &store;
+    let attempts = &AtomicUsize::new(0);
     let counted = transactor.run(|txn| async move {
         let count = count(txn).await?;
         let attempt = attempts.fetch_add(1, Relaxed);
@@ -186,9 +189,10 @@ async fn an_error_from_rows_that_never_existed_together_is_not_returned() {
             let both = ["a", "b"].map(|key| COUNTS.set(&name(key), &1).unwrap());
             store.write(both.into()).await?;
         }
-        match a == txn.get(&COUNTS, &name("b")).await? {
-            true => Ok(a),
-            false => Err(ApiError::new(ErrorCode::Conflict, "they differ")),
+        if a == txn.get(&COUNTS, &name("b")).await? {
+            Ok(a)
+        } else {
+            Err(ApiError::new(ErrorCode::Conflict, "they differ"))
         }
     });
     assert_eq!(compared.await, Ok(Some(1)));

@@ -140,10 +140,8 @@ impl BackupArguments {
             BackupCommand::Create(options) => {
                 // No archive is begun for a caller without the right.
                 client()?.send(ListBackupSchedules {}).await?;
-                let (archive, progress) = (
-                    PROGRAM.open_or_create(&options.at, printer).await?,
-                    Arc::<Progress>::default(),
-                );
+                let archive = PROGRAM.open_or_create(&options.at, printer).await?;
+                let progress = Arc::<Progress>::default();
                 let made = watch(
                     printer,
                     &progress,
@@ -172,7 +170,8 @@ async fn restore(
     (options, deletes): (&RestoreOnly, bool),
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let ((kind, name), blobs) = (&options.only, ClusterBlobs::open(client, Rights::Manage).await?);
+    let (kind, name) = &options.only;
+    let blobs = ClusterBlobs::open(client, Rights::Manage).await?;
     if ["log", "file"].contains(&&**kind) || options.new_name.is_some() {
         if deletes {
             return Err(Failure::usage("--delete is only for keys and buckets"));
@@ -197,10 +196,8 @@ async fn restore(
         .filter(|(count, _)| *count > 0)
         .map(|(count, what)| format!("{count} {what}"))
         .collect();
-    let (id, dry) = (
-        &opened.manifest.id,
-        if options.dry_run { " (a dry run: nothing has changed)" } else { "" },
-    );
+    let id = &opened.manifest.id;
+    let dry = if options.dry_run { " (a dry run: nothing has changed)" } else { "" };
     let mut value = json!(changes);
     (value["backup"], value["is_dry_run"]) = (json!(id), json!(options.dry_run));
     printer.result(

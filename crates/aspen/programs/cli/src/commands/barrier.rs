@@ -61,7 +61,8 @@ pub(super) async fn run(client: &Client, command: BarrierCommand) -> Result<Outc
     match command {
         BarrierCommand::Enter { name, count: required, participant, after, wait } => {
             let enter = async |timeout_ms| {
-                let (name, participant) = (name.clone(), participant.clone());
+                let name = name.clone();
+                let participant = participant.clone();
                 let enter = BarrierEnter { name, participant, required, after, timeout_ms };
                 client.send(enter).await
             };
@@ -71,7 +72,8 @@ pub(super) async fn run(client: &Client, command: BarrierCommand) -> Result<Outc
         }
         BarrierCommand::Leave { name, round: generation, participant, wait } => {
             let leave = async |timeout_ms| {
-                let (name, participant) = (name.clone(), participant.clone());
+                let name = name.clone();
+                let participant = participant.clone();
                 client.send(BarrierLeave { name, participant, generation, timeout_ms }).await
             };
             let result = wait.repeat(is_success, leave).await?;

@@ -193,9 +193,8 @@ impl CiArguments {
 pub(super) async fn run(client: &Client, arguments: CiArguments) -> Result<Outcome, Failure> {
     let CiArguments { command, repo, json: is_json, quiet: is_quiet } = arguments;
     let logs = |should_follow| Logs { client, should_follow, is_json, is_quiet };
-    let started = async |run: Run, follow: bool| match follow {
-        true => logs(true).of_new(run).await,
-        false => Ok(show::started(&run)),
+    let started = async |run: Run, follow: bool| {
+        if follow { logs(true).of_new(run).await } else { Ok(show::started(&run)) }
     };
     match command {
         CiCommand::Runs { name, patch, limit } => {
@@ -229,7 +228,8 @@ pub(super) async fn run(client: &Client, arguments: CiArguments) -> Result<Outco
             Ok(show::artifacts(&named.read(client, repo).await?))
         }
         CiCommand::Artifacts { named, job: Some(job), output } => {
-            let (run, mut signals) = (named.read(client, repo).await?, Signals::listen()?);
+            let run = named.read(client, repo).await?;
+            let mut signals = Signals::listen()?;
             tokio::select! {
                 saved = save(client, &run, &job, output) => saved,
                 code = signals.next_code() => Ok(ended_with(code)),
@@ -243,8 +243,8 @@ pub(super) async fn run(client: &Client, arguments: CiArguments) -> Result<Outco
 fn check(file: Option<PathBuf>) -> Result<Outcome, Failure> {
     let root = || git(&["rev-parse", "--show-cdup"]).unwrap_or_default();
     let path = file.unwrap_or_else(|| Path::new(&root()).join(FILE));
-    let (name, bytes) =
-        (path.display(), crate::input::read(&path, MAX_PIPELINE_BYTES, "pipeline")?);
+    let name = path.display();
+    let bytes = crate::input::read(&path, MAX_PIPELINE_BYTES, "pipeline")?;
     Ok(match Pipeline::parse(&bytes) {
         Ok(pipeline) => {
             let jobs: Vec<&str> = pipeline.jobs.iter().map(|job| job.name.as_str()).collect();
@@ -301,7 +301,8 @@ async fn download(
     job: &str,
     out: &mut impl Write,
 ) -> Result<u64, Failure> {
-    let (repo, number) = (run.summary.repo.clone(), run.summary.number);
+    let repo = run.summary.repo.clone();
+    let number = run.summary.number;
     let mut read = ReadArtifact { repo, number, job: job.to_owned(), from: 0 };
     loop {
         let bytes = client.send(read.clone()).await?.bytes;

@@ -42,7 +42,8 @@ pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
 
 async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
     let created = client.send(CreateInvitation { ttl_seconds }).await?;
-    let (text, end) = (created.text.expose(), super::held::shown_time(created.expires_ms));
+    let text = created.text.expose();
+    let end = super::held::shown_time(created.expires_ms);
     let json = json!({ "invitation": text, "expires_ms": created.expires_ms });
     let note = format!(
         "run this on the new machine, with sudo for the Debian package. It works once, until {end}"
@@ -52,7 +53,8 @@ async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
 
 pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<Outcome, Failure> {
     let ClusterArguments { command, json, quiet, verbose } = arguments;
-    let (printer, is_verbose) = (&Printer::new(json).quiet(quiet), verbose > 0);
+    let printer = &Printer::new(json).quiet(quiet);
+    let is_verbose = verbose > 0;
     let changer = async || Changer::new(client, printer, is_verbose, json || quiet).await;
     match command {
         ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?, &[], is_verbose)),

@@ -90,16 +90,14 @@ pub(crate) fn run(command: ContextCommand) -> Result<Outcome, Failure> {
 }
 
 fn list() -> Outcome {
-    let (mut rows, mut documents) =
-        (Table::new(&["", "CONTEXT", "NAME", "EXPIRES", "MEMBERS"]), Vec::new());
+    let mut rows = Table::new(&["", "CONTEXT", "NAME", "EXPIRES", "MEMBERS"]);
+    let mut documents = Vec::new();
     for context in Context::all() {
-        let (login, is_current) =
-            (context.read().ok().flatten(), Context::current().as_ref() == Some(&context));
+        let login = context.read().ok().flatten();
+        let is_current = Context::current().as_ref() == Some(&context);
         let claims = login.as_ref().and_then(|it| it.token.as_ref()).map(|token| token.claims());
-        let (name, expires_ms) = (
-            claims.and_then(|it| it.holder()),
-            claims.map(|it| it.expires_at.saturating_mul(1_000)),
-        );
+        let name = claims.and_then(|it| it.holder());
+        let expires_ms = claims.map(|it| it.expires_at.saturating_mul(1_000));
         let members =
             login.iter().flat_map(|it| it.ticket.peers()).filter_map(|peer| peer.addrs.first());
         let members: Vec<_> = members.map(ToString::to_string).collect();

@@ -102,9 +102,10 @@ Example:
 pub(super) async fn run(client: &Client, command: CounterCommand) -> Result<Outcome, Failure> {
     match command {
         CounterCommand::Get { name, signed } => {
-            let value = match signed {
-                true => client.send(SignedCounterGet { name: name.clone() }).await?.value().into(),
-                false => client.send(CounterGet { name: name.clone() }).await?.value.into(),
+            let value = if signed {
+                client.send(SignedCounterGet { name: name.clone() }).await?.value().into()
+            } else {
+                client.send(CounterGet { name: name.clone() }).await?.value.into()
             };
             Ok(counted(&name, value))
         }
@@ -123,12 +124,11 @@ pub(super) async fn run(client: &Client, command: CounterCommand) -> Result<Outc
             let result = client.send(request).await?;
             let mut outcome = counted(&name, result.value.into());
             outcome.json["is_success"] = result.is_success.into();
-            match result.is_success {
-                true => Ok(outcome),
-                false => {
-                    outcome.json["status"] = "conflict".into();
-                    Ok(outcome.negative().with_note(format!("the value is not {expected}")))
-                }
+            if result.is_success {
+                Ok(outcome)
+            } else {
+                outcome.json["status"] = "conflict".into();
+                Ok(outcome.negative().with_note(format!("the value is not {expected}")))
             }
         }
         CounterCommand::Rm { name, signed } => {
@@ -141,9 +141,10 @@ pub(super) async fn run(client: &Client, command: CounterCommand) -> Result<Outc
 }
 
 async fn add(client: &Client, name: Key, amount: u64, signed: bool) -> Result<Outcome, Failure> {
-    let value = match signed {
-        true => add_signed(client, &name, amount, false).await?,
-        false => client.send(CounterAdd { name: name.clone(), amount }).await?.value.into(),
+    let value = if signed {
+        add_signed(client, &name, amount, false).await?
+    } else {
+        client.send(CounterAdd { name: name.clone(), amount }).await?.value.into()
     };
     Ok(counted(&name, value))
 }
@@ -154,9 +155,10 @@ async fn subtract(
     amount: u64,
     signed: bool,
 ) -> Result<Outcome, Failure> {
-    let value = match signed {
-        true => add_signed(client, &name, amount, true).await?,
-        false => client.send(CounterSubtract { name: name.clone(), amount }).await?.value.into(),
+    let value = if signed {
+        add_signed(client, &name, amount, true).await?
+    } else {
+        client.send(CounterSubtract { name: name.clone(), amount }).await?.value.into()
     };
     Ok(counted(&name, value))
 }

@@ -122,9 +122,10 @@ pub(super) async fn run(client: &Client, command: DnsCommand) -> Result<Outcome,
         DnsCommand::Get { name, record_type } => {
             let get = DnsGetRecords { domain: name.clone(), record_type };
             let records = client.send(get).await?.records;
-            match records.is_empty() {
-                true => Err(Failure::not_found(missing(&name, record_type))),
-                false => Ok(listed(&records, false)),
+            if records.is_empty() {
+                Err(Failure::not_found(missing(&name, record_type)))
+            } else {
+                Ok(listed(&records, false))
             }
         }
         DnsCommand::Ls { prefix, limit } => list(client, prefix, limit).await,
@@ -140,9 +141,10 @@ pub(super) async fn run(client: &Client, command: DnsCommand) -> Result<Outcome,
         DnsCommand::Resolve { name, record_type } => {
             let resolve = DnsResolve { domain: name.clone(), record_type };
             let found = client.send(resolve).await?;
-            match found.was_found {
-                true => Ok(listed(&found.records, false)),
-                false => Err(Failure::not_found(missing(&name, Some(record_type)))),
+            if found.was_found {
+                Ok(listed(&found.records, false))
+            } else {
+                Err(Failure::not_found(missing(&name, Some(record_type))))
             }
         }
         DnsCommand::Zone(command) => zone::run(client, command).await,
@@ -159,7 +161,8 @@ fn missing(name: &Domain, record_type: Option<RecordType>) -> String {
 async fn list(client: &Client, prefix: String, limit: usize) -> Result<Outcome, Failure> {
     let page = limit.clamp(1, MAX_DNS_RESULTS) as u32;
     let mut pages = client.pages(DnsScanRecords { prefix, limit: page, after: None });
-    let (mut records, mut damaged) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut damaged = 0;
     while records.len() < limit
         && let Some(page) = pages.next().await
     {
@@ -170,9 +173,10 @@ async fn list(client: &Client, prefix: String, limit: usize) -> Result<Outcome, 
     let is_truncated = records.len() > limit || pages.request().is_some();
     records.truncate(limit);
     let outcome = listed(&records, is_truncated).with_damaged(damaged);
-    match is_truncated {
-        true => Ok(outcome.and_note("there are more records; show them with --limit")),
-        false => Ok(outcome),
+    if is_truncated {
+        Ok(outcome.and_note("there are more records; show them with --limit"))
+    } else {
+        Ok(outcome)
     }
 }
 
@@ -200,7 +204,8 @@ fn lines(record: &DnsRecord) -> Vec<String> {
     let ttl = record.ttl_seconds.map_or("-".to_owned(), |ttl| {
         humantime::format_duration(Duration::from_secs(ttl.into())).to_string().replace(' ', "")
     });
-    let (name, record_type) = (&record.domain, record.record_type.name());
+    let name = &record.domain;
+    let record_type = record.record_type.name();
     let line = |value: &String| {
         format!("{name}\t{ttl}\t{record_type}\t{}", crate::values::shown_value(value.as_bytes()))
     };

@@ -55,7 +55,8 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
         DocCommand::Fork { source, name } => {
             let mut random = [0; 16];
             OsRng.fill_bytes(&mut random);
-            let (id, file) = (DocumentId::from_random(random), download(client, source).await?);
+            let id = DocumentId::from_random(random);
+            let file = download(client, source).await?;
             Ok(with_url(
                 &upload(client, name, Some(id), IfAbsent::Create, file).await.map_err(taken)?,
             ))
@@ -155,7 +156,8 @@ async fn show(client: &Client, name: String) -> Result<Outcome, Failure> {
 }
 
 async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
-    let (mut pages, mut all) = (client.pages(ListDocuments { prefix, after: None }), Vec::new());
+    let mut pages = client.pages(ListDocuments { prefix, after: None });
+    let mut all = Vec::new();
     let mut table = Table::new(&["NAME", "URL", " CHANGES", " SIZE", "UPDATED"]);
     while let Some(page) = pages.next().await {
         for it in page?.documents {
@@ -176,17 +178,19 @@ async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
 }
 
 async fn history(client: &Client, name: String, limit: usize) -> Result<Outcome, Failure> {
-    let (mut pages, mut changes) =
-        (client.pages(GetDocumentHistory { name, before: None }), Vec::new());
+    let mut pages = client.pages(GetDocumentHistory { name, before: None });
+    let mut changes = Vec::new();
     while changes.len() <= limit
         && let Some(page) = pages.next().await
     {
         changes.extend(page?.changes);
     }
-    let (is_truncated, mut all) = (changes.len() > limit, Vec::new());
+    let is_truncated = changes.len() > limit;
+    let mut all = Vec::new();
     let mut table = Table::new(&["CHANGE", "TIME", "ACTOR", "MESSAGE"]);
     for ChangeInfo { id, actor, time_ms, operations, message } in changes.into_iter().take(limit) {
-        let (id, time) = (id.to_string(), time_ms.map(date).unwrap_or_default());
+        let id = id.to_string();
+        let time = time_ms.map(date).unwrap_or_default();
         all.push(json!({ "id": id, "actor": actor, "time_ms": time_ms, "operations": operations, "message": message }));
         table.row([
             id,
@@ -211,8 +215,8 @@ async fn watch(
     json: bool,
 ) -> Result<Outcome, Failure> {
     let get = GetDocument { name: name.clone(), path, at: Vec::new() };
-    let (mut wait, mut last) =
-        (ShowDocument { name, known_heads: Vec::new(), wait_ms: WAIT_MS }, None);
+    let mut wait = ShowDocument { name, known_heads: Vec::new(), wait_ms: WAIT_MS };
+    let mut last = None;
     loop {
         let heads = client.send(wait.clone()).await?.heads;
         if heads == wait.known_heads {
@@ -223,7 +227,8 @@ async fn watch(
             Err(error) if error.code == ErrorCode::NotFound => (Value::Null, heads),
             Err(error) => return Err(error.into()),
         };
-        let (line, event) = (value.to_string(), json!({ "value": value, "heads": texts(&heads) }));
+        let line = value.to_string();
+        let event = json!({ "value": value, "heads": texts(&heads) });
         if last.as_ref() != Some(&line) && !Printer::new(json).event(line.as_bytes(), &event)? {
             return Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") });
         }
@@ -232,7 +237,8 @@ async fn watch(
 }
 
 async fn download(client: &Client, name: String) -> Result<Vec<u8>, Failure> {
-    let (mut pages, mut file) = (client.pages(ExportDocument { name, from: None }), Vec::new());
+    let mut pages = client.pages(ExportDocument { name, from: None });
+    let mut file = Vec::new();
     while let Some(page) = pages.next().await {
         file.extend_from_slice(&page?.bytes);
     }

@@ -87,7 +87,8 @@ pub(crate) struct ObserveOptions {
 pub(super) async fn run(client: &Client, command: ElectionCommand) -> Result<Outcome, Failure> {
     match command {
         ElectionCommand::Campaign { name, note, options } => {
-            let (candidate, ttl_ms) = (options.holder()?, options.ttl_ms());
+            let candidate = options.holder()?;
+            let ttl_ms = options.ttl_ms();
             let candidacy = Candidacy { name, candidate, note, ttl_ms };
             guarded::run(client, &candidacy, &options, Alone::Hold).await
         }
@@ -114,10 +115,7 @@ pub(super) async fn run(client: &Client, command: ElectionCommand) -> Result<Out
 
 /// What a leader tells others, or else its name.
 fn address(leader: &Held) -> String {
-    match leader.note.is_empty() {
-        true => leader.holder.clone(),
-        false => leader.note.clone(),
-    }
+    if leader.note.is_empty() { leader.holder.clone() } else { leader.note.clone() }
 }
 
 async fn observe(client: &Client, options: ObserveOptions) -> Result<Outcome, Failure> {
@@ -135,9 +133,10 @@ async fn observe(client: &Client, options: ObserveOptions) -> Result<Outcome, Fa
             return Ok(outcome.negative().with_note("there is no new leader"));
         };
         known = leader.fencing_token;
-        let line = match json {
-            true => held_json("success", &name, Some(&leader)).to_string(),
-            false => format!("{}\t{}", leader.fencing_token, address(&leader)),
+        let line = if json {
+            held_json("success", &name, Some(&leader)).to_string()
+        } else {
+            format!("{}\t{}", leader.fencing_token, address(&leader))
         };
         // A reader that has seen enough, such as `head`, is no failure.
         if writeln!(io::stdout(), "{}", visible(&line)).is_err() {
@@ -163,8 +162,9 @@ impl Lease for Candidacy {
     }
 
     async fn acquire(&self, client: &Client, timeout_ms: u64) -> Result<Acquired, ApiError> {
-        let (name, candidate, note) =
-            (self.name.clone(), self.candidate.clone(), self.note.clone());
+        let name = self.name.clone();
+        let candidate = self.candidate.clone();
+        let note = self.note.clone();
         let campaign = ElectionCampaign { name, candidate, note, ttl_ms: self.ttl_ms, timeout_ms };
         let result = client.send(campaign).await?;
         acquired(&self.name, result.is_success, result.held.as_ref(), fence)
@@ -176,7 +176,8 @@ impl Lease for Candidacy {
         token: Option<u64>,
         within: Duration,
     ) -> Result<bool, ApiError> {
-        let (name, fencing_token) = (self.name.clone(), token.unwrap_or(0));
+        let name = self.name.clone();
+        let fencing_token = token.unwrap_or(0);
         let renew = ElectionRenew { name, fencing_token, ttl_ms: self.ttl_ms };
         Ok(client.send_within(renew, within).await?.is_success)
     }

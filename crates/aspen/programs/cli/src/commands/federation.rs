@@ -238,8 +238,9 @@ async fn follow(
     }
     let invitation: Invitation = invitation.parse()?;
     if dry_run {
-        let (name, key, mut items) =
-            (name.unwrap_or(invitation.name), invitation.key, invitation.items);
+        let name = name.unwrap_or(invitation.name);
+        let key = invitation.key;
+        let mut items = invitation.items;
         let under = under.unwrap_or_default().to_string();
         items
             .iter_mut()
@@ -277,7 +278,8 @@ async fn wait(
     printer: &Printer,
     name: &str,
 ) -> Result<Option<aspen_federation::SourceStatus>, Failure> {
-    let (mut looks, mut worked) = (0, tokio::time::Instant::now());
+    let mut looks = 0;
+    let mut worked = tokio::time::Instant::now();
     loop {
         let sources = client.send(GetFederation {}).await?.sources;
         let source = match sources.into_iter().find(|it| it.name == name) {

@@ -30,7 +30,8 @@ pub(super) fn try_git(arguments: &[&str]) -> Result<Output, Failure> {
 pub(super) fn git(arguments: &[&str]) -> Result<String, Failure> {
     let Output { status, stdout, stderr } = try_git(arguments)?;
     if !status.success() {
-        let (verb, why) = (arguments[0], String::from_utf8_lossy(&stderr));
+        let verb = arguments[0];
+        let why = String::from_utf8_lossy(&stderr);
         return Err(failed(format!("git {verb} failed: {}", why.trim())));
     }
     Ok(String::from_utf8_lossy(&stdout).trim_end_matches('\n').to_owned())
@@ -43,7 +44,8 @@ fn repo_of_url(url: &str) -> Option<RepoName> {
     }
     let url = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?;
     let mut parts = url.split_once('/')?.1.trim_end_matches('/').rsplit('/');
-    let (name, team) = (parts.next()?, parts.next()?);
+    let name = parts.next()?;
+    let team = parts.next()?;
     let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
     (parts.next()? == "git").then(|| name.parse().ok())?
 }
@@ -52,7 +54,8 @@ fn repo_of_url(url: &str) -> Option<RepoName> {
 pub(super) fn remotes() -> Vec<(String, RepoName)> {
     let remote = |line: &str| {
         let mut words = line.split_whitespace();
-        let (name, url) = (words.next()?, words.next()?);
+        let name = words.next()?;
+        let url = words.next()?;
         (words.next()? == "(fetch)").then_some((name.to_owned(), repo_of_url(url)?))
     };
     // Outside of a clone, and without git, there are none.

@@ -98,9 +98,10 @@ pub(super) async fn run<L: Lease>(
     };
     let (Acquired { is_success, token, fence, outcome }, renewal) = acquired;
     let Some(renewal) = renewal else {
-        return match is_success {
-            true => Err(lost(lease, "the answer came too late", None)),
-            false => Ok(outcome),
+        return if is_success {
+            Err(lost(lease, "the answer came too late", None))
+        } else {
+            Ok(outcome)
         };
     };
     let mut held = Held { client, lease, token, renewal };
@@ -123,7 +124,8 @@ pub(super) async fn run<L: Lease>(
     };
     match (held.release().await, result) {
         (Err(error), Ok(outcome)) => {
-            let (kind, name) = (L::KIND, lease.name());
+            let kind = L::KIND;
+            let name = lease.name();
             let note = format!("the {kind} {name} is not released; it ends by itself: {error}");
             Ok(outcome.with_note(note))
         }
@@ -153,9 +155,10 @@ async fn release_unseen<L: Lease>(client: &Client, lease: &L) {
     let release = async {
         // A holder that asks again gets the token that it has.
         let acquired = lease.acquire(client, 0).await?;
-        match acquired.is_success {
-            true => lease.release(client, acquired.token, GIVE_UP).await,
-            false => Ok(()),
+        if acquired.is_success {
+            lease.release(client, acquired.token, GIVE_UP).await
+        } else {
+            Ok(())
         }
     };
     // Without an answer, the lease ends by itself.
@@ -199,7 +202,9 @@ async fn acquire<L: Lease>(
 impl<L: Lease> Held<'_, L> {
     /// Renews the lease as long as that is possible, and returns why it is lost.
     async fn keep(&mut self) -> String {
-        let (client, lease, token) = (self.client, self.lease, self.token);
+        let client = self.client;
+        let lease = self.lease;
+        let token = self.token;
         self.renewal.keep(|within| lease.renew(client, token, within)).await
     }
 
@@ -221,9 +226,10 @@ impl<L: Lease> Held<'_, L> {
     async fn release(&self) -> Result<(), ApiError> {
         // After that time it has ended by itself.
         let within = self.renewal.deadline().saturating_duration_since(Instant::now());
-        match within.is_zero() {
-            true => Ok(()),
-            false => self.lease.release(self.client, self.token, within).await,
+        if within.is_zero() {
+            Ok(())
+        } else {
+            self.lease.release(self.client, self.token, within).await
         }
     }
 }

@@ -31,9 +31,10 @@ pub(super) fn acquired(
 
 /// The answer to a request that renews or releases something; `word` says what was done.
 pub(super) fn changed(name: &Key, is_success: bool, held: Option<&Held>, word: &str) -> Outcome {
-    match is_success {
-        true => Outcome::new(held_json("success", name, held), word),
-        false => refused(name, held),
+    if is_success {
+        Outcome::new(held_json("success", name, held), word)
+    } else {
+        refused(name, held)
     }
 }
 
@@ -72,10 +73,7 @@ pub(super) fn holder_fields(held: &Held) -> impl Iterator<Item = (String, Value)
 /// Who holds something, in a line.
 pub(super) fn held_text(held: Option<&Held>) -> String {
     let Some(held) = held else { return "free".to_owned() };
-    let note = match held.note.is_empty() {
-        true => String::new(),
-        false => format!(" ({})", held.note),
-    };
+    let note = if held.note.is_empty() { String::new() } else { format!(" ({})", held.note) };
     let end = shown_time(date_ms(held.deadline_ms));
     format!("held by {}{note} until {end}, token {}", held.holder, held.fencing_token)
 }

@@ -287,7 +287,9 @@ async fn create_url(
     let addresses = addresses(client).await?;
     let ttl_ms = u64::try_from(expires.as_millis()).unwrap_or(u64::MAX);
     let created = client.send(CreateHookUrl { name: name.clone(), ttl_ms }).await?;
-    let (path, id, expires_ms) = (created.path.expose(), created.url.id, created.url.expires_ms);
+    let path = created.path.expose();
+    let id = created.url.id;
+    let expires_ms = created.url.expires_ms;
     let urls: Vec<String> = addresses.iter().map(|address| format!("{address}{path}")).collect();
     let json = json!({ "id": id, "url": urls.first(), "urls": urls, "path": path, "expires_ms": expires_ms });
     Ok(Outcome::new(json, urls.first().map_or(path, String::as_str)).with_note(format!(

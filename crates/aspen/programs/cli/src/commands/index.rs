@@ -91,7 +91,8 @@ pub(super) async fn run(client: &Client, command: IndexCommand) -> Result<Outcom
             let mut text = Table::new(&["INDEX", "PREFIX", "ON", "STATE", " KEYS", " MEMORY"]);
             for IndexStatus { spec: IndexSpec { name, prefix, on }, state, keys, bytes } in &indexes
             {
-                let (state, keys) = (state.name().to_owned(), Number(*keys).to_string());
+                let state = state.name().to_owned();
+                let keys = Number(*keys).to_string();
                 text.row([
                     name.clone(),
                     prefix.to_string(),

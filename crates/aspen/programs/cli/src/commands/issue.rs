@@ -71,7 +71,8 @@ pub(super) async fn run(client: &Client, arguments: IssueArguments) -> Result<Ou
     let issues = Reviews { client, repo: repo_or_origin(arguments.repo)?, kind: ReviewKind::Issue };
     match arguments.command {
         IssueCommand::Create { title, text } => {
-            let (repo, text) = (issues.repo.clone(), text_of(text.unwrap_or_default())?);
+            let repo = issues.repo.clone();
+            let text = text_of(text.unwrap_or_default())?;
             Ok(issues.opened(&client.send(OpenIssue { repo, title, text }).await?))
         }
         IssueCommand::Ls(arguments) => issues.list(arguments).await,

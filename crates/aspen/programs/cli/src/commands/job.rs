@@ -40,9 +40,10 @@ impl Launch {
     pub(super) async fn run(self, client: &Client, job: NewJob) -> Result<Outcome, Failure> {
         let Self { detach, json, quiet } = self;
         let admitted = aspen_worker::submit(client, job).await?;
-        match detach {
-            true => Ok(submitted(client, admitted).await),
-            false => Follow { client, id: admitted.id, is_quiet: quiet || json }.run(json).await,
+        if detach {
+            Ok(submitted(client, admitted).await)
+        } else {
+            Follow { client, id: admitted.id, is_quiet: quiet || json }.run(json).await
         }
     }
 }
@@ -217,9 +218,10 @@ pub(super) async fn run(
         JobCommand::Submit { job_type, wait, data, settings, timing, quiet } => {
             let job = NewJob::new(job_type, data.bytes()?);
             let admitted = aspen_worker::submit(client, timing.of(settings.of(job))).await?;
-            match wait {
-                true => Follow { client, id: admitted.id, is_quiet: quiet }.result().await,
-                false => Ok(submitted(client, admitted).await),
+            if wait {
+                Follow { client, id: admitted.id, is_quiet: quiet }.result().await
+            } else {
+                Ok(submitted(client, admitted).await)
             }
         }
         JobCommand::Run { launch, command, settings, timing } => {
@@ -255,7 +257,8 @@ pub(super) async fn run(
         JobCommand::Cancel { selection, reason } => {
             let reason = reason.map(shortened);
             if let Some(status) = selection.filter.status {
-                let (Filter { job_type, tag, .. }, before) = (selection.filter, None);
+                let Filter { job_type, tag, .. } = selection.filter;
+                let before = None;
                 let cancel =
                     CancelJobs { status, job_type, tag, before, reason, is_dry_run: false };
                 return cancel_all(client, cancel, selection.yes).await;
@@ -292,7 +295,9 @@ async fn cancel_all(
     yes: bool,
 ) -> Result<Outcome, Failure> {
     let send = async |first: CancelJobs| {
-        let (mut pages, mut count, mut before) = (client.pages(first), 0, None);
+        let mut pages = client.pages(first);
+        let mut count = 0;
+        let mut before = None;
         while let Some(page) = pages.next().await {
             let page = page?;
             (count, before) = (count + page.count, before.or(Some(page.before)));
@@ -318,7 +323,8 @@ pub(super) async fn list(
 ) -> Result<Vec<Job>, Failure> {
     let Filter { status, job_type, tag } = filter;
     let first = ListJobs { status, job_type, tag, before: None, limit: limit.try_into().ok() };
-    let (mut pages, mut jobs) = (client.pages(first), Vec::new());
+    let mut pages = client.pages(first);
+    let mut jobs = Vec::new();
     while jobs.len() < limit
         && let Some(page) = pages.next().await
     {
@@ -335,7 +341,8 @@ impl Selection {
         verb: &str,
         change: impl AsyncFn(JobId) -> Result<&'static str, Failure>,
     ) -> Result<Outcome, Failure> {
-        let (mut ids, is_filtered) = (self.ids, self.filter.status.is_some());
+        let mut ids = self.ids;
+        let is_filtered = self.filter.status.is_some();
         if is_filtered {
             ids.extend(
                 list(client, self.filter, usize::MAX).await?.into_iter().rev().map(|job| job.id),
@@ -344,7 +351,8 @@ impl Selection {
                 confirm(&format!("{verb} {} jobs?", ids.len()))?;
             }
         }
-        let (mut changed, mut lines) = (Vec::new(), Vec::new());
+        let mut changed = Vec::new();
+        let mut lines = Vec::new();
         for id in ids {
             let status = match change(id.clone()).await {
                 Ok(status) => status,

@@ -294,11 +294,12 @@ pub(super) fn check(command: &KvCommand) -> Result<(), Failure> {
 }
 
 fn check_count(count: usize, what: &str) -> Result<(), Failure> {
-    match count > MAX_BATCH_OPERATIONS {
-        true => Err(Failure::usage(format!(
+    if count > MAX_BATCH_OPERATIONS {
+        Err(Failure::usage(format!(
             "{count} {what} are given, and a batch has at most {MAX_BATCH_OPERATIONS}"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 
@@ -308,7 +309,8 @@ async fn get(
     json: bool,
     is_verbose: bool,
 ) -> Result<Outcome, Failure> {
-    let (found, key) = (client.send(read.clone()).await?, read.key);
+    let found = client.send(read.clone()).await?;
+    let key = read.key;
     if !is_verbose || found.item.is_none() {
         return value(client, &key, found, json).await;
     }
@@ -403,7 +405,8 @@ pub(super) async fn run(
             Ok(show::compared(&key, &client.compare_and_delete(key.clone(), expected).await?))
         }
         KvCommand::BatchRead { keys, read } => {
-            let (consistency, revision) = (read.consistency.into(), read.revision);
+            let consistency = read.consistency.into();
+            let revision = read.revision;
             let request = BatchRead { keys: keys.clone(), consistency, revision };
             Ok(show::batch_read(&keys, &client.send(request).await?))
         }

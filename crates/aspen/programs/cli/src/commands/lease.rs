@@ -64,7 +64,8 @@ pub(crate) async fn run(client: &Client, command: LeaseCommand) -> Result<Outcom
     match command {
         LeaseCommand::Grant { ttl: ttl_seconds, id } => {
             let result = client.send(LeaseGrant { lease_id: id, ttl_seconds }).await?;
-            let (lease, ttl_seconds) = (result.lease_id.0, result.ttl_seconds);
+            let lease = result.lease_id.0;
+            let ttl_seconds = result.ttl_seconds;
             let json =
                 json!({ "status": "success", "lease_id": lease, "ttl_seconds": ttl_seconds });
             Ok(Outcome::new(json, lease.to_string()))
@@ -125,9 +126,10 @@ fn time_to_live(result: &LeaseTimeToLiveResult, should_list: bool) -> Outcome {
     }
     let outcome = Outcome::new(json, lines.join("\n"));
     let hidden = result.key_count.saturating_sub(result.keys.len() as u64);
-    match should_list && hidden > 0 {
-        true => outcome.with_note(format!("{hidden} more keys are not listed")),
-        false => outcome,
+    if should_list && hidden > 0 {
+        outcome.with_note(format!("{hidden} more keys are not listed"))
+    } else {
+        outcome
     }
 }
 
@@ -146,7 +148,8 @@ fn listed(leases: &[LeaseInfo]) -> Outcome {
     let lines: Vec<_> = leases
         .iter()
         .map(|lease| {
-            let (remaining, granted) = (lease.remaining_ms / 1_000, lease.granted_ttl_seconds);
+            let remaining = lease.remaining_ms / 1_000;
+            let granted = lease.granted_ttl_seconds;
             format!("{}\t{remaining}/{granted} s\t{} keys", lease.lease_id, lease.key_count)
         })
         .collect();

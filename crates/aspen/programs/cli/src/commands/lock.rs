@@ -98,7 +98,9 @@ impl Lease for Lock {
     }
 
     async fn acquire(&self, client: &Client, timeout_ms: u64) -> Result<Acquired, ApiError> {
-        let (name, holder, note) = (self.name.clone(), self.holder.clone(), String::new());
+        let name = self.name.clone();
+        let holder = self.holder.clone();
+        let note = String::new();
         let acquire = LockAcquire { name, holder, note, ttl_ms: self.ttl_ms, timeout_ms };
         let result = client.send(acquire).await?;
         acquired(&self.name, result.is_success, result.held.as_ref(), Held::fence)
@@ -110,7 +112,8 @@ impl Lease for Lock {
         token: Option<u64>,
         within: Duration,
     ) -> Result<bool, ApiError> {
-        let (name, fencing_token) = (self.name.clone(), token.unwrap_or(0));
+        let name = self.name.clone();
+        let fencing_token = token.unwrap_or(0);
         let renew = LockRenew { name, fencing_token, ttl_ms: self.ttl_ms };
         Ok(client.send_within(renew, within).await?.is_success)
     }

@@ -111,9 +111,10 @@ pub(super) async fn login(
         .and_then(|()| context.select())
         .map_err(|error| failed(&context, &error))?;
     let expires_ms = token.claims().expires_at.saturating_mul(1_000);
-    let git = match arguments.no_git {
-        true => Ok(GitSetup::default()),
-        false => set_up_git(client, &ticket, token, arguments.urls).await,
+    let git = if arguments.no_git {
+        Ok(GitSetup::default())
+    } else {
+        set_up_git(client, &ticket, token, arguments.urls).await
     };
     let GitSetup { urls, warning } = git.unwrap_or_else(|failure| GitSetup {
         urls: Vec::new(),
@@ -139,13 +140,14 @@ pub(super) async fn whoami(
     target: &Target,
     source: &TokenSource,
 ) -> Result<Outcome, Failure> {
-    let (identity, token) = (client.send(WhoAmI {}).await?, token_of(source));
+    let identity = client.send(WhoAmI {}).await?;
+    let token = token_of(source);
     let claims = token.as_ref().map(Token::claims);
     let rights: Vec<_> =
         claims.iter().flat_map(|it| &it.capabilities).map(ToString::to_string).collect();
     let expires_ms = claims.map(|it| it.expires_at.saturating_mul(1_000));
-    let (role, context) =
-        (identity.role.map(|role| role.name()), target.context.as_ref().map(Context::name));
+    let role = identity.role.map(|role| role.name());
+    let context = target.context.as_ref().map(Context::name);
     let requires_tokens = identity.ticket.is_some();
     let json = json!({
         "name": identity.holder, "role": role, "capabilities": rights, "expires_ms": expires_ms,

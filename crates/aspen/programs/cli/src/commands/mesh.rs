@@ -222,9 +222,10 @@ async fn carry_out(
                 logs = ClusterLogs::open(client, wants).await?;
             }
             let (mut mesh, printer) = shared.reach(client, logs.gate()).await?;
-            let blobs = match shared.command.uploads_module() {
-                true => Some(ClusterBlobs::open(client, Rights::Write).await?),
-                false => None,
+            let blobs = if shared.command.uploads_module() {
+                Some(ClusterBlobs::open(client, Rights::Write).await?)
+            } else {
+                None
             };
             if let Some(blobs) = &blobs {
                 mesh.blobs = Blobs::clone(blobs);

@@ -172,7 +172,8 @@ impl MergeArguments {
             (_, true) => Strategy::FastForward,
             _ => Strategy::Merge,
         };
-        let (commit, message) = (self.commit, self.message.map(text_of).transpose()?);
+        let commit = self.commit;
+        let message = self.message.map(text_of).transpose()?;
         Ok(Step::Merge {
             strategy,
             commit,
@@ -188,7 +189,8 @@ pub(super) async fn run(client: &Client, arguments: PatchArguments) -> Result<Ou
         Reviews { client, repo: repo_or_origin(arguments.repo)?, kind: ReviewKind::Patch };
     match arguments.command {
         PatchCommand::Create { title, branch, base, text } => {
-            let (repo, branch) = (patches.repo.clone(), branch.map_or_else(current_branch, Ok)?);
+            let repo = patches.repo.clone();
+            let branch = branch.map_or_else(current_branch, Ok)?;
             let text = text_of(text.unwrap_or_default())?;
             Ok(patches.opened(&client.send(OpenPatch { repo, title, text, branch, base }).await?))
         }
@@ -246,7 +248,8 @@ fn texts(remarks: &[Remark]) -> Vec<&str> {
 }
 
 async fn show(patches: &Reviews<'_>, number: u64) -> Result<Outcome, Failure> {
-    let (review, run) = (patches.get(number).await?, newest_run(patches, number).await?);
+    let review = patches.get(number).await?;
+    let run = newest_run(patches, number).await?;
     let status = match review.summary.state {
         State::Open => {
             Some(patches.client.send(GetPatchStatus { repo: patches.repo.clone(), number }).await)
@@ -281,7 +284,8 @@ async fn show(patches: &Reviews<'_>, number: u64) -> Result<Outcome, Failure> {
 
 async fn diff(patches: &Reviews<'_>, number: u64, is_raw: bool) -> Result<Outcome, Failure> {
     let found = patches.client.send(GetPatchDiff { repo: patches.repo.clone(), number }).await?;
-    let (head, base) = (found.head, &found.base);
+    let head = found.head;
+    let base = &found.base;
     let json = json!({
         "head": head.to_string(),
         "base": base.as_str(),

@@ -190,7 +190,8 @@ pub(super) async fn run(client: &Client, command: PluginCommand) -> Result<Outco
         PluginCommand::Show { name } => show::info(client, &name).await,
         PluginCommand::Enable { name, wait } => change(client, name, Change::Enable {}, wait).await,
         PluginCommand::Disable { name } => {
-            let (wait, change) = (Wait { wait: false, no_wait: true }, Change::Disable {});
+            let wait = Wait { wait: false, no_wait: true };
+            let change = Change::Disable {};
             self::change(client, name, change, wait).await
         }
         PluginCommand::Approve { name, wait } => {

@@ -87,9 +87,10 @@ pub(super) async fn run(client: &Client, command: ProxyCommand) -> Result<Outcom
 /// Says where to connect to, for people and for scripts.
 fn announce(addr: SocketAddr, is_json: bool) -> Result<(), Failure> {
     use std::io::Write;
-    let line = match is_json {
-        true => json!({ "local_addr": addr.to_string() }).to_string(),
-        false => format!("listening on {addr}"),
+    let line = if is_json {
+        json!({ "local_addr": addr.to_string() }).to_string()
+    } else {
+        format!("listening on {addr}")
     };
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").and_then(|()| out.flush()).map_err(|error| Failure {

@@ -219,7 +219,8 @@ pub(crate) struct ItemOptions {
 
 impl ItemOptions {
     fn item(&self, payload: bytes::Bytes, deduplication_id: Option<String>) -> NewItem {
-        let (ttl_ms, delay_ms) = (self.ttl.map(millis), millis(self.delay));
+        let ttl_ms = self.ttl.map(millis);
+        let delay_ms = millis(self.delay);
         NewItem { payload, ttl_ms, delay_ms, group: self.group.clone(), deduplication_id }
     }
 }
@@ -227,14 +228,16 @@ impl ItemOptions {
 pub(super) async fn run(client: &Client, command: QueueCommand) -> Result<Outcome, Failure> {
     match command {
         QueueCommand::Create { name, visibility, ttl, max_attempts } => {
-            let (visibility_timeout_ms, ttl_ms) = (millis(visibility), ttl.map(millis));
+            let visibility_timeout_ms = millis(visibility);
+            let ttl_ms = ttl.map(millis);
             let settings = QueueSettings { visibility_timeout_ms, ttl_ms, max_attempts };
             let create = QueueCreate { name: name.clone(), settings };
             let was_created = client.send(create).await?.was_created;
             let json = json!({ "name": json_value(name.as_bytes()), "was_created": was_created });
-            Ok(match was_created {
-                true => Outcome::new(json, "created"),
-                false => Outcome::new(json, "exists already, with its old settings").negative(),
+            Ok(if was_created {
+                Outcome::new(json, "created")
+            } else {
+                Outcome::new(json, "exists already, with its old settings").negative()
             })
         }
         QueueCommand::Rm { name } => {
@@ -301,7 +304,8 @@ async fn enqueue(client: &Client, name: &Key, items: Vec<NewItem>) -> Result<Out
     let mut added = Vec::new();
     let mut items = items.into_iter().peekable();
     while items.peek().is_some() {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while batch.len() < MAX_QUEUE_BATCH
             && let Some(item) = items.next_if(|item| {
                 batch.is_empty() || bytes + item.payload.len() <= MAX_QUEUE_BATCH_BYTES
@@ -323,7 +327,8 @@ async fn list(
 ) -> Result<Outcome, Failure> {
     let first = QueuePeek { name, part, after: 0, limit: limit.clamp(1, MAX_QUEUE_BATCH) as u32 };
     let mut pages = client.pages(first);
-    let (mut items, mut is_truncated) = (Vec::new(), false);
+    let mut items = Vec::new();
+    let mut is_truncated = false;
     while items.len() < limit
         && let Some(page) = pages.next().await
     {
@@ -340,11 +345,12 @@ async fn list(
 fn settled(is_success: bool, word: &str) -> Outcome {
     let status = if is_success { "success" } else { "conflict" };
     let outcome = Outcome::new(json!({ "status": status, "is_success": is_success }), word);
-    match is_success {
-        true => outcome,
-        false => Outcome { text: crate::outcome::Text::Nothing, ..outcome }
+    if is_success {
+        outcome
+    } else {
+        Outcome { text: crate::outcome::Text::Nothing, ..outcome }
             .negative()
-            .with_note("an item's time was over, or it was acknowledged or given back before"),
+            .with_note("an item's time was over, or it was acknowledged or given back before")
     }
 }
 

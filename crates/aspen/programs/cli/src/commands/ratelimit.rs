@@ -112,7 +112,8 @@ async fn acquire(
     wait: WaitOptions,
 ) -> Result<Outcome, Failure> {
     let ask = async |timeout_ms| {
-        let (name, rate) = (limiter.name.clone(), limiter.rate());
+        let name = limiter.name.clone();
+        let rate = limiter.rate();
         client.send(RateAcquire { name, tokens, timeout_ms, rate }).await
     };
     let result = wait.repeat(|result: &RateResult| result.is_success, ask).await?;

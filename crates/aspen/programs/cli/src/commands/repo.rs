@@ -309,24 +309,27 @@ fn warning(Repo { settings, name, .. }: &Repo) -> Option<String> {
 async fn create(client: &Client, request: CreateRepo) -> Result<Outcome, Failure> {
     // The addresses come first, so that a failure leaves no repository behind.
     let addresses = addresses(client).await?;
-    let (is_pijul, created) = (request.is_pijul, client.send(request).await);
+    let is_pijul = request.is_pijul;
+    let created = client.send(request).await;
     let repo = created.map_err(|error| match error.code {
         ErrorCode::Conflict => Failure::new(Exit::Exists, error.message),
         _ => error.into(),
     })?;
-    let (name, address) = (&repo.name, addresses.first().map_or("", String::as_str));
+    let name = &repo.name;
+    let address = addresses.first().map_or("", String::as_str);
     let url = name.clone_url(address, is_pijul);
-    let steps = match is_pijul {
-        true => format!(
+    let steps = if is_pijul {
+        format!(
             "created {name}. Next steps:\n  aspen-cli repo login    once on each machine\n  \
              pijul clone $(aspen-cli repo pijul-url {name})\nor, in a repository that you have:\n  \
              pijul push $(aspen-cli repo pijul-url {name})"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "created {name}. Next steps:\n  aspen-cli repo login    once on each machine\n  git clone {url}\n\
              or, in a repository that you have:\n  git remote add aspen {url}\n  \
              git push aspen --all && git push aspen --tags"
-        ),
+        )
     };
     let notes: Vec<_> = [steps].into_iter().chain(warning(&repo)).collect();
     let repo = RepoDetails { repo, is_pijul, channels: Vec::new() };
@@ -344,7 +347,8 @@ async fn pijul_url(client: &Client, name: RepoName) -> Result<Outcome, Failure> 
 }
 
 async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
-    let (mut pages, mut repos) = (client.pages(ListRepos { prefix, after: None }), Vec::new());
+    let mut pages = client.pages(ListRepos { prefix, after: None });
+    let mut repos = Vec::new();
     while let Some(page) = pages.next().await {
         repos.extend(page?.repos);
     }
@@ -362,7 +366,8 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
     let rights: Vec<_> = request.capabilities.iter().map(ToString::to_string).collect();
     let name = request.holder.clone();
     let issued = client.send(request).await?;
-    let (token, expires_ms) = (issued.token.expose(), issued.listed.expires_ms);
+    let token = issued.token.expose();
+    let expires_ms = issued.listed.expires_ms;
     let json =
         json!({ "token": token, "name": name, "capabilities": rights, "expires_ms": expires_ms });
     Ok(Outcome::new(json, token).with_note(format!(
@@ -398,7 +403,8 @@ fn details(
 ) -> Outcome {
     let channels: Vec<_> = channels.iter().map(Branch::as_str).collect();
     let for_git = |text: String| (!is_pijul).then_some(text);
-    let (settings, name) = (&repo.settings, &repo.name);
+    let settings = &repo.settings;
+    let name = &repo.name;
     let urls: Vec<_> = addresses.iter().map(|address| name.clone_url(address, *is_pijul)).collect();
     let protected: Vec<_> = settings.protected.iter().map(Branch::as_str).collect();
     let tags: Vec<_> = settings.protected_tags.iter().map(TagPattern::as_str).collect();

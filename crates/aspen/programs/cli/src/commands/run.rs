@@ -108,9 +108,10 @@ fn variable(prefix: &str, field: &str, value: &Value) -> Result<(String, String)
         return Err("cannot be a variable with this --prefix");
     }
     let value = shown(value);
-    match value.contains('\0') {
-        true => Err("has a zero byte, which a variable cannot have"),
-        false => Ok((name, value)),
+    if value.contains('\0') {
+        Err("has a zero byte, which a variable cannot have")
+    } else {
+        Ok((name, value))
     }
 }
 

@@ -113,7 +113,8 @@ async fn hold(
     options: &LeaseOptions,
     is_write: bool,
 ) -> Result<Outcome, Failure> {
-    let (holder, ttl_ms) = (options.holder_for_later()?, options.ttl_ms());
+    let holder = options.holder_for_later()?;
+    let ttl_ms = options.ttl_ms();
     let lock = RwLock { name, holder, ttl_ms, is_write };
     guarded::run(client, &lock, options, Alone::Return).await
 }
@@ -134,10 +135,13 @@ impl Lease for RwLock {
     }
 
     async fn acquire(&self, client: &Client, timeout_ms: u64) -> Result<Acquired, ApiError> {
-        let (name, holder, ttl_ms) = (self.name.clone(), self.holder.clone(), self.ttl_ms);
-        let result = match self.is_write {
-            true => client.send(RwLockWrite { name, holder, ttl_ms, timeout_ms }).await?,
-            false => client.send(RwLockRead { name, holder, ttl_ms, timeout_ms }).await?,
+        let name = self.name.clone();
+        let holder = self.holder.clone();
+        let ttl_ms = self.ttl_ms;
+        let result = if self.is_write {
+            client.send(RwLockWrite { name, holder, ttl_ms, timeout_ms }).await?
+        } else {
+            client.send(RwLockRead { name, holder, ttl_ms, timeout_ms }).await?
         };
         let held = result.held.as_ref();
         let mut acquired = acquired(&self.name, result.is_success, held, fence)?;
@@ -151,7 +155,9 @@ impl Lease for RwLock {
         token: Option<u64>,
         within: Duration,
     ) -> Result<bool, ApiError> {
-        let (name, holder, ttl_ms) = (self.name.clone(), self.holder.clone(), self.ttl_ms);
+        let name = self.name.clone();
+        let holder = self.holder.clone();
+        let ttl_ms = self.ttl_ms;
         let renew = RwLockRenew { name, holder, fencing_token: token.unwrap_or(0), ttl_ms };
         Ok(client.send_within(renew, within).await?.is_success)
     }
@@ -162,7 +168,8 @@ impl Lease for RwLock {
         token: Option<u64>,
         within: Duration,
     ) -> Result<(), ApiError> {
-        let (name, holder) = (self.name.clone(), self.holder.clone());
+        let name = self.name.clone();
+        let holder = self.holder.clone();
         let release = RwLockRelease { name, holder, fencing_token: token.unwrap_or(0) };
         client.send_within(release, within).await.map(|_| ())
     }

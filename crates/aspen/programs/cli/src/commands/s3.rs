@@ -66,7 +66,8 @@ async fn create(
     name: String,
     capabilities: Vec<Capability>,
 ) -> Result<Outcome, Failure> {
-    let (mut id, mut secret) = ([0; 10], [0; 30]);
+    let mut id = [0; 10];
+    let mut secret = [0; 30];
     OsRng.fill_bytes(&mut id);
     OsRng.fill_bytes(&mut secret);
     let id = format!("ASPEN{}", BASE32_NOPAD.encode(&id));
@@ -91,7 +92,8 @@ async fn list(client: &Client) -> Result<Outcome, Failure> {
         revision: None,
     };
     let found = client.scan(scan).await?.entries;
-    let (mut keys, mut lines) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut lines = Vec::new();
     for entry in &found {
         let (Some(id), Ok(key)) = (id_of(&entry.key), S3Key::from_bytes(entry.item.value.clone()))
         else {

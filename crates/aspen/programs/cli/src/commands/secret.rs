@@ -277,9 +277,10 @@ pub(super) async fn read(
 }
 
 fn refusal(answer: &SecretsResponse, path: &str) -> Failure {
-    match answer.is_missing() {
-        true => Failure::not_found(format!("there is no secret {path}, or no such version")),
-        false => answer.failure(path),
+    if answer.is_missing() {
+        Failure::not_found(format!("there is no secret {path}, or no such version"))
+    } else {
+        answer.failure(path)
     }
 }
 
@@ -287,9 +288,10 @@ fn refusal(answer: &SecretsResponse, path: &str) -> Failure {
 /// skips this check.
 async fn check_exists(secrets: &Secrets<'_>, place: &SecretPath) -> Result<(), Failure> {
     let about = secrets.ask(Operation::Read, &place.under("metadata"), json!({})).await?;
-    match about.is_missing() {
-        true => Err(Failure::not_found(format!("there is no secret {}", place.path))),
-        false => Ok(()),
+    if about.is_missing() {
+        Err(Failure::not_found(format!("there is no secret {}", place.path)))
+    } else {
+        Ok(())
     }
 }
 

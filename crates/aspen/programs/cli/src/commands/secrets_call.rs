@@ -120,10 +120,7 @@ impl<'c> Secrets<'c> {
         arguments: Value,
     ) -> Result<Value, Failure> {
         let answer = self.ask(operation, path, arguments).await?;
-        match answer.is_success() {
-            true => Ok(answer.data),
-            false => Err(answer.failure(path)),
-        }
+        if answer.is_success() { Ok(answer.data) } else { Err(answer.failure(path)) }
     }
 
     /// The names below a path; none if there is nothing.

@@ -72,7 +72,8 @@ Examples:
 pub(super) async fn run(client: &Client, command: SemaphoreCommand) -> Result<Outcome, Failure> {
     match command {
         SemaphoreCommand::Acquire { name, capacity, permits, options } => {
-            let (holder, ttl_ms) = (options.holder_for_later()?, options.ttl_ms());
+            let holder = options.holder_for_later()?;
+            let ttl_ms = options.ttl_ms();
             let semaphore = Semaphore { name, holder, permits, capacity, ttl_ms };
             guarded::run(client, &semaphore, &options, Alone::Return).await
         }
@@ -111,7 +112,8 @@ impl Lease for Semaphore {
 
     async fn acquire(&self, client: &Client, timeout_ms: u64) -> Result<Acquired, ApiError> {
         let &Self { permits, capacity, ttl_ms, .. } = self;
-        let (name, holder) = (self.name.clone(), self.holder.clone());
+        let name = self.name.clone();
+        let holder = self.holder.clone();
         let acquire = SemaphoreAcquire { name, holder, permits, capacity, ttl_ms, timeout_ms };
         let result = client.send(acquire).await?;
         let outcome = shown(&self.name, &result, "acquired");
@@ -124,7 +126,8 @@ impl Lease for Semaphore {
         _: Option<u64>,
         within: Duration,
     ) -> Result<bool, ApiError> {
-        let (name, holder) = (self.name.clone(), self.holder.clone());
+        let name = self.name.clone();
+        let holder = self.holder.clone();
         let renew = SemaphoreRenew { name, holder, ttl_ms: self.ttl_ms };
         Ok(client.send_within(renew, within).await?.is_success)
     }
@@ -135,7 +138,8 @@ impl Lease for Semaphore {
         _: Option<u64>,
         within: Duration,
     ) -> Result<(), ApiError> {
-        let (name, holder) = (self.name.clone(), self.holder.clone());
+        let name = self.name.clone();
+        let holder = self.holder.clone();
         let release = SemaphoreRelease { name, holder, permits: 0 };
         client.send_within(release, within).await.map(|_| ())
     }
@@ -170,9 +174,10 @@ fn status(name: &Key, SemaphoreHolders { capacity, holders }: &SemaphoreHolders)
             json!({ "holder": held.holder, "permits": held.count, "deadline_ms": date_ms(held.deadline_ms) })
         })
         .collect();
-    let first = match holders.is_empty() {
-        true => "free".to_owned(),
-        false => format!("{available} of {capacity} permits are free"),
+    let first = if holders.is_empty() {
+        "free".to_owned()
+    } else {
+        format!("{available} of {capacity} permits are free")
     };
     let lines = holders.iter().map(|held| {
         format!(

@@ -185,9 +185,10 @@ fn parse_pair(text: &str) -> Result<MetadataPair, String> {
 
 fn parse_life(text: &str) -> Result<Duration, String> {
     let life = parse_duration(text)?;
-    match (Duration::from_millis(1)..=MAX_SERVICE_LIFE).contains(&life) {
-        true => Ok(life),
-        false => Err(format!("expected 1ms to {}s", MAX_SERVICE_LIFE.as_secs())),
+    if (Duration::from_millis(1)..=MAX_SERVICE_LIFE).contains(&life) {
+        Ok(life)
+    } else {
+        Err(format!("expected 1ms to {}s", MAX_SERVICE_LIFE.as_secs()))
     }
 }
 
@@ -212,7 +213,8 @@ impl Register {
             health: self.health,
             ..InstanceInfo::at(self.address.clone())
         };
-        let (ttl_ms, lease_id) = (self.ttl.as_millis() as u64, self.lease);
+        let ttl_ms = self.ttl.as_millis() as u64;
+        let lease_id = self.lease;
         Ok(ServiceRegister { service: self.service.clone(), instance_id, info, ttl_ms, lease_id })
     }
 }
@@ -220,7 +222,11 @@ impl Register {
 impl Registration {
     fn update(self) -> ServiceUpdate {
         let Self { instance: Instance { service, id: instance_id }, token: fencing_token } = self;
-        let (health, version, tags, weight, metadata) = (None, None, None, None, None);
+        let health = None;
+        let version = None;
+        let tags = None;
+        let weight = None;
+        let metadata = None;
         ServiceUpdate {
             service,
             instance_id,
@@ -241,12 +247,11 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<Outc
             if let Some((program, arguments)) = register.command.split_first() {
                 return keep::run(client, request, register.ttl, program, arguments).await;
             }
-            let (service, id) = (
-                json_value(request.service.as_bytes()),
-                json_value(request.instance_id.as_bytes()),
-            );
+            let service = json_value(request.service.as_bytes());
+            let id = json_value(request.instance_id.as_bytes());
             let registered = client.send(request).await?;
-            let (token, deadline) = (registered.fencing_token, registered.deadline_ms.map(date_ms));
+            let token = registered.fencing_token;
+            let deadline = registered.deadline_ms.map(date_ms);
             let json = json!({ "status": "success", "service": service, "instance_id": id,
                                "fencing_token": token, "deadline_ms": deadline });
             Ok(Outcome::new(json, token.to_string()))
@@ -305,7 +310,8 @@ async fn discover(
     limit: usize,
 ) -> Result<Outcome, Failure> {
     let mut pages = client.pages(request);
-    let (mut found, mut damaged) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut damaged = 0;
     while found.len() < limit
         && let Some(page) = pages.next().await
     {
@@ -320,16 +326,18 @@ async fn discover(
     let lines: Vec<_> = found.iter().map(line).collect();
     let outcome =
         Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged);
-    match is_truncated {
-        true => Ok(outcome.and_note("there are more instances; show them with --limit")),
-        false => Ok(outcome),
+    if is_truncated {
+        Ok(outcome.and_note("there are more instances; show them with --limit"))
+    } else {
+        Ok(outcome)
     }
 }
 
 async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
     let list = ServiceList { prefix, limit: MAX_SERVICE_RESULTS as u32, after: None };
     let mut pages = client.pages(list);
-    let (mut services, mut damaged) = (Vec::new(), 0);
+    let mut services = Vec::new();
+    let mut damaged = 0;
     while let Some(page) = pages.next().await {
         let page = page?;
         damaged = page.damaged_count.saturating_add(damaged);
@@ -360,17 +368,19 @@ fn instance(found: &ServiceInstance) -> Value {
 }
 
 fn line(found: &ServiceInstance) -> String {
-    let (info, id) = (&found.info, shown_value(found.instance_id.as_bytes()));
+    let info = &found.info;
+    let id = shown_value(found.instance_id.as_bytes());
     format!("{}\t{}\t{}\t{id}", info.address, info.health.name(), info.version)
 }
 
 fn updated(result: &ServiceUpdated) -> Outcome {
     let status = if result.is_success { "success" } else { "conflict" };
     let json = json!({ "status": status, "is_success": result.is_success, "deadline_ms": result.deadline_ms.map(date_ms) });
-    match result.is_success {
-        true => Outcome::new(json, "updated"),
-        false => Outcome { text: Text::Nothing, ..Outcome::new(json, "") }
+    if result.is_success {
+        Outcome::new(json, "updated")
+    } else {
+        Outcome { text: Text::Nothing, ..Outcome::new(json, "") }
             .negative()
-            .with_note("the instance is not registered with this token; register it again"),
+            .with_note("the instance is not registered with this token; register it again")
     }
 }

@@ -54,7 +54,8 @@ pub(super) async fn run(client: &Client, command: TableCommand) -> Result<Outcom
 }
 
 fn tables(tables: &[TableInfo]) -> Outcome {
-    let (mut text, mut all) = (Table::new(&["TABLE", "READERS", "COLUMNS"]), Vec::new());
+    let mut text = Table::new(&["TABLE", "READERS", "COLUMNS"]);
+    let mut all = Vec::new();
     for TableInfo { name, columns, scope } in tables {
         let readers = scope.map_or("admin", |scope| scope.name());
         let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();

@@ -262,10 +262,7 @@ fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
     });
     let notes: Vec<_> = readable.into_iter().chain(open_prefix(&issue.capabilities)).collect();
     let outcome = Outcome::new(json, text.expose());
-    Ok(match notes.is_empty() {
-        true => outcome,
-        false => outcome.with_note(notes.join("\n")),
-    })
+    Ok(if notes.is_empty() { outcome } else { outcome.with_note(notes.join("\n")) })
 }
 
 /// A remark about a prefix that ends within a word, and so covers more keys than one may think.
@@ -309,7 +306,8 @@ fn date(unix_seconds: u64) -> String {
 fn inspected(token: &Token) -> Outcome {
     let claims = token.claims();
     let json = described(token);
-    let (now, skew) = (net_clock::now().seconds(), TOKEN_CLOCK_SKEW.as_secs());
+    let now = net_clock::now().seconds();
+    let skew = TOKEN_CLOCK_SKEW.as_secs();
     let word = |name: &str| json[name].as_str().unwrap_or_default().to_owned();
     let capabilities: Vec<_> = claims.capabilities.iter().map(ToString::to_string).collect();
     let lines = [
@@ -339,8 +337,8 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
             if login {
                 user::ensure_logins(client).await?;
             }
-            let (name, ttl_seconds) =
-                (holder.unwrap_or_default(), issue.expires_in.unwrap_or(LISTED_LIFE).as_secs());
+            let name = holder.unwrap_or_default();
+            let ttl_seconds = issue.expires_in.unwrap_or(LISTED_LIFE).as_secs();
             let request = AddName {
                 name,
                 is_person: false,
@@ -376,7 +374,8 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
 }
 
 async fn keys(client: &Client) -> Result<Outcome, Failure> {
-    let (mut pages, mut keys) = (client.pages(ListTokenKeys { after: None }), Vec::new());
+    let mut pages = client.pages(ListTokenKeys { after: None });
+    let mut keys = Vec::new();
     while let Some(page) = pages.next().await {
         keys.extend(page?.keys);
     }
@@ -415,9 +414,10 @@ async fn revoke(client: &Client, given: &str) -> Result<Outcome, Failure> {
     let json = json!({ "status": "success", "token_id": id });
     // The clock of this machine may be wrong, so the cluster is asked in any case.
     client.send(RevokeToken { token: token.to_text() }).await?;
-    Ok(match until <= net_clock::now().seconds() {
-        true => Outcome::new(json, id).with_note("the token had expired already"),
-        false => Outcome::new(json, id),
+    Ok(if until <= net_clock::now().seconds() {
+        Outcome::new(json, id).with_note("the token had expired already")
+    } else {
+        Outcome::new(json, id)
     })
 }
 

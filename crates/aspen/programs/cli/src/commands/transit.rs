@@ -282,8 +282,9 @@ fn input(limit: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read = stdin.lock().take(limit as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::usage(format!("cannot read standard input: {error}")))?;
-    match bytes.len() <= limit {
-        true => Ok(bytes),
-        false => Err(Failure::usage(format!("standard input has more than {limit} bytes"))),
+    if bytes.len() <= limit {
+        Ok(bytes)
+    } else {
+        Err(Failure::usage(format!("standard input has more than {limit} bytes")))
     }
 }

@@ -104,11 +104,11 @@ pub(super) fn taken(error: aspen_api::ApiError) -> Failure {
 }
 
 async fn list(client: &Client) -> Result<Outcome, Failure> {
-    let (mut rows, mut documents) =
-        (Table::new(&["NAME", "KIND", "ROLE", "ADDED", "MAY ALSO"]), Vec::new());
+    let mut rows = Table::new(&["NAME", "KIND", "ROLE", "ADDED", "MAY ALSO"]);
+    let mut documents = Vec::new();
     for one in client.send(ListNames {}).await?.names {
-        let (kind, role) =
-            (if one.is_person { "person" } else { "program" }, one.role.map(|it| it.name()));
+        let kind = if one.is_person { "person" } else { "program" };
+        let role = one.role.map(|it| it.name());
         let of_role = one.role.map(UserRole::capabilities).unwrap_or_default();
         let further: Vec<_> =
             one.capabilities.iter().filter(|it| !of_role.contains(it)).cloned().collect();
@@ -116,7 +116,8 @@ async fn list(client: &Client) -> Result<Outcome, Failure> {
             "name": one.name, "kind": kind, "role": role, "capabilities": rights(&one.capabilities),
             "created_ms": one.created_ms,
         }));
-        let (role, added) = (role.unwrap_or("-").to_owned(), shown_time(one.created_ms));
+        let role = role.unwrap_or("-").to_owned();
+        let added = shown_time(one.created_ms);
         rows.row([one.name, kind.to_owned(), role, added, rights(&further).join(" ")]);
     }
     Ok(table(json!({ "count": documents.len(), "users": documents }), &rows, "no names"))
@@ -175,7 +176,8 @@ pub(super) async fn remove(
 
 /// What a name has set up, as far as the audit remembers.
 async fn settings(client: &Client, name: &str) -> Result<BTreeSet<String>, aspen_api::ApiError> {
-    let (mut scan, mut all) = (AUDIT.scan(), BTreeSet::new());
+    let mut scan = AUDIT.scan();
+    let mut all = BTreeSet::new();
     while let Some(page) = scan.next_page(client).await? {
         let own = page.values().filter(|line| line.by.split('/').next() == Some(name));
         all.extend(own.filter_map(|line| Some(line.what.strip_prefix("set up ")?.to_owned())));

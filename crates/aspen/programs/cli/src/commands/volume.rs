@@ -134,8 +134,8 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<Outco
 const TITLES: [&str; 6] = ["NAME", " INODES", " USED", " QUOTA", " FREE", "CREATED"];
 
 fn cells(it: &VolumeInfo) -> [String; 6] {
-    let (inodes, quota) =
-        (Number(it.inodes).to_string(), it.quota_bytes.map_or("none".into(), size));
+    let inodes = Number(it.inodes).to_string();
+    let quota = it.quota_bytes.map_or("none".into(), size);
     [
         it.volume.name.clone(),
         inodes,
@@ -160,7 +160,8 @@ fn as_json(it: &VolumeInfo) -> Value {
 
 async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
     let mut pages = client.pages(ListVolumes { prefix, after: None });
-    let (mut table, mut all) = (Table::new(&TITLES), Vec::new());
+    let mut table = Table::new(&TITLES);
+    let mut all = Vec::new();
     while let Some(page) = pages.next().await {
         for info in page?.volumes {
             all.push(as_json(&info));

@@ -38,8 +38,8 @@ pub(super) async fn run(
 }
 
 async fn list(client: &Client) -> Result<Outcome, Failure> {
-    let (mut rows, mut all) =
-        (Table::new(&["NAME", " RUNNING", " SLOTS", "TYPES", "SANDBOX"]), Vec::new());
+    let mut rows = Table::new(&["NAME", " RUNNING", " SLOTS", "TYPES", "SANDBOX"]);
+    let mut all = Vec::new();
     for worker in client.send(GetJobStats {}).await?.workers {
         let types: Vec<&str> = worker.types.iter().map(JobType::as_str).collect();
         rows.row([

@@ -48,9 +48,12 @@ impl Member {
             mesh_key: MeshKey([9; 32]),
             mesh: MeshTicket { label: "test".into(), peers },
         };
-        let (answer, tokens) = (Arc::new(Mutex::new(answer)), Arc::<Mutex<Vec<_>>>::default());
+        let answer = Arc::new(Mutex::new(answer));
+        let tokens = Arc::<Mutex<Vec<_>>>::default();
         let members = Arc::<Mutex<Option<MembersResult>>>::default();
-        let (given, seen, known) = (answer.clone(), tokens.clone(), members.clone());
+        let given = answer.clone();
+        let seen = tokens.clone();
+        let known = members.clone();
         let handler = move |_: RpcContext, body: Bytes| {
             let frame = RequestFrame::decode(body).unwrap();
             let known = known.lock().unwrap().clone();
@@ -84,7 +87,8 @@ impl Member {
         };
         let state =
             ClusterStateResult { nodes: ids.iter().map(node).collect(), level: Level::FIRST };
-        let (since, told_by) = (Revision(5), MemberId(1));
+        let since = Revision(5);
+        let told_by = MemberId(1);
         *self.members.lock().unwrap() = Some(MembersResult {
             state,
             since,

@@ -71,7 +71,9 @@ pub(super) struct Cache {
 
 impl Cache {
     pub(super) fn new(root: KeyPath, watches: usize) -> Self {
-        let (slots, by_use, confirmed) = (HashMap::new(), BTreeMap::new(), vec![None; watches]);
+        let slots = HashMap::new();
+        let by_use = BTreeMap::new();
+        let confirmed = vec![None; watches];
         Self { root, slots, by_use, uses: 0, bytes: 0, generation: 0, confirmed }
     }
 
@@ -162,7 +164,8 @@ async fn follow(
     let mut wait_ms = 0;
     loop {
         let next = ReadChanges::since(range.clone(), Revision(seen.0 + 1));
-        let (asked, consistency) = (Instant::now(), Consistency::Linearizable);
+        let asked = Instant::now();
+        let consistency = Consistency::Linearizable;
         let page = client.send(ReadChanges { consistency, wait_ms, ..next }).await?;
         let mut cache = lock(cache);
         page.changes.iter().for_each(|change| cache.invalidate(&change.key));
@@ -184,7 +187,8 @@ mod tests {
 
     #[test]
     fn one_silent_watch_turns_the_cache_off() {
-        let ((mut cache, now), query) = (current(), Query::Entry(KeyPath::file(b"a/b")));
+        let (mut cache, now) = current();
+        let query = Query::Entry(KeyPath::file(b"a/b"));
         cache.insert(query.clone(), Cached::Entry(None), 0);
         assert!(cache.get(&query, now).0.is_some());
         cache.confirmed[0] = Some(now + MAX_CACHE_AGE);
@@ -204,7 +208,8 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_value_makes_room() {
-        let ((mut cache, now), value) = (current(), Bytes::from(vec![0; MAX_CACHE_BYTES / 3]));
+        let (mut cache, now) = current();
+        let value = Bytes::from(vec![0; MAX_CACHE_BYTES / 3]);
         let queries = ["a", "b", "c"].map(|name| Query::Blob(name.into()));
         for query in &queries {
             cache.insert(query.clone(), Cached::Blob(value.clone()), 0);

@@ -38,7 +38,9 @@ pub(super) struct Content {
 
 impl Content {
     pub(super) fn new(data: Bytes, attributes: Attributes, revision: Revision) -> Self {
-        let (is_blank, has_failed, is_removed) = (false, false, false);
+        let is_blank = false;
+        let has_failed = false;
+        let is_removed = false;
         Self {
             data,
             attributes,

@@ -71,9 +71,10 @@ impl Keys {
         let has_mode = self.store.attributes_key(&path).is_some();
         let attributes =
             Attributes::new(if has_mode { mode } else { Attributes::plain(false).mode });
-        let revision = match flags.contains(OFlags::EXCL) {
-            true => self.create_key(&path, Bytes::new(), &attributes).await?,
-            false => self.check_writable(&path).await.map(|()| Revision(0))?,
+        let revision = if flags.contains(OFlags::EXCL) {
+            self.create_key(&path, Bytes::new(), &attributes).await?
+        } else {
+            self.check_writable(&path).await.map(|()| Revision(0))?
         };
         let mut inodes = self.inodes();
         let ino = inodes.add(path, FileType::RegularFile);
@@ -162,7 +163,8 @@ impl Keys {
     async fn write_back(&self, path: &KeyPath, content: &Content) -> Result<Revision> {
         for _ in 0..MAX_ATTEMPTS {
             let item = self.store.send(ReadKey::newest(path.key()?)).await?.item;
-            let (item, current) = (item.as_ref(), revision_of(item.as_ref()));
+            let item = item.as_ref();
+            let current = revision_of(item);
             let merged = match content.unsaved.filter(|_| current != content.revision) {
                 None | Some(Unsaved::Replaced) => None,
                 Some(Unsaved::Edited) => return Err(Errno::ESTALE),

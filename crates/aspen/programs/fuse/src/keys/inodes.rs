@@ -251,9 +251,10 @@ impl Inodes {
         revision: Revision,
     ) {
         self.remove(to);
-        let candidates: Vec<_> = match from.is_folder {
-            true => self.all.keys().copied().collect(),
-            false => self.open_in(from).into_iter().chain(self.number(from)).collect(),
+        let candidates: Vec<_> = if from.is_folder {
+            self.all.keys().copied().collect()
+        } else {
+            self.open_in(from).into_iter().chain(self.number(from)).collect()
         };
         for ino in candidates {
             let Some(inode) = self.all.get_mut(&ino) else { continue };

@@ -90,9 +90,10 @@ impl KeyPath {
     /// The name of an entry of this folder; `None` if Linux cannot show it.
     pub(super) fn name_of(&self, child: &Self, is_shadowed: bool) -> Option<Vec<u8>> {
         let part = child.bytes.strip_prefix(&self.bytes[..])?;
-        let (part, suffix) = match child.is_folder {
-            true => (part.strip_suffix(b"/")?, FOLDER_SUFFIX),
-            false => (part, FILE_SUFFIX),
+        let (part, suffix) = if child.is_folder {
+            (part.strip_suffix(b"/")?, FOLDER_SUFFIX)
+        } else {
+            (part, FILE_SUFFIX)
         };
         let name = [part, if is_shadowed || needs_suffix(part) { suffix } else { b"" }].concat();
         (name.len() <= MAX_NAME_BYTES && !name.contains(&0)).then_some(name)
@@ -124,11 +125,15 @@ impl KeyPath {
     /// The key with its attributes; `None` if it can have none. The root's key lies within the root, where
     /// the token's rights are.
     pub(super) fn attributes_key(&self, root: &Self) -> Option<Key> {
-        let (name, end): (&[u8], &[u8]) = match self.is_folder {
-            _ if self.bytes.contains(&0) => return None,
-            true if self == root => (&self.bytes, b"\0\0"),
-            true => (self.bytes.strip_suffix(b"/")?, b"\0"),
-            false => (&self.bytes, b""),
+        if self.bytes.contains(&0) {
+            return None;
+        }
+        let (name, end): (&[u8], &[u8]) = if !self.is_folder {
+            (&self.bytes, b"")
+        } else if self == root {
+            (&self.bytes, b"\0\0")
+        } else {
+            (self.bytes.strip_suffix(b"/")?, b"\0")
         };
         Key::new([ATTRIBUTES.as_bytes(), name, end].concat()).ok()
     }
@@ -171,7 +176,8 @@ mod tests {
 
     #[test]
     fn a_rename_moves_no_key_that_only_starts_alike() {
-        let (from, to) = (KeyPath::folder(b"a/"), KeyPath::folder(b"z/"));
+        let from = KeyPath::folder(b"a/");
+        let to = KeyPath::folder(b"z/");
         assert_eq!(KeyPath::file(b"a/b").moved(&from, &to), Some(KeyPath::file(b"z/b")));
         assert_eq!(KeyPath::file(b"ab").moved(&from, &to), None);
         assert_eq!(KeyPath::file(b"a/b").moved(&KeyPath::file(b"a"), &to), None);

@@ -70,9 +70,10 @@ impl Keys {
             plan.write(self.store.delete(from)?);
             let replaced = target.and_then(|entry| entry.item);
             self.plan_entry(&mut plan, (from, to), source, replaced.as_ref()).await?;
-            match from.is_folder {
-                true => self.plan_contents(&mut plan, from, to).await?,
-                false => plan.compares.push(unchanged(to.key()?, revision_of(replaced.as_ref()))),
+            if from.is_folder {
+                self.plan_contents(&mut plan, from, to).await?
+            } else {
+                plan.compares.push(unchanged(to.key()?, revision_of(replaced.as_ref())))
             }
             if let Some(revision) = self.store.commit(plan.compares, plan.steps).await? {
                 self.inodes().rename((from, to), &plan.before, revision);
@@ -140,10 +141,12 @@ impl Keys {
         folder: &KeyPath,
         most: u32,
     ) -> Result<Vec<KeyValue>> {
-        let (range, limit) = (folder.range()?, Some(most + 1));
+        let range = folder.range()?;
+        let limit = Some(most + 1);
         let scan = ScanKeys { is_keys_only: true, limit, ..ScanKeys::newest(range.clone()) };
         let page = self.store.send(scan).await?;
-        let (count, revision) = (page.entries.len() as u64, Revision(page.revision.0 + 1));
+        let count = page.entries.len() as u64;
+        let revision = Revision(page.revision.0 + 1);
         if page.is_truncated() || count > u64::from(most) {
             return Err(Errno::EXDEV);
         }

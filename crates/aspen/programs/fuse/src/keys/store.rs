@@ -100,17 +100,18 @@ impl Store {
     /// A folder exists if it has keys or attributes.
     pub(super) async fn read(&self, path: &KeyPath) -> Result<Option<Entry>> {
         let (item, stored) = self.read_items(path).await?;
-        let exists = match path.is_folder {
-            true => stored.is_some() || *path == self.root || self.read_has_keys(path).await?,
-            false => item.is_some(),
+        let exists = if path.is_folder {
+            stored.is_some() || *path == self.root || self.read_has_keys(path).await?
+        } else {
+            item.is_some()
         };
         if !exists {
             return Ok(None);
         }
         let created = item.as_ref().map_or(Revision(0), |item| item.create_revision);
         let decoded = stored.as_ref().and_then(|stored| Attributes::of(stored, created));
-        let (written, attributes_revision) =
-            (revision_of(item.as_ref()), revision_of(stored.as_ref()));
+        let written = revision_of(item.as_ref());
+        let attributes_revision = revision_of(stored.as_ref());
         let has_times = path.is_folder || decoded.is_some() && attributes_revision >= written;
         let mut attributes = decoded.unwrap_or_else(|| Attributes::plain(path.is_folder));
         if !has_times {
@@ -150,7 +151,8 @@ impl Store {
     /// The date of a write, from the history. After compaction, the revision stands in for the date: it is
     /// plainly no real date, it is the same for all mounts, and it keeps the order of writes.
     async fn read_date_ms(&self, key: &Key, revision: Revision) -> Result<u64> {
-        let (limit, consistency) = (Some(1), Consistency::Linearizable);
+        let limit = Some(1);
+        let consistency = Consistency::Linearizable;
         let read = ReadChanges { limit, consistency, ..ReadChanges::since(key, revision) };
         let changes = match self.client.send(read).await {
             Ok(page) => page.changes,

@@ -143,7 +143,8 @@ impl DevCluster {
 
     /// A link that logs a browser in at the first node.
     pub(crate) async fn console_link(&mut self) -> Result<String, DevError> {
-        let (page, addr) = (self.node(1)?.page()?, self.node(1)?.addr()?);
+        let page = self.node(1)?.page()?;
+        let addr = self.node(1)?.addr()?;
         // The page itself says how to log in.
         let link = self.client.send_to(&addr, aspen_console::CreateConsoleLink {}).await;
         Ok(page + link.as_ref().map_or("", |link| link.path.expose()))

@@ -22,9 +22,10 @@ const COMMANDS: [&str; 6] = [
 /// another cluster for it.
 pub(crate) fn say(place: &TicketSlot) {
     let is_other_named = env::var_os("ASPEN_TICKET").is_some_and(|ticket| !ticket.is_empty());
-    let option = match place.is_found_by_clients() && !is_other_named {
-        true => String::new(),
-        false => format!(" --ticket {}", quoted(place.path())),
+    let option = if place.is_found_by_clients() && !is_other_named {
+        String::new()
+    } else {
+        format!(" --ticket {}", quoted(place.path()))
     };
     out::line(format!("ticket: {}", place.path().display()));
     if is_other_named {
@@ -75,10 +76,7 @@ fn named(program: &Path, here: &Path) -> String {
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
-    match text.chars().all(is_plain) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    if text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

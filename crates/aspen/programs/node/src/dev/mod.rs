@@ -198,15 +198,16 @@ pub(crate) async fn run(arguments: DevArguments) -> ExitCode {
         let Some(mut cluster) = started else {
             return if arguments.tour { Err(DevError::Stopped) } else { Ok(()) };
         };
-        let result = match arguments.tour {
-            true => tokio::select! {
+        let result = if arguments.tour {
+            tokio::select! {
                 told = tour::run(&mut cluster) => told,
                 () = stop.comes() => Err(DevError::Stopped),
-            },
-            false => tokio::select! {
+            }
+        } else {
+            tokio::select! {
                 never = show(&mut cluster, is_terminal) => match never {},
                 () = stop.comes() => Ok(()),
-            },
+            }
         };
         cluster.stop().await;
         result

@@ -79,10 +79,7 @@ impl TicketSlot {
     pub(crate) fn publish_token(&mut self, token: &str) -> io::Result<()> {
         let path = self.path.with_file_name(ROOT_TOKEN_FILE);
         let is_ours = self.is_found_by_clients || self.written.contains(&path);
-        match is_ours || path.symlink_metadata().is_err() {
-            true => self.write(path, token),
-            false => Ok(()),
-        }
+        if is_ours || path.symlink_metadata().is_err() { self.write(path, token) } else { Ok(()) }
     }
 
     fn write(&mut self, path: PathBuf, text: &str) -> io::Result<()> {

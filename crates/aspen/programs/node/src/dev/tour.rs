@@ -69,7 +69,10 @@ pub(crate) async fn run(cluster: &mut DevCluster) -> Result<(), DevError> {
 /// Reads all keys back, page by page, at one revision.
 async fn scan(cluster: &DevCluster) -> Result<(), DevError> {
     let prefix = Prefix::new("tour/").map_err(|e| DevError::Check(e.to_string()))?;
-    let (start, mut token, mut count, mut pages) = (Instant::now(), None, 0u64, 0);
+    let start = Instant::now();
+    let mut token = None;
+    let mut count = 0u64;
+    let mut pages = 0;
     let mut revision = None;
     loop {
         let request = ScanKeys { continuation_token: token, ..ScanKeys::newest(&prefix) };
@@ -107,7 +110,9 @@ async fn race(cluster: &DevCluster) -> Result<(), DevError> {
         let name = format!("race/{round:03}");
         let mut racers = Vec::new();
         for (i, client) in clients.iter().enumerate() {
-            let (key, value, client) = (key(&name)?, format!("racer {i}"), client.clone());
+            let key = key(&name)?;
+            let value = format!("racer {i}");
+            let client = client.clone();
             racers.push(net_task::spawn(async move {
                 client.compare_and_swap(key, None, value, Lifetime::Forever {}).await
             }));
@@ -136,7 +141,8 @@ async fn wait_applied(
     number: u64,
     index: u64,
 ) -> Result<Duration, DevError> {
-    let (start, client) = (Instant::now(), cluster.client().clone());
+    let start = Instant::now();
+    let client = cluster.client().clone();
     let addr = cluster.node(number)?.addr()?;
     while start.elapsed() < CATCH_UP {
         let metrics = client.send_to(&addr, GetRaftMetrics {}).await;

@@ -105,7 +105,8 @@ impl Member {
     ) -> (Vec<ClusterMember>, Vec<ClusterMember>) {
         let mut asked = JoinSet::new();
         for member in members {
-            let (reach, member) = (self.reach.clone(), member.clone());
+            let reach = self.reach.clone();
+            let member = member.clone();
             asked.spawn(async move {
                 // One lost request must not make a member count as dead.
                 let answers = async || reach.ask(&member, Ping {}).await.is_ok();
@@ -119,8 +120,8 @@ impl Member {
     /// Refuses voters of which no majority answers. A member in maintenance may be stopped at any time, and a
     /// learner confirms no write before it has caught up.
     pub(super) async fn check_majority(&self, proposal: &Proposal) -> Result<(), ApiError> {
-        let ((up, mut silent), all) =
-            (self.sort_out(&proposal.voters).await, proposal.voters.len());
+        let (up, mut silent) = self.sort_out(&proposal.voters).await;
+        let all = proposal.voters.len();
         let conditions = self.reconciler.conditions();
         for member in up {
             let is_new = !member.is_voter && self.node.is_leader();
@@ -236,7 +237,8 @@ impl Member {
     }
 
     async fn wait_until_empty(&self, giver: &ClusterMember) -> Result<(), ApiError> {
-        let (name, mut last) = (self.node.member_name(giver.node_id), (None, Instant::now()));
+        let name = self.node.member_name(giver.node_id);
+        let mut last = (None, Instant::now());
         let mut heard = Instant::now();
         loop {
             let answer = self.monitor.handover(node_id(giver)).await;

@@ -110,8 +110,8 @@ impl Member {
     /// Whether all these members answer, have caught up, and may not be stopped. The guard asks only for a
     /// majority.
     async fn are_in_service(&self, ids: &[MemberId]) -> bool {
-        let (mut members, conditions) =
-            (self.node.cluster_state().nodes, self.reconciler.conditions());
+        let mut members = self.node.cluster_state().nodes;
+        let conditions = self.reconciler.conditions();
         members
             .retain(|it| ids.contains(&it.node_id) && !conditions.is_in_maintenance(node_id(it)));
         for member in members.iter().filter(|member| !member.is_leader) {
@@ -124,8 +124,9 @@ impl Member {
 
     /// The voters, and the invited learners that are there to stay. Nothing while a member leaves.
     async fn seats(&self, site: &Site) -> Result<(Vec<Seat>, Vec<Seat>), ApiError> {
-        let (members, mut voters, mut learners) =
-            (self.node.cluster_state().nodes, Vec::new(), Vec::new());
+        let members = self.node.cluster_state().nodes;
+        let mut voters = Vec::new();
+        let mut learners = Vec::new();
         if members.len() != 4 && members.iter().all(|member| member.is_voter) {
             return Ok((voters, learners));
         }
@@ -144,10 +145,10 @@ impl Member {
                 invited.contains(&member.addr.entity_id.to_string()) && !member.is_leader;
             let is_there = place.is_some() && !conditions.is_in_maintenance(node_id(&member));
             let seat = Seat { id: member.node_id, place, is_movable };
-            match member.is_voter {
-                true => voters.push(seat),
-                false if is_movable && is_there => learners.push(seat),
-                false => {}
+            if member.is_voter {
+                voters.push(seat)
+            } else if is_movable && is_there {
+                learners.push(seat)
             }
         }
         Ok((voters, learners))

@@ -21,9 +21,10 @@ use crate::ticket_file::TicketFile;
 
 /// Refuses a data folder of an older version, and changes nothing.
 pub(crate) fn ensure_readable(folder: &Path) -> Result<(), RunError> {
-    match aspen_cluster::has_older_rows(folder) || net_redex::has_older_logs(folder) {
-        true => Err(RunError::OlderFolder { path: folder.display().to_string() }),
-        false => Ok(()),
+    if aspen_cluster::has_older_rows(folder) || net_redex::has_older_logs(folder) {
+        Err(RunError::OlderFolder { path: folder.display().to_string() })
+    } else {
+        Ok(())
     }
 }
 
@@ -115,7 +116,9 @@ pub(super) async fn start_node(
         StorageBackend::Disk => (Arc::new(disk), has_run),
         StorageBackend::Inmemory => (Arc::new(MemoryDisk::new()), false),
     };
-    let (asked, callers, guests) = (mesh.clone(), mesh.clone(), mesh.clone());
+    let asked = mesh.clone();
+    let callers = mesh.clone();
+    let guests = mesh.clone();
     let answers_guests = settings.tokens.is_required;
     let config = ClusterConfig {
         mesh_secrets: Some(Arc::new(move || asked.secrets())),

@@ -93,7 +93,8 @@ pub(super) fn keep_address(
     if old == own {
         return Ok(None);
     }
-    let (node, folder) = (node.clone(), folder.to_path_buf());
+    let node = node.clone();
+    let folder = folder.to_path_buf();
     Ok(Some(net_task::spawn(async move {
         node.announce_move(old).await;
         if let Err(error) = Identity::keep_address(&folder, own) {
@@ -128,7 +129,8 @@ pub(super) fn keep_ticket(
         }
         Err(error) => return Err(RunError::Ticket(error)),
     }
-    let (mut members, mut secrets) = (node.watch_members(), mesh.watch_secrets());
+    let mut members = node.watch_members();
+    let mut secrets = mesh.watch_secrets();
     let node = node.clone();
     Ok(net_task::spawn(async move {
         loop {

@@ -51,7 +51,8 @@ async fn connect(
 ) -> Result<Client, RunError> {
     let find = async {
         loop {
-            let (secrets, ticket) = (Identity::secrets(folder)?, TicketFile::read(folder));
+            let secrets = Identity::secrets(folder)?;
+            let ticket = TicketFile::read(folder);
             match ticket
                 .filter(|it| it.mesh_key.0 == *secrets.current.as_bytes() && is_wanted(&secrets))
             {
@@ -62,7 +63,8 @@ async fn connect(
     };
     let ticket = tokio::time::timeout(PATIENCE, find).await;
     let ticket = ticket.map_err(|_| failed("the node does not store its mesh secret"))??;
-    let (key, now) = (Identity::key(folder)?, net_clock::now().seconds());
+    let key = Identity::key(folder)?;
+    let now = net_clock::now().seconds();
     let rights = vec![Capability::ClusterAdmin {}];
     let claims = Claims::root(key.entity_id(), Audience::Bearer {}, rights, now, now + LIVES.1);
     let token =
@@ -89,7 +91,9 @@ async fn change_secret(folder: &Path) -> Result<Client, RunError> {
 }
 
 async fn login(client: &Client) -> Result<String, ApiError> {
-    let (name, ttl_seconds, role) = (ADMIN.to_owned(), LIVES.0, Some(UserRole::Admin));
+    let name = ADMIN.to_owned();
+    let ttl_seconds = LIVES.0;
+    let role = Some(UserRole::Admin);
     let names = client.send(ListNames {}).await?.names;
     let issued = match names.iter().find(|known| known.name == name) {
         Some(known) if known.role == role => client.send(RenewToken { name, ttl_seconds }).await?,

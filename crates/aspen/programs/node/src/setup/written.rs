@@ -23,9 +23,10 @@ const RESTORE: [&str; 3] = ["backup", "backup-key-file", "restore"];
 /// A value in TOML, whose strings are written like those of JSON.
 fn literal(text: &str) -> String {
     let is_number = text.parse::<u32>().is_ok_and(|number| number.to_string() == text);
-    match is_number || matches!(text, "true" | "false") {
-        true => text.to_owned(),
-        false => serde_json::Value::from(text).to_string(),
+    if is_number || matches!(text, "true" | "false") {
+        text.to_owned()
+    } else {
+        serde_json::Value::from(text).to_string()
     }
 }
 

@@ -46,7 +46,8 @@ impl Buckets {
     /// Beyond the last bound it is that bound; `None` without any time.
     pub(super) fn quantile_ms(&self, share: f64) -> Option<f64> {
         let rank = self.count() as f64 * share;
-        let (mut from_us, mut below) = (0, 0);
+        let mut from_us = 0;
+        let mut below = 0;
         for (bound, count) in self.0.iter().filter(|_| rank > 0.0) {
             if *count as f64 >= rank {
                 let part = (rank - below as f64) / (count - below) as f64;

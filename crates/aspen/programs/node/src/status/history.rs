@@ -47,7 +47,8 @@ impl Recorder {
         for ((timeline, base), step_ms) in
             history.timelines.iter_mut().zip(&mut self.bases).zip(HISTORY_STEPS_MS)
         {
-            let (step, now) = (now_ms / step_ms, &self.last);
+            let step = now_ms / step_ms;
+            let now = &self.last;
             base.take_if(|(known, _)| *known != step);
             let (_, base) = &*base.get_or_insert_with(|| (step, before.clone()));
             let [read_p99_us, write_p99_us] = [0, 1].map(|kind| {
@@ -97,7 +98,8 @@ impl Stored {
     }
 
     fn save(&self) {
-        let (bytes, unfinished) = (lock(&self.history).to_bytes(), self.file.with_extension("tmp"));
+        let bytes = lock(&self.history).to_bytes();
+        let unfinished = self.file.with_extension("tmp");
         if let Err(error) =
             fs::write(&unfinished, bytes).and_then(|()| fs::rename(&unfinished, &self.file))
         {
@@ -152,12 +154,15 @@ pub(super) async fn record(
         Sample::read(&TextEncoder::new().encode_to_string(&all).unwrap_or_default(), Instant::now())
     };
     let mut recorder = Recorder { last: measure(), bases: Default::default() };
-    let (mut queues, mut saved, _last) =
-        (Queues::default(), Instant::now(), LastSave(stored.clone()));
-    let ([step_ms, ..], mut pause_ms) = (HISTORY_STEPS_MS, 1_000);
+    let mut queues = Queues::default();
+    let mut saved = Instant::now();
+    let _last = LastSave(stored.clone());
+    let [step_ms, ..] = HISTORY_STEPS_MS;
+    let mut pause_ms = 1_000;
     loop {
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        let (sample, now_ms) = (measure(), reach.node.wall().0);
+        let sample = measure();
+        let now_ms = reach.node.wall().0;
         let gauges = Point {
             stored_bytes: sample.data_bytes.map(|rows| rows + sample.blob_bytes),
             queued_items: queues.count(&reach, &sample).await,
@@ -186,8 +191,8 @@ mod tests {
             let text = format!("aspen_request_seconds_count{{kind=\"read\"}} {}", 2 * seconds);
             Sample::read(&text, begun + Duration::from_secs(seconds))
         };
-        let (mut recorder, mut history) =
-            (Recorder { last: sample(0), bases: Default::default() }, History::default());
+        let mut recorder = Recorder { last: sample(0), bases: Default::default() };
+        let mut history = History::default();
         for (uptime, date) in times {
             recorder.add(&mut history, date * 1_000, sample(uptime), &Point::default());
         }

@@ -52,7 +52,8 @@ impl StatusService {
     }
 
     async fn judge(&self, request: GetVerdict) -> Result<StatusResult, ApiError> {
-        let (cluster, GetVerdict { has_names, without, is_for_good }) = (self.cluster()?, request);
+        let cluster = self.cluster()?;
+        let GetVerdict { has_names, without, is_for_good } = request;
         let members = cluster.reach.node.members();
         if members.is_removed {
             let text = "this node was removed from the cluster. Take a new ticket from a member";
@@ -86,9 +87,10 @@ fn shown(
     (status, verdict): &(ClusterStatus, Verdict),
     has_names: bool,
 ) -> Result<StatusResult, ApiError> {
-    answer(serde_json::to_string(&match has_names {
-        true => with_verdict(status.clone(), verdict),
-        false => with_verdict(without_names(status.clone()), &verdict.clone().without_names()),
+    answer(serde_json::to_string(&if has_names {
+        with_verdict(status.clone(), verdict)
+    } else {
+        with_verdict(without_names(status.clone()), &verdict.clone().without_names())
     }))
 }
 

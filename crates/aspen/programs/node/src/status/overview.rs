@@ -91,7 +91,8 @@ impl ConsoleService {
     }
 
     fn own_report(&self) -> Result<MemberReport, ApiError> {
-        let (mesh, members) = (&self.site.mesh, drawn_members(&self.status.cluster()?.reach));
+        let mesh = &self.site.mesh;
+        let members = drawn_members(&self.status.cluster()?.reach);
         let peers = mesh.peers();
         let round_trip = |member: &ClusterMember| {
             let node = member.addr.entity_id.node_id();
@@ -129,7 +130,8 @@ impl ConsoleService {
         let Ok(cluster) = self.status.cluster() else { return };
         let mut asked = JoinSet::new();
         for member in drawn_members(&cluster.reach) {
-            let (reach, remembered) = (cluster.reach.clone(), self.remembered(&member));
+            let reach = cluster.reach.clone();
+            let remembered = self.remembered(&member);
             asked.spawn(async move {
                 reach.ask(&member, GetMemberReport {}).await.unwrap_or(remembered)
             });
@@ -139,7 +141,8 @@ impl ConsoleService {
             Some(_) => cluster.poll().await,
             None => cluster.poll_without_rates().await,
         };
-        let (members, backups) = (asked.join_all().await, backups.await.ok().flatten());
+        let members = asked.join_all().await;
+        let backups = backups.await.ok().flatten();
         self.last.send_replace(Some(Arc::new(Look {
             ended: Instant::now(),
             report,

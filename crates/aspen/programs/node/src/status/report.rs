@@ -110,7 +110,8 @@ impl Observation<'_> {
 
     fn member(&self, member: &ClusterMember) -> MemberStatus {
         let Self { facts, answers, earlier } = self;
-        let (id, leader) = (member.node_id, facts.leader);
+        let id = member.node_id;
+        let leader = facts.leader;
         let answer = answers.get(&id);
         let sample = answer.map(|answer| &answer.sample);
         let lead = leader.and_then(|leader| answers.get(&leader)).map(|answer| &answer.sample);
@@ -183,7 +184,8 @@ impl Observation<'_> {
         if facts.cluster.is_none() {
             return format!("{} belongs to no cluster yet", self.name(facts.seen_by));
         }
-        let (up, all) = (members.iter().filter(|member| member.is_up).count(), members.len());
+        let up = members.iter().filter(|member| member.is_up).count();
+        let all = members.len();
         let are = if up == 1 { "is" } else { "are" };
         let nodes = if all == 1 { "node" } else { "nodes" };
         match facts.leader.map(|leader| self.name(leader)) {
@@ -312,7 +314,8 @@ mod tests {
         facts: &LocalState,
         answers: impl IntoIterator<Item = (MemberId, MemberReply)>,
     ) -> ClusterStatus {
-        let (answers, earlier) = (answers.into_iter().collect(), PollHistory::default());
+        let answers = answers.into_iter().collect();
+        let earlier = PollHistory::default();
         Observation { facts, answers: &answers, earlier: &earlier }.report()
     }
 

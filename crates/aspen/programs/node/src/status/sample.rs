@@ -140,9 +140,8 @@ impl Sample {
     /// What the member did per second since an earlier sample. A member that has restarted counts from 0 again.
     pub(super) fn rates_since(&self, earlier: &Self) -> Rates {
         let seconds = self.at.duration_since(earlier.at).as_secs_f64();
-        let rate = |now: f64, before: f64| match seconds > 0.0 {
-            true => (now - before).max(0.0) / seconds,
-            false => 0.0,
+        let rate = |now: f64, before: f64| {
+            if seconds > 0.0 { (now - before).max(0.0) / seconds } else { 0.0 }
         };
         Rates {
             reads: rate(self.reads, earlier.reads),
@@ -158,9 +157,11 @@ struct Labels(Vec<(String, String)>);
 impl Labels {
     /// Reads `name="value",name="value"`. Quotes, backslashes and line breaks in values are escaped.
     fn read(text: &str) -> Self {
-        let (mut all, mut rest) = (Vec::new(), text);
+        let mut all = Vec::new();
+        let mut rest = text;
         while let Some((name, after)) = rest.split_once("=\"") {
-            let (mut value, mut chars) = (String::new(), after.char_indices());
+            let mut value = String::new();
+            let mut chars = after.char_indices();
             let end = loop {
                 match chars.next() {
                     Some((at, '"')) => break at + 1,

@@ -45,7 +45,8 @@ fn strays<'s>(source: &'s str, tables: &[&str]) -> Vec<&'s str> {
 
 #[tokio::test]
 async fn each_reserved_key_in_the_sources_belongs_to_a_table() {
-    let (store, folder) = (Store(Arc::new(MemoryStore::new())), tempfile::tempdir().unwrap());
+    let store = Store(Arc::new(MemoryStore::new()));
+    let folder = tempfile::tempdir().unwrap();
     let site = aspen_part::testing::site(store, folder).await.unwrap();
     let mut all = SystemSettings::default().part(&site).unwrap().part;
     all.join(Clients::default().part(&site));
@@ -57,7 +58,8 @@ async fn each_reserved_key_in_the_sources_belongs_to_a_table() {
     assert!(sources.iter().any(|path| path.ends_with("rows.rs")), "the sources have moved");
     for path in sources {
         let source = fs::read_to_string(&path).unwrap();
-        let (strays, path) = (strays(&source, &tables), path.display());
+        let strays = strays(&source, &tables);
+        let path = path.display();
         assert!(
             strays.is_empty(),
             "{path}: declare a table for {strays:?}, and list it in the part"

@@ -54,7 +54,8 @@ async fn cipher(site: &Site) -> Result<XChaCha20Poly1305, ApiError> {
 impl Cursor {
     /// The cursor for a caller. It is valid for this range alone.
     pub(super) async fn seal(&self, site: &Site, range: &KeyRange) -> Result<Bytes, ApiError> {
-        let (nonce, mut text) = (&random()[..NONCE_BYTES], self.to_bytes().to_vec());
+        let nonce = &random()[..NONCE_BYTES];
+        let mut text = self.to_bytes().to_vec();
         text.resize(PADDED_BYTES, 0);
         let cipher = cipher(site).await?;
         let tag =
@@ -78,8 +79,9 @@ impl Cursor {
         }
         let (nonce, rest) = sealed.split_at(NONCE_BYTES);
         let (text, tag) = rest.split_at(PADDED_BYTES);
-        let (nonce, tag, mut text) =
-            (XNonce::from_slice(nonce), Tag::from_slice(tag), text.to_vec());
+        let nonce = XNonce::from_slice(nonce);
+        let tag = Tag::from_slice(tag);
+        let mut text = text.to_vec();
         let opened =
             cipher(site).await?.decrypt_in_place_detached(nonce, range.start(), &mut text, tag);
         opened.ok().and_then(|()| Self::from_newer(text.into()).ok()).ok_or_else(invalid)

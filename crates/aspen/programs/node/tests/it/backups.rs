@@ -82,7 +82,8 @@ fn nothing_is_readable_or_restored_without_the_key() {
     assert!(first.code == 0 && first.stderr.contains("own.key"), "{}", first.stderr);
     assert_eq!(user.run("grep -r plain-text b").code, 1);
     assert_eq!(user.run("aspen-cli backup create other; aspen-cli backup ls b").code, 5);
-    let (new, archive) = (folder.path().join("2"), folder.path().join("b"));
+    let new = folder.path().join("2");
+    let archive = folder.path().join("b");
     let (_, log) = Node::start(&new, &["--restore", archive.to_str().unwrap()]).err().unwrap();
     assert!(log.contains("needs the key with the id") && !new.exists(), "{log}");
 }
@@ -98,9 +99,11 @@ fn restored_clusters_are_quiet_and_give_out_higher_numbers_each_time() {
         let number: u64 = job.rsplit('-').next().unwrap().parse().unwrap();
         (number, user.json("kv get a")["mod_revision"].as_u64().unwrap())
     };
-    let (before, first) = (numbers(&old), User::restore(&folder, "2"));
+    let before = numbers(&old);
+    let first = User::restore(&folder, "2");
     let runs = || first.json("job schedule show beat")["runs"].as_u64().unwrap();
-    let (quiet_runs, once) = (runs(), numbers(&first));
+    let quiet_runs = runs();
+    let once = numbers(&first);
     let mut worker =
         Cli::of(&first.node).start(&["worker", "start", "--allow-shell", "--sandbox", "none"]);
     let job = first.ok("aspen-cli job run --detach -- true");

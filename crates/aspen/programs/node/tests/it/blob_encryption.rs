@@ -46,7 +46,8 @@ fn until_health_says(cli: &Cli, text: &str) {
 fn members_encrypt_their_blobs_once_they_have_the_seal_key() {
     let folder = TempDir::new().unwrap();
     let key = folder.path().join("seal.key").display().to_string();
-    let (old, new) = ("an old plain text", "a new plain text");
+    let old = "an old plain text";
+    let new = "a new plain text";
     let first = start(&folder, "1", &[]);
     let old_hash = put(&folder, &Cli::of(&first), old).unwrap();
     assert!(has(first.folder(), old));

@@ -87,7 +87,8 @@ async fn a_reference_that_understates_its_blob_cannot_be_read() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
     let stored = Cli::of(&node).run_with(&words("blob put - --name a"), b"seven b");
-    let (client, hash) = (client(node.folder()), stored.text().trim().parse().unwrap());
+    let client = client(node.folder());
+    let hash = stored.text().trim().parse().unwrap();
     let load = |bytes| large::loaded(&client, Reference { hash, bytes }.to_value());
     assert_eq!(load(7).await.unwrap(), "seven b");
     assert!(load(6).await.unwrap_err().to_string().contains("has 7 bytes"));

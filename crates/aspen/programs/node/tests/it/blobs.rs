@@ -23,8 +23,8 @@ fn a_collection_frees_what_deleted_keys_needed_and_nothing_else() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(&folder.path().join("node"), &[]).unwrap();
     let cli = Cli::of(&node);
-    let (kept, deleted) =
-        (noise(3_000_000), noise(2_000_000).into_iter().rev().collect::<Vec<u8>>());
+    let kept = noise(3_000_000);
+    let deleted = noise(2_000_000).into_iter().rev().collect::<Vec<u8>>();
     assert_eq!(cli.run_with(&["kv", "set", "kept", "--file", "-"], &kept).code, 0);
     assert_eq!(cli.run_with(&["kv", "set", "deleted", "--file", "-"], &deleted).code, 0);
     assert_eq!(cli.run(&["kv", "delete", "deleted"]).code, 0);
@@ -96,7 +96,8 @@ async fn a_blob_is_held_until_its_row_is_written_whichever_member_sweeps() {
     let nodes = formed(&folder);
     let client = client(nodes[0].folder());
     let blobs = ClusterBlobs::open(&client, Rights::Write).await.unwrap();
-    let (rows, options) = (RowBlobs::of_client(&client, &blobs), KeepOptions::named(large::NAME));
+    let rows = RowBlobs::of_client(&client, &blobs);
+    let options = KeepOptions::named(large::NAME);
     let put = async || rows.put(std::io::Cursor::new(noise(100_000)), &options).await.unwrap();
     // The blob exists already, without a row.
     put().await.1.end().await;
@@ -116,7 +117,8 @@ async fn a_blob_is_held_until_its_row_is_written_whichever_member_sweeps() {
 async fn the_node_guards_the_names_of_all_systems() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(&folder.path().join("node"), &[]).unwrap();
-    let (cli, client) = (Cli::of(&node), client(node.folder()));
+    let cli = Cli::of(&node);
+    let client = client(node.folder());
     let blobs = ClusterBlobs::open(&client, Rights::Manage).await.unwrap();
     for name in ["kv", "s3", "git", "ci", "plugins", "program of counter"] {
         let refused = cli.run_with(&["blob", "put", "-", "--name", name], b"mine");

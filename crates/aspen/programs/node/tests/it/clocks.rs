@@ -43,10 +43,12 @@ fn curl(url: &str, token: &str, more: &[&str]) -> (Value, u16) {
 fn after_a_week_without_power_credentials_have_ended_and_dates_are_right() {
     let folder = TempDir::new().unwrap();
     let clock = FakeClock::new(&folder, "-7d");
-    let (data, seal_key) = (folder.path().join("node"), folder.path().join("seal.key"));
+    let data = folder.path().join("node");
+    let seal_key = folder.path().join("seal.key");
     let flags = ["--seal-key-file", seal_key.to_str().unwrap(), "--webhook-allow", "loopback"];
     let node = clock.start(&data, &flags);
-    let (cli, http) = (Cli::of(&node), format!("http://{}", node.field("http")));
+    let cli = Cli::of(&node);
+    let http = format!("http://{}", node.field("http"));
     let root = std::fs::read_to_string(data.join("secrets-root-token")).unwrap();
     let hour = ["-d", r#"{"policies": ["default"], "ttl": "1h"}"#];
     let token = curl(&format!("{http}/v1/auth/token/create"), root.trim(), &hour).0;
@@ -58,7 +60,8 @@ fn after_a_week_without_power_credentials_have_ended_and_dates_are_right() {
     assert!(node.stop().0.success());
 
     let node = Node::start(&data, &flags).unwrap();
-    let (cli, http) = (Cli::of(&node), format!("http://{}", node.field("http")));
+    let cli = Cli::of(&node);
+    let http = format!("http://{}", node.field("http"));
     run(&cli, "kv set late 1");
     assert_eq!(curl(&format!("{http}/v1/auth/token/lookup-self"), token, &[]).1, 403);
     assert_eq!(curl(&format!("{http}/hooks/{hook}"), "", &["-d", "1"]).1, 404);
@@ -125,11 +128,13 @@ fn client_certificates(folder: &Path) {
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
     std::fs::write(folder.join("ca.pem"), authority.pem()).unwrap();
-    let (now, hour) = (SystemTime::now(), Duration::from_secs(3_600));
+    let now = SystemTime::now();
+    let hour = Duration::from_secs(3_600);
     for (name, from, to) in
         [("valid", now - hour, now + hour), ("ended", now - 48 * hour, now - hour)]
     {
-        let (mut client, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut client = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         (client.not_before, client.not_after) = (from.into(), to.into());
         let client = client.signed_by(&key, &authority).unwrap();
         std::fs::write(folder.join(name), client.pem() + &key.serialize_pem()).unwrap();
@@ -161,7 +166,9 @@ fn a_member_with_a_wrong_clock_checks_client_certificates_by_the_clusters_time()
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     certificate(folder.path());
     client_certificates(folder.path());
-    let (cert, key, authority) = (path("cert.pem"), path("key.pem"), path("ca.pem"));
+    let cert = path("cert.pem");
+    let key = path("key.pem");
+    let authority = path("ca.pem");
     let flags = [
         &["--etcd-port", "0", "--etcd-client-ca", &authority, "--enable-token-auth"][..],
         &["--http-tls-cert", &cert, "--http-tls-key", &key, "--etcd-client-capability", "full:"],
@@ -180,7 +187,8 @@ fn a_member_with_a_wrong_clock_checks_s3_signatures_by_the_clusters_time() {
     let folder = TempDir::new().unwrap();
     with_wrong_clocks(&folder, &["--s3-port", "0"], |node, cli, bucket| {
         let key = run(cli, "s3 key create");
-        let (id, secret) = (key["access_key_id"].as_str(), key["secret_access_key"].as_str());
+        let id = key["access_key_id"].as_str();
+        let secret = key["secret_access_key"].as_str();
         // The node has the key and the others' time once it has read its own write.
         run(&Cli::with(&only(node)), "kv set a 1");
         run(&Cli::with(&only(node)), "kv get a");
@@ -201,7 +209,8 @@ fn a_member_that_cannot_tell_the_time_issues_no_token_that_lasts_too_long() {
     let flags = [&TIMING[..], &["--seal-key-file", seal_key.to_str().unwrap()]].concat();
     let first = Node::start(&folder.path().join("1"), &[&flags[..], &["--node-id", "1"]].concat());
     let first = first.unwrap();
-    let (cli, data) = (Cli::of(&first), first.folder().to_owned());
+    let cli = Cli::of(&first);
+    let data = first.folder().to_owned();
     let (second, id) = join_with(&folder, "2", &cli, &first, &flags[TIMING.len()..], &[]);
     run(&cli, &format!("cluster change-membership 1 {id}"));
     let root = std::fs::read_to_string(data.join("secrets-root-token")).unwrap();

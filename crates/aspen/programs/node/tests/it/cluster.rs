@@ -164,7 +164,8 @@ fn scenario_07_a_node_that_was_told_to_join_waits_and_can_be_made_a_cluster() {
     assert_eq!(cli.run(&["cluster", "health"]).code, 1);
     let health = cli.json(&["cluster", "health", "--node"]);
     assert_eq!((health.code, &health.document()["is_initialized"]), (1, &json!(false)));
-    let (path, flags) = (node.folder().to_owned(), [&TIMING[..]].concat());
+    let path = node.folder().to_owned();
+    let flags = [&TIMING[..]].concat();
     node.stop();
     let node = Node::start(&path, &flags).unwrap();
     assert_eq!(node.field("initialized"), "false", "it still waits, also without the flag");
@@ -187,7 +188,8 @@ fn a_ticket_that_was_exported_for_the_client_changes_no_node() {
     assert!(advice.contains("ASPEN_TICKET") && advice.contains("--ticket"), "{advice}");
     assert_ne!(ticket(first.folder()).mesh_key, ticket(second.folder()).mesh_key);
     // Nor does a later start take on the other cluster's secret.
-    let (path, key) = (second.folder().to_owned(), ticket(second.folder()).mesh_key);
+    let path = second.folder().to_owned();
+    let key = ticket(second.folder()).mesh_key;
     second.stop();
     let second = Node::start_with(&path, "ASPEN_TICKET", &exported, &[]);
     assert_eq!(ticket(second.folder()).mesh_key, key);
@@ -290,10 +292,8 @@ fn a_dead_member_is_expunged_and_its_folder_refused() {
     let first = start(&folder, "1", &["--node-id", "1"]);
     let cli = Cli::of(&first);
     let (second, two) = join(&folder, "2", &cli, &first);
-    let (path, addr) = (
-        second.folder().to_owned(),
-        format!("{}@{}", second.field("entity_id"), second.field("udp")),
-    );
+    let path = second.folder().to_owned();
+    let addr = format!("{}@{}", second.field("entity_id"), second.field("udp"));
     let number = two.to_string();
     let slip = cli.json(&["cluster", "expunge", &number]);
     assert_eq!(slip.refusal(), (1, "CONFLICT".into()), "it lives");
@@ -418,7 +418,8 @@ async fn a_rolling_restart_under_load_loses_nothing_and_no_client_notices() {
     let cli = Cli::of(&first);
     let (second, two) = join(&folder, "2", &cli, &first);
     let (third, three) = join(&folder, "3", &cli, &first);
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     assert_eq!(cli.run(&["cluster", "change-membership", "1", &two, &three]).code, 0);
     until("the ticket with all members", || {
         (ticket(first.folder()).peers().len() == 3).then_some(())

@@ -93,7 +93,8 @@ async fn a_node_that_has_not_asked_for_access_gets_nothing() {
     let node = start(&folder, "1", &[]);
     let cli = Cli::of(&node);
     assert_eq!(cli.run(&["log", "append", "secrets", "x"]).code, 0);
-    let (client, member) = (client(node.folder()), ticket(node.folder()).peers()[0].clone());
+    let client = client(node.folder());
+    let member = ticket(node.folder()).peers()[0].clone();
     let member = member.entity_id.node_id();
     client.node().connect(&ticket(node.folder()).peers()[0]).await.unwrap();
     let logs = Logs::through(client.node(), member);
@@ -180,7 +181,8 @@ async fn kill_host_and_leader(kills: usize) {
         Intent::Daemons { prefix: all },
     ];
     let logs = ClusterLogs::open(&client, wants.clone()).await.unwrap();
-    let (inputs, output) = (vec!["clicks".to_owned()], Some("totals".to_owned()));
+    let inputs = vec!["clicks".to_owned()];
+    let output = Some("totals".to_owned());
     let program = "native:counter".to_owned();
     let new = NewDaemon { program, inputs, output, ..NewDaemon::default() };
     logs.daemons().run("counter", new).await.unwrap();

@@ -79,9 +79,12 @@ fn tried(text: &str) -> Vec<Vec<&str>> {
     let lines = text.lines().filter(|line| line.starts_with("  "));
     let words = lines.map(|line| line.split_once("aspen-cli ").unwrap().1.split_whitespace());
     words
-        .map(|words| match words.clone().any(|word| word == "tail") {
-            true => words.chain(["--end"]).collect(),
-            false => words.collect(),
+        .map(|words| {
+            if words.clone().any(|word| word == "tail") {
+                words.chain(["--end"]).collect()
+            } else {
+                words.collect()
+            }
         })
         .collect()
 }
@@ -96,9 +99,10 @@ fn files(folder: &Path) -> Vec<String> {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.display().to_string();
-        match path.is_dir() && !name.contains("aspen-dev-") {
-            true => found.extend(files(&path)),
-            false => found.push(name),
+        if path.is_dir() && !name.contains("aspen-dev-") {
+            found.extend(files(&path))
+        } else {
+            found.push(name)
         }
     }
     found

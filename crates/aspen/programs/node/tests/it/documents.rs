@@ -70,10 +70,11 @@ fn a_token_reaches_only_its_prefixes() {
 fn another_site_needs_a_token_and_loses_its_socket_with_it() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--http-port", "0"]);
-    let (cli, address) =
-        (Cli::of(&node), std::fs::read_to_string(node.folder().join("http-address")).unwrap());
+    let cli = Cli::of(&node);
+    let address = std::fs::read_to_string(node.folder().join("http-address")).unwrap();
     let open = |path: &str, origin: &str| {
-        let (mut stream, mut status) = (TcpStream::connect(address.trim()).unwrap(), [0; 12]);
+        let mut stream = TcpStream::connect(address.trim()).unwrap();
+        let mut status = [0; 12];
         let upgrade = "Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: a";
         write!(
             stream,
@@ -95,7 +96,8 @@ fn another_site_needs_a_token_and_loses_its_socket_with_it() {
     ] {
         assert_eq!(open(path, "other.example").0, status, "{path}");
     }
-    let (path, mut heard) = (format!("/documents?token={token}"), Vec::new());
+    let path = format!("/documents?token={token}");
+    let mut heard = Vec::new();
     let (status, mut socket) = open(&path, "other.example");
     assert_eq!(status, "101");
     cli.json(&["token", "revoke", token]).json();

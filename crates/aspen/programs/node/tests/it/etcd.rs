@@ -37,7 +37,8 @@ fn post(node: &Node, token: &str, call: &str, body: &Value) -> (String, Value) {
 
 /// What each call needs that a token for reading the key `a` does not have.
 fn beyond_reading_a() -> Vec<(&'static str, Value)> {
-    let (a, b) = (text("a"), text("b"));
+    let a = text("a");
+    let b = text("b");
     let put = json!({ "request_put": { "key": a } });
     let all = json!({ "key": text("\0"), "range_end": text("\0") });
     let leader = json!({ "name": a, "key": b, "rev": "1", "lease": "1" });
@@ -144,7 +145,8 @@ fn a_member_has_what_it_answers() {
             answer
         };
         for n in 0..20 {
-            let (key, value) = (text("mine"), text(&n.to_string()));
+            let key = text("mine");
+            let value = text(&n.to_string());
             ask("kv/put", json!({ "key": key, "value": value }));
             let read = ask("kv/range", json!({ "key": key, "serializable": true }));
             assert_eq!(read["kvs"][0]["value"], value, "a stale read sees the caller's own write");

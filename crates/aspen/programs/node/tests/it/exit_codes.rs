@@ -438,12 +438,14 @@ impl Typed {
         let token = Ran::finish(issue, b"").text().trim().to_owned();
         let file = folder.path().join("keys");
         std::fs::write(&file, "imported=v\n").unwrap();
-        let (file, new) = (file.display().to_string(), folder.path().join("new"));
+        let file = file.display().to_string();
+        let new = folder.path().join("new");
         // A port on which somebody listens who never answers would cost five seconds.
         let peer = format!("{}@127.0.0.1:1", "ab".repeat(32));
         let other = folder.path().join("folder");
         std::fs::create_dir(&other).unwrap();
-        let (new, folder) = (new.display().to_string(), other.display().to_string());
+        let new = new.display().to_string();
+        let folder = other.display().to_string();
         Self { token, peer, file, new, folder }
     }
 

@@ -34,7 +34,8 @@ impl FakeClock {
 
     /// The command that gives this clock to the programs of a shell.
     pub(crate) fn shell(&self) -> String {
-        let (library, file) = (self.library.display(), self.file.display());
+        let library = self.library.display();
+        let file = self.file.display();
         format!(
             "export LD_PRELOAD='{library}' FAKETIME_TIMESTAMP_FILE='{file}' FAKETIME_CACHE_DURATION=1 \
              FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"

@@ -30,9 +30,10 @@ pub(crate) fn copy(from: &Path, to: &Path, prefix: &str) {
         if !name.to_str().unwrap().starts_with(prefix) {
             continue;
         }
-        match path.is_dir() {
-            true => copy(&path, &to.join(name), ""),
-            false => drop(fs::copy(&path, to.join(name)).unwrap()),
+        if path.is_dir() {
+            copy(&path, &to.join(name), "")
+        } else {
+            fs::copy(&path, to.join(name)).unwrap();
         }
     }
 }
@@ -58,7 +59,8 @@ fn a_voter_that_lost_its_log_does_not_vote_acknowledged_writes_away() {
     put(&cli, "app/", 30);
     first.kill();
     second.kill();
-    let (log, away) = (paths[1].join("log"), folder.path().join("away"));
+    let log = paths[1].join("log");
+    let away = folder.path().join("away");
     fs::rename(&log, &away).unwrap();
     let _third = Node::start(&paths[2], &TIMING).unwrap();
     for _ in 0..2 {
@@ -82,7 +84,8 @@ fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
     for has_leader in [true, false] {
         let folder = TempDir::new().unwrap();
         let [mut first, second, third] = formed(&folder);
-        let (cli, id) = (Cli::of(&first), second.field("node_id"));
+        let cli = Cli::of(&first);
+        let id = second.field("node_id");
         let paths = [&first, &second, &third].map(|node| node.folder().to_owned());
         let port = second.field("udp").rsplit(':').next().unwrap().to_owned();
         third.stop();
@@ -97,7 +100,8 @@ fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
             third
         });
 
-        let (bare, ticket) = (folder.path().join("bare"), paths[0].join("cluster-ticket.txt"));
+        let bare = folder.path().join("bare");
+        let ticket = paths[0].join("cluster-ticket.txt");
         copy(&paths[1], &bare, "node_key");
         let flags = ["--node-id", &id, "--bind-port", &port, "--ticket", ticket.to_str().unwrap()];
         for flags in [&["--existing"][..], &[], &flags] {
@@ -129,9 +133,10 @@ fn a_folder_that_lacks_a_part_or_has_an_older_one_is_refused() {
     let without = |names: &[&str]| {
         damaged(&|path| {
             for name in names {
-                match path.join(name).is_dir() {
-                    true => fs::remove_dir_all(path.join(name)).unwrap(),
-                    false => fs::remove_file(path.join(name)).unwrap(),
+                if path.join(name).is_dir() {
+                    fs::remove_dir_all(path.join(name)).unwrap()
+                } else {
+                    fs::remove_file(path.join(name)).unwrap()
                 }
             }
         })
@@ -179,7 +184,8 @@ fn a_member_that_comes_back_with_an_older_folder_is_refused_and_named() {
     let folder = TempDir::new().unwrap();
     let [first, second, third] = formed(&folder);
     let cli = Cli::of(&first);
-    let (path, id) = (second.folder().to_owned(), second.field("node_id"));
+    let path = second.folder().to_owned();
+    let id = second.field("node_id");
     second.stop();
     let old = folder.path().join("old");
     copy(&path, &old, "");
@@ -225,18 +231,16 @@ fn copy_is_refused(is_copied_while_it_runs: bool) {
     let folder = TempDir::new().unwrap();
     let [first, second, third] = formed(&folder);
     let cli = Cli::of(&first);
-    let (path, copied) = (third.folder().to_owned(), folder.path().join("copy"));
+    let path = third.folder().to_owned();
+    let copied = folder.path().join("copy");
     acquainted([&first, &second, &third]);
-    let third = match is_copied_while_it_runs {
-        true => {
-            third.while_suspended(|| copy(&path, &copied, ""));
-            third
-        }
-        false => {
-            third.stop();
-            copy(&path, &copied, "");
-            Node::start(&path, &TIMING).unwrap()
-        }
+    let third = if is_copied_while_it_runs {
+        third.while_suspended(|| copy(&path, &copied, ""));
+        third
+    } else {
+        third.stop();
+        copy(&path, &copied, "");
+        Node::start(&path, &TIMING).unwrap()
     };
     put(&cli, "a/", 10);
     until("the member's health", || {
@@ -245,7 +249,8 @@ fn copy_is_refused(is_copied_while_it_runs: bool) {
     let port = free_udp_port();
     let second_self =
         Node::start(&copied, &[&TIMING[..], &["--bind-port", &port]].concat()).unwrap();
-    let (here, there) = (second_self.field("udp"), third.field("udp"));
+    let here = second_self.field("udp");
+    let there = third.field("udp");
     let (status, said) = second_self.wait();
     assert_eq!(status.code(), Some(1), "{said}");
     let names_both = |text: &str| text.contains(&here) && text.contains(&there);

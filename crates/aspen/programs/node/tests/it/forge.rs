@@ -51,7 +51,8 @@ pub(crate) fn objects(work: &Work) -> String {
 /// This project's repository. Sources without their history become one commit.
 pub(crate) fn own_repository(folder: &TempDir) -> Work {
     let sources = Work(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../.."));
-    let (work, path) = (Work::new(folder, "own"), sources.0.to_str().unwrap());
+    let work = Work::new(folder, "own");
+    let path = sources.0.to_str().unwrap();
     work.git(&["init", "--quiet", "--initial-branch=empty"]);
     if sources.run(&["rev-parse", "--is-shallow-repository"]).text().trim() == "false" {
         work.git(&["fetch", "--quiet", "--no-tags", path, "HEAD:refs/heads/main"]);
@@ -112,7 +113,8 @@ fn git_clones_fetches_and_pushes_in_both_versions_of_its_protocol() {
 fn pushes_force_delete_and_are_atomic() {
     let folder = TempDir::new().unwrap();
     let (node, url, work) = forge(&folder);
-    let (first, second) = (work.commit("a", "1"), work.commit("a", "2"));
+    let first = work.commit("a", "1");
+    let second = work.commit("a", "2");
     work.git(&["push", "origin", "main:master", "main:side"]);
     assert!(
         work.git(&["ls-remote", "--symref", &url, "HEAD"]).starts_with("ref: refs/heads/master")
@@ -152,9 +154,11 @@ fn pushes_force_delete_and_are_atomic() {
 fn only_a_merge_changes_a_protected_branch() {
     let folder = TempDir::new().unwrap();
     let (node, admin, work) = forge(&folder);
-    let (cli, bob) = (Cli::of(&node), token(&node, "bob", &["repo-write:team/"]));
+    let cli = Cli::of(&node);
+    let bob = token(&node, "bob", &["repo-write:team/"]);
     cli.json(&["repo", "set", APP, "--protect", "main", "--protect", "release"]).json();
-    let (writer, first) = (url(&node, APP, &bob), work.commit("a", "1"));
+    let writer = url(&node, APP, &bob);
+    let first = work.commit("a", "1");
     assert!(work.refused(&["push", &writer, "main"]).contains("only an administrator"));
     work.git(&["push", &admin, "main", "main:release/1"]);
     let second = work.commit("a", "2");
@@ -183,7 +187,8 @@ fn only_a_merge_changes_a_protected_branch() {
 fn no_ref_stands_in_for_a_protected_one_and_protected_tags_stay() {
     let folder = TempDir::new().unwrap();
     let (node, admin, work) = forge(&folder);
-    let (cli, writer) = (Cli::of(&node), url(&node, APP, &token(&node, "eve", &["repo-write:"])));
+    let cli = Cli::of(&node);
+    let writer = url(&node, APP, &token(&node, "eve", &["repo-write:"]));
     work.commit("a", "1");
     work.git(&["push", &admin, "main", "main:refs/tags/v1", "main:refs/tags/origin/main"]);
     let protect = ["repo", "set", APP, "--protect", "main", "--protect-tags", "v*"];
@@ -310,7 +315,8 @@ fn a_push_needs_a_token_on_a_node_that_needs_none() {
         "ls-remote",
         &url(&node, APP, ""),
     ]);
-    let (cli, reader) = (Cli::of(&node), token(&node, "bob", &["repo-read:"]));
+    let cli = Cli::of(&node);
+    let reader = token(&node, "bob", &["repo-read:"]);
     assert!(
         work.refused(&["push", &url(&node, APP, &reader), "main"]).contains("repo-write:team/app")
     );
@@ -334,11 +340,13 @@ fn raw_push(url: &str, (new, name): (&str, &str), pack: &[u8]) -> String {
 fn no_ref_gets_a_history_that_the_cluster_lacks() {
     let folder = TempDir::new().unwrap();
     let (node, url, work) = forge(&folder);
-    let (first, second) = (work.commit("a", "1"), work.commit("b", "2"));
+    let first = work.commit("a", "1");
+    let second = work.commit("b", "2");
     let pack = |input: String| {
         Ran::finish(work.command(&["pack-objects", "--revs", "--stdout"]), input.as_bytes()).stdout
     };
-    let (whole, last) = (pack(format!("{first}\n")), pack(format!("{second}\n^{first}\n")));
+    let whole = pack(format!("{first}\n"));
+    let last = pack(format!("{second}\n^{first}\n"));
     let push = |new: &str, name: &str, pack: &[u8]| raw_push(&url, (new, name), pack);
 
     // The objects of a push that is refused must not complete a later push.
@@ -365,7 +373,8 @@ fn no_ref_gets_a_history_that_the_cluster_lacks() {
     assert!(push(&second, "refs/heads/y", &last).contains("ok refs/heads/y"));
 
     // Old tools wrote commits with two authors.
-    let (tree, who) = (work.git(&["rev-parse", "main^{tree}"]), "A <a@b> 1 +0000");
+    let tree = work.git(&["rev-parse", "main^{tree}"]);
+    let who = "A <a@b> 1 +0000";
     let old = format!("tree {tree}\nauthor {who}\nauthor {who}\ncommitter {who}\n\nOld\n");
     let write = ["hash-object", "-w", "-t", "commit", "--literally", "--stdin"];
     let old = work.git_with(&write, old.as_bytes());
@@ -376,7 +385,8 @@ fn no_ref_gets_a_history_that_the_cluster_lacks() {
 fn a_removed_repository_leaves_no_rows_and_gives_nothing_to_its_successor() {
     let folder = TempDir::new().unwrap();
     let (node, url, work) = forge(&folder);
-    let (cli, old) = (Cli::of(&node), work.commit("a", "1"));
+    let cli = Cli::of(&node);
+    let old = work.commit("a", "1");
     work.git(&["push", "origin", "main"]);
     cli.json(&["repo", "rm", APP, "--yes"]).json();
     assert!(work.refused(&["fetch"]).contains("no repository is called team/app"));
@@ -434,7 +444,8 @@ fn git_fetches_and_pushes_through_the_mesh() {
     let (node, cli, root) = guarded(&folder);
     cli.json(&["--token", &root, "repo", "create", APP]).json();
     let url = format!("aspen://{}/{APP}", ticket(node.folder()).to_text().expose());
-    let (work, home) = (Work::init(&folder, "work", &url), folder.path());
+    let work = Work::init(&folder, "work", &url);
+    let home = folder.path();
     let login = |capability: &str| {
         let mut login = isolated(program());
         login
@@ -486,7 +497,8 @@ fn a_repository_whose_packs_are_lost_is_cleared_and_filled_again() {
     }
 
     let node = start(&folder, "1", &[]);
-    let (cli, alice) = (Cli::of(&node), token(&node, "alice", &["repo-admin:"]));
+    let cli = Cli::of(&node);
+    let alice = token(&node, "alice", &["repo-admin:"]);
     let url = url(&node, APP, &alice);
     assert!(work.refused(&["ls-remote", &url]).contains("aspen-cli repo clear"));
     cli.json(&["repo", "clear", APP, "--yes"]).json();
@@ -504,7 +516,8 @@ fn trees_that_name_a_billion_files_do_not_fill_the_memory() {
     let folder = TempDir::new().unwrap();
     let (node, url, work) = forge(&folder);
     work.commit("a", "1");
-    let (mut id, mut entry) = (work.git(&["rev-parse", "main:a"]), "100644 blob");
+    let mut id = work.git(&["rev-parse", "main:a"]);
+    let mut entry = "100644 blob";
     for _ in 0..9 {
         let entries: String =
             (0..10).map(|n| format!("{entry} {id}\t{}{n}\n", "x".repeat(200))).collect();

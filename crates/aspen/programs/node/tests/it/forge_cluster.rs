@@ -16,7 +16,8 @@ fn this_project_survives_the_loss_of_the_node_that_it_was_pushed_to() {
     let folder = TempDir::new().unwrap();
     let ([first, second, third], cli) = three(&folder);
     cli.json(&["repo", "create", APP]).json();
-    let (own, token) = (own_repository(&folder), token(&first, "alice", &["repo-write:"]));
+    let own = own_repository(&folder);
+    let token = token(&first, "alice", &["repo-write:"]);
     own.git(&["tag", "--annotate", "-m", "A release", "v1", "main"]);
     own.git(&["push", "--quiet", &url(&first, APP, &token), "main", "v1"]);
     first.kill();
@@ -89,9 +90,11 @@ fn kill_during_pushes(rounds: usize) {
     work.commit("noise", noise(0, 500_000));
     let begun = std::time::Instant::now();
     assert!(push(&at(&nodes, 0)).output().unwrap().status.success());
-    let (length, mut old) = (begun.elapsed(), work.git(&["rev-parse", "main"]));
+    let length = begun.elapsed();
+    let mut old = work.git(&["rev-parse", "main"]);
     for round in 1..=rounds {
-        let (new, victim) = (work.commit("noise", noise(round, 500_000)), (round + round / 3) % 3);
+        let new = work.commit("noise", noise(round, 500_000));
+        let victim = (round + round / 3) % 3;
         let mut pushing = push(&at(&nodes, round)).stderr(Stdio::null()).spawn().unwrap();
         thread::sleep(length * round as u32 / rounds as u32);
         nodes[victim].take().unwrap().kill();
@@ -182,14 +185,17 @@ fn tokens_of_people_outlive_the_member_that_signed_them_until_they_are_revoked()
     cli.json(&["repo", "create", APP]).json();
     let issue =
         |name| cli.json(&["repo", "token", name]).json()["token"].as_str().unwrap().to_owned();
-    let (alice, bob, unlisted) =
-        (issue("alice"), [issue("bob"), issue("bob")], token(&first, "eve", &["repo-write:"]));
-    let (carol, work) = (issue("carol"), Work::init(&folder, "work", "nowhere"));
+    let alice = issue("alice");
+    let bob = [issue("bob"), issue("bob")];
+    let unlisted = token(&first, "eve", &["repo-write:"]);
+    let carol = issue("carol");
+    let work = Work::init(&folder, "work", "nowhere");
     work.commit("a", "1");
     let can_push = |token: &str| work.run(&["push", &url(&third, APP, token), "main"]).code == 0;
     assert!(can_push(&unlisted));
 
-    let (cli, ids) = (Cli::of(&second), [&second, &third].map(|node| node.field("node_id")));
+    let cli = Cli::of(&second);
+    let ids = [&second, &third].map(|node| node.field("node_id"));
     first.kill();
     until("the removal", || {
         (cli.run(&["cluster", "change-membership", &ids[0], &ids[1]]).code == 0).then_some(())

@@ -109,7 +109,8 @@ fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
     let cli = Cli::of(&node);
     cli.json(&["repo", "create", APP]).json();
     let url = url(&node, APP, &token(&node, "alice", &["repo-write:"]));
-    let (work, mut stored) = (Work::init(&folder, "work", &url), String::new());
+    let work = Work::init(&folder, "work", &url);
+    let mut stored = String::new();
     for round in 0.. {
         let commit = work.commit("noise", noise(round, 3 << 20));
         let pushed = work.run(&["push", "origin", "main"]);

@@ -31,8 +31,8 @@ pub(crate) fn url(node: &Node, repo: &str, token: &str) -> String {
 pub(crate) fn three(folder: &TempDir) -> ([Node; 3], Cli) {
     let first = start(folder, "1", &["--node-id", "1"]);
     let cli = Cli::of(&first);
-    let ((second, two), (third, three)) =
-        (join(folder, "2", &cli, &first), join(folder, "3", &cli, &first));
+    let (second, two) = join(folder, "2", &cli, &first);
+    let (third, three) = join(folder, "3", &cli, &first);
     cli.json(&["cluster", "change-membership", "1", &two.to_string(), &three.to_string()]).json();
     ([first, second, third], cli)
 }

@@ -49,7 +49,8 @@ fn receive(mut stream: TcpStream, inbox: &Mutex<Inbox>) -> Option<()> {
     let headers: BTreeMap<String, String> = lines.filter_map(header).collect();
     let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
     reader.read_exact(&mut body).ok()?;
-    let (body, mut inbox) = (String::from_utf8(body).unwrap(), inbox.lock().unwrap());
+    let body = String::from_utf8(body).unwrap();
+    let mut inbox = inbox.lock().unwrap();
     if path == "/hang" {
         inbox.hanging.push(stream);
         return None;
@@ -62,7 +63,8 @@ fn receive(mut stream: TcpStream, inbox: &Mutex<Inbox>) -> Option<()> {
 impl Receiver {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, inbox) = (listener.local_addr().unwrap().to_string(), Arc::default());
+        let address = listener.local_addr().unwrap().to_string();
+        let inbox = Arc::default();
         let shared = Arc::clone(&inbox);
         std::thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -93,7 +95,8 @@ impl Receiver {
     /// Waits for so many different events of a hook, and returns all in the order of their first arrival.
     fn events(&self, name: &str, count: usize) -> Vec<Value> {
         until(&format!("{count} events of {name}"), || {
-            let (mut requests, mut ids) = (self.requests(name, 204), BTreeSet::new());
+            let mut requests = self.requests(name, 204);
+            let mut ids = BTreeSet::new();
             requests.retain(|request| ids.insert(request.headers["webhook-id"].clone()));
             let events =
                 requests.iter().map(|request| serde_json::from_str(&request.body).unwrap());
@@ -136,7 +139,8 @@ fn assert_signed(request: &Received, secret: &str) {
 /// The status of the answer to a POST request.
 fn post(url: &str, body: &str) -> u16 {
     let (address, path) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
-    let (mut stream, length) = (TcpStream::connect(address).unwrap(), body.len());
+    let mut stream = TcpStream::connect(address).unwrap();
+    let length = body.len();
     let request = format!(
         "POST /{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
     );
@@ -392,7 +396,8 @@ fn a_hook_follows_its_log_across_a_recovery() {
 #[ignore = "cargo xtask test plugins"]
 fn a_script_reads_its_event_literally_and_a_plugin_gets_a_request() {
     let (folder, _node, cli, _) = alone(&[]);
-    let (script, seen) = (folder.path().join("hook.sh"), folder.path().join("seen"));
+    let script = folder.path().join("hook.sh");
+    let seen = folder.path().join("seen");
     std::fs::write(
         &script,
         format!("#!/bin/sh\ncat > {0}.new && mv {0}.new {0}\n", seen.display()),
@@ -498,7 +503,8 @@ fn events_arrive_in_order_for_each_key_although_the_leader_dies() {
         cli.json(&["hook", "create-url", "members"]).json()["path"].as_str().unwrap().to_owned();
     let cli = Cli::of(&second);
 
-    let (runtime, mut first) = (tokio::runtime::Runtime::new().unwrap(), Some(first));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut first = Some(first);
     runtime.block_on(async {
         let client = client(second.folder());
         for number in 0..100 {
@@ -555,7 +561,8 @@ fn pushes_patches_comments_and_runs_of_a_repository_are_events() {
     as_alice("patch comment 1 Good --repo team/app");
     as_alice("patch merge 1 --repo team/app");
     let events = receiver.events("app", 7);
-    let (main, one) = ("refs/heads/main", "refs/heads/one");
+    let main = "refs/heads/main";
+    let one = "refs/heads/one";
     assert_eq!(
         outline(&events, "ref"),
         json!([

@@ -108,7 +108,8 @@ fn a_node_stops_although_a_request_does_not_end() {
 pub(crate) fn certificate(folder: &Path) -> (PathBuf, PathBuf) {
     let names = vec!["127.0.0.1".to_owned()];
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).unwrap();
-    let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+    let certificate = folder.join("cert.pem");
+    let key = folder.join("key.pem");
     std::fs::write(&certificate, cert.pem()).unwrap();
     std::fs::write(&key, signing_key.serialize_pem()).unwrap();
     (certificate, key)

@@ -70,7 +70,8 @@ fn a_type_is_limited_paused_emptied_and_measured() {
 async fn a_team_at_its_share_is_refused_alone_with_its_schedules() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--enable-token-auth"]);
-    let (cli, key) = (Cli::of(&node), key_file(&node));
+    let cli = Cli::of(&node);
+    let key = key_file(&node);
     let token = |name: &str| {
         let line = format!("token create --key-file {key} --name {name} --capability job:{name}.");
         issued(&folder, &cli, &words(&line))

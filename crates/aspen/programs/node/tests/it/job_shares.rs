@@ -12,7 +12,8 @@ use crate::tokens::{issued, key_file};
 fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &words("--enable-token-auth --job-storage-mib 1"));
-    let (cli, key) = (Cli::of(&node), key_file(&node));
+    let cli = Cli::of(&node);
+    let key = key_file(&node);
     let [a, b] = ["a", "b"].map(|name| {
         let line = format!("token create --key-file {key} --name {name} --capability shell");
         issued(&folder, &cli, &words(&line))
@@ -54,7 +55,8 @@ fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
 fn a_team_reaches_only_its_own_commands_and_a_worker_runs_those_of_all() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &words("--enable-token-auth --job-storage-mib 8"));
-    let (cli, key) = (Cli::of(&node), key_file(&node));
+    let cli = Cli::of(&node);
+    let key = key_file(&node);
     let [a, b, w] = [("a", "shell"), ("b", "shell"), ("w", "worker:shell")].map(|(name, right)| {
         let line = format!("token create --key-file {key} --name {name} --capability {right}");
         issued(&folder, &cli, &words(&line))

@@ -25,7 +25,8 @@ type Accepted = watch::Sender<BTreeMap<String, Vec<String>>>;
 async fn work(client: Client, accepted: Accepted) {
     let options = WorkerOptions::of("storm".parse().unwrap());
     let options = WorkerOptions { slots: 4, lease: Duration::from_secs(3), ..options };
-    let (worker, mut running) = (Worker::start(client, options).unwrap(), JoinSet::new());
+    let worker = Worker::start(client, options).unwrap();
+    let mut running = JoinSet::new();
     while let Some(task) = worker.next().await.unwrap() {
         let accepted = accepted.clone();
         running.spawn(async move {
@@ -93,17 +94,21 @@ async fn storm(jobs: usize, kills: usize) {
     let folder = TempDir::new().unwrap();
     let mut nodes: Vec<(usize, Node)> = (1..).zip(block_in_place(|| formed(&folder))).collect();
     let ticket = nodes[0].1.folder().to_owned();
-    let (user, accepted, results) = (client(&ticket), Accepted::default(), Arc::default());
+    let user = client(&ticket);
+    let accepted = Accepted::default();
+    let results = Arc::default();
     let spawn = || tokio::spawn(work(client(&ticket), accepted.clone()));
     let mut workers: Vec<_> = (0..4).map(|_| spawn()).collect();
-    let (mut open, mut ended) = (JoinSet::new(), Vec::new());
+    let mut open = JoinSet::new();
+    let mut ended = Vec::new();
     for number in 0..jobs {
         open.spawn(one(user.clone(), number, Arc::clone(&results)));
         if open.len() >= 100 {
             let next = timeout(Duration::from_secs(120), open.join_next()).await;
             ended.push(next.expect("no job ends").unwrap().unwrap());
         }
-        let (every, round) = (jobs / kills, number / (jobs / kills));
+        let every = jobs / kills;
+        let round = number / (jobs / kills);
         if number % (every / 4) == every / 8 {
             std::mem::replace(&mut workers[number / (every / 4) % 4], spawn()).abort();
         }
@@ -117,8 +122,8 @@ async fn storm(jobs: usize, kills: usize) {
         ended.iter().map(|(number, _)| *number).eq(1..=jobs as u64),
         "a job was lost or doubled"
     );
-    let (results, repeated) =
-        (results.lock().unwrap(), ended.iter().filter(|(_, attempts)| *attempts > 1).count());
+    let results = results.lock().unwrap();
+    let repeated = ended.iter().filter(|(_, attempts)| *attempts > 1).count();
     for (data, accepted) in accepted.borrow().iter() {
         assert_eq!(
             accepted[..],

@@ -27,7 +27,8 @@ fn scenario_06_keys_are_set_read_overwritten_and_deleted() {
     let set = cli.json(&["kv", "set", "k", ""]).json();
     assert_eq!(set, json!({ "status": "success", "key": "k" }));
     let got = cli.json(&["kv", "get", "k"]).json();
-    let (created, changed) = (&got["create_revision"], &got["mod_revision"]);
+    let created = &got["create_revision"];
+    let changed = &got["mod_revision"];
     assert!(created.as_u64().unwrap() < changed.as_u64().unwrap());
     let expected = json!({ "key": "k", "does_exist": true, "value": "", "version": 2,
                            "create_revision": created, "mod_revision": changed });
@@ -298,12 +299,14 @@ fn a_key_with_a_time_to_live_goes_by_itself() {
 fn commands_without_a_prefix_leave_out_the_rows_of_systems() {
     let folder = TempDir::new().unwrap();
     let node = crate::cluster::start(&folder, "1", &[]);
-    let (cli, mut keys) = (Cli::of(&node), ["A", "a", "b", "z"]);
+    let cli = Cli::of(&node);
+    let mut keys = ["A", "a", "b", "z"];
     for key in keys {
         assert_eq!(cli.run(&["kv", "set", key, "v"]).code, 0);
     }
     for order in [&[][..], &["--reverse"]] {
-        let (mut found, mut more) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut more = Vec::new();
         loop {
             let more_words: Vec<&str> = more.iter().map(String::as_str).collect();
             let page =

@@ -67,12 +67,13 @@ fn an_object_has_its_hash_and_belongs_to_one_repository() {
     for repo in ["team/app", "team/other"] {
         cli.json(&["repo", "create", repo]).json();
     }
-    let (writes, reads) =
-        (token(&node, "w", &["repo-write:team/"]), token(&node, "r", &["repo-read:team/app"]));
+    let writes = token(&node, "w", &["repo-write:team/"]);
+    let reads = token(&node, "r", &["repo-read:team/app"]);
     let [writer, reader, visitor] =
         [&*writes, &reads, ""].map(|token| Objects::of(&node, "team/app", token));
     let bytes = noise(300_000);
-    let (id, size) = (oid(&bytes), bytes.len() as u64);
+    let id = oid(&bytes);
+    let size = bytes.len() as u64;
 
     let forger = Objects::of(&node, "team/app", "nonsense");
     for (stranger, status) in [(&reader, 403), (&visitor, 401), (&forger, 403)] {

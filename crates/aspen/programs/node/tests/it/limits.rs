@@ -48,7 +48,8 @@ async fn caller(node: &Node) -> impl Fn(Bytes) -> JoinHandle<Bytes> + use<> {
     let peer = own.connect(&ticket.peers()[0]).await.unwrap();
     let name = ServiceName::new(service::CLIENT).unwrap();
     move |body| {
-        let (own, name) = (own.clone(), name.clone());
+        let own = own.clone();
+        let name = name.clone();
         tokio::spawn(async move {
             own.call(peer, &name, body, CallOptions::default()).await.unwrap().body
         })
@@ -72,7 +73,8 @@ async fn a_client_that_asks_too_much_at_once_is_refused_and_ours_does_not() {
         async { Response::<TransactResult>::decode(reply.await.unwrap()).unwrap().result }
     };
     // On a busy machine the first requests end before the last ones arrive: others take their places.
-    let (mut kept, mut refused) = (0, 1);
+    let mut kept = 0;
+    let mut refused = 1;
     while write(0).await.is_ok() {
         kept = 1;
         waiting.push(occupy());
@@ -153,7 +155,8 @@ async fn counter_over(client: &Client, node: &Node) -> u64 {
 async fn a_client_waits_while_a_node_works_for_as_many_as_it_may() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(folder.path(), &["--max-clients", "1"]).unwrap();
-    let (call, client) = (caller(&node).await, client(node.folder()));
+    let call = caller(&node).await;
+    let client = client(node.folder());
     let requests = async || {
         let metrics = call(RequestFrame::of(&GetMetrics {}, RequestId::NONE, None)).await.unwrap();
         let metrics = Response::<MetricsResult>::decode(metrics).unwrap().result.unwrap().text;

@@ -97,7 +97,8 @@ fn commands_from_three_nodes_run_one_after_the_other() {
     let script = files.script(script);
     std::thread::scope(|scope| {
         for node in nodes {
-            let (cli, script) = (Cli::with(&only(node)), &script);
+            let cli = Cli::with(&only(node));
+            let script = &script;
             scope.spawn(move || {
                 for _ in 0..5 {
                     let ran = cli.run(&["lock", "acquire", "in-turn", "--", "sh", "-c", script]);
@@ -115,7 +116,8 @@ fn commands_from_three_nodes_run_one_after_the_other() {
 
 #[test]
 fn a_lock_outlives_the_leader_for_its_holder_and_for_who_waits() {
-    let (folder, files) = (TempDir::new().unwrap(), Files(TempDir::new().unwrap()));
+    let folder = TempDir::new().unwrap();
+    let files = Files(TempDir::new().unwrap());
     let [leader, second, third] = formed(&folder);
     let cli = Cli::of(&second);
     let script = |name: &str, then: &str| {
@@ -252,7 +254,8 @@ fn a_leader_that_slept_gives_no_lock_to_those_who_have_had_it() {
         let mut held = Vec::new();
         for name in &names {
             let first = client.send(acquire(name, "first", 0)).await.unwrap();
-            let (client, next) = (client.clone(), acquire(name, "second", 120_000));
+            let client = client.clone();
+            let next = acquire(name, "second", 120_000);
             held.push((first, tokio::spawn(async move { client.send(next).await })));
         }
         // What comes later is answered, so the leader has what came before.

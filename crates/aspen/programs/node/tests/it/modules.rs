@@ -91,7 +91,8 @@ fn a_job_waits_for_a_node_that_cannot_compile_and_runs_during_an_upgrade() {
     let path = folder.path().join("program");
     let copy = format!("cp \"$0\" '{0}' && exec '{0}' \"$@\"", path.display());
     let node = Node::start_after(&folder.path().join("1"), &copy, &[]);
-    let (cli, running) = (Cli::of(&node), fs::File::open(&path).unwrap());
+    let cli = Cli::of(&node);
+    let running = fs::File::open(&path).unwrap();
     running.set_permissions(Permissions::from_mode(0o600)).unwrap();
     fs::remove_file(&path).unwrap();
     fs::write(&path, "another version").unwrap();

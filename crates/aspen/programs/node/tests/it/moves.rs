@@ -9,7 +9,8 @@ use crate::three::formed;
 
 /// Stops a node and starts it again at another port.
 fn restart_elsewhere(node: Node) -> Node {
-    let (path, old) = (node.folder().to_owned(), node.field("udp"));
+    let path = node.folder().to_owned();
+    let old = node.field("udp");
     node.stop();
     let port = free_udp_port();
     let node = Node::start(&path, &[&TIMING[..], &["--bind-port", &port]].concat()).unwrap();
@@ -30,8 +31,8 @@ fn a_node_is_found_by_its_hosts_name_when_its_address_is_wrong() {
     let first = start(&folder, "1", &["--cookie", "secret", "--peers", &peer(&second)]);
     let cli = Cli::of(&first);
     assert_eq!(cli.run(&["cluster", "init"]).code, 0);
-    let (id, wrong) =
-        (second.field("node_id"), format!("{}@127.0.0.1:1", second.field("entity_id")));
+    let id = second.field("node_id");
+    let wrong = format!("{}@127.0.0.1:1", second.field("entity_id"));
     let added = cli.run(&["cluster", "add-learner", "--node-id", &id, "--addr", &wrong]);
     assert_eq!(added.code, 0, "{}", added.stderr);
     let of_second = Cli::of(&second);
@@ -55,7 +56,8 @@ fn members_that_move_are_found_again() {
     // A learner stands for no election, so nothing else would make it call.
     let second = restart_elsewhere(second);
     until("the learner's new address", || knows(&cli, &second));
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     assert_eq!(cli.run(&["cluster", "change-membership", "1", &two, &three]).code, 0);
     let third = restart_elsewhere(third);
     until("the voter's new address", || knows(&cli, &third));

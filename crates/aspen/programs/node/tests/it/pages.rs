@@ -143,7 +143,8 @@ fn every_page_needs_the_right_to_read_its_repository() {
     team.work.commit("file", "text");
     team.work.git(&["push", "--quiet", "origin", "main"]);
     let browser = |rights| Browser::of(&node, &token(&node, "bob", &[rights]));
-    let (reader, other) = (browser("repo-read:team/app"), browser("repo-admin:other/"));
+    let reader = browser("repo-read:team/app");
+    let other = browser("repo-admin:other/");
     let found = "/ /tree/main/file /raw/main/file /history /commit/main /branches /tags /issues /patches /runs";
     let absent =
         "/issues/1 /patches/1 /runs/1 /runs/1/log/a /runs/1/text/a /runs/1/artifact/a /other";
@@ -170,7 +171,8 @@ fn every_page_needs_the_right_to_read_its_repository() {
 fn hostile_names_and_contents_are_shown_as_text() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--node-id", "1"]);
-    let (team, browser) = (Team::new(&folder, &node), Browser::of(&node, ""));
+    let team = Team::new(&folder, &node);
+    let browser = Browser::of(&node, "");
     browser.shows("", &["This repository is empty", &url(&node, "team/app", "")]);
     team.push_hostile_files();
 
@@ -237,7 +239,8 @@ fn hostile_names_and_contents_are_shown_as_text() {
 fn history_has_pages_that_a_push_does_not_shift() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--node-id", "1"]);
-    let (team, browser) = (Team::new(&folder, &node), Browser::of(&node, ""));
+    let team = Team::new(&folder, &node);
+    let browser = Browser::of(&node, "");
     let commit = |n: u32| {
         let start =
             format!("commit refs/heads/main\ncommitter A <a@b> {n} +0000\ndata 4\nc{n:03}\n");
@@ -260,7 +263,8 @@ fn history_has_pages_that_a_push_does_not_shift() {
 fn a_patch_shows_each_comment_once_and_at_its_line() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--node-id", "1"]);
-    let (team, browser) = (Team::new(&folder, &node), Browser::of(&node, ""));
+    let team = Team::new(&folder, &node);
+    let browser = Browser::of(&node, "");
     let work = &team.work;
     work.commit("a.txt", "one\n");
     work.git(&["push", "--quiet", "origin", "main"]);
@@ -271,7 +275,8 @@ fn a_patch_shows_each_comment_once_and_at_its_line() {
     team.review(&["patch", "approve", "1"]);
     team.review(&["issue", "create", EVIL, "--text", "[a](javascript:alert(1)) *Broken*"]);
 
-    let (comment, merge) = ("<strong>Why</strong>", format!("patch merge 1 --commit {head}"));
+    let comment = "<strong>Why</strong>";
+    let merge = format!("patch merge 1 --commit {head}");
     let parts = ["commented on", "approved", "1 commit", ">second<", comment, ">third<", &merge];
     assert_eq!(browser.shows("/patches/1", &parts).body.matches(comment).count(), 1);
     browser.shows("/issues/2", &["&lt;script", "<em>Broken</em>", "issue close 2"]);
@@ -297,7 +302,8 @@ fn a_patch_shows_each_comment_once_and_at_its_line() {
 fn a_log_grows_in_its_page_while_the_job_runs() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--node-id", "1"]);
-    let (team, browser) = (Team::new(&folder, &node), Browser::of(&node, ""));
+    let team = Team::new(&folder, &node);
+    let browser = Browser::of(&node, "");
     let _worker =
         Worker(team.cli.start(&["-q", "worker", "start", "--allow-shell", "--sandbox=none"]));
     let gate = folder.path().join("gate");
@@ -313,7 +319,8 @@ fn a_log_grows_in_its_page_while_the_job_runs() {
     until("the run exists", || (browser.get(&format!("{APP}/runs/1")).status == 200).then_some(()));
     assert!(browser.shows("/runs/1", &["test", "/runs/1/log/wait"]).body.contains("data-live"));
 
-    let (mut page, mut text) = (browser.send(&format!("{APP}/runs/1/log/wait")), String::new());
+    let mut page = browser.send(&format!("{APP}/runs/1/log/wait"));
+    let mut text = String::new();
     while !text.contains("<span class=\"k\">&lt;script&gt;</span> first") {
         assert_ne!(page.read_line(&mut text).unwrap(), 0, "{text}");
     }
@@ -335,8 +342,10 @@ fn a_log_grows_in_its_page_while_the_job_runs() {
 fn a_few_trees_that_name_a_billion_files_do_not_fill_the_memory() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--node-id", "1"]);
-    let (work, browser) = (Team::new(&folder, &node).work, Browser::of(&node, ""));
-    let (mut kind, mut id) = ("100644 blob", work.git(&["hash-object", "-w", "--stdin"]));
+    let work = Team::new(&folder, &node).work;
+    let browser = Browser::of(&node, "");
+    let mut kind = "100644 blob";
+    let mut id = work.git(&["hash-object", "-w", "--stdin"]);
     for _ in 0..9 {
         let entries: String = (0..10).map(|name| format!("{kind} {id}\t{name}\n")).collect();
         (kind, id) = ("040000 tree", work.git_with(&["mktree"], entries.as_bytes()));

@@ -114,7 +114,8 @@ fn guarded(folder: &TempDir) -> (Node, Worker) {
     admin.json("secret put ci/team/app/deploy password=hunter2");
     let body =
         json!({ "policy": r#"path "secret/data/ci/*" { capabilities = ["read"] }"# }).to_string();
-    let (mut http, mut answer) = (TcpStream::connect(node.field("http")).unwrap(), String::new());
+    let mut http = TcpStream::connect(node.field("http")).unwrap();
+    let mut answer = String::new();
     let head = "PUT /v1/sys/policies/acl/ci HTTP/1.1\r\nHost: localhost\r\nConnection: close";
     write!(
         http,
@@ -201,7 +202,8 @@ fn deny_blobs_of_runs(node: &Node, user: &User) {
     let options = aspen_client::ClientOptions { token: Some(token), ..Default::default() };
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = aspen_client::Client::connect(&ticket(node.folder()), options).unwrap();
-        let (repo, job) = (|| APP.parse().unwrap(), || "build".to_owned());
+        let repo = || APP.parse().unwrap();
+        let job = || "build".to_owned();
         let log = client
             .send(ReadRunLog { repo: repo(), number: 1, job: job(), from: 0, wait_ms: 0 })
             .await;
@@ -308,7 +310,8 @@ fn a_run_survives_its_leader() {
     });
     alice.cli = Cli::with(&all);
     let _worker = alice.worker("--sandbox none --slots 2");
-    let (starts, gate) = (folder.path().join("starts"), folder.path().join("gate"));
+    let starts = folder.path().join("starts");
+    let gate = folder.path().join("gate");
     let wait = "echo $CI_JOB >> $STARTS; echo before; until [ -e $GATE ]; do sleep 0.05; done; echo after | tee out";
     let mut file = pipeline(&[
         json!({ "name": "a", "script": wait, "artifacts": "out" }),

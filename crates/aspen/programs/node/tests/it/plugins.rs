@@ -77,7 +77,8 @@ fn a_plugin_is_installed_changed_found_and_removed() {
     assert_eq!(plugin(&["ls"]).json(), json!({ "count": 0, "plugins": [] }));
     assert_eq!(cli.run(&["plugin", "ls"]).text(), "");
 
-    let (echo, counter) = (module("echo_plugin"), module("kv_counter"));
+    let echo = module("echo_plugin");
+    let counter = module("kv_counter");
     let options =
         ["--kv-prefixes", "x:,y:", "--fuel-limit", "1000000", "--memory-limit", "9000000"];
     let installed = install(&cli, &echo, &options);

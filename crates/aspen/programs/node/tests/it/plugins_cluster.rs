@@ -89,10 +89,13 @@ fn no_request_fails_while_a_plugin_is_replaced() {
     let client = runtime.block_on(async {
         Client::connect(&ticket(node.folder()), ClientOptions::default()).unwrap()
     });
-    let (is_over, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let is_over = Arc::new(AtomicBool::new(false));
+    let answered = Arc::new(AtomicU64::new(0));
     let callers: Vec<_> = (0..8)
         .map(|_| {
-            let (client, is_over, answered) = (client.clone(), is_over.clone(), answered.clone());
+            let client = client.clone();
+            let is_over = is_over.clone();
+            let answered = answered.clone();
             runtime.spawn(async move {
                 while !is_over.load(Ordering::Relaxed) {
                     let call = variant("Ping", None).unwrap();

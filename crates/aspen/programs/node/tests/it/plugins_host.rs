@@ -234,7 +234,8 @@ fn sql_shows_a_plugin_its_own_keys_and_nothing_else() {
 #[ignore = "cargo xtask test plugins-sql"]
 fn scenario_04_secrets_and_automerge_run_as_guests() {
     installed("debug/net-sql");
-    let (folder, modules) = (TempDir::new().unwrap(), ["secrets", "automerge_store"].map(module));
+    let folder = TempDir::new().unwrap();
+    let modules = ["secrets", "automerge_store"].map(module);
     let nodes = formed(&folder);
     let clis = nodes.each_ref().map(|node| Cli::with(&only(node)));
     for module in modules {

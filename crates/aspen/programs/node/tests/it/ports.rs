@@ -18,7 +18,8 @@ const PORTS: [&str; 4] = ["http", "etcd", "s3", "vault"];
 
 /// A node with all ports that requires tokens, and its root token.
 fn start(folder: &TempDir, more: &[&str]) -> (Node, String) {
-    let (root, seal_key) = (folder.path().join("root.token"), folder.path().join("seal.key"));
+    let root = folder.path().join("root.token");
+    let seal_key = folder.path().join("seal.key");
     let flags = [
         &["--etcd-port", "0", "--s3-port", "0", "--vault-port", "0", "--require-token-auth"][..],
         &["--output-root-token", root.to_str().unwrap()],
@@ -161,7 +162,8 @@ fn a_token_gives_a_lasting_place_and_a_full_port_closes_its_idle_client() {
             write!(tcp, "{line} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n{body}").unwrap();
             (status(&mut tcp), tcp)
         };
-        let ((first, mut idle), (second, _busy)) = (client(headers), client(headers));
+        let (first, mut idle) = client(headers);
+        let (second, _busy) = client(headers);
         assert_eq!([first, second], ["HTTP/1.1 200 OK"; 2], "{port}");
         until("the end of the idle connection", || status(&mut idle).is_empty().then_some(()));
         let evicted = format!("net_door_evicted_total{{door=\"{port}\"}} 1");
@@ -228,13 +230,16 @@ fn an_etcd_client_certificate_has_the_capabilities_that_the_node_names() {
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap());
-        let (authority, key) = (authority.unwrap(), KeyPair::generate().unwrap());
+        let authority = authority.unwrap();
+        let key = KeyPair::generate().unwrap();
         let client = CertificateParams::default().signed_by(&key, &authority).unwrap();
         std::fs::write(path(&format!("{name}.ca")), authority.pem()).unwrap();
         std::fs::write(path(name), client.pem() + &key.serialize_pem()).unwrap();
     }
     certificate(folder.path());
-    let (cert, key, authority) = (path("cert.pem"), path("key.pem"), path("ours.ca"));
+    let cert = path("cert.pem");
+    let key = path("key.pem");
+    let authority = path("ours.ca");
     let flags = [
         &["--etcd-port", "0", "--etcd-host", "127.0.0.2", "--etcd-client-ca", &authority][..],
         &["--http-tls-cert", &cert, "--http-tls-key", &key],
@@ -256,7 +261,8 @@ fn an_etcd_client_certificate_has_the_capabilities_that_the_node_names() {
             curl.arg(format!("https://{}/v3/kv/put", node.field("etcd"))).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
-    let (a, b) = ("YQ==", "Yg==");
+    let a = "YQ==";
+    let b = "Yg==";
     assert!(put(Some("ours"), a).contains("revision"));
     assert!(put(Some("ours"), b).contains("permission denied"));
     let refused = put(None, a);

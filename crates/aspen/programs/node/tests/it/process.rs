@@ -46,7 +46,8 @@ pub(crate) fn compiled_modules() -> PathBuf {
 
 /// Shows a node the compiled plugins. It looks for them when it runs its first plugin.
 fn share_compiled_modules(folder: &Path) {
-    let (plugins, shared) = (folder.join("plugins"), compiled_modules());
+    let plugins = folder.join("plugins");
+    let shared = compiled_modules();
     // The folder is read-only or full in some tests, and there already after a restart.
     let _ = fs::create_dir_all(&plugins).and_then(|()| symlink(shared, plugins.join("compiled")));
 }
@@ -100,7 +101,8 @@ impl Node {
 
     /// Starts a new node with `init` or `join`, and waits until that has finished.
     pub(crate) fn set_up(folder: &Path, words: &[&str]) -> Self {
-        let (mut command, port) = (program(), first_port(folder).unwrap());
+        let mut command = program();
+        let port = first_port(folder).unwrap();
         command.args(words).args(["--bind-port", &port, "--data-dir"]).arg(folder);
         command.env("ASPEN_LOG", "info,openraft=warn,s3s=off,h2=off");
         let node = Self::spawn(command, folder).unwrap();

@@ -72,7 +72,8 @@ fn scenario_14_tunnels_outlive_the_leader() {
     let cli = Cli::of(&first);
     let (second, two) = join_with(&folder, "2", &cli, &first, &allow, &[]);
     let (_third, three) = join_with(&folder, "3", &cli, &first, &allow, &[]);
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     assert_eq!(cli.run(&["cluster", "change-membership", "1", &two, &three]).code, 0);
     let targets = [echo("a"), echo("b")].map(|target| target.to_string());
     let tunnel = |target: &str, node: &str| {

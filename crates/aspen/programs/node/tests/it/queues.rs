@@ -136,7 +136,8 @@ async fn the_death_of_the_leader_loses_and_doubles_no_item() {
         Client::connect(&crate::process::ticket(nodes[n % 3].folder()), ClientOptions::default())
             .unwrap()
     };
-    let (added, done) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::default()));
+    let added = Arc::new(AtomicUsize::new(0));
+    let done = Arc::new(Mutex::default());
     let producers = (0..PRODUCERS).map(|n| tokio::spawn(produce(connect(n), n, added.clone())));
     let consumers = (0..PRODUCERS).map(|n| tokio::spawn(consume(connect(n), done.clone())));
     let tasks: Vec<_> = producers.chain(consumers).collect();

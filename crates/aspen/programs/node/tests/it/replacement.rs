@@ -16,13 +16,15 @@ async fn a_client_outlives_every_member_that_its_ticket_names() {
     let write = |value: &'static str| client.set("k".parse().unwrap(), value);
     write("1").await.unwrap();
     let (second, two) = join(&folder, "2", &Cli::of(&first), &first);
-    let (two, replace) = (two.to_string(), ["--force", "--replace-node"]);
+    let two = two.to_string();
+    let replace = ["--force", "--replace-node"];
     let promote = ["cluster", "promote", &two];
     assert_eq!(Cli::of(&first).run(&[&promote[..], &replace, &["1"]].concat()).code, 0);
     // The first still runs and says who took its place.
     write("2").await.unwrap();
     let (third, three) = join(&folder, "3", &Cli::of(&second), &second);
-    let (three, promote) = (three.to_string(), ["cluster", "promote"]);
+    let three = three.to_string();
+    let promote = ["cluster", "promote"];
     let promote = [&promote[..], &[&three], &replace, &[&two]].concat();
     assert_eq!(Cli::of(&second).run(&promote).code, 0);
     write("3").await.unwrap();
@@ -38,7 +40,8 @@ fn a_node_that_was_replaced_says_so_and_can_be_expunged() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &["--node-id", "1"]);
     let (second, two) = join(&folder, "2", &Cli::of(&first), &first);
-    let (second_cli, number) = (Cli::with(&only(&second)), two.to_string());
+    let second_cli = Cli::with(&only(&second));
+    let number = two.to_string();
     let promote = ["cluster", "promote", &number, "--replace-node", "1", "--force"];
     assert_eq!(Cli::of(&first).run(&promote).code, 0);
     let of_first = Cli::with(&only(&first));

@@ -72,7 +72,8 @@ fn a_backup_taken_under_writes_begins_another_cluster() {
     let (_, log) = Node::start(restored.folder(), &["--restore", file]).err().unwrap();
     assert!(log.contains("another process"), "{log}");
     assert_eq!(other.run(&["kv", "get", "leased"]).text(), "w", "it still serves");
-    let (used, _) = (restored.folder().to_owned(), restored.stop());
+    let used = restored.folder().to_owned();
+    let _ = restored.stop();
     let (_, log) = Node::start(node.folder(), &["--restore", file]).err().unwrap();
     assert!(log.contains("restore into a new one"), "{log}");
     // The setting may stay.
@@ -133,7 +134,8 @@ fn the_last_member_continues_alone_and_grows_again() {
     for n in 0..20 {
         assert_eq!(cli.run(&["kv", "set", &format!("app/{n}"), "v"]).code, 0);
     }
-    let (path, given_up) = (third.folder().to_owned(), first.folder().to_owned());
+    let path = third.folder().to_owned();
+    let given_up = first.folder().to_owned();
     until("all keys at the member that will be left", || {
         let own = Cli::with(&crate::cluster::only(&third));
         let count = own.json(&["kv", "count", "app/", "--consistency", "stale"]);
@@ -181,7 +183,8 @@ fn a_folder_with_logs_of_an_older_version_is_refused_unchanged() {
     let folder = TempDir::new().unwrap();
     let place = folder.path().join("logs/x");
     std::fs::create_dir_all(&place).unwrap();
-    let (id, settings) = ("11".repeat(16), json!({ "replicas": 1 }));
+    let id = "11".repeat(16);
+    let settings = json!({ "replicas": 1 });
     let log = json!({ "format": 1, "id": id, "name": "x", "members": [1], "settings": settings });
     std::fs::write(place.join("log.json"), log.to_string()).unwrap();
     let (_, said) = Node::start(folder.path(), &[]).err().unwrap();

@@ -14,7 +14,8 @@ use crate::ran::isolated;
 fn a_restart_during_an_upload_or_an_append_is_explained() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
-    let (cli, ticket) = (Cli::of(&node), ticket_path(node.folder()));
+    let cli = Cli::of(&node);
+    let ticket = ticket_path(node.folder());
     let begin = |line: &str, input: &[u8]| {
         let mut command = isolated(program());
         command.env("ASPEN_TICKET", &ticket).args(line.split(' '));

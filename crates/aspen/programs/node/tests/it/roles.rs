@@ -133,8 +133,8 @@ fn scenario_15_each_request_lets_in_the_roles_of_its_line() {
         admin(&format!("user add {name} {rights}"))["login"].as_str().unwrap().to_owned()
     });
     admin("user rm gone");
-    let (runtime, ticket) =
-        (Runtime::new().unwrap(), aspen_client::ticket_from(&logins[0]).unwrap());
+    let runtime = Runtime::new().unwrap();
+    let ticket = aspen_client::ticket_from(&logins[0]).unwrap();
     let tokens = logins.iter().map(|login| Some(token_from(login).unwrap().record().clone()));
     let connect = |token| {
         let options = ClientOptions {

@@ -80,7 +80,8 @@ fn nodes_that_join_after_a_change_share_logs_and_keep_an_old_ticket_in_their_set
     let cli = Cli::of(&first);
     let (second, two) = join(&folder, "2", &cli, &first);
     let (third, three) = join(&folder, "3", &cli, &first);
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     assert_eq!(cli.run(&["cluster", "change-membership", "1", &two, &three]).code, 0);
     for node in [&first, &second, &third] {
         let added = Cli::of(node).run(&["log", "append", "clicks", "b"]);

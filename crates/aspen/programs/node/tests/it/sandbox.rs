@@ -68,7 +68,8 @@ fn fails_with(job: &Value, part: &str) -> bool {
 }
 
 fn attack(user: Option<u32>, kind: &str) {
-    let (folder, open) = (TempDir::new().unwrap(), open_folder());
+    let folder = TempDir::new().unwrap();
+    let open = open_folder();
     let node = start(&folder, "1", &[]);
     let cli = Cli::of(&node);
     let (_worker, sandbox) = worker(&node, open.path(), user, &format!("{LIMITS} {kind}"));
@@ -83,7 +84,8 @@ fn attack(user: Option<u32>, kind: &str) {
         "{sandbox}"
     );
 
-    let (ticket, http) = (open.path().join("ticket"), node.field("http").replace(':', "/"));
+    let ticket = open.path().join("ticket");
+    let http = node.field("http").replace(':', "/");
     let attempts = [
         &format!("cat {}", ticket.display()),
         "cat <&7",
@@ -152,9 +154,11 @@ fn a_hostile_job_fails_alone_under_an_ordinary_user() {
 #[test]
 #[ignore = "cargo xtask test jobs"]
 fn forks_share_their_memory_and_a_folder_on_a_disk_has_a_limit() {
-    let (folder, open) = (TempDir::new().unwrap(), open_folder());
+    let folder = TempDir::new().unwrap();
+    let open = open_folder();
     let node = start(&folder, "1", &[]);
-    let (cli, jobs) = (Cli::of(&node), open.path().join("jobs"));
+    let cli = Cli::of(&node);
+    let jobs = open.path().join("jobs");
     fs::create_dir(&jobs).unwrap();
     fs::set_permissions(&jobs, fs::Permissions::from_mode(0o777)).unwrap();
     let user = is_root().then_some(OTHER_USER);
@@ -188,10 +192,12 @@ fn a_job_gets_an_image_the_network_and_mounts_as_the_worker_allows() {
 }
 
 fn use_image_network_and_mounts(kind: &str, host: &str) {
-    let (folder, open) = (TempDir::new().unwrap(), open_folder());
+    let folder = TempDir::new().unwrap();
+    let open = open_folder();
     let node = start(&folder, "1", &[]);
-    let (cli, shared, image) =
-        (Cli::of(&node), open.path().join("shared"), folder.path().join("image"));
+    let cli = Cli::of(&node);
+    let shared = open.path().join("shared");
+    let image = folder.path().join("image");
     fs::create_dir(&shared).unwrap();
     fs::set_permissions(&shared, fs::Permissions::from_mode(0o777)).unwrap();
     let _worker = worker(
@@ -241,7 +247,8 @@ fn a_worker_refuses_to_start_without_a_sandbox_or_with_a_token_in_view() {
             .args(flags);
         Ran::finish(command, b"")
     };
-    let (open, token) = (open_folder(), crate::git::token(&node, "worker", &["worker:shell"]));
+    let open = open_folder();
+    let token = crate::git::token(&node, "worker", &["worker:shell"]);
     let file = open.path().join("token");
     fs::write(&file, token).unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
@@ -265,7 +272,8 @@ fn a_worker_refuses_to_start_without_a_sandbox_or_with_a_token_in_view() {
 fn a_keeper_that_does_not_react_is_killed_with_its_job() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
-    let (cli, open) = (Cli::of(&node), open_folder());
+    let cli = Cli::of(&node);
+    let open = open_folder();
     let _worker = worker(&node, open.path(), None, "--sandbox none --max-time 1s");
     let job = script(&cli, &[], "kill -STOP $PPID; sleep 600");
     assert!(fails_with(&job, "(--max-time)"), "{job}");
@@ -276,7 +284,8 @@ fn a_keeper_that_does_not_react_is_killed_with_its_job() {
 fn a_job_ends_when_its_worker_and_its_keeper_are_killed() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
-    let (cli, open) = (Cli::of(&node), open_folder());
+    let cli = Cli::of(&node);
+    let open = open_folder();
     for (number, sandbox) in ["none", "bwrap"].into_iter().enumerate() {
         let flags = format!("--sandbox {sandbox} --pool p{number}");
         let (worker, _) = worker(&node, open.path(), None, &flags);

@@ -52,7 +52,8 @@ fn members_pass_the_key_on_and_clients_get_none() {
     let folder = TempDir::new().unwrap();
     let [flag, path] = key_file(&folder, "key-1");
     let first = start(&folder, "1", &[&flag, &path]);
-    let (token, cli) = (root_token(&first), Cli::of(&first));
+    let token = root_token(&first);
+    let cli = Cli::of(&first);
     let body = r#"{"data": {"password": "hunter2"}}"#;
     assert!(call(&first, "POST /v1/secret/data/a", &token, body).starts_with("HTTP/1.1 200"));
 
@@ -74,7 +75,8 @@ fn members_pass_the_key_on_and_clients_get_none() {
         assert_eq!(refused.code, ErrorCode::Forbidden);
         // The same from a client that claims to be a member.
         let member: EntityId = first.field("entity_id").parse().unwrap();
-        let (service, claim) = (ServiceName::new(CLIENT).unwrap(), &GetSealKey {});
+        let service = ServiceName::new(CLIENT).unwrap();
+        let claim = &GetSealKey {};
         let frame = RequestFrame::passed_on(claim, RequestId::NONE);
         let options = CallOptions::default();
         let answer = client.node().call(member.node_id(), &service, frame, options).await.unwrap();
@@ -86,7 +88,8 @@ fn members_pass_the_key_on_and_clients_get_none() {
 #[test]
 fn a_cluster_without_its_key_is_sealed_until_it_gets_it_back() {
     let folder = TempDir::new().unwrap();
-    let (data, [flag, path]) = (folder.path().join("data"), key_file(&folder, "key"));
+    let data = folder.path().join("data");
+    let [flag, path] = key_file(&folder, "key");
     let node = Node::start(&data, &[&flag, &path]).unwrap();
     let token = root_token(&node);
     assert!(node.stop().0.success());
@@ -133,7 +136,8 @@ fn a_capability_token_has_the_rights_of_its_policy_until_it_is_revoked() {
         let folder = TempDir::new().unwrap();
         let [flag, path] = key_file(&folder, "key");
         let node = start(&folder, "1", &[&[flag.as_str(), &path], more].concat());
-        let (root, status) = (root_token(&node), |answer: String| answer[9..12].to_owned());
+        let root = root_token(&node);
+        let status = |answer: String| answer[9..12].to_owned();
         let policy = r#"{"policy": "path \"secret/data/app/*\" { capabilities = [\"read\"] }"}"#;
         assert_eq!(status(call(&node, "PUT /v1/sys/policies/acl/app", &root, policy)), "204");
         let (token, file) = capability(&folder, &node, "policy:app");
@@ -173,7 +177,8 @@ fn clients_of_the_store_change_no_rows_that_give_rights_to_secrets() {
 #[test]
 fn a_node_is_not_ready_while_its_audit_log_is_full() {
     let folder = TempDir::new().unwrap();
-    let (data, [flag, path]) = (folder.path().join("data"), key_file(&folder, "key"));
+    let data = folder.path().join("data");
+    let [flag, path] = key_file(&folder, "key");
     assert!(Node::start(&data, &[&flag, &path]).unwrap().stop().0.success());
     let log = data.join("secrets-audit.jsonl");
     let _ = fs::remove_file(&log);
@@ -212,12 +217,14 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     let folder = TempDir::new().unwrap();
     let [[flag, path], [_, second_path]] = ["key-1", "key-2"].map(|name| key_file(&folder, name));
     let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
-    let (token, cli) = (root_token(&first), Cli::of(&first));
+    let token = root_token(&first);
+    let cli = Cli::of(&first);
     let (second, _) = join_with(&folder, "2", &cli, &first, &[&flag, &second_path], &[]);
     let (third, _) = join_with(&folder, "3", &cli, &first, &[], &[]);
     [&second, &third].into_iter().for_each(|node| until("the key", || is_unsealed(node)));
     cli.json(&["secret", "put", "a", "password=hunter2"]).json();
-    let (old, read) = (fs::read_to_string(&path).unwrap(), "GET /v1/secret/data/a");
+    let old = fs::read_to_string(&path).unwrap();
+    let read = "GET /v1/secret/data/a";
     let blob = cli.json(&["blob", "put", &path]).json()["hash"].as_str().unwrap().to_owned();
 
     let rows = cli.json(&["kv", "count", "__secrets:"]).json()["count"].as_u64().unwrap();

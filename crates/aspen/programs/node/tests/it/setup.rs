@@ -28,7 +28,8 @@ struct Machine {
 impl Machine {
     fn new() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(1);
-        let (pid, last) = (std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let pid = std::process::id();
+        let last = NEXT.fetch_add(1, Ordering::Relaxed);
         let host = format!("127.{}.{}.{last}", 100 + pid / 256 % 100, pid % 256);
         Self { home: TempDir::new().unwrap(), host, node: None }
     }

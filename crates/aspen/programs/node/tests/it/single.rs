@@ -58,7 +58,8 @@ async fn the_mesh_hears_what_the_machine_has_as_its_owner_wants() {
     let config =
         MeshConfig::new(EntityKeypair::from_seed([9; 32]), secret, ([127, 0, 0, 1], 0).into());
     let other = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
-    let (entity, udp) = (node.field("entity_id").parse().unwrap(), node.field("udp"));
+    let entity = node.field("entity_id").parse().unwrap();
+    let udp = node.field("udp");
     other.connect(&PeerAddr::direct(entity, udp.parse().unwrap())).await.unwrap();
     let told = "region:eu and memory_gb = 3 and cpu_threads >= 1 and not os".parse().unwrap();
     let heard = async {
@@ -124,7 +125,8 @@ fn a_key_that_others_could_read_is_hidden_from_them_with_a_word() {
     let folder = TempDir::new().unwrap();
     Node::start(folder.path(), &[]).unwrap().stop();
     // As Kubernetes mounts a secret: behind a link.
-    let (key, real) = (folder.path().join("node_key"), folder.path().join("real_key"));
+    let key = folder.path().join("node_key");
+    let real = folder.path().join("real_key");
     std::fs::rename(&key, &real).unwrap();
     std::os::unix::fs::symlink(&real, &key).unwrap();
     std::fs::set_permissions(&real, PermissionsExt::from_mode(0o640)).unwrap();

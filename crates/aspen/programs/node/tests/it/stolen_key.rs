@@ -85,7 +85,8 @@ impl Credentials {
     /// Asserts that all of them work, or none.
     fn assert_work(&self, node: &Node, should: bool) {
         let status = |good: u32, bad: u32| if should { good } else { bad };
-        let (web, s3) = (node.field("http"), format!("http://{}/", node.field("s3")));
+        let web = node.field("http");
+        let s3 = format!("http://{}/", node.field("s3"));
         assert_eq!(with(node, &self.repo, &["repo", "ls"]).code, if should { 0 } else { 5 });
         let git = url(node, "team/app", read_to_string(&self.repo).unwrap().trim());
         assert_eq!(
@@ -131,9 +132,11 @@ fn open_patch(folder: &TempDir, node: &Node, admin: &str) {
 fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_time() {
     let folder = TempDir::new().unwrap();
     let seal = |name: &str| folder.path().join(name).display().to_string();
-    let (seal_1, seal_2) = (seal("seal-1"), seal("seal-2"));
+    let seal_1 = seal("seal-1");
+    let seal_2 = seal("seal-2");
     let first = start(&folder, "1", &[GUARD, "--node-id", "1", "--seal-key-file", &seal_1]);
-    let (stolen, key) = (signed(&folder, &first, "admin"), first.field("entity_id"));
+    let stolen = signed(&folder, &first, "admin");
+    let key = first.field("entity_id");
     let first_root = read_to_string(first.folder().join("secrets-root-token")).unwrap();
     let flags = [GUARD, "--s3-port", "0", "--seal-key-file", &seal_2];
     let as_thief = ["--token", &stolen];
@@ -209,7 +212,8 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
 fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     let folder = TempDir::new().unwrap();
     let (first, cli, stolen) = guarded(&folder);
-    let (key, as_thief) = (first.field("entity_id"), ["--token", stolen.as_str()]);
+    let key = first.field("entity_id");
+    let as_thief = ["--token", stolen.as_str()];
     let (node, two) = join_with(&folder, "2", &cli, &first, &[GUARD], &as_thief);
     let admin = signed(&folder, &node, "admin");
     run(&first, &stolen, &format!("cluster change-membership {two}"));
@@ -220,7 +224,8 @@ fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     first.kill();
     let flags = [GUARD, "--node-id", "3"];
     let (honest, _) = join_with(&folder, "3", &Cli::of(&node), &node, &flags, &as_thief);
-    let (honest_key, honest_token) = (honest.field("entity_id"), signed(&folder, &honest, "admin"));
+    let honest_key = honest.field("entity_id");
+    let honest_token = signed(&folder, &honest, "admin");
     honest.kill();
     run(&node, &stolen, "cluster expunge 3");
     let (mole, _) = join_with(&folder, "4", &Cli::of(&node), &node, &flags, &as_thief);

@@ -53,7 +53,8 @@ impl<'c> User<'c> {
 fn a_token_reads_only_the_rows_that_its_systems_show_it() {
     let folder = TempDir::new().unwrap();
     let (node, cli, root) = guarded(&folder);
-    let (admin, user) = (User(&cli, root), |options| User::new(&folder, &node, &cli, options));
+    let admin = User(&cli, root);
+    let user = |options| User::new(&folder, &node, &cli, options);
     let ann = user(
         "--name ann --capability repo-read:a/ --capability job:a. --capability shell --capability log-read:",
     );
@@ -104,7 +105,8 @@ fn no_table_shows_a_secret() {
     let admin = User(&cli, root);
     let hook =
         admin.run("hook add deploy --url https://example.com/hunter2 --header X-Key:hunter2");
-    let (hook, key) = (hook.json(), admin.run("s3 key create --name backups").json());
+    let hook = hook.json();
+    let key = admin.run("s3 key create --name backups").json();
     for line in [
         "secret put db password=hunter2",
         "kv set hunter2 hunter2",
@@ -130,7 +132,8 @@ fn no_table_shows_a_secret() {
 }
 
 async fn pages(client: &Client, read: ReadTable) -> Vec<TablePage> {
-    let (mut pages, mut all) = (client.pages(read), Vec::new());
+    let mut pages = client.pages(read);
+    let mut all = Vec::new();
     while let Some(page) = pages.next().await {
         all.push(page.unwrap());
     }
@@ -141,9 +144,10 @@ async fn pages(client: &Client, read: ReadTable) -> Vec<TablePage> {
 async fn pages_are_bounded_and_their_cursors_reveal_no_key() {
     let folder = TempDir::new().unwrap();
     let (node, cli, root) = guarded(&folder);
-    let (admin, user) =
-        (User(&cli, root), User::new(&folder, &node, &cli, "--capability log-read:own"));
-    let (all, own) = (admin.client(&node), user.client(&node));
+    let admin = User(&cli, root);
+    let user = User::new(&folder, &node, &cli, "--capability log-read:own");
+    let all = admin.client(&node);
+    let own = user.client(&node);
     // Rows of the logs of another mesh, which cost nothing to create.
     let log = |name: String, id: String| {
         let row = json!({ "name": name, "id": id, "members": [] }).to_string();

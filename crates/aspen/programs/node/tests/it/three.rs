@@ -18,7 +18,8 @@ pub(crate) fn formed(folder: &TempDir) -> [Node; 3] {
     let cli = Cli::of(&first);
     let (second, two) = join(folder, "2", &cli, &first);
     let (third, three) = join(folder, "3", &cli, &first);
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     let voters = cli.run(&["cluster", "change-membership", "1", &two, &three]);
     assert_eq!(voters.code, 0, "{}", voters.stderr);
     let nodes = [first, second, third];
@@ -42,7 +43,8 @@ fn every_node_shows_the_same_store() {
     let clients = nodes.each_ref().map(|node| Cli::with(&only(node)));
     // Through each node in turn, the leader and the followers.
     for n in 0..9 {
-        let (key, value) = (format!("app/{n}"), format!("v{n}"));
+        let key = format!("app/{n}");
+        let value = format!("v{n}");
         assert_eq!(clients[n % 3].run(&["kv", "set", &key, &value]).code, 0);
     }
     assert_eq!(clients[1].run(&["kv", "batch-write", "app/x=1", "app/y=2"]).code, 0);

@@ -44,7 +44,8 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
     let folder = TempDir::new().unwrap();
     let (first, cli, root) = guarded(&folder);
     let (second, two) = join_with(&folder, "2", &cli, &first, &[GUARD], &["--token", &root]);
-    let (app, old_key) = (signed(&folder, &first, "full:app/"), first.field("entity_id"));
+    let app = signed(&folder, &first, "full:app/");
+    let old_key = first.field("entity_id");
     let bob = issued(&folder, &cli, &["--token", &root, "repo", "token", "bob"]);
     let admin = signed(&folder, &second, "admin");
     let revoke = ["token", "revoke-key", &old_key, "--keep-before", "now", "--yes"];
@@ -80,7 +81,8 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
 fn tokens_and_revocations_survive_a_restore_and_new_keys_count_only_in_their_cluster() {
     let folder = TempDir::new().unwrap();
     let (first, _, root) = guarded(&folder);
-    let (app, revoked) = (signed(&folder, &first, "read:app/"), signed(&folder, &first, "admin"));
+    let app = signed(&folder, &first, "read:app/");
+    let revoked = signed(&folder, &first, "admin");
     let backup = folder.path().join("backup").display().to_string();
     with(&first, &root, &["kv", "set", "app/a", "1"]).json();
     with(&first, &root, &["token", "revoke", &revoked]).json();

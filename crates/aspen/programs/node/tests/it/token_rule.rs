@@ -22,7 +22,8 @@ fn refusal(folder: &TempDir, name: &str, flags: &[&str]) -> String {
 fn add(folder: &TempDir, name: &str, (member, token): (&Node, &str), flags: &[&str]) -> String {
     let ticket = ticket_path(member.folder());
     let mut node = start(folder, name, &[&["--ticket", ticket.to_str().unwrap()], flags].concat());
-    let (advice, id) = (node.next_line(), node.field("node_id"));
+    let advice = node.next_line();
+    let id = node.field("node_id");
     let addr = advice.split('\'').nth(1).unwrap();
     with(member, token, &["cluster", "add-learner", "--node-id", &id, "--addr", addr]).stderr
 }
@@ -47,7 +48,8 @@ fn no_member_of_a_guarded_cluster_runs_without_tokens() {
 fn one_guarded_member_binds_an_open_leader_and_its_backups() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &[]);
-    let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
+    let cli = Cli::of(&first);
+    let admin = signed(&folder, &first, "admin");
     assert!(add(&folder, "3", (&first, &admin), &[GUARD]).contains("this cluster does not"));
 
     join(&folder, "2", &cli, &first).0.kill();
@@ -75,7 +77,8 @@ fn one_guarded_member_binds_an_open_leader_and_its_backups() {
 fn health_names_a_member_that_was_down_until_it_starts_with_tokens() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &[]);
-    let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
+    let cli = Cli::of(&first);
+    let admin = signed(&folder, &first, "admin");
     let (second, _) = join(&folder, "2", &cli, &first);
     until("the learner's own log to list it", || {
         let members = ticket(second.folder()).peers().len();
@@ -102,16 +105,19 @@ fn health_names_a_member_that_was_down_until_it_starts_with_tokens() {
 fn a_copy_from_before_the_rule_is_refused_by_a_voter_that_never_met_it() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &[]);
-    let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
+    let cli = Cli::of(&first);
+    let admin = signed(&folder, &first, "admin");
     let (second, second_id) = join(&folder, "2", &cli, &first);
-    let (address, old) = (second.field("udp"), folder.path().join("old"));
+    let address = second.field("udp");
+    let old = folder.path().join("old");
     until("the learner's own log to list it", || {
         (ticket(second.folder()).peers().len() == 2).then_some(())
     });
     second.stop();
     copy(&folder.path().join("2"), &old, "");
     first.stop();
-    let (first, second) = (start(&folder, "1", &[GUARD]), start(&folder, "2", &[GUARD]));
+    let first = start(&folder, "1", &[GUARD]);
+    let second = start(&folder, "2", &[GUARD]);
     until("both members to be guarded", || {
         let rows =
             Cli::of(&first).run(&["--token", &admin, "kv", "scan", "_sys:token-rule/member/"]);
@@ -119,7 +125,8 @@ fn a_copy_from_before_the_rule_is_refused_by_a_voter_that_never_met_it() {
     });
     second.stop();
 
-    let (cli, options) = (Cli::of(&first), ["--token", &admin]);
+    let cli = Cli::of(&first);
+    let options = ["--token", &admin];
     let (_third, third_id) = join_with(&folder, "3", &cli, &first, &[GUARD], &options);
     let voters = [&first.field("node_id"), &second_id.to_string(), &third_id.to_string()];
     with(&first, &admin, &["cluster", "change-membership", voters[0], voters[1], voters[2]]).json();

@@ -42,7 +42,8 @@ fn a_token_for_keys_opens_blobs_by_their_hash_and_no_more() {
         let generate = ["token", "create", "--capability", capability, "--key-file", &key];
         issued(&folder, &cli, &generate)
     };
-    let (reader, writer) = (issue("read:app/"), issue("write:app/"));
+    let reader = issue("read:app/");
+    let writer = issue("write:app/");
     let run = |token: &str, args: &[&str]| {
         let args: Vec<_> = ["--token", token].iter().chain(args).copied().collect();
         cli.run_with(&args, b"film")
@@ -198,7 +199,8 @@ fn a_lease_with_keys_of_others_is_closed_to_a_token() {
         let args = ["token", "create", "--key-file", &key, "--capability", capability];
         issued(&folder, &cli, &args)
     };
-    let (app, everything) = (generate("full:app/"), generate("full:"));
+    let app = generate("full:app/");
+    let everything = generate("full:");
     let with = |token: &str, args: &[&str]| cli.json(&[&["--token", token][..], args].concat());
     let hang = |token: &str, key: &str, lease: &str| {
         with(token, &["kv", "set", key, "v", "--lease", lease])
@@ -244,7 +246,9 @@ fn a_lease_without_keys_is_closed_to_other_tokens() {
         let args = ["token", "create", "--key-file", &key, "--capability", capability];
         issued(&folder, &cli, &args)
     };
-    let (app, again, other) = (generate("full:app/"), generate("full:app/"), generate("full:b/"));
+    let app = generate("full:app/");
+    let again = generate("full:app/");
+    let other = generate("full:b/");
     let with = |token: &str, args: &[&str]| cli.json(&[&["--token", token][..], args].concat());
     assert_eq!(with(&app, &["lease", "grant", "600s", "--id", "7"]).code, 0);
     let hang = ["kv", "set", "b/x", "v", "--lease", "7"];
@@ -265,7 +269,8 @@ fn a_token_is_handed_on_narrower_only() {
     let team_key = folder.path().join("team_key");
     std::fs::write(&team_key, format!("{}\n", "12".repeat(32))).unwrap();
     let team = net_crypto::load_key_file(&team_key).unwrap().unwrap().keypair.entity_id();
-    let (team_key, team) = (team_key.display().to_string(), team.to_string());
+    let team_key = team_key.display().to_string();
+    let team = team.to_string();
     let held = issued(
         &folder,
         &cli,
@@ -304,7 +309,8 @@ fn a_guarded_cluster_grows_and_takes_its_members_tokens_everywhere() {
     let guard = ["--require-token-auth"];
     let (second, two) = join_with(&folder, "2", &cli, &first, &guard, &admin);
     let (third, three) = join_with(&folder, "3", &cli, &first, &guard, &admin);
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     let with = |args: &[&str]| cli.run(&[&admin[..], args].concat());
     assert_eq!(with(&["cluster", "change-membership", "1", &two, &three]).code, 0);
     assert_eq!(with(&["kv", "set", "k", "v"]).code, 0);

@@ -55,11 +55,14 @@ fn a_swap_takes_any_bytes_from_files_and_standard_input() {
     let folder = TempDir::new().unwrap();
     let shared = shared::single();
     let cli = Cli::of(&shared.nodes[0]);
-    let (old, new) = (folder.path().join("old"), folder.path().join("new"));
-    let (bytes, largest) = (vec![0xff, 0, 10], vec![7; aspen_api::limits::MAX_VALUE_BYTES]);
+    let old = folder.path().join("old");
+    let new = folder.path().join("new");
+    let bytes = vec![0xff, 0, 10];
+    let largest = vec![7; aspen_api::limits::MAX_VALUE_BYTES];
     std::fs::write(&old, &bytes).unwrap();
     std::fs::write(&new, &largest).unwrap();
-    let (old, new) = (old.to_str().unwrap(), new.to_str().unwrap());
+    let old = old.to_str().unwrap();
+    let new = new.to_str().unwrap();
     assert_eq!(cli.run_with(&["kv", "cas", "bytes", "--file", "-"], &bytes).code, 0);
     assert_eq!(cli.run(&["kv", "get", "bytes"]).stdout, bytes);
     assert_eq!(cli.run(&["kv", "cas", "bytes", "--expected-file", old, "--file", new]).code, 0);

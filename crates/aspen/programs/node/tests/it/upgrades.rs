@@ -45,7 +45,8 @@ fn the_level_rises_when_the_last_member_is_upgraded_and_not_before() {
     let cli = Cli::of(&first);
     let (second, two) = join(&path("2"), 1, &cli, &first);
     let (third, three) = join(&path("3"), 1, &cli, &first);
-    let (two, three) = (two.to_string(), three.to_string());
+    let two = two.to_string();
+    let three = three.to_string();
     let voters = cli.run(&["cluster", "change-membership", "1", &two, &three]);
     assert_eq!(voters.code, 0, "{}", voters.stderr);
     let nodes = [&first, &second, &third];
@@ -104,7 +105,8 @@ fn an_upgrade_brings_no_replaced_member_back() {
     for number in 1..4 {
         let newest = nodes.last().unwrap();
         let (node, id) = join(&path(number), 1, &Cli::of(newest), newest);
-        let (id, before) = (id.to_string(), ids[number - 1].to_string());
+        let id = id.to_string();
+        let before = ids[number - 1].to_string();
         let promote = ["cluster", "promote", &id, "--force"];
         let replace = ["--replace-node", &before];
         let options = if number < 3 { &replace[..] } else { &[] };

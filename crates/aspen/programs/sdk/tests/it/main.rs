@@ -70,7 +70,8 @@ impl Member {
         let kv = KvService { clients: memory.clone(), services: memory.clone() };
         let locks = CoordinationService::new(store, Arc::new(Leader(memory)));
         let registry = Registry::new(Arc::new(OpenGuard)).with(kv).unwrap().with(locks).unwrap();
-        let (registry, itself) = (Arc::new(registry), members(&addr));
+        let registry = Arc::new(registry);
+        let itself = members(&addr);
         let answer = move |_: RpcContext, body: Bytes| {
             if RequestFrame::decode(body.clone()).unwrap().number == GetMembers::NUMBER {
                 return HandlerFuture::ready(Ok(itself.clone()));
@@ -104,8 +105,11 @@ fn members(addr: &PeerAddr) -> Bytes {
         lacks_room: false,
     };
     let state = ClusterStateResult { nodes: vec![node], level: Level::FIRST };
-    let (since, told_by) = (Revision(0), MemberId(1));
-    let (age_ms, is_removed, machines) = (0, false, Vec::new());
+    let since = Revision(0);
+    let told_by = MemberId(1);
+    let age_ms = 0;
+    let is_removed = false;
+    let machines = Vec::new();
     let result = MembersResult { state, since, told_by, age_ms, is_removed, machines };
     Response { applied: Revision(0), result: Ok(EncodedReply(result.to_bytes())) }.encode()
 }
@@ -123,7 +127,8 @@ async fn keys_are_written_read_and_listed() {
     assert!(kv.compare_and_swap("app/a", Some("1".into()), "2".into()).await.unwrap());
     kv.set("app/b", "3".into(), Some(Duration::from_secs(60))).await.unwrap();
     kv.set("other", "4".into(), None).await.unwrap();
-    let (mut scan, mut found) = (kv.scan("app/").unwrap(), Vec::new());
+    let mut scan = kv.scan("app/").unwrap();
+    let mut found = Vec::new();
     while let Some(entry) = scan.next().await.unwrap() {
         found.push((entry.key, entry.value));
     }
@@ -141,7 +146,8 @@ async fn changes_come_in_order() {
     kv.set("other", "x".into(), None).await.unwrap();
     kv.set("app/a", "1".into(), None).await.unwrap();
     kv.delete("app/a").await.unwrap();
-    let (before, after) = (Bytes::from("before"), Bytes::from("1"));
+    let before = Bytes::from("before");
+    let after = Bytes::from("1");
     for (kind, value, previous) in
         [("set", Some(after.clone()), Some(before)), ("deleted", None, Some(after))]
     {
@@ -154,7 +160,8 @@ async fn changes_come_in_order() {
 #[tokio::test]
 async fn one_program_at_a_time_holds_a_lock() {
     let member = Member::start();
-    let (kv, other) = (member.connect().await, member.connect().await);
+    let kv = member.connect().await;
+    let other = member.connect().await;
     let once = LockOptions { timeout: Some(Duration::ZERO), ..LockOptions::default() };
     let lock = kv.lock("deploy", LockOptions::default()).await.unwrap();
     assert_eq!(other.lock("deploy", once).await.unwrap_err().kind, ErrorKind::TimedOut);

@@ -19,8 +19,8 @@ fn described((classes, records): aspen_sdk::Surface) -> Value {
 /// With `UPDATE_GOLDEN` set, writes the file.
 #[test]
 fn the_list_of_operations_is_up_to_date() {
-    let (mut all, mut jobs) =
-        (described(aspen_sdk::surface()), described(aspen_sdk::job_surface()));
+    let mut all = described(aspen_sdk::surface());
+    let mut jobs = described(aspen_sdk::job_surface());
     // Only some languages have jobs, so they stand apart.
     let entry = all["classes"]["Cluster"].as_object_mut().unwrap().remove("jobs").unwrap();
     jobs["classes"]["Cluster"] = json!({ "jobs": entry });

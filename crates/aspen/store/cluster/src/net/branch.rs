@@ -66,7 +66,8 @@ mod tests {
             (&[1, 2], &many, false),
             (&[1], &many, true),
         ] {
-            let (one, other) = (branch(one), branch(other));
+            let one = branch(one);
+            let other = branch(other);
             assert_eq!(one.diverges_from(&other), diverges, "{one:?} {other:?}");
             assert_eq!(other.diverges_from(&one), diverges);
         }

@@ -180,8 +180,10 @@ impl RaftClient {
         class: Class,
         deadline: Duration,
     ) -> impl Future<Output = Result<RaftReply, CallError>> + Send + use<> {
-        let (peers, target) = (self.dialer.peers.clone(), self.target);
-        let (sent_at, sent) = (peers.clock.now(), peers.clock.wall());
+        let peers = self.dialer.peers.clone();
+        let target = self.target;
+        let sent_at = peers.clock.now();
+        let sent = peers.clock.wall();
         let frame = RaftRequestFrame {
             sender: peers.local,
             wall_ms: sent.0,
@@ -318,7 +320,8 @@ impl RaftClient {
         let clock = &self.dialer.peers.clock;
         let slowest = Duration::from_secs(file.len / INSTALL_BYTES_PER_SECOND);
         // Most disks are far quicker, and an answer that was lost is asked for soon.
-        let (begun, mut deadline) = (clock.now(), FIRST_PART_DEADLINE + slowest / 16);
+        let begun = clock.now();
+        let mut deadline = FIRST_PART_DEADLINE + slowest / 16;
         let read = |reply| match reply {
             RaftReply::Installed { vote } => Some(SnapshotResponse::new(raft_vote(vote))),
             _ => None,
@@ -340,7 +343,8 @@ impl RaftClient {
 
     /// The part of a file that begins at `at`.
     async fn part_request(&self, file: &SnapshotFile, at: u64) -> Result<RaftRequest, CallError> {
-        let (id, len) = (file.id, (file.len - at).min(SNAPSHOT_PART_BYTES as u64) as usize);
+        let id = file.id;
+        let len = (file.len - at).min(SNAPSHOT_PART_BYTES as u64) as usize;
         let file = file.file.clone();
         let read = move || {
             let mut part = vec![0; len];
@@ -349,13 +353,15 @@ impl RaftClient {
         let part = self.dialer.blocking.run(read).await.and_then(|part| part);
         let failed = |error: io::Error| TransportError::Failed(error.to_string());
         let part = part.map_err(failed).map_err(CallError::Transport)?;
-        let (crc, bytes) = (crc32fast::hash(&part), Bytes::from(part));
+        let crc = crc32fast::hash(&part);
+        let bytes = Bytes::from(part);
         Ok(RaftRequest::SnapshotPart { id, offset: at, crc, bytes })
     }
 
     async fn send_parts(&self, file: &SnapshotFile) -> Result<(), CallError> {
         let clock = &self.dialer.peers.clock;
-        let (mut deadline, mut retries) = (FIRST_PART_DEADLINE, 0);
+        let mut deadline = FIRST_PART_DEADLINE;
+        let mut retries = 0;
         // Where to go on; the receiver says it when it is offered the file.
         let mut reached = None;
         while reached.is_none_or(|at| at < file.len) {
@@ -502,7 +508,8 @@ impl RaftNetworkV2<Types> for RaftClient {
             last: req.last_log_id().map(entry_id),
         };
         let read = |reply| matches!(reply, RaftReply::Transferred {}).then_some(Ok(()));
-        let (action, deadline) = (RPCTypes::TransferLeader, option.soft_ttl());
+        let action = RPCTypes::TransferLeader;
+        let deadline = option.soft_ttl();
         self.exchange(action, Class::Realtime, request, deadline, read).await
     }
 

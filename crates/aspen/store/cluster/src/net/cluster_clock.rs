@@ -208,7 +208,8 @@ impl ClusterClock {
 
     /// The least distance between this node's wall clock and the farthest other.
     pub(crate) fn drift(&self) -> Duration {
-        let (now, own_ms) = (self.own.now(), self.own.wall().0);
+        let now = self.own.now();
+        let own_ms = self.own.wall().0;
         let distance = |(_, reading): (u64, &Reading)| {
             reading.wall_ms(now).abs_diff(own_ms).saturating_sub(reading.error_ms)
         };
@@ -222,7 +223,8 @@ impl ClusterClock {
 
     /// The members whose clocks are off, this node included.
     pub(crate) fn odd(&self) -> Vec<OddClock> {
-        let (now, own_ms) = (self.own.now(), self.own.wall().0);
+        let now = self.own.now();
+        let own_ms = self.own.wall().0;
         let mut readings = lock(&self.readings);
         let (low, high) = readings.bounds_ms(now, own_ms);
         let is_outvoted = readings.is_confirmed(low, now, own_ms);

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn a_leader_is_heard_for_a_while() {
-        let (signs, lease) = (LeaderContact::default(), Duration::from_secs(1));
+        let signs = LeaderContact::default();
+        let lease = Duration::from_secs(1);
         assert!(!signs.are_newer_than(lease, at(0)), "never");
         signs.note(1, at(5));
         assert!(signs.are_newer_than(lease, at(1_004)));

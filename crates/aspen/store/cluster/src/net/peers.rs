@@ -191,10 +191,7 @@ impl Peers {
     pub(super) fn hear_log_time(&self, told: TimeReport, has_entries: bool) {
         let now = self.clock.now();
         let mut known = lock(&self.log_time);
-        match has_entries {
-            true => known.follow(told, now),
-            false => known.hear(told, now),
-        }
+        if has_entries { known.follow(told, now) } else { known.hear(told, now) }
     }
 }
 

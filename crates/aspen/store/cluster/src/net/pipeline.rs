@@ -266,7 +266,9 @@ mod tests {
 
     /// Sends appends after pauses in milliseconds. Returns the time and the entries of each call.
     async fn calls(input: Vec<(u64, bool)>) -> Vec<(u128, usize)> {
-        let (calls, begun, count) = (Mutex::new(Vec::new()), Instant::now(), input.len());
+        let calls = Mutex::new(Vec::new());
+        let begun = Instant::now();
+        let count = input.len();
         let append = |rpc: AppendEntriesRequest<Types>| {
             calls.lock().unwrap().push((begun.elapsed().as_millis(), rpc.entries.len()));
             std::future::ready(Ok(AppendEntriesResponse::Success))

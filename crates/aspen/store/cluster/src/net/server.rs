@@ -94,7 +94,8 @@ impl RaftService {
         let reply = reply.unwrap_or_else(|reason| RaftReply::Refused { reason });
         let Peers { clock, .. } = &*self.peers;
         let log_time = self.peers.log_time().tell(clock.now());
-        let (wall_ms, top_level) = (clock.wall().0, self.top_level);
+        let wall_ms = clock.wall().0;
+        let top_level = self.top_level;
         let has_room = self.condition.rooms.get().own == DiskSpace::Ample;
         let row_limit = self.condition.row_limits.get().own;
         RaftReplyFrame { wall_ms, top_level, log_time, has_room, row_limit, reply }.to_bytes()
@@ -378,8 +379,9 @@ impl RaftService {
             let file: SnapshotFile = finished.0?;
             Snapshot { meta: file.progress.meta(), snapshot: SnapshotData::File(file) }
         };
-        let (raft, store, blocking) =
-            (self.raft.clone(), self.state.store().clone(), self.blocking);
+        let raft = self.raft.clone();
+        let store = self.state.store().clone();
+        let blocking = self.blocking;
         // Installing continues if the leader stops waiting. Another call waits for the lock: consensus would
         // answer it before the snapshot is durable.
         let installing = net_task::spawn(async move {
@@ -449,11 +451,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_snapshot_of_an_outdated_leader_can_be_installed_once_it_leads_again() {
-        let (leader, follower) = (start(1).await, start(2).await);
+        let leader = start(1).await;
+        let follower = start(2).await;
         leader.init().await.unwrap();
         let spool = Spool::open(Arc::new(MemoryDisk::new())).unwrap();
         let file = spool.file_of(&leader.local_view().unwrap()).unwrap();
-        let (id, len, applied) = (file.id, file.len, file.progress.applied.unwrap());
+        let id = file.id;
+        let len = file.len;
+        let applied = file.progress.applied.unwrap();
         let mut bytes = vec![0; len as usize];
         file.file.read_at(&mut bytes, 0).unwrap();
         let vote = |term| StoredVote { term, node: 1, committed: true };
@@ -470,7 +475,9 @@ mod tests {
         let crc = crc32fast::hash(&bytes);
         let part = RaftRequest::SnapshotPart { id, offset: 0, crc, bytes: bytes.into() };
         assert_eq!(ask(&follower, part).await, RaftReply::SnapshotAt { offset: len });
-        let (previous, committed, entries) = (None, None, vec![]);
+        let previous = None;
+        let committed = None;
+        let entries = vec![];
         let heartbeat = RaftRequest::Append { vote: vote(8), previous, committed, entries };
         assert_eq!(ask(&follower, heartbeat).await, RaftReply::Appended {});
 

@@ -194,12 +194,18 @@ impl Starts {
         let is_silent = now.since(known.heard_at) >= SILENCE;
         let lives = known.heard_at >= rival.since + ON_THE_WAY;
         let is_later = start.follows(&known.start, boots) && held.next >= known.settled;
-        let greeting = match is_later {
-            true if lives => Greeting::Copied,
-            true if is_silent || start.addr == known.start.addr => return None,
-            true => Greeting::Wait,
-            false if is_silent || start.addr == known.start.addr => Greeting::Outdated,
-            false => Greeting::Copied,
+        let greeting = if is_later {
+            if lives {
+                Greeting::Copied
+            } else if is_silent || start.addr == known.start.addr {
+                return None;
+            } else {
+                Greeting::Wait
+            }
+        } else if is_silent || start.addr == known.start.addr {
+            Greeting::Outdated
+        } else {
+            Greeting::Copied
         };
         let refused = (greeting != Greeting::Wait).then_some(greeting);
         let is_news = refused.is_some() && rival.refused.is_none();
@@ -210,7 +216,8 @@ impl Starts {
     fn accept(&mut self, node: u64, start: &Start, held: Held, now: Instant) -> GreetingReply {
         let before = self.0.get(&node).filter(|it| it.start.addr.entity_id == start.addr.entity_id);
         let settled = before.map_or(0, |it| it.settled).max(held.settled);
-        let (start, receipt) = (start.clone(), before.and_then(|it| it.receipt));
+        let start = start.clone();
+        let receipt = before.and_then(|it| it.receipt);
         let known =
             Known { start, settled, receipt, is_durable: false, heard_at: now, rival: None };
         self.0.insert(node, known);
@@ -245,7 +252,8 @@ impl Starts {
     /// All starts, to be remembered.
     pub(crate) fn all(&self) -> Vec<KnownStart> {
         let known = |(node, known): (&u64, &Known)| {
-            let (start, settled) = (known.start.clone(), known.settled);
+            let start = known.start.clone();
+            let settled = known.settled;
             KnownStart { node: *node, start, settled, receipt: known.receipt }
         };
         self.0.iter().map(known).collect()
@@ -281,7 +289,8 @@ impl Rival {
 /// Why the process `refused` is not `node`, of which `known` is known; short enough for a reason of
 /// health.
 pub(crate) fn refusal(node: u64, greeting: Greeting, refused: &Start, known: &Start) -> String {
-    let (there, here) = (known.place(), refused.place());
+    let there = known.place();
+    let here = refused.place();
     match greeting {
         Greeting::Outdated => format!(
             "node {node} came back at {here} with an older data folder than it had at {there}, and is \
@@ -367,7 +376,8 @@ mod tests {
         starts.greet(3, &start(5, 1, 1), has(9, 7), at(0));
         starts.greet(3, &start(5, 1, 1), has(30, 20), at(1));
         for opening in 6..9 {
-            let (copy, ms) = (start(opening, opening, 1), opening * 10_000);
+            let copy = start(opening, opening, 1);
+            let ms = opening * 10_000;
             let answer = starts.greet(3, &copy, has(19, 19), at(ms));
             assert_eq!(answer.greeting, Greeting::Outdated, "start {opening}");
         }
@@ -382,7 +392,8 @@ mod tests {
     #[test]
     fn both_processes_are_named_to_everyone_for_a_while() {
         let mut starts = Starts::new(&[], at(0));
-        let (first, second) = (start(5, 1, 4_001), start(5, 2, 4_002));
+        let first = start(5, 1, 4_001);
+        let second = start(5, 2, 4_002);
         starts.greet(3, &first, NOTHING, at(0));
         let refused = starts.greet(3, &second, NOTHING, at(5));
         assert_eq!((refused.other.as_ref(), refused.is_news), (Some(&first), true));

@@ -79,15 +79,17 @@ impl Trust {
         sender: u64,
         from: EntityId,
     ) -> SenderVerdict {
-        let (members, mut finder) = (stored.membership(), lock(&self.finder));
+        let members = stored.membership();
+        let mut finder = lock(&self.finder);
         if members.nodes().next().is_none() {
             *finder = Some((sender, from));
         } else if self.has_arrived(members) {
             *finder = None;
         }
-        match is_listed(members, sender, from) || *finder == Some((sender, from)) {
-            true => SenderVerdict::Member,
-            false => lock(&self.questions).standing(stored, sender, from, self.peers.clock.now()),
+        if is_listed(members, sender, from) || *finder == Some((sender, from)) {
+            SenderVerdict::Member
+        } else {
+            lock(&self.questions).standing(stored, sender, from, self.peers.clock.now())
         }
     }
 

@@ -34,8 +34,9 @@ impl ClusterNode {
             (None, Origin::Process) => "(the cluster)".to_owned(),
             (None, Origin::Mesh(_) | Origin::Door(_)) => String::new(),
         };
-        let (key, line, store) =
-            (self.audit_key(), AuditLine::new(self.wall().0, by, what), self.store());
+        let key = self.audit_key();
+        let line = AuditLine::new(self.wall().0, by, what);
+        let store = self.store();
         match store.write(vec![set(&key, &line, AUDIT_LIFE)?]).await {
             // New members and deletions are the ways out of full disks and of a full share.
             Err(error) if error.code == ErrorCode::DiskFull => {
@@ -43,10 +44,8 @@ impl ClusterNode {
             }
             written => drop(written?),
         }
-        let (done, failed) = (
-            set(&key, &AuditLine { effect: AuditEffect::Done, ..line }, AUDIT_LIFE)?,
-            AUDIT.delete(&key)?,
-        );
+        let done = set(&key, &AuditLine { effect: AuditEffect::Done, ..line }, AUDIT_LIFE)?;
+        let failed = AUDIT.delete(&key)?;
         Ok(OpenLine(Box::new(move |is_done| {
             let end = if is_done { done } else { failed };
             Box::pin(

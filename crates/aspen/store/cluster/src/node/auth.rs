@@ -91,7 +91,8 @@ pub trait Authorizer: Send + Sync + 'static {
 
     /// Checks a token for a service with rights of its own, also if the node needs none for its requests.
     fn verify(&self, call: &AuthContext<'_>, record: &Bytes) -> Result<Verified, ApiError> {
-        let (is_sure, roots) = (call.knows_issuers(), call.issuers());
+        let is_sure = call.knows_issuers();
+        let roots = call.issuers();
         let verifier = Verifier { roots: &roots, caller: call.caller(), now: call.now() };
         verifier.verify(record.clone()).map_err(|rejection| refusal(&rejection, is_sure))
     }
@@ -177,7 +178,8 @@ impl CheckTokens {
         caller: Option<EntityId>,
         record: &Bytes,
     ) -> Result<Verified, ApiError> {
-        let (now, key) = (call.now(), (TokenId::of(record), caller));
+        let now = call.now();
+        let key = (TokenId::of(record), caller);
         let known = lock(&self.verified).get(&key).cloned();
         let holds = |known: &Verified| {
             (known.valid.0..=known.valid.1).contains(&now)
@@ -186,9 +188,10 @@ impl CheckTokens {
         if let Some(known) = known.filter(holds) {
             return Ok(known);
         }
-        let (is_sure, roots) = match self.has_fixed_issuers() {
-            true => (true, self.roots.clone()),
-            false => (call.knows_issuers(), call.issuers()),
+        let (is_sure, roots) = if self.has_fixed_issuers() {
+            (true, self.roots.clone())
+        } else {
+            (call.knows_issuers(), call.issuers())
         };
         let verified = Verifier { roots: &roots, caller, now }.verify(record.clone());
         let verified = verified.map_err(|rejection| refusal(&rejection, is_sure))?;
@@ -325,10 +328,7 @@ impl AuthContext<'_> {
     /// The id under which the cluster knows the request in `frame`.
     pub(super) fn request_id(&self, frame: &RequestFrame, is_service: bool) -> Option<RequestId> {
         let id = frame.request_id.some()?;
-        match is_service {
-            true => Some(id),
-            false => Some(RequestId { client: self.name(id.client), ..id }),
-        }
+        if is_service { Some(id) } else { Some(RequestId { client: self.name(id.client), ..id }) }
     }
 
     /// The name of a client, which no other caller can have.

@@ -46,8 +46,9 @@ impl Timing {
     /// candidates, and a random part after it.
     pub(crate) fn raft(&self) -> RaftTiming {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let (heartbeat, min, max) =
-            (ms(self.heartbeat), ms(self.election_min), ms(self.election_max));
+        let heartbeat = ms(self.heartbeat);
+        let min = ms(self.election_min);
+        let max = ms(self.election_max);
         let lease = max / 2;
         RaftTiming { heartbeat, random_min: min.saturating_sub(lease).max(heartbeat + 1), lease }
     }
@@ -229,7 +230,8 @@ mod tests {
 
     #[test]
     fn an_idle_log_leaves_a_small_disk_that_is_almost_full() {
-        let (total_bytes, disk) = (200 << 20, Arc::new(net_disk::MemoryDisk::new()));
+        let total_bytes = 200 << 20;
+        let disk = Arc::new(net_disk::MemoryDisk::new());
         let addr = crate::testing::addr(1);
         let config = ClusterConfig::new(MemberId(1), addr, disk).within(total_bytes);
         assert_eq!(config.checkpoint.on_full_disk().kept_bytes, 0);

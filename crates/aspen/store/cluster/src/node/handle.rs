@@ -69,14 +69,16 @@ impl ClusterNode {
     pub async fn verify_token(&self, origin: Origin, token: Bytes) -> Result<Verified, ApiError> {
         let call = self.auth_context(origin, Some(&token));
         let verified = self.0.consensus.config.authorizer.verify(&call, &token)?;
-        let (tokens, sponsors) = (verified.chain.clone(), verified.sponsors.clone());
+        let tokens = verified.chain.clone();
+        let sponsors = verified.sponsors.clone();
         ensure_none_revoked(self.0.replica.clone(), tokens, sponsors, false).await?;
         Ok(verified)
     }
 
     fn auth_context<'n>(&'n self, origin: Origin, token: Option<&'n Bytes>) -> AuthContext<'n> {
         let Consensus { config, raft, peers, .. } = &*self.0.consensus;
-        let (clock, own) = (&peers.agreed, config.addr.entity_id);
+        let clock = &peers.agreed;
+        let own = config.addr.entity_id;
         AuthContext { raft, clock, own, issuers: &self.0.issuers, origin, token }
     }
 
@@ -351,7 +353,8 @@ impl Guard for ClusterNode {
         kind: Kind,
         needs: &dyn Fn() -> Needs<'r>,
     ) -> Result<(Caller, Option<Confirmation>), ApiError> {
-        let (config, token) = (&self.0.consensus.config, frame.token.as_ref());
+        let config = &self.0.consensus.config;
+        let token = frame.token.as_ref();
         let call = self.auth_context(origin, token);
         let may_be_stolen =
             |caller| (config.lacks_new_secret)(caller) && !(config.is_guest)(caller);
@@ -371,13 +374,15 @@ impl Guard for ClusterNode {
         if tokens.is_empty() {
             return Ok((caller, None));
         }
-        let (replica, is_for_leader) = (self.0.replica.clone(), kind.is_for_leader());
+        let replica = self.0.replica.clone();
+        let is_for_leader = kind.is_for_leader();
         Ok((caller, Some(Box::pin(ensure_none_revoked(replica, tokens, sponsors, is_for_leader)))))
     }
 
     fn token_change(&self, origin: Origin, frame: &RequestFrame) -> BoxFuture<'static, ()> {
         let mut revocations = self.0.revocations.subscribe();
-        let (config, token) = (&self.0.consensus.config, frame.token.as_ref());
+        let config = &self.0.consensus.config;
+        let token = frame.token.as_ref();
         let call = self.auth_context(origin, token);
         let verified = token.and_then(|token| config.authorizer.verify(&call, token).ok());
         let last_second = verified.map_or(0, |verified| verified.valid.1);
@@ -392,7 +397,8 @@ impl Guard for ClusterNode {
         caller: &Caller,
         what: String,
     ) -> BoxFuture<'static, Result<aspen_api::service::OpenLine, ApiError>> {
-        let (node, caller) = (self.clone(), caller.clone());
+        let node = self.clone();
+        let caller = caller.clone();
         Box::pin(async move { node.note_change(&caller, what).await })
     }
 
@@ -438,7 +444,8 @@ impl Guard for ClusterNode {
             self.0.consensus.live_leader().is_some()
                 && leader.entity_id != self.0.consensus.config.addr.entity_id
         })?;
-        let (forwarding, frame) = (Forwarding(self.0.replica.clone()), frame.clone());
+        let forwarding = Forwarding(self.0.replica.clone());
+        let frame = frame.clone();
         let applied = Guard::applied(self);
         Some(Box::pin(async move {
             let answer = forwarding.ask_leader(&leader, frame).await;
@@ -457,9 +464,10 @@ impl Guard for ClusterNode {
 
     /// A caller does not wait for a leader that is gone, and hears what is known of the others.
     fn explain(&self, error: ApiError) -> ApiError {
-        match error.code == ErrorCode::NotLeader && self.0.consensus.live_leader().is_none() {
-            true => self.0.voter_probe.no_leader(),
-            false => error,
+        if error.code == ErrorCode::NotLeader && self.0.consensus.live_leader().is_none() {
+            self.0.voter_probe.no_leader()
+        } else {
+            error
         }
     }
 }

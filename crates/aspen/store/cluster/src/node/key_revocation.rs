@@ -85,7 +85,8 @@ impl ClusterNode {
         }
         if !request.is_dry_run {
             self.write_revocations(&revoked).await?;
-            let (key, keep_before_ms) = (request.key, request.keep_before_ms);
+            let key = request.key;
+            let keep_before_ms = request.keep_before_ms;
             tracing::info!(entity_id = %key, keep_before_ms, "the tokens of a key are revoked");
             for id in leaving {
                 // A thief's node must not wait for a handover. So the guard only notes it.
@@ -101,7 +102,8 @@ impl ClusterNode {
         drop(gate);
         let mut ended = vec![members, keys];
         ended.retain(|kind| kind.count > 0);
-        let (store, tables) = (AnyStore::new(self.store()), self.0.credentials.get());
+        let store = AnyStore::new(self.store());
+        let tables = self.0.credentials.get();
         let ends = |lineage: &Lineage| revoked.ends(lineage).cloned();
         let tables = tables.map_or(&[][..], |all| all);
         ended.extend(end_credentials(&store, tables, &ends, request.is_dry_run).await?);
@@ -125,9 +127,11 @@ impl ClusterNode {
         revoked: &Revoked,
         should_expunge: bool,
     ) -> Result<(Vec<MemberId>, EndedCredentials), ApiError> {
-        let (mut ids, mut ended) = (Vec::new(), EndedCredentials::none_of("member"));
+        let mut ids = Vec::new();
+        let mut ended = EndedCredentials::none_of("member");
         for member in self.cluster_state().nodes {
-            let (id, key) = (member.node_id, member.addr.entity_id);
+            let id = member.node_id;
+            let key = member.addr.entity_id;
             if revoked.0.contains_key(&key) {
                 ids.push(id);
                 ended.add(format!("node {id}"), &Sponsor { key, since_ms: Sponsor::BOUND });

@@ -147,7 +147,8 @@ impl Forwarding {
         leader: &PeerAddr,
         body: Bytes,
     ) -> Result<Bytes, ApiError> {
-        let (service, class) = (aspen_api::service::CLIENT, Class::Foreground);
+        let service = aspen_api::service::CLIENT;
+        let class = Class::Foreground;
         let transport = &self.0.reader.consensus.peers.transport;
         let silent = || ApiError::new(ErrorCode::Timeout, "the leader did not answer");
         tokio::select! {

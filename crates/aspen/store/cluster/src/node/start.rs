@@ -103,7 +103,9 @@ async fn build(
     patience: Option<Duration>,
 ) -> Result<(Arc<Consensus>, RaftService), StartError> {
     let Folder { log, store, file, .. } = folder;
-    let (id, blocking, clock) = (config.member_id.0, config.blocking, config.clock.clone());
+    let id = config.member_id.0;
+    let blocking = config.blocking;
+    let clock = config.clock.clone();
     let snapshots = config.disk.folder(SNAPSHOT_FOLDER)?;
     let spool = Arc::new(Spool::open(snapshots.clone())?);
     let state = StateMachine::new(store.clone(), log.clone(), spool.clone(), blocking);
@@ -154,7 +156,8 @@ async fn build(
     let applied = Arc::new(AppliedState::new(&store, trigger, config.history, started_at)?);
     let listener = applied.clone();
     store.listen(move |header, batch| listener.note(header, batch, clock.now()));
-    let (differences, runtime) = (Mutex::default(), tokio::runtime::Handle::current());
+    let differences = Mutex::default();
+    let runtime = tokio::runtime::Handle::current();
     let consensus = Consensus {
         config,
         raft,

@@ -81,7 +81,8 @@ impl ClusterNode {
             let key = member.addr.entity_id;
             let is_known = lock(&self.0.issuers).keys.contains(&key);
             if !is_known && TOKEN_KEYS.get(&store, &key.to_string()).await?.is_none() {
-                let (added_ms, lineage) = (self.wall().0, Lineage::default());
+                let added_ms = self.wall().0;
+                let lineage = Lineage::default();
                 let owner = KeyOwner { node_id: member.node_id, added_ms, lineage };
                 store.write(vec![TOKEN_KEYS.set(&key.to_string(), &owner)?]).await?;
             }
@@ -94,7 +95,8 @@ impl ClusterNode {
         list: ListTokenKeys,
     ) -> Result<TokenKeyList, ApiError> {
         self.ensure_members_sign()?;
-        let (store, mut scan) = (self.store(), TOKEN_KEYS.scan().limit(MAX_LISTED_TOKEN_KEYS));
+        let store = self.store();
+        let mut scan = TOKEN_KEYS.scan().limit(MAX_LISTED_TOKEN_KEYS);
         if let Some(after) = list.after {
             scan = scan.after(&after.to_string());
         }

@@ -58,7 +58,8 @@ impl ClusterNode {
 
     /// If the cluster requires tokens: the members, running or not, that have never started with that setting.
     pub fn open_members(&self) -> Vec<MemberId> {
-        let (members, rule) = (self.cluster_state().nodes, lock(&self.0.members.token_rule));
+        let members = self.cluster_state().nodes;
+        let rule = lock(&self.0.members.token_rule);
         let is_open =
             |it: &&ClusterMember| rule.exists && !rule.guarded.contains(&it.addr.entity_id);
         members.iter().filter(is_open).map(|it| it.node_id).collect()
@@ -92,7 +93,8 @@ impl ClusterNode {
     pub async fn has_missed_token_rule(&self) -> bool {
         let Consensus { store, peers, .. } = &*self.0.consensus;
         // Consensus has not published its members yet.
-        let (members, own) = (store.progress().membership, self.member_id().0);
+        let members = store.progress().membership;
+        let own = self.member_id().0;
         let others = members.nodes().filter(|(id, _)| **id != own && self.trusts_mesh());
         let answers = others.map(|(_, member)| {
             peers.transport.add_peer(&member.0);

@@ -96,7 +96,8 @@ impl Admission {
 
     /// Places for requests that wait for something and take next to no work.
     pub(super) fn of_waits() -> Self {
-        let (max_clients, max_requests) = (MAX_WATCHERS, MAX_WAITS_PER_CLIENT);
+        let max_clients = MAX_WATCHERS;
+        let max_requests = MAX_WAITS_PER_CLIENT;
         Self { max_clients, max_requests, clients: Mutex::default() }
     }
 

@@ -115,7 +115,8 @@ impl RequestServer {
         bytes: usize,
         admission: fn(&Inner) -> &Admission,
     ) -> Result<Admitted, ApiError> {
-        let (of_kind, consensus) = (admission, self.0.node.consensus());
+        let of_kind = admission;
+        let consensus = self.0.node.consensus();
         let admission = of_kind(&self.0);
         let now = consensus.config.clock.now();
         let client = match admission.enter(client, bytes) {
@@ -156,9 +157,11 @@ impl RequestServer {
     fn collect(&self, out: &mut Families) {
         let each =
             |of: fn(&RouteCounts) -> u64| self.0.registry.counts().map(move |c| (c.name, of(c)));
-        let (name, help) = ("aspen_requests_total", "Requests that arrived.");
+        let name = "aspen_requests_total";
+        let help = "Requests that arrived.";
         out.counters(name, help, "request", each(|c| c.requests()));
-        let (name, help) = ("aspen_errors_total", "Requests answered with an error.");
+        let name = "aspen_errors_total";
+        let help = "Requests answered with an error.";
         out.counters(name, help, "request", each(|c| c.errors()));
         let help = "Time from a request to its answer.";
         out.histograms("aspen_request_seconds", help, "kind", self.0.registry.times().rows());

@@ -82,7 +82,8 @@ impl ClusterNode {
         what: String,
         role: impl Fn(&ClusterMember) -> Option<bool>,
     ) -> Option<(&dyn MemberGuard, Proposal)> {
-        let (mut voters, mut leaving) = (Vec::new(), Vec::new());
+        let mut voters = Vec::new();
+        let mut leaving = Vec::new();
         let members = self.cluster_state().nodes;
         for member in &members {
             match role(member) {
@@ -105,7 +106,8 @@ impl ClusterNode {
     }
 
     pub(super) async fn add_guarded(&self, caller: &Caller, add: AddLearner) -> Changed {
-        let (id, entity) = (add.node_id, add.addr.entity_id);
+        let id = add.node_id;
+        let entity = add.addr.entity_id;
         let change = Box::pin(self.add_learner_for(caller, add));
         // Only its addresses change.
         if self.is_member_id(id) {

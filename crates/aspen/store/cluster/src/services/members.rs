@@ -18,7 +18,8 @@ pub struct MembersService(pub ClusterNode);
 
 /// `CONFLICT` if the number or the identity belongs to another member.
 fn ensure_one_member(node: &ClusterNode, request: &AddPeer) -> Result<(), ApiError> {
-    let (id, entity) = (request.node_id, request.addr.entity_id);
+    let id = request.node_id;
+    let entity = request.addr.entity_id;
     let nodes = node.cluster_state().nodes;
     let other = nodes.iter().find(|one| (one.node_id == id) != (one.addr.entity_id == entity));
     other.map_or(Ok(()), |one| {

@@ -159,7 +159,9 @@ impl Spool {
             }
         }
         let written_next = AtomicU64::new(u64::MAX);
-        let (files, writing, failure) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let files = Mutex::default();
+        let writing = Mutex::default();
+        let failure = Mutex::default();
         Ok(Self { disk, files, writing, written_next, failure })
     }
 

@@ -157,7 +157,8 @@ impl Receiver {
         let is_whole =
             |transfer: &&Transfer| transfer.id == id && transfer.received == transfer.len;
         let transfer = self.transfer.as_ref().filter(is_whole).ok_or(ReceiveError::Unknown)?;
-        let (len, file) = (transfer.len, transfer.file.clone());
+        let len = transfer.len;
+        let file = transfer.file.clone();
         file.sync_data()?;
         if hash_file(&*file, len)? != id {
             self.transfer = None;
@@ -216,7 +217,8 @@ mod tests {
     fn after_a_power_failure_a_transfer_continues_with_what_is_durable() {
         let disk = CrashDisk::new(7);
         let all: Vec<u8> = (0..40u32 << 20).map(|n| (n / 251) as u8).collect();
-        let (id, len) = (id_of(&all), all.len() as u64);
+        let id = id_of(&all);
+        let len = all.len() as u64;
         let send_from = |receiver: &mut Receiver, from: u64, to: usize| {
             for at in (from as usize..to).step_by(SNAPSHOT_PART_BYTES) {
                 send(receiver, id, &all, at, (at + SNAPSHOT_PART_BYTES).min(to));

@@ -71,9 +71,10 @@ impl Store {
                 // Superseded rows are rarely read; the next entries read the other rows.
                 let is_warm = !matches!(table, TableId::History | TableId::Changes);
                 for (key, value) in frozen.layer.changes(*table) {
-                    match is_warm {
-                        true => files.put_warm(&file_key(*table, key), value)?,
-                        false => files.put(&file_key(*table, key), value)?,
+                    if is_warm {
+                        files.put_warm(&file_key(*table, key), value)?
+                    } else {
+                        files.put(&file_key(*table, key), value)?
                     }
                 }
             }

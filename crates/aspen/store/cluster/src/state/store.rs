@@ -251,7 +251,8 @@ impl Store {
 
     /// Batches of entries applied so far, and how long that took.
     pub(crate) fn applying(&self) -> (u64, Duration) {
-        let (batches, us) = (&self.batches, &self.batch_us);
+        let batches = &self.batches;
+        let us = &self.batch_us;
         (batches.load(Ordering::Relaxed), Duration::from_micros(us.load(Ordering::Relaxed)))
     }
 

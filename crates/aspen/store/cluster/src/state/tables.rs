@@ -317,9 +317,10 @@ impl WriteTables for StoreTables {
             return Ok(());
         }
         // What came and went since the last checkpoint leaves nothing to write.
-        match self.may_be_below(table, key)? {
-            true => self.newest.put(table, key, None),
-            false => self.newest.forget(table, key),
+        if self.may_be_below(table, key)? {
+            self.newest.put(table, key, None)
+        } else {
+            self.newest.forget(table, key)
         }
         self.gaps[table as usize].clear(key);
         Ok(())

@@ -111,7 +111,8 @@ proptest! {
     ) {
         let (disk, mut store) = open();
         let mut model = MemoryTables::new();
-        let (mut in_file, mut in_frozen) = (model.clone(), model.clone());
+        let mut in_file = model.clone();
+        let mut in_frozen = model.clone();
         let mut frozen = None;
         for step in steps {
             match step {

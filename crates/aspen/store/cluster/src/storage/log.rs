@@ -45,12 +45,11 @@ impl LogStore {
         index: u64,
         work: impl FnOnce(&RaftLog) -> Result<T, LogError> + Send + 'static,
     ) -> io::Result<T> {
-        let done = match self.log.is_in_memory(index) {
-            true => work(&self.log),
-            false => {
-                let log = self.log.clone();
-                self.blocking.run(move || work(&log)).await?
-            }
+        let done = if self.log.is_in_memory(index) {
+            work(&self.log)
+        } else {
+            let log = self.log.clone();
+            self.blocking.run(move || work(&log)).await?
         };
         done.map_err(LogError::into_io)
     }

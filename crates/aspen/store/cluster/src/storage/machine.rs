@@ -73,7 +73,8 @@ impl StateMachine {
     /// The newest state as a file, which is written unless one is there.
     #[cfg(test)]
     pub(crate) async fn snapshot_file(&self) -> io::Result<crate::snapshot::SnapshotFile> {
-        let (spool, view) = (self.spool.clone(), self.store.view().map_err(StoreError::into_io)?);
+        let spool = self.spool.clone();
+        let view = self.store.view().map_err(StoreError::into_io)?;
         self.blocking.run(move || spool.file_of(&view)).await?.map_err(StoreError::into_io)
     }
 
@@ -137,10 +138,7 @@ impl StateMachine {
     /// Waits for the checkpoint under way, and for another one if that did not free enough.
     async fn free_memory(&self) -> io::Result<()> {
         drop(self.store.begin_writing().await);
-        match self.store.is_memory_full() {
-            true => self.checkpoint().await.map(drop),
-            false => Ok(()),
-        }
+        if self.store.is_memory_full() { self.checkpoint().await.map(drop) } else { Ok(()) }
     }
 
     /// Applies entries and sends each reply to the task that waits for it.
@@ -156,12 +154,12 @@ impl StateMachine {
             if self.store.is_memory_full() {
                 self.free_memory().await?;
             }
-            let replies = match self.store.is_quick(&batch, done) {
-                true => self.store.apply(&batch, done),
-                false => {
-                    let (store, batch) = (self.store.clone(), batch.clone());
-                    self.blocking.run(move || store.apply_apart(&batch, done)).await?
-                }
+            let replies = if self.store.is_quick(&batch, done) {
+                self.store.apply(&batch, done)
+            } else {
+                let store = self.store.clone();
+                let batch = batch.clone();
+                self.blocking.run(move || store.apply_apart(&batch, done)).await?
             };
             let replies = replies.map_err(StoreError::into_io)?;
             done += replies.len();
@@ -191,8 +189,8 @@ impl RaftStateMachine<Types> for StateMachine {
         let mut is_more = true;
         while is_more {
             let count = entries.size_hint().0.min(BATCH_ENTRIES);
-            let (mut batch, mut responders) =
-                (Vec::with_capacity(count), Vec::with_capacity(count));
+            let mut batch = Vec::with_capacity(count);
+            let mut responders = Vec::with_capacity(count);
             let mut bytes = 0;
             while batch.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
                 let Some(item) = entries.next().await else {

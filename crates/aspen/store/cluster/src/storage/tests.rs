@@ -106,7 +106,8 @@ async fn rows_in_memory_are_written_out_before_they_pass_the_bound() {
     let (_, mut machine) = open(&MemoryDisk::new(), write_at_once(), Blocking::Inline);
     let store = machine.store().clone();
     let most = Arc::new(AtomicUsize::new(0));
-    let (seen, looking) = (most.clone(), Arc::downgrade(&store));
+    let seen = most.clone();
+    let looking = Arc::downgrade(&store);
     store.listen(move |_, _| {
         let bytes = looking.upgrade().unwrap().memory_bytes();
         seen.fetch_max(bytes, Ordering::Relaxed);

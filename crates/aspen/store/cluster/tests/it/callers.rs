@@ -157,10 +157,8 @@ async fn count_on(node: &ClusterNode, id: RequestId) {
 async fn services_of_members_are_told_from_clients_also_without_a_request_id() {
     let cluster = TestCluster::formed(1).await;
     let node = &cluster.nodes[&1];
-    let (ours, clients) = (
-        RequestFrame::passed_on(&AreYouService {}, RequestId::NONE),
-        RequestFrame::of(&AreYouService {}, RequestId::NONE, None),
-    );
+    let ours = RequestFrame::passed_on(&AreYouService {}, RequestId::NONE);
+    let clients = RequestFrame::of(&AreYouService {}, RequestId::NONE, None);
     assert_eq!(ask(node, 1, ours.clone()).await, Ok(Done {}));
     assert_eq!(ask(node, 1, clients.clone()).await.unwrap_err().code, ErrorCode::Forbidden);
     assert_eq!(ask(node, 7, clients).await.unwrap_err().code, ErrorCode::Forbidden);

@@ -80,7 +80,8 @@ impl Service for Unwell {
 #[tokio::test(start_paused = true)]
 async fn health_has_the_warnings_of_systems_and_the_node_stays_ready() {
     let cluster = TestCluster::formed(1).await;
-    let (node, metrics) = (&cluster.nodes[&cluster.leader().await], prometheus::Registry::new());
+    let node = &cluster.nodes[&cluster.leader().await];
+    let metrics = prometheus::Registry::new();
     let services = core_services(node, node.state(), &metrics, vec![Arc::new(Unwell)]).unwrap();
     let server = RequestServer::new(node.clone(), services, DEFAULT_MAX_CLIENTS);
     let health = server.services(Origin::Process).call(None, GetHealth {}).await.unwrap();

@@ -353,7 +353,8 @@ async fn malformed_and_foreign_messages_are_answered_with_errors() {
         assert_eq!(answer.last(), Some(&6), "refused as malformed");
     }
     let own = cluster_number(&cluster.disks[&1]);
-    let (branch, log_time) = ([0; 2], [0; 2]);
+    let branch = [0; 2];
+    let log_time = [0; 2];
     let message =
         |head: [u8; 3], rest: &[u8]| [&head[..], &own, &branch, &log_time, rest].concat().into();
     // A vote in the name of member 1, from someone else's identity.

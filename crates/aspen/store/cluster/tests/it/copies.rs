@@ -258,7 +258,8 @@ async fn a_learner_with_tokens_follows_the_next_leader_before_it_has_caught_up()
         first.add_learner(MemberId(n), addr(n)).await.unwrap();
     }
     first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
-    let (disk, mesh) = (MemoryDisk::new(), cluster.mesh.clone());
+    let disk = MemoryDisk::new();
+    let mesh = cluster.mesh.clone();
     let new = ClusterNode::start(config(4, Arc::new(disk.clone())), mesh.end(4)).await.unwrap();
     mesh.attach(4, &new);
     let interrupt = async {

@@ -296,7 +296,8 @@ async fn the_ticket_names_this_node_first_and_all_members() {
 
 #[tokio::test(start_paused = true)]
 async fn clusters_of_one_secret_are_told_apart() {
-    let (two, one) = (TestCluster::formed(2).await, TestCluster::formed(1).await);
+    let two = TestCluster::formed(2).await;
+    let one = TestCluster::formed(1).await;
     let ticket = |cluster: &TestCluster| cluster.nodes[&1].ticket().unwrap();
     assert_eq!(ticket(&two).mesh_key, ticket(&one).mesh_key);
     assert_ne!(ticket(&two).cluster_id, ticket(&one).cluster_id);

@@ -90,7 +90,9 @@ impl Transport for End {
         body: Bytes,
         deadline: Duration,
     ) -> TransportFuture {
-        let (mesh, from, to) = (self.mesh.clone(), self.own, peer.entity_id);
+        let mesh = self.mesh.clone();
+        let from = self.own;
+        let to = peer.entity_id;
         if class == Class::Background {
             mesh.0.lock().unwrap().snapshot_calls += 1;
         }
@@ -163,7 +165,8 @@ impl TestCluster {
 
     /// Makes all nodes voters, led by node 1.
     pub(crate) async fn form(self) -> Self {
-        let (first, count) = (&self.nodes[&1], self.nodes.len() as u64);
+        let first = &self.nodes[&1];
+        let count = self.nodes.len() as u64;
         first.init().await.unwrap();
         for n in 2..=count {
             first.add_learner(MemberId(n), addr(n)).await.unwrap();

@@ -31,7 +31,9 @@ fn call<R: Request>(services: &Services, request: R) -> Call {
 /// One request for each thing that callers share: rounds of reads, turns of scans, slots of writes, batches of
 /// keepalives and the task of a lock.
 fn calls(services: &Services) -> [Call; 5] {
-    let (consistency, name, holder) = (Consistency::Linearizable, key("lock"), "a".to_owned());
+    let consistency = Consistency::Linearizable;
+    let name = key("lock");
+    let holder = "a".to_owned();
     let lock = LockAcquire { name, holder, note: String::new(), ttl_ms: 60_000, timeout_ms: 0 };
     [
         call(services, ReadKey { key: key("a"), consistency, revision: None }),

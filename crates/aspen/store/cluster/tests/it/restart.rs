@@ -187,7 +187,8 @@ async fn a_copy_of_a_folder_is_refused_though_its_node_had_not_restarted_since()
 async fn a_voter_without_its_log_elects_no_voter_that_never_met_it() {
     for has_joined in [false, true] {
         let mut cluster = TestCluster::unformed(3).await;
-        let (first, disk) = (cluster.nodes[&1].clone(), cluster.disks[&2].clone());
+        let first = cluster.nodes[&1].clone();
+        let disk = cluster.disks[&2].clone();
         first.init().await.unwrap();
         let before = content(&disk, "member");
         let early_copy = async {
@@ -242,7 +243,8 @@ async fn a_former_member_returns_only_with_its_folder() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_has_not_applied_a_revocation_yet_does_not_accept_the_token() {
     let issuer = EntityKeypair::from_seed([5; 32]);
-    let (audience, may) = (Audience::Bearer {}, vec![Capability::ClusterAdmin {}]);
+    let audience = Audience::Bearer {};
+    let may = vec![Capability::ClusterAdmin {}];
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let claims = Claims::root(issuer.entity_id(), audience, may, now, now + 3_600);
     let token = Token::sign(&issuer, claims).unwrap();

@@ -18,7 +18,8 @@ use crate::restart::copy;
 #[tokio::test(start_paused = true)]
 async fn a_member_that_crashes_and_restarts_without_a_quorum_remembers_a_revocation() {
     let issuer = EntityKeypair::from_seed([5; 32]);
-    let (audience, may) = (Audience::Bearer {}, vec![Capability::ClusterAdmin {}]);
+    let audience = Audience::Bearer {};
+    let may = vec![Capability::ClusterAdmin {}];
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let claims = Claims::root(issuer.entity_id(), audience, may, now, now + 3_600);
     let [revoked, valid] = ["revoked", "valid"]

@@ -28,7 +28,8 @@ fn serve(mesh: &MeshNode, name: &'static str) -> ServeHandle {
 
 #[tokio::test]
 async fn a_call_reaches_the_service_that_it_names_and_no_other() {
-    let (caller, peer) = (node(1), node(2));
+    let caller = node(1);
+    let peer = node(2);
     let names = [service::RAFT, service::CLIENT, "gossip"];
     let _served = names.map(|name| serve(&peer, name));
     let addr = PeerAddr::direct(peer.entity_id(), peer.local_addr());

@@ -87,9 +87,12 @@ fn any_range() -> impl Strategy<Value = KeyRange> {
 fn any_range_step() -> impl Strategy<Value = TransactionOperation> {
     let order = proptest::sample::select(Order::ALL);
     (any_range(), order, 0u32..4, any::<bool>(), any::<bool>()).prop_map(
-        |(range, order, limit, is_deletion, flag)| match is_deletion {
-            true => TransactionOperation::DeleteRange { range, should_return_previous: flag },
-            false => TransactionOperation::ReadRange { range, order, limit, is_keys_only: flag },
+        |(range, order, limit, is_deletion, flag)| {
+            if is_deletion {
+                TransactionOperation::DeleteRange { range, should_return_previous: flag }
+            } else {
+                TransactionOperation::ReadRange { range, order, limit, is_keys_only: flag }
+            }
         },
     )
 }

@@ -138,7 +138,8 @@ fn chunks_must_come_once_in_order_and_to_the_end() {
 
 #[test]
 fn a_stream_must_end_with_what_was_sent() {
-    let (one, other) = (snapshot(&filled(5)), snapshot(&filled(6)));
+    let one = snapshot(&filled(5));
+    let other = snapshot(&filled(6));
     assert_eq!((one.len(), other.len()), (2, 2));
     let mut tables = MemoryTables::new();
     let mut restore = Restore::new();
@@ -211,7 +212,8 @@ fn the_largest_rows_that_commands_write_can_be_restored() {
     let lifetime = Lifetime::Lease { lease_id: LeaseId(u64::MAX >> 1) };
     let key = long_keys(b'c').next().unwrap();
     for len in [MAX_VALUE_BYTES, MAX_RECORDED_REPLY_BYTES - 100] {
-        let (key, lifetime) = (key.clone(), lifetime.clone());
+        let key = key.clone();
+        let lifetime = lifetime.clone();
         store.apply(write(vec![WriteOperation::Set { key, value: vec![1; len].into(), lifetime }]));
     }
     let request = Transact::always([TransactionOperation::Read { key }]);
@@ -225,7 +227,8 @@ fn the_largest_rows_that_commands_write_can_be_restored() {
     assert!(largest(TableId::Changes) > 1_999 * MAX_KEY_BYTES);
     assert!(largest(TableId::History) > 2 * MAX_KEY_BYTES + MAX_VALUE_BYTES);
     assert!(largest(TableId::Replies) > MAX_RECORDED_REPLY_BYTES - 100);
-    let (mut restore, mut tables) = (Restore::new(), MemoryTables::new());
+    let mut restore = Restore::new();
+    let mut tables = MemoryTables::new();
     for chunk in snapshot(&store.tables) {
         let _ = push(&mut restore, &mut tables, &chunk).unwrap();
     }

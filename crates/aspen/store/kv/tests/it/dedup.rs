@@ -220,7 +220,8 @@ proptest! {
     ) {
         let mut store = Store::default();
         let mut asks: Vec<Ask> = Vec::new();
-        let (mut counters, mut effects) = ([0; 3], 0);
+        let mut counters = [0; 3];
+        let mut effects = 0;
         for step in steps {
             match step {
                 Step::Name(client) => {

@@ -185,7 +185,8 @@ fn a_proposal_of_a_higher_level_is_told_from_a_damaged_one() {
         share: None,
         command: Command::Step { level: Level(7) },
     };
-    let (top, bytes) = (Level(6), step.encode());
+    let top = Level(6);
+    let bytes = step.encode();
     let refused = Proposal::decode(bytes.clone(), top).unwrap_err();
     assert_eq!(refused, ProposalError::TooNew { level: Level(7), top });
     assert!(

@@ -29,7 +29,8 @@ fn an_answer_has_room_for_a_page_and_all_changes_of_the_largest_entry() {
             lifetime: lifetime.clone(),
         }
     };
-    let (forever, brief) = (living(Lifetime::Forever {}), living(Lifetime::Ttl { ttl_ms: 1 }));
+    let forever = living(Lifetime::Forever {});
+    let brief = living(Lifetime::Ttl { ttl_ms: 1 });
     let names = |prefix: &'static str, count| (0..count).map(move |n| format!("{prefix}{n:04}"));
     store.apply(write(names("a", EXPIRED_PER_ENTRY).map(&brief).collect()));
     store.apply(write(names("b", MAX_BATCH_OPERATIONS).map(&brief).collect()));
@@ -45,7 +46,8 @@ fn an_answer_has_room_for_a_page_and_all_changes_of_the_largest_entry() {
     let range = "c".parse::<Prefix>().unwrap().into();
     request.then.push(TransactionOperation::DeleteRange { range, should_return_previous: false });
     outcomes(store.apply(Command::Transact { request }));
-    let (range, limit) = (KeyRange::ALL, Some(MAX_SCAN_LIMIT));
+    let range = KeyRange::ALL;
+    let limit = Some(MAX_SCAN_LIMIT);
     let read = ReadChanges { limit, ..ReadChanges::since(range, from) };
     let found = store.view().changes(&read).unwrap();
     assert_eq!(found.up_to.0, store.revision);
@@ -275,7 +277,8 @@ fn a_page_of_changes_ends_before_its_previous_values_are_too_many() {
     store.apply(write(at_once));
     let since = ReadChanges::since(KeyRange::ALL, Revision(before + 1));
     let mut read = ReadChanges { should_include_previous: true, ..since };
-    let (mut seen, mut pages) = (0, 0);
+    let mut seen = 0;
+    let mut pages = 0;
     while read.from.0 <= store.revision {
         let page = store.view().changes(&read).unwrap();
         assert_eq!(page.previous.iter().flatten().count(), page.changes.len());

@@ -187,8 +187,8 @@ impl Model {
             }
             TransactionOperation::Write { operation, should_return_previous } => {
                 let before = self.world.get(operation.key()).cloned();
-                let (was_there, previous) =
-                    (before.is_some(), before.filter(|_| *should_return_previous));
+                let was_there = before.is_some();
+                let previous = before.filter(|_| *should_return_previous);
                 match operation {
                     WriteOperation::Set { key, value, lifetime } => {
                         self.set(key, value, lifetime);

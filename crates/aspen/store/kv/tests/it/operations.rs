@@ -139,7 +139,8 @@ fn a_transaction_that_would_read_too_much_changes_nothing() {
 }
 
 fn add(k: &str, by: i64, range: NumberRange) -> TransactionOperation {
-    let (amount, is_subtraction) = (by.unsigned_abs(), by < 0);
+    let amount = by.unsigned_abs();
+    let is_subtraction = by < 0;
     TransactionOperation::Add { key: key(k), amount, is_subtraction, range }
 }
 
@@ -211,7 +212,8 @@ fn numbers_are_compared_as_numbers_and_an_absent_key_is_zero() {
     store.set("ten", "10");
     store.set("text", "x");
     let mut holds = |k, relation, number: i64| {
-        let (magnitude, is_negative) = (number.unsigned_abs(), number < 0);
+        let magnitude = number.unsigned_abs();
+        let is_negative = number < 0;
         let target = CompareTarget::Number { magnitude, is_negative };
         let compares = vec![Compare { key: key(k), relation, target }];
         let request = Transact { compares, then: vec![], otherwise: vec![] };
@@ -418,7 +420,8 @@ fn the_keys_that_a_transaction_changes_fit_one_row() {
     let long = |n| format!("{n:01024}");
     let sets = |from: usize, to| (from..to).map(|n| set(&long(n), "")).collect::<Vec<_>>();
     let expiring = (0..1_000).map(|n| {
-        let (key, lifetime) = (key(&long(n)), Lifetime::Ttl { ttl_ms: 1 });
+        let key = key(&long(n));
+        let lifetime = Lifetime::Ttl { ttl_ms: 1 };
         WriteOperation::Set { key, value: Bytes::new(), lifetime }.into()
     });
     run(&mut store, expiring.collect());

@@ -68,7 +68,8 @@ fn a_lease_without_keys_is_its_owners_alone() {
         request: LeaseGrant { lease_id: Some(LeaseId(id)), ttl_seconds: 10 },
     };
     let renewed = Renewal::Renewed { ttl_seconds: 10 };
-    let (own, others) = (|| under(&["app/"]), || under(&["other/"]));
+    let own = || under(&["app/"]);
+    let others = || under(&["other/"]);
     // From before there were owners.
     store.apply_within(grant(4), own());
     store.apply(Command::Step { level: Level::LEASE_OWNERS });
@@ -135,9 +136,10 @@ proptest! {
         let listed = store.view().lease_time_to_live(&request).unwrap().keys;
         prop_assert!(listed.len() == keys.len() && listed.len() < MAX_LEASE_LIST);
         let holds = |name: &str| prefixes.iter().any(|prefix| name.starts_with(prefix));
-        let expected = match listed.iter().all(|key| holds(key.as_text().unwrap())) {
-            true => Renewal::Renewed { ttl_seconds: 10 },
-            false => Renewal::OutOfReach {},
+        let expected = if listed.iter().all(|key| holds(key.as_text().unwrap())) {
+            Renewal::Renewed { ttl_seconds: 10 }
+        } else {
+            Renewal::OutOfReach {}
         };
         let prefixes: Vec<_> = prefixes.iter().map(String::as_str).collect();
         prop_assert_eq!(renew(&mut store, 5, under(&prefixes)), expected);

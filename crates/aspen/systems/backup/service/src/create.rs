@@ -75,8 +75,10 @@ impl Door<'_> {
         backup: &Backup,
         (logs, blobs): (&Logs, &Blobs),
     ) -> Result<Option<Source>, Failure> {
-        let (mut records, mut needed) = (backup.records(), BTreeSet::new());
-        let (id, mut after) = (OsRng.next_u64(), None);
+        let mut records = backup.records();
+        let mut needed = BTreeSet::new();
+        let id = OsRng.next_u64();
+        let mut after = None;
         let page = loop {
             let page = match self.ask(ReadBackup { id, after }).await {
                 Err(error) if error.code == ErrorCode::Conflict => return Ok(None),
@@ -91,7 +93,9 @@ impl Door<'_> {
         };
         let secret =
             HEXLOWER.decode(page.secret.expose().as_bytes()).ok().and_then(|it| it.try_into().ok());
-        let (records, revision, level) = (records.finish().await?, page.revision.0, page.level.0);
+        let records = records.finish().await?;
+        let revision = page.revision.0;
+        let level = page.level.0;
         Ok(Some(Source {
             logs: logs.clone(),
             blobs: blobs.clone(),
@@ -137,8 +141,8 @@ pub async fn create(
     archive: &Archive,
     progress: Arc<Progress>,
 ) -> Result<Manifest, Failure> {
-    let (door, logs) =
-        (Door::Client(client), ClusterLogs::open(client, vec![Intent::Operate {}]).await?);
+    let door = Door::Client(client);
+    let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
     let backup = Backup::begin(archive, progress).await?;
     let copy = async {
         let mut blobs = ClusterBlobs::open(client, Rights::Manage).await?;

@@ -108,7 +108,8 @@ impl Run<'_> {
         let key = Key::new(name.to_owned())
             .map_err(|error| Failure::usage(format!("invalid name: {error}")))?;
         let select = SelectRows { kind: kind.to_owned(), name: key, root: None };
-        let (key, mut rows) = (self.client.send(select.clone()).await?.root, self.restore.rows());
+        let key = self.client.send(select.clone()).await?.root;
+        let mut rows = self.restore.rows();
         while let Some(page) = next_page(&mut rows).await? {
             let found = page
                 .into_iter()
@@ -159,7 +160,8 @@ impl Run<'_> {
             let bytes_of = |row: &RestoredRow| {
                 row.key.as_bytes().len() + row.value.as_ref().map_or(0, Bytes::len)
             };
-            let (mut bytes, mut batch) = (bytes_of(&first), vec![first]);
+            let mut bytes = bytes_of(&first);
+            let mut batch = vec![first];
             while let Some(row) = rows.next_if(|row| {
                 batch.len() < MAX_BATCH_OPERATIONS && bytes + bytes_of(row) <= PAGE_BYTES
             }) {
@@ -177,10 +179,12 @@ impl Run<'_> {
         rows: Vec<(KeyValue, Vec<NeededBlob>)>,
         may_write: bool,
     ) -> Result<(), Failure> {
-        let (mut writes, mut needed, mut kept) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut writes = Vec::new();
+        let mut needed = BTreeSet::new();
+        let mut kept = BTreeSet::new();
         for (KeyValue { key, item }, blobs) in rows {
-            let (now, blobs) =
-                (self.present.remove(&key), blobs.into_iter().map(|it| (it.hash, it.name)));
+            let now = self.present.remove(&key);
+            let blobs = blobs.into_iter().map(|it| (it.hash, it.name));
             let saved = lasting(&item);
             if saved.is_none() {
                 self.changes.expiring += 1;
@@ -214,7 +218,9 @@ impl Run<'_> {
     async fn run(mut self) -> Result<Changes, Failure> {
         let scope = self.scope().await?;
         self.read_present(&scope).await?;
-        let (may_write, mut rows, mut count) = (scope.obstacle.is_none(), self.restore.rows(), 0);
+        let may_write = scope.obstacle.is_none();
+        let mut rows = self.restore.rows();
+        let mut count = 0;
         self.put(
             scope.root.clone().filter(|_| !scope.is_root_last).into_iter().collect(),
             may_write,
@@ -227,7 +233,8 @@ impl Run<'_> {
             self.put(page, may_write).await?;
         }
         if count == 0 && scope.root.is_none() {
-            let (id, name) = (&self.restore.manifest.id, self.only.name);
+            let id = &self.restore.manifest.id;
+            let name = self.only.name;
             return Err(Failure::not_found(format!(
                 "the backup {id} has no key that starts with {name:?}"
             )));

@@ -70,9 +70,11 @@ pub(crate) async fn read(
     _: Caller,
     request: ReadBackup,
 ) -> Result<BackupPage, ApiError> {
-    let (site, frozen) = (&backups.site, backups.reading(&request).await?);
-    let (header, version, tables) =
-        (frozen.header().clone(), frozen.version(), site.tables.clone());
+    let site = &backups.site;
+    let frozen = backups.reading(&request).await?;
+    let header = frozen.header().clone();
+    let version = frozen.version();
+    let tables = site.tables.clone();
     let read = move || {
         let after = request.after.as_ref().map(|it| (it.table, &it.key[..]));
         let rows = frozen.page(after, (MAX_PAGE_ROWS, PAGE_BYTES))?;
@@ -159,7 +161,8 @@ pub(crate) async fn select(
             kinds.join(", ")
         )));
     };
-    let (root, is_root_last) = (key_in(table, name.as_bytes(), "")?, table.has_aliases());
+    let root = key_in(table, name.as_bytes(), "")?;
+    let is_root_last = table.has_aliases();
     let mut selection = Selection { root, prefixes: Vec::new(), obstacle: None, is_root_last };
     let Some(value) = value else { return Ok(selection) };
     let mut ids: Vec<String> =

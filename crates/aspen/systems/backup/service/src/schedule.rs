@@ -81,7 +81,8 @@ impl BackupSchedule {
 
     /// What health says of it.
     pub(crate) fn fault(&self, now_ms: u64) -> Option<String> {
-        let (location, late_ms) = (&self.location, now_ms.saturating_sub(self.due_ms));
+        let location = &self.location;
+        let late_ms = now_ms.saturating_sub(self.due_ms);
         match &self.failure {
             Some(why) => Some(format!(
                 "the backup to {location} has failed (see `aspen-cli backup schedule`): {why}"
@@ -266,7 +267,8 @@ async fn back_up(
     let key =
         key_of(key).ok_or_else(|| Failure::other("its key is damaged; set the schedule again"))?;
     let archive = Archive::open(schedule.objects(site).await?, key).await?;
-    let (door, logs) = (Door::Node(&site.others), Logs::through(&site.mesh, site.mesh.node_id()));
+    let door = Door::Node(&site.others);
+    let logs = Logs::through(&site.mesh, site.mesh.node_id());
     let backup = Backup::begin(&archive, Arc::default()).await?;
     let copy = async { Ok(backup.copy(&door.source(&backup, (&logs, &site.blobs)).await?).await?) };
     let manifest = door.paused(copy).await?;
@@ -298,7 +300,9 @@ async fn run(site: &Site, stored: Stored) -> Result<(), ApiError> {
     failure
         .iter()
         .for_each(|why| tracing::error!(location, "a scheduled backup has failed: {why}"));
-    let (stored, made, failure) = (&stored, made.as_ref(), &failure);
+    let stored = &stored;
+    let made = made.as_ref();
+    let failure = &failure;
     let note = site.update(None, |txn| async move {
         // A person may have changed the schedule meanwhile.
         if let Some(mut now) = txn.get(&SCHEDULES, location).await?.filter(|now| now == stored) {
@@ -313,7 +317,8 @@ async fn run(site: &Site, stored: Stored) -> Result<(), ApiError> {
 
 /// Makes the backup that is due first. Returns the time until the next look.
 async fn step(site: &Site) -> Result<Duration, ApiError> {
-    let (rows, now_ms) = (SCHEDULES.scan().all(&site.store).await?.rows, site.member.wall().0);
+    let rows = SCHEDULES.scan().all(&site.store).await?.rows;
+    let now_ms = site.member.wall().0;
     let mut all: Vec<Stored> = rows.into_iter().map(|row| row.value).collect();
     all.sort_by_key(|it| it.schedule.due_ms);
     let next = all.first().map_or(Duration::MAX, |it| {
@@ -349,7 +354,9 @@ mod tests {
     const HOUR: u64 = 3_600_000;
 
     fn nightly() -> Stored {
-        let (location, cron, timezone) = ("/b".into(), "0 3 * * *".into(), "UTC".into());
+        let location = "/b".into();
+        let cron = "0 3 * * *".into();
+        let timezone = "UTC".into();
         let (keep, credentials, due_ms, last_backup, last_backup_ms, failure, failure_count) =
             Default::default();
         let schedule = BackupSchedule {
@@ -382,7 +389,8 @@ mod tests {
 
     #[test]
     fn a_backup_with_gaps_is_repeated_for_two_hours_whatever_failed_before() {
-        let (mut row, mut made) = (nightly(), Manifest::default());
+        let mut row = nightly();
+        let mut made = Manifest::default();
         made.gap_count = 1;
         for (failures, start_ms) in [(0, 4 * HOUR), (20, 10 * HOUR)] {
             row.note(Some(&Manifest::default()), None, start_ms);

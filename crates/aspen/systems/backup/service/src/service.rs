@@ -97,13 +97,16 @@ impl Service for Backups {
 
     /// Only the leader reports, so that the verdict has each fault once.
     fn health_problems(&self) -> Vec<HealthReason> {
-        let (known, now_ms) = (lock(&self.known), self.site.member.wall().0);
+        let known = lock(&self.known);
+        let now_ms = self.site.member.wall().0;
         let quiet = "the cluster was restored, and runs no hook, schedule, job or pipeline. Check the data, make sure \
                      that the old cluster is off, and run `aspen-cli cluster release`";
-        let texts = match known.is_quiet {
-            _ if !self.site.member.is_leader() => Vec::new(),
-            true => vec![quiet.to_owned()],
-            false => known.schedules.iter().filter_map(|it| it.fault(now_ms)).collect(),
+        let texts = if !self.site.member.is_leader() {
+            Vec::new()
+        } else if known.is_quiet {
+            vec![quiet.to_owned()]
+        } else {
+            known.schedules.iter().filter_map(|it| it.fault(now_ms)).collect()
         };
         texts.into_iter().map(|text| HealthReason { prevents: None, text }).collect()
     }

@@ -93,13 +93,14 @@ impl Hold {
     #[net_task::boxed]
     pub async fn end(self) {
         for held in self.0 {
-            let (ending, is_node) =
-                (held.writer.set(held.name, Duration::ZERO), held.writer.is_node);
+            let ending = held.writer.set(held.name, Duration::ZERO);
+            let is_node = held.writer.is_node;
             drop(held);
             // After an error the row expires.
-            match is_node {
-                true => drop(net_task::spawn(ending)),
-                false => drop(timeout(END_TIME, ending).await),
+            if is_node {
+                net_task::spawn(ending);
+            } else {
+                let _ = timeout(END_TIME, ending).await;
             }
         }
     }

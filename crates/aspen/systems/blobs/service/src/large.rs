@@ -123,11 +123,12 @@ pub async fn loaded_from(blobs: &Blobs, held: Bytes) -> Result<Bytes, BlobError>
 }
 
 fn check(bytes: u64) -> Result<(), BlobError> {
-    match bytes > MAX_VALUE_IN_MEMORY {
-        true => Err(BlobError::Invalid(format!(
+    if bytes > MAX_VALUE_IN_MEMORY {
+        Err(BlobError::Invalid(format!(
             "the value has {bytes} bytes, and programs read and write at most {MAX_VALUE_IN_MEMORY}"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

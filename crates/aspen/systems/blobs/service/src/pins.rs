@@ -54,7 +54,8 @@ fn under(prefix: String) -> Result<KeyRange, ApiError> {
 impl Pins {
     async fn delete(&self, blob: BlobHash, name: Option<&str>) -> Result<usize, ApiError> {
         let all = aspen_api::kv::ScanKeys::newest(under(format!("{PREFIX}{blob}/"))?);
-        let (mut next, mut count) = (Some(all), 0);
+        let mut next = Some(all);
+        let mut count = 0;
         while let Some(scan) = next {
             let page = self.0.store.scan(scan.clone()).await?;
             next = aspen_api::Request::next(&scan, &page);

@@ -27,7 +27,8 @@ pub async fn pause_sweep(
     id: u64,
     time: Duration,
 ) -> Result<(), ApiError> {
-    let (key, ttl_ms) = (PAUSES.key(&Hex(id))?, time.as_millis() as u64);
+    let key = PAUSES.key(&Hex(id))?;
+    let ttl_ms = time.as_millis() as u64;
     match ttl_ms {
         0 => store.delete(key).await.map(drop),
         _ => store.set_with_lifetime(key, Bytes::new(), Lifetime::Ttl { ttl_ms }).await.map(drop),

@@ -111,7 +111,8 @@ impl Outgoing {
         reservation: Option<Reservation>,
     ) -> Result<Self, SendError> {
         let (tell, mut pieces) = mpsc::channel(1);
-        let (len, read) = (range.end - range.start, blobs.read_range(data, range));
+        let len = range.end - range.start;
+        let read = blobs.read_range(data, range);
         net_task::spawn(deliver(read, len, tell, reservation));
         let first =
             timeout(FIRST_BYTES_PATIENCE, pieces.recv()).await.map_err(|_| SendError::Late)?;

@@ -148,8 +148,8 @@ impl<'f> Field<'f> {
         let mut variables = BTreeMap::new();
         let object = self.read("an object such as { \"NAME\": \"value\" }", Value::as_object);
         for name in object.into_iter().flat_map(|object| object.keys()) {
-            let (field, is_letter) =
-                (self.get(name), |one: char| one.is_ascii_alphabetic() || one == '_');
+            let field = self.get(name);
+            let is_letter = |one: char| one.is_ascii_alphabetic() || one == '_';
             if !name.starts_with(is_letter)
                 || !name.chars().all(|one| is_letter(one) || one.is_ascii_digit())
             {

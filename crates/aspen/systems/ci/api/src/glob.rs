@@ -19,9 +19,10 @@ impl FromStr for Glob {
     /// A leading `./` and a trailing `/` mean nothing.
     fn from_str(text: &str) -> Result<Self, &'static str> {
         let text = relative(text)?;
-        match text.starts_with('!') || text.contains(['[', '{']) {
-            true => Err("patterns know only *, ? and **; list each alternative"),
-            false => Ok(Self(text.to_owned())),
+        if text.starts_with('!') || text.contains(['[', '{']) {
+            Err("patterns know only *, ? and **; list each alternative")
+        } else {
+            Ok(Self(text.to_owned()))
         }
     }
 }
@@ -33,9 +34,10 @@ pub(crate) fn relative(text: &str) -> Result<&str, &'static str> {
     if text.len() > MAX_PIPELINE_PATH_BYTES {
         return Err("it is too long; write at most 255 bytes");
     }
-    match text.contains('\0') || text.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        true => Err("write a relative path without . and .., such as docs/guide"),
-        false => Ok(text),
+    if text.contains('\0') || text.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        Err("write a relative path without . and .., such as docs/guide")
+    } else {
+        Ok(text)
     }
 }
 

@@ -108,14 +108,16 @@ fn unique<'n>(of: &Field<'_>, kind: &str, mut others: impl Iterator<Item = &'n S
 }
 
 fn jobs(list: &Field<'_>) -> Vec<JobSpec> {
-    let (mut stages, mut jobs, mut fields) =
-        (Vec::<Stage<'_>>::new(), Vec::<JobSpec>::new(), Vec::new());
+    let mut stages = Vec::<Stage<'_>>::new();
+    let mut jobs = Vec::<JobSpec>::new();
+    let mut fields = Vec::new();
     for field in list.some_items(MAX_PIPELINE_JOBS) {
         if !field.is_object_of(STAGE) {
             continue;
         }
         let stage = unique(&field, "stage", stages.iter().map(|stage| &stage.name));
-        let (when, first) = (refs(&field.get("when")), jobs.len());
+        let when = refs(&field.get("when"));
+        let first = jobs.len();
         for own in field.get("jobs").required().some_items(MAX_PIPELINE_JOBS) {
             if jobs.len() == MAX_PIPELINE_JOBS {
                 list.report(format!("a pipeline has at most {MAX_PIPELINE_JOBS} jobs"));
@@ -188,30 +190,35 @@ fn nix_build(job: &Field<'_>) -> Option<NixBuild> {
 }
 
 fn key_file(text: &str) -> Result<String, &'static str> {
-    match text.contains(['*', '?', '\n', '\r']) {
-        true => Err("write the path of one file or folder, without wildcards"),
-        false => relative(text).map(str::to_owned),
+    if text.contains(['*', '?', '\n', '\r']) {
+        Err("write the path of one file or folder, without wildcards")
+    } else {
+        relative(text).map(str::to_owned)
     }
 }
 
 fn secret(text: &str) -> Result<String, &'static str> {
-    match text.len() <= MAX_PIPELINE_PATH_BYTES && text.split('/').all(is_name) {
-        true => Ok(text.to_owned()),
-        false => Err("write the name of a secret below ci/TEAM/NAME, such as deploy or prod/db"),
+    if text.len() <= MAX_PIPELINE_PATH_BYTES && text.split('/').all(is_name) {
+        Ok(text.to_owned())
+    } else {
+        Err("write the name of a secret below ci/TEAM/NAME, such as deploy or prod/db")
     }
 }
 
 /// The script and the arguments of a job.
 fn program(job: &Field<'_>) -> (String, Vec<String>) {
-    let (script, command) = (job.get("script"), job.get("command"));
+    let script = job.get("script");
+    let command = job.get("command");
     if script.is_present() == command.is_present() && !job.get("nix").is_present() {
         job.report("a job has either \"script\" or \"command\"");
     }
-    let program =
-        command.parsed(|text| match text.is_empty() || text.contains(char::is_whitespace) {
-            true => Err("write only the program here and the rest in \"args\", or use \"script\""),
-            false => Ok(text.to_owned()),
-        });
+    let program = command.parsed(|text| {
+        if text.is_empty() || text.contains(char::is_whitespace) {
+            Err("write only the program here and the rest in \"args\", or use \"script\"")
+        } else {
+            Ok(text.to_owned())
+        }
+    });
     let args: Vec<String> =
         program.into_iter().chain(job.get("args").list(|text| Ok(text.to_owned()))).collect();
     job.get("args").limit_bytes(args.iter());
@@ -267,7 +274,8 @@ fn report_cycle(list: &Field<'_>, jobs: &[JobSpec]) {
     let placed = order(jobs);
     let is_stuck = |job: &usize| !placed.contains(job);
     // Each job that is stuck waits for another one, so the path meets itself.
-    let (mut path, mut next) = (Vec::new(), (0..jobs.len()).find(is_stuck));
+    let mut path = Vec::new();
+    let mut next = (0..jobs.len()).find(is_stuck);
     while let Some(job) = next {
         if let Some(start) = path.iter().position(|seen| *seen == job) {
             let cycle = path[start..].iter().chain([&job]).map(|job| jobs[*job].name.as_str());

@@ -163,7 +163,8 @@ impl Pipeline {
 
 /// The jobs, each after its dependencies. Jobs in or behind a cycle are missing.
 pub(crate) fn order(jobs: &[JobSpec]) -> Vec<usize> {
-    let (mut order, mut is_placed) = (Vec::new(), vec![false; jobs.len()]);
+    let mut order = Vec::new();
+    let mut is_placed = vec![false; jobs.len()];
     while let Some(next) = (0..jobs.len())
         .find(|job| !is_placed[*job] && jobs[*job].after.iter().all(|other| is_placed[*other]))
     {

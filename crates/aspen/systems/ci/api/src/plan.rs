@@ -94,10 +94,12 @@ impl Pipeline {
         let summary = &mut run.summary;
         let first_start = run.jobs.iter().filter_map(|job| job.started_ms).min();
         summary.started_ms = summary.started_ms.or(first_start);
-        let (status, note) = match run.jobs.iter().all(|job| job.state.is_final()) {
-            true => result(&run.jobs, stop),
-            false if summary.started_ms.is_some() => (RunStatus::Running, delay(&run.jobs, stop)),
-            false => (RunStatus::Queued, delay(&run.jobs, stop)),
+        let (status, note) = if run.jobs.iter().all(|job| job.state.is_final()) {
+            result(&run.jobs, stop)
+        } else if summary.started_ms.is_some() {
+            (RunStatus::Running, delay(&run.jobs, stop))
+        } else {
+            (RunStatus::Queued, delay(&run.jobs, stop))
         };
         (summary.status, summary.note) = (status, note.map(|note| cut(note, MAX_RUN_NOTE_BYTES)));
         summary.finished_ms = status.is_final().then_some(now_ms);

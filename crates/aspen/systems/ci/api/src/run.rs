@@ -186,9 +186,10 @@ record! {
 
 impl core::fmt::Display for FileError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self.place.is_empty() {
-            true => f.write_str(&self.problem),
-            false => write!(f, "{}: {}", self.place, self.problem),
+        if self.place.is_empty() {
+            f.write_str(&self.problem)
+        } else {
+            write!(f, "{}: {}", self.place, self.problem)
         }
     }
 }

@@ -62,7 +62,8 @@ impl Pipelines {
         run: &RunSummary,
         input: impl Read + Send + 'static,
     ) -> ApiResult<(Archive, Hold)> {
-        let (blobs, options) = (self.row_blobs(run), KeepOptions::named(BLOB_NAME));
+        let blobs = self.row_blobs(run);
+        let options = KeepOptions::named(BLOB_NAME);
         let (stored, hold) = blobs.put(input, &options).await.map_err(blob_error)?;
         Ok((Archive { blob: stored.hash, bytes: stored.data.bytes }, hold))
     }
@@ -75,7 +76,8 @@ impl Pipelines {
         let commit = run.commit.to_string();
         let send = async move {
             let archive = git.call(["-c", "tar.umask=0022", "archive", "--format=tar", &commit]);
-            let (mut output, mut bytes) = (pin!(archive.stream("all pipelines").await?), 0);
+            let mut output = pin!(archive.stream("all pipelines").await?);
+            let mut bytes = 0;
             let failed = |error| unavailable(format!("git archive failed: {error}"));
             while let Some(piece) = output.try_next().await.map_err(failed)? {
                 bytes += piece.len() as u64;
@@ -101,7 +103,8 @@ impl Pipelines {
         packed: &PackedBlob,
     ) -> ApiResult<(Archive, Hold)> {
         let blob = packed.blob.parse().map_err(|_| not_found("the worker named no blob"))?;
-        let (blobs, options) = (self.row_blobs(run), KeepOptions::named(BLOB_NAME));
+        let blobs = self.row_blobs(run);
+        let options = KeepOptions::named(BLOB_NAME);
         let hold = blobs.take_over(blob, packed.hold, &options).await.map_err(blob_error)?;
         Ok((Archive { blob, bytes: packed.bytes }, hold))
     }

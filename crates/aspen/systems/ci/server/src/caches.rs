@@ -66,7 +66,8 @@ impl Pipelines {
     async fn keeps_failing(&self, rows: &RunRows, job: &str) -> ApiResult<bool> {
         let run = &rows.run.summary;
         let is_asked = matches!(run.trigger, Trigger::Manual | Trigger::Rerun);
-        let (count, own) = (if is_asked { 1 } else { MAX_FAILURES_WITH_CACHE }, run.own_ref());
+        let count = if is_asked { 1 } else { MAX_FAILURES_WITH_CACHE };
+        let own = run.own_ref();
         let counts = |other: &RunSummary| {
             other.own_ref() == own && matches!(other.status, RunStatus::Success | RunStatus::Failed)
         };
@@ -87,7 +88,8 @@ impl Pipelines {
         job: &str,
         cache: &Cache,
     ) -> ApiResult<Option<Archive>> {
-        let (run, mut all) = (&rows.run.summary, self.caches(rows.id.repo).await?);
+        let run = &rows.run.summary;
+        let mut all = self.caches(rows.id.repo).await?;
         all.retain(|one| one.key == cache.key);
         // The job of a removed repository is submitted only to be cancelled.
         let Some(repo) = if_found(self.forge.repo(&run.repo).await)? else { return Ok(None) };
@@ -113,7 +115,8 @@ impl Pipelines {
         cache: &Cache,
         packed: &PackedBlob,
     ) -> ApiResult<()> {
-        let (run, repo) = (&rows.run.summary, rows.id.repo);
+        let run = &rows.run.summary;
+        let repo = rows.id.repo;
         let fingerprint = self.fingerprint(run, cache).await?;
         let (archive, hold) = self.adopt(run, packed).await?;
         let new = SavedCache {
@@ -126,7 +129,8 @@ impl Pipelines {
             saved_ms: self.site.member.wall().0,
         };
         let _saving = self.saving.lock().await;
-        let (key, mut others) = (key_of(repo, &new), self.caches(repo).await?);
+        let key = key_of(repo, &new);
+        let mut others = self.caches(repo).await?;
         others.retain(|other| other.level == new.level && key_of(repo, other) != key);
         others.sort_by_key(|other| std::cmp::Reverse(other.saved_ms));
         let txn = self.site.transactor().begin();

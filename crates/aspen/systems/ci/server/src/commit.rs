@@ -66,16 +66,18 @@ pub(crate) async fn changes_a_path(
 ) -> ApiResult<bool> {
     let is_filtered = triggers.filters_paths() && event.ref_name.branch().is_some();
     let Some(before) = event.before.filter(|_| is_filtered) else { return Ok(true) };
-    let preview = match is_patch {
-        true => match forge.preview(git, before, event.commit).await {
+    let preview = if is_patch {
+        match forge.preview(git, before, event.commit).await {
             Ok(Some(preview)) if preview.conflicts.is_empty() => Some(preview),
             Err(error) if error.code != ErrorCode::TooLarge => return Err(error),
             Ok(_) | Err(_) => return Ok(true),
-        },
-        false => None,
+        }
+    } else {
+        None
     };
     let (git, after) = preview.as_ref().map_or((git, event.commit), |own| (&own.git, own.result));
-    let (before, after) = (before.to_string(), after.to_string());
+    let before = before.to_string();
+    let after = after.to_string();
     let diff =
         git.call(["diff-tree", "-r", "-z", "--name-only", "--no-renames", &before, &after, "--"]);
     let names = match diff.limit(MAX_CHANGED_PATH_BYTES).text().await {

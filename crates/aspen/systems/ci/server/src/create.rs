@@ -122,8 +122,8 @@ impl NewRun {
             jobs.iter_mut().for_each(|job| job.state = JobState::Skipped);
         }
         let tasks = vec![Task { id: None, log: Log::InJob {} }; jobs.len()];
-        let (run, internals) =
-            (Run { summary, errors, jobs }, Internals { tasks, ..Internals::default() });
+        let run = Run { summary, errors, jobs };
+        let internals = Internals { tasks, ..Internals::default() };
         RunRows { id, run, internals, written: Revision(0), read: Revision(0) }
     }
 }
@@ -136,7 +136,8 @@ impl Pipelines {
         definition: &Definition,
         once: Once<'_>,
     ) -> ApiResult<u64> {
-        let (repo, name) = (new.repo.id, &new.repo.name);
+        let repo = new.repo.id;
+        let name = &new.repo.name;
         let is_trusted = definition.pipeline.is_ok() && self.trusts(new).await?;
         let create = |txn: Txn| async move {
             if let Once::Event(key) = once {
@@ -148,7 +149,8 @@ impl Pipelines {
             txn.require(rows::exists(REPOS.key(name)?));
             let number = txn.get(&COUNTERS, &repo).await?.map_or(0, |known| known.last_number) + 1;
             txn.set(&COUNTERS, &repo, &Counter { name: name.clone(), last_number: number });
-            let (id, active) = (RunId { repo, number }, self.active(None).await?);
+            let id = RunId { repo, number };
+            let active = self.active(None).await?;
             let run = new.rows(id, (definition, is_trusted), &active, self.site.member.wall().0);
             run.write(&txn);
             if !run.run.summary.status.is_final() {

@@ -73,7 +73,8 @@ impl Driver {
     async fn step(&self, id: RunId) -> ApiResult<bool> {
         let known = self.node.load(id).await?.filter(|rows| !rows.run.summary.status.is_final());
         let Some(known) = known else { return Ok(true) };
-        let (mut rows, now_ms) = (known.clone(), || self.node.site.member.wall().0);
+        let mut rows = known.clone();
+        let now_ms = || self.node.site.member.wall().0;
         let (deadline_ms, late) = self.pipeline.deadline(&known.run.summary);
         let stop = &mut rows.internals.stop;
         if stop.is_none() && !self.is_understood {
@@ -145,7 +146,8 @@ impl Driver {
         earlier: &RunRows,
         left: Duration,
     ) -> ApiResult<()> {
-        let (id, target) = (earlier.run.summary.id(), earlier.run.summary.target());
+        let id = earlier.run.summary.id();
+        let target = earlier.run.summary.target();
         let note = format!(
             "waiting for the earlier run of {target}; stop it with: aspen-cli ci cancel {id}"
         );

@@ -39,8 +39,8 @@ fn new_run(repo: Repo, event: &Event) -> NewRun {
 impl Pipelines {
     /// Handles the events of one repository in their order.
     pub(crate) async fn take_in(self: Arc<Self>, repo: RepoId) {
-        let (events, mut attempts) =
-            (EVENTS.scan().under(&repo).all(&self.site.store).await, Attempts::new());
+        let events = EVENTS.scan().under(&repo).all(&self.site.store).await;
+        let mut attempts = Attempts::new();
         let Some(events) = attempts.check(events).await else { return };
         for Row { key, value: event, .. } in events.rows {
             loop {
@@ -113,9 +113,10 @@ impl Pipelines {
                 return Ok(Some(definition));
             }
             let triggers = &pipeline.triggers;
-            let is_triggered = match is_patch {
-                true => triggers.patches,
-                false => triggers.has_ref(&event.ref_name, &repo.settings.default_branch),
+            let is_triggered = if is_patch {
+                triggers.patches
+            } else {
+                triggers.has_ref(&event.ref_name, &repo.settings.default_branch)
             };
             let has_jobs = pipeline.left_out(&event.ref_name, is_patch).contains(&false);
             let is_wanted = is_triggered

@@ -42,9 +42,10 @@ impl Attempts {
             Err(error) => {
                 let pause = self.backoff.pause();
                 // A change of the leader causes a few errors.
-                match pause == PAUSES.1 {
-                    true => tracing::warn!(%error, "a pipeline makes no progress; retrying"),
-                    false => tracing::debug!(%error, "a pipeline makes no progress; retrying"),
+                if pause == PAUSES.1 {
+                    tracing::warn!(%error, "a pipeline makes no progress; retrying")
+                } else {
+                    tracing::debug!(%error, "a pipeline makes no progress; retrying")
                 }
                 self.failures = self.failures.saturating_add(1);
                 tokio::time::sleep(pause).await;
@@ -62,7 +63,8 @@ impl Pipelines {
             Ok(EVENTS.scan().all(store).await?.values().map(|event| event.repo_id).collect())
         };
         let forget = async {
-            let (mut removals, mut attempts) = (REMOVED.watch(store), Attempts::new());
+            let mut removals = REMOVED.watch(store);
+            let mut attempts = Attempts::new();
             loop {
                 removals.changed().await;
                 while attempts.check(self.forget_removed().await).await.is_none() {}
@@ -114,7 +116,9 @@ where
     L: Future<Output = ApiResult<Vec<G>>>,
     F: Future<Output = ()> + Send + 'static,
 {
-    let (mut tasks, mut busy, mut attempts) = (JoinSet::new(), BTreeSet::new(), Attempts::new());
+    let mut tasks = JoinSet::new();
+    let mut busy = BTreeSet::new();
+    let mut attempts = Attempts::new();
     loop {
         let Some(groups) = attempts.check(list().await).await else { continue };
         for group in groups.into_iter().filter(|group| busy.insert(*group)) {

@@ -65,7 +65,8 @@ impl Pipelines {
         limit: usize,
         is_wanted: impl Fn(&RunSummary) -> bool,
     ) -> ApiResult<Vec<RunSummary>> {
-        let (mut scan, mut runs) = (before.earlier().descending().limit(PAGE), Vec::new());
+        let mut scan = before.earlier().descending().limit(PAGE);
+        let mut runs = Vec::new();
         while runs.len() < limit
             && let Some(page) = scan.next_page(&self.site.store).await?
         {
@@ -116,11 +117,13 @@ impl Pipelines {
     }
 
     pub(crate) async fn log(&self, read: &ReadRunLog) -> ApiResult<RunLog> {
-        let (until, mut is_job_gone) = (deadline(read.wait_ms), false);
+        let until = deadline(read.wait_ms);
+        let mut is_job_gone = false;
         loop {
             let rows = self.find(&read.repo, read.number).await?;
             let index = index_of(&rows.run, &read.job)?;
-            let (state, task) = (rows.run.jobs[index].state, &rows.internals.tasks[index]);
+            let state = rows.run.jobs[index].state;
+            let task = &rows.internals.tasks[index];
             match (&task.log, &task.id) {
                 (Log::Stored { from: first, blob }, _) => {
                     let offset = read.from.saturating_sub(*first).min(blob.bytes);

@@ -183,8 +183,8 @@ impl RunRows {
 
     /// Writes the next version of the run. A finished run leaves the active ones, and hooks hear of it.
     pub(crate) fn write(&self, txn: &Txn) {
-        let (Run { mut summary, errors, jobs }, mut internals) =
-            (self.run.clone(), self.internals.clone());
+        let Run { mut summary, errors, jobs } = self.run.clone();
+        let mut internals = self.internals.clone();
         let is_final = summary.status.is_final();
         summary.version += 1;
         internals.source.take_if(|_| is_final);
@@ -246,7 +246,8 @@ impl Pipelines {
 
     /// Waits until a run has changed since it was read. It may return early.
     pub(crate) async fn until_changed(&self, rows: &RunRows) -> ApiResult<()> {
-        let (store, key) = (self.site.store.clone(), SUMMARIES.key(&rows.id)?);
+        let store = self.site.store.clone();
+        let key = SUMMARIES.key(&rows.id)?;
         Watch::new(store, (&key).into(), |_, _| Some(())).after(rows.read).changed().await;
         Ok(())
     }

@@ -123,7 +123,8 @@ impl Driver {
             endpoint => endpoint?,
         };
         let submit = SubmitJobs { jobs: vec![self.new_job(rows, index, nix).await?] };
-        let (own, is_stopping) = (&mut rows.run.jobs[index], rows.internals.stop.is_some());
+        let own = &mut rows.run.jobs[index];
+        let is_stopping = rows.internals.stop.is_some();
         match self.node.site.others.ask(&submit).await {
             Ok(mut submitted) => {
                 let id = submitted.jobs.pop().ok_or_else(|| unavailable("the job got no id"))?.id;
@@ -161,7 +162,8 @@ impl Driver {
         index: usize,
         nix: Option<NixEndpoint>,
     ) -> ApiResult<NewJob> {
-        let (spec, run) = (&self.pipeline.jobs[index], &rows.run.summary);
+        let spec = &self.pipeline.jobs[index];
+        let run = &rows.run.summary;
         let pool = spec.pool.as_ref().and_then(|pool| format!("{SHELL_JOBS}:{pool}").parse().ok());
         let policy = Policy {
             retries: Some(spec.retries),
@@ -175,7 +177,8 @@ impl Driver {
         ];
         // The name of a repository may be too long for a tag.
         let tags = tags.iter().filter_map(|tag| tag.parse().ok()).collect();
-        let (mut shell, mut script) = (self.shell_job(rows, spec).await?, spec.script.as_str());
+        let mut shell = self.shell_job(rows, spec).await?;
+        let mut script = spec.script.as_str();
         if let Some((build, endpoint)) = spec.nix.as_ref().zip(nix) {
             // A run that overrides this still lacks the secret with the cache's token.
             let should_upload = build.should_upload && run.is_trusted && run.is_protected;
@@ -260,7 +263,8 @@ impl Driver {
 
     /// Copies the log of a finished job into a blob.
     async fn copy_log(&self, run: &RunSummary, job: &Job, hold: &mut Hold) -> ApiResult<Log> {
-        let (mut all, mut next) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut next = 0;
         while next < job.log_bytes {
             let read = ReadJobLog { id: job.id.clone(), from: next, wait_ms: 0 };
             let part = self.node.site.others.ask(&read).await?;

@@ -23,7 +23,8 @@ impl Pipelines {
         if !new.needs_tip || !new.is_protected() {
             return Ok(());
         }
-        let (repo, name) = (&new.repo.name, &new.ref_name);
+        let repo = &new.repo.name;
+        let name = &new.ref_name;
         let git = self.forge.open(repo).await?.git;
         if if_found(resolve(&git, repo, name.as_str()).await)? == Some((name.clone(), new.commit)) {
             return Ok(());

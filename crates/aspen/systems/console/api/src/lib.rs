@@ -36,9 +36,10 @@ request! {
     number: family::CONSOLE, 1;
     reply: Overview;
     kind: |_| Kind::Local;
-    needs: |it| match it.has_names {
-        true => Needs::Admin("list locks, queues and services"),
-        false => Needs::AnyToken,
+    needs: |it| if it.has_names {
+        Needs::Admin("list locks, queues and services")
+    } else {
+        Needs::AnyToken
     };
 
     /// Asks a member for its zone, its round trips and its history.

@@ -64,7 +64,9 @@ async fn rows(
     let Some(range) = AUDIT.scan().before(&(Hex(before.0), Hex(before.1))).range()? else {
         return Ok((Vec::new(), false));
     };
-    let (order, limit, consistency) = (Order::Descending, Some(most as u32), Consistency::Stale);
+    let order = Order::Descending;
+    let limit = Some(most as u32);
+    let consistency = Consistency::Stale;
     let page = visit.ask(ScanKeys { order, limit, consistency, ..ScanKeys::newest(range) }).await?;
     let has_more = page.is_truncated();
     let rows = page.entries.into_iter().map(|entry| {
@@ -94,12 +96,12 @@ async fn find(
         .rev()
         .take(searched + 1)
         .map(|(at, deed)| (*at, deed.clone()));
-    let (mut sources, mut deeds) =
-        ([rows, entries.collect()].map(|it| it.into_iter().peekable()), Vec::new());
+    let mut sources = [rows, entries.collect()].map(|it| it.into_iter().peekable());
+    let mut deeds = Vec::new();
     for _ in 0..searched {
         let [row, entry] = sources.each_mut().map(|it| it.peek().map(|(_, deed)| deed.at_ms));
-        let (newer, is_over) =
-            (usize::from(entry > row), deeds.len() == most || row.is_none() && has_more_rows);
+        let newer = usize::from(entry > row);
+        let is_over = deeds.len() == most || row.is_none() && has_more_rows;
         let Some((position, deed)) = sources[newer].next_if(|_| !is_over) else { break };
         before[newer] = position;
         deeds.extend(Some(deed).filter(|deed| filter.takes(deed)));
@@ -163,8 +165,9 @@ fn cursor(text: &str) -> Result<[Position; 2], ApiError> {
 }
 
 async fn list(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> PageResult {
-    let (who, text, before) =
-        (visit.query.text("who")?, visit.query.text("q")?, cursor(&visit.query.text("before")?)?);
+    let who = visit.query.text("who")?;
+    let text = visit.query.text("q")?;
+    let before = cursor(&visit.query.text("before")?)?;
     let filter = Filter { who: who.clone(), text: text.to_lowercase() };
     let Found { deeds, next, gap } = find(&visit, &mesh, &filter, before, PAGE_ROWS).await?;
     let next = next.map(|[(revision, row), (at_ms, entry)]| {

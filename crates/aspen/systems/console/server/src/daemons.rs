@@ -59,8 +59,10 @@ fn log_links(visit: &Visit, names: &[String]) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (wanted, from) = (visit.query.text("q")?.to_lowercase(), visit.query.text("from")?);
-    let (logs, members) = (readable_logs(&visit).await?, Members::of(&visit).await?);
+    let wanted = visit.query.text("q")?.to_lowercase();
+    let from = visit.query.text("from")?;
+    let logs = readable_logs(&visit).await?;
+    let members = Members::of(&visit).await?;
     // `Daemons::list` would ask the hosts of all daemons, also for other pages and other teams.
     let mut names: Vec<_> =
         logs.iter().filter_map(|log| log.manifest.name.strip_prefix(&history_of(""))).collect();
@@ -116,7 +118,8 @@ fn about(visit: &Visit, members: &Members, daemon: &DaemonInfo) -> Markup {
 
 async fn show(visit: Visit) -> PageResult {
     let name = name_of(&visit.query)?;
-    let (daemon, members) = (info(&visit, &name).await?, Members::of(&visit).await?);
+    let daemon = info(&visit, &name).await?;
+    let members = Members::of(&visit).await?;
     let output =
         daemon.settings.output.as_ref().filter(|_| visit.query.bytes("view") != "messages");
     let message = |event| Some(members.rename(&line_of(&event)?).into());

@@ -44,11 +44,10 @@ pub fn is_reserved_blob_name(tables: &Tables, name: &str) -> bool {
 }
 
 fn check_name(visit: &Visit, name: &str) -> Result<(), ApiError> {
-    match is_reserved_blob_name(&visit.site.tables, name) {
-        true => Err(invalid(format!(
-            "the name {name:?} is for the cluster's own use. Choose another name"
-        ))),
-        false => Ok(()),
+    if is_reserved_blob_name(&visit.site.tables, name) {
+        Err(invalid(format!("the name {name:?} is for the cluster's own use. Choose another name")))
+    } else {
+        Ok(())
     }
 }
 
@@ -82,7 +81,8 @@ async fn row(visit: &Visit, members: &Members, (hash, name): (BlobHash, String))
 
 /// Reads the rows that name the files of users, and so skips the blobs of all systems.
 async fn list(visit: &Visit) -> Result<Markup, ApiError> {
-    let (wanted, from) = (visit.query.text("q")?.to_lowercase(), visit.query.bytes("from"));
+    let wanted = visit.query.text("q")?.to_lowercase();
+    let from = visit.query.bytes("from");
     let all =
         visit.site.tables.all().iter().find(|it| it.name() == "blob_pins").map(|it| it.range(&[]));
     let all = all.ok_or_else(|| invalid("this member stores no files"))??;
@@ -124,7 +124,8 @@ async fn list(visit: &Visit) -> Result<Markup, ApiError> {
 }
 
 async fn index(visit: Visit) -> PageResult {
-    let (mut page, may) = (Page::new("Files"), |rights| blobs(&visit, rights).is_ok());
+    let mut page = Page::new("Files");
+    let may = |rights| blobs(&visit, rights).is_ok();
     let files = if may(Rights::Manage) {
         page = page.command(["blob", "ls"]);
         list(&visit).await?
@@ -170,7 +171,8 @@ async fn about(visit: &Visit, blob: &BlobInfo) -> Result<Markup, ApiError> {
 
 async fn show(visit: Visit) -> PageResult {
     let blob = info(&visit, visit.query.required("hash")?).await?;
-    let (hash, wanted) = (blob.hash.to_string(), visit.query.text("name")?);
+    let hash = blob.hash.to_string();
+    let wanted = visit.query.text("name")?;
     let name =
         blob.names.get_key_value(&wanted).or(blob.names.first_key_value()).map_or(&hash, |it| it.0);
     let page = Page::new(name).under("Files", "/files").actions(html! {
@@ -189,7 +191,8 @@ async fn show(visit: Visit) -> PageResult {
 
 async fn remove(visit: Visit, form: Form) -> PageResult {
     let blobs = blobs(&visit, Rights::Manage)?;
-    let (hash, name): (BlobHash, String) = (form.required("hash")?, form.required("name")?);
+    let hash: BlobHash = form.required("hash")?;
+    let name: String = form.required("name")?;
     check_name(&visit, &name)?;
     let about = about(&visit, &info(&visit, hash).await?).await?;
     let page = Page::new(format!("Remove {name}?")).under("Files", "/files").command([

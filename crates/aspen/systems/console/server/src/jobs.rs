@@ -63,7 +63,8 @@ fn badge(job: &Job) -> Markup {
 fn types(stats: &JobStats) -> Markup {
     let rows = html! {
         @for it in stats.types.iter().take(PAGE_ROWS) {
-            @let (name, is_paused) = (it.job_type.as_str(), it.rules.is_paused);
+            @let name = it.job_type.as_str();
+            @let is_paused = it.rules.is_paused;
             @let workers = stats.workers.iter().filter(|worker| worker.types.contains(&it.job_type)).count();
             tr {
                 td { a href=(list_link(name, "", None)) { (name) } @if is_paused { " " span.badge.warn { "paused" } } }
@@ -100,12 +101,14 @@ fn jobs(visit: &Visit, jobs: &[Job]) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (name, wanted) = (visit.query.text("type")?, visit.query.text("status")?);
+    let name = visit.query.text("type")?;
+    let wanted = visit.query.text("status")?;
     let status = JobStatus::ALL.iter().copied().find(|status| status.name() == wanted);
     if status.is_none() && !wanted.is_empty() {
         return Err(invalid("jobs have no such status").into());
     }
-    let (job_type, before) = (visit.query.optional("type")?, visit.query.optional("before")?);
+    let job_type = visit.query.optional("type")?;
+    let before = visit.query.optional("before")?;
     let found = visit
         .ask(ListJobs { status, job_type, before, tag: None, limit: Some(PAGE_ROWS as u32) })
         .await?;
@@ -138,8 +141,10 @@ async fn list(visit: Visit) -> PageResult {
 }
 
 async fn pause(visit: Visit, form: Form) -> PageResult {
-    let (job_type, is_paused): (JobType, bool) = (form.required("type")?, form.required("paused")?);
-    let (name, back) = (job_type.as_str(), list_link(job_type.as_str(), "", None));
+    let job_type: JobType = form.required("type")?;
+    let is_paused: bool = form.required("paused")?;
+    let name = job_type.as_str();
+    let back = list_link(job_type.as_str(), "", None);
     if is_paused {
         let question =
             Page::new(format!("Pause {name}?")).under(name, &back).command(["job", "pause", name]);

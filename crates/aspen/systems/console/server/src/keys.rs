@@ -88,7 +88,8 @@ fn lifetime(visit: &Visit, item: &Item) -> String {
 
 /// Each version names its revision, so one read finds the version before it.
 async fn history(visit: &Visit, key: &Key, newest: Item) -> Markup {
-    let (mut rows, mut next) = (Vec::new(), Some(Ok(newest)));
+    let mut rows = Vec::new();
+    let mut next = Some(Ok(newest));
     while rows.len() < MAX_LISTED_VERSIONS
         && let Some(Ok(item)) = &next
     {
@@ -101,9 +102,10 @@ async fn history(visit: &Visit, key: &Key, newest: Item) -> Markup {
             (value_cells(item))
             td.soft { @if let Some(date) = date { (when(date, visit.now_ms())) } @else { "unknown" } }
         } });
-        next = match revision > item.create_revision {
-            true => Some(read(visit, key, Some(Revision(revision.0 - 1))).await),
-            false => None,
+        next = if revision > item.create_revision {
+            Some(read(visit, key, Some(Revision(revision.0 - 1))).await)
+        } else {
+            None
         };
     }
     html! {
@@ -118,10 +120,11 @@ async fn history(visit: &Visit, key: &Key, newest: Item) -> Markup {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let (key, revision) = (key_of(&visit.query)?, visit.query.optional("revision")?);
+    let key = key_of(&visit.query)?;
+    let revision = visit.query.optional("revision")?;
     let item = read(&visit, &key, revision).await?;
-    let (history, number) =
-        (history(&visit, &key, item.clone()).await, item.mod_revision.to_string());
+    let history = history(&visit, &key, item.clone()).await;
+    let number = item.mod_revision.to_string();
     let asked = visit.query.text("revision")?;
     let more: &[&str] = if revision.is_some() { &["--revision", &asked] } else { &[] };
     let page = in_folders("Keys", key.as_bytes(), folder_link).actions(html! {

@@ -47,8 +47,10 @@ fn may_create(visit: &Visit) -> bool {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (wanted, from) = (visit.query.text("q")?.to_lowercase(), visit.query.text("from")?);
-    let (mut logs, members) = (readable_logs(&visit).await?, Members::of(&visit).await?);
+    let wanted = visit.query.text("q")?.to_lowercase();
+    let from = visit.query.text("from")?;
+    let mut logs = readable_logs(&visit).await?;
+    let members = Members::of(&visit).await?;
     logs.retain(|log| {
         !is_internal(&log.manifest.name)
             && log.manifest.name.contains(&wanted)
@@ -82,9 +84,11 @@ async fn new() -> PageResult {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let (name, from) = (name_of(&visit.query)?, visit.query.optional("from")?);
+    let name = name_of(&visit.query)?;
+    let from = visit.query.optional("from")?;
     let events = Events::read(&visit, &name, from, PAGE_ROWS as u64, Some).await?;
-    let (Events { log, range, .. }, members) = (&events, Members::of(&visit).await?);
+    let Events { log, range, .. } = &events;
+    let members = Members::of(&visit).await?;
     let is_live = from.is_none() && !events.is_cut;
     let page = Page::new(&name).under("Logs", "/logs").command([
         "log",
@@ -115,7 +119,8 @@ async fn show(visit: Visit) -> PageResult {
 }
 
 async fn append(visit: Visit, form: Form) -> PageResult {
-    let (name, event) = (name_of(&form)?, form.lines("event")?);
+    let name = name_of(&form)?;
+    let event = form.lines("event")?;
     let logs = to_append(&visit, &name)?;
     let log = match logs.open(&name).await {
         Err(LogsError::NotFound { .. }) => {

@@ -93,7 +93,8 @@ async fn shown_name(visit: &Visit, form: &Form) -> Result<String, ApiError> {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (wanted, from) = (visit.query.text("q")?, visit.query.text("from")?);
+    let wanted = visit.query.text("q")?;
+    let from = visit.query.text("from")?;
     let (names, tokens) = tokio::try_join!(visit.ask(ListNames {}), visit.ask(ListTokens {}))?;
     let found: Vec<_> = names
         .names
@@ -136,7 +137,8 @@ fn life_seconds(form: &Form) -> Result<u64, ApiError> {
 async fn show(visit: Visit) -> PageResult {
     let name = visit.query.text("name")?;
     let (found, listed) = tokio::try_join!(named(&visit, &name), visit.ask(ListTokens {}))?;
-    let (owner, field) = (found.id.to_string(), ("name", name.as_bytes()));
+    let owner = found.id.to_string();
+    let field = ("name", name.as_bytes());
     let rows = html! { @for it in listed.tokens.iter().filter(|it| it.holder == name) { tr {
         td.id { (format!("{:.12}", it.id)) }
         td.wrap { (rights(&it.capabilities)) }
@@ -207,8 +209,9 @@ async fn add(visit: Visit, form: Form) -> PageResult {
     if role.is_none() && capabilities.is_empty() {
         return Err(invalid("choose a role, or write at least one right").into());
     }
-    let (name, is_person, ttl_seconds) =
-        (form.required("name")?, form.required("is_person")?, life_seconds(&form)?);
+    let name = form.required("name")?;
+    let is_person = form.required("is_person")?;
+    let ttl_seconds = life_seconds(&form)?;
     issued(&visit, &visit.ask(AddName { name, is_person, role, capabilities, ttl_seconds }).await?)
 }
 
@@ -245,7 +248,8 @@ fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> 
 }
 
 async fn revoke(visit: Visit, form: Form) -> PageResult {
-    let (holder, id) = (form.text("name")?, form.text("token")?);
+    let holder = form.text("name")?;
+    let id = form.text("token")?;
     let token = visit
         .ask(ListTokens {})
         .await?

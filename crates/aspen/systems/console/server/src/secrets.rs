@@ -39,8 +39,8 @@ async fn list(visit: Visit) -> PageResult {
         return show(visit.clone()).await;
     }
     let arguments = json!({ "limit": PAGE_ROWS + 1, "after": visit.query.text("after")? });
-    let (found, may) =
-        (folder.call(Operation::List, "metadata", arguments).await, folder.rights().await);
+    let found = folder.call(Operation::List, "metadata", arguments).await;
+    let may = folder.rights().await;
     let row = |name: &str| {
         let link = folder.link(
             if name.ends_with('/') { "" } else { "/secret" },

@@ -76,8 +76,10 @@ async fn result(visit: &Visit, sql: String) -> Result<Markup, Failure> {
     let mesh = &visit.site.mesh;
     let mut answer =
         net_query::Answer::ask(mesh, mesh.node_id(), visit.person.token(), &query).await?;
-    let (mut rows, mut bytes, mut is_cut, mut numbers) =
-        (Vec::new(), 0, false, vec![false; answer.columns.len()]);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    let mut is_cut = false;
+    let mut numbers = vec![false; answer.columns.len()];
     while !is_cut && let Some(batch) = answer.next_rows().await? {
         for values in batch {
             let row = html! { tr { @for value in &values { (cell(value)) } } };

@@ -29,7 +29,8 @@ pub(crate) fn routes() -> Router<Services> {
 }
 
 async fn index(visit: Visit) -> PageResult {
-    let (wanted, mut tables) = (visit.query.text("q")?, visit.ask(ListTables {}).await?.tables);
+    let wanted = visit.query.text("q")?;
+    let mut tables = visit.ask(ListTables {}).await?.tables;
     tables.retain(|table| table.name.contains(&wanted.to_lowercase()));
     let rows = html! {
         @for it in &tables { tr {
@@ -88,8 +89,8 @@ fn request(visit: &Visit, table: &str) -> Result<ReadTable, ApiError> {
         .query
         .all("key")
         .map(|part| Key::new(part.clone()).map_err(|error| invalid(error.to_string())));
-    let (after, prefix) =
-        ((!after.is_empty()).then(|| after.into()), prefix.collect::<Result<_, _>>()?);
+    let after = (!after.is_empty()).then(|| after.into());
+    let prefix = prefix.collect::<Result<_, _>>()?;
     Ok(ReadTable { table: table.to_owned(), prefix, after, revision: None })
 }
 
@@ -133,7 +134,8 @@ struct Found {
 }
 
 async fn find(visit: &Visit, mut read: ReadTable, wanted: &str) -> Result<Found, ApiError> {
-    let (mut found, needle) = (Found::default(), wanted.to_lowercase());
+    let mut found = Found::default();
+    let needle = wanted.to_lowercase();
     let mut skip: usize = visit.query.optional("skip")?.unwrap_or(0);
     let from = |read: &ReadTable, skip: usize| {
         Some(address(read, "", &[("q", wanted.as_bytes()), ("skip", skip.to_string().as_bytes())]))
@@ -167,7 +169,8 @@ fn with_command(page: Page, read: &ReadTable) -> Page {
 }
 
 async fn list(visit: Visit, Path(name): Path<String>) -> PageResult {
-    let (read, wanted) = (request(&visit, &name)?, visit.query.text("q")?);
+    let read = request(&visit, &name)?;
+    let wanted = visit.query.text("q")?;
     let Found { columns, rows, damaged, next } = find(&visit, read.clone(), &wanted).await?;
     let is_number = |column: &ColumnInfo| column.column_type == ColumnType::Number;
     let titles: Vec<_> = columns
@@ -203,8 +206,10 @@ async fn list(visit: Visit, Path(name): Path<String>) -> PageResult {
 }
 
 async fn show(visit: Visit, Path(name): Path<String>) -> PageResult {
-    let (read, id) = (request(&visit, &name)?, visit.query.text("id")?);
-    let (first, page) = (visit.query.optional::<usize>("cells")?, visit.ask(read.clone()).await?);
+    let read = request(&visit, &name)?;
+    let id = visit.query.text("id")?;
+    let first = visit.query.optional::<usize>("cells")?;
+    let page = visit.ask(read.clone()).await?;
     let is_meant = |cells: &&Vec<Cell>| {
         first.is_none_or(|count| cells.get(..count).is_some_and(|it| digest(it) == id))
     };

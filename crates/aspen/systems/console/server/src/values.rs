@@ -46,7 +46,8 @@ pub(crate) fn folder_of(name: &[u8]) -> &[u8] {
 /// The page of a name, under its section and its first folders.
 pub(crate) fn in_folders(section: &str, name: &[u8], link: impl Fn(&[u8]) -> String) -> Page {
     let Some((_, start)) = name.split_last() else { return Page::new(section) };
-    let (mut page, mut end) = (Page::new(name).under(section, link(b"")), 0);
+    let mut page = Page::new(name).under(section, link(b""));
+    let mut end = 0;
     for part in folder_of(start).split_inclusive(|byte| *byte == b'/').take(16) {
         end += part.len();
         page = page.under(&part[..(part.len() - 1).max(1)], link(&name[..end]));

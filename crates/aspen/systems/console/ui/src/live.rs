@@ -29,8 +29,8 @@ struct Slot(String);
 
 impl Slot {
     fn take(person: &Person) -> Option<Self> {
-        let (team, mut streams) =
-            (format!("{} {:?}", person.is_admin(), person.team()), lock(&STREAMS));
+        let team = format!("{} {:?}", person.is_admin(), person.team());
+        let mut streams = lock(&STREAMS);
         let own = streams.get(&team).copied().unwrap_or(0);
         let has_room = own < MAX_TEAM_LIVE_PAGES
             && (person.is_admin() || streams.values().sum::<usize>() < MAX_LIVE_PAGES);

@@ -68,8 +68,8 @@ impl Pass {
 
     /// Nonce, tag, and then encrypted: the end in Unix milliseconds, and the token or the mark of the ticket.
     fn seal(self, site: &Site, secret: &[u8], person: &Person, life: Duration) -> Vec<u8> {
-        let (end, nonce) =
-            (site.member.wall().0 + life.as_millis() as u64, rand::random::<[u8; 24]>());
+        let end = site.member.wall().0 + life.as_millis() as u64;
+        let nonce = rand::random::<[u8; 24]>();
         let mut text =
             [&end.to_be_bytes()[..], &person.token().cloned().unwrap_or_else(|| ticket_mark(site))]
                 .concat();
@@ -95,8 +95,8 @@ impl Pass {
         person.require_login()?;
         let life = if self == Self::Link { LINK_LIFE } else { SESSION_LIFE };
         let secret = BASE64URL_NOPAD.encode(&rand::random::<[u8; 24]>());
-        let (txn, lifetime) =
-            (site.transactor().begin(), Lifetime::Ttl { ttl_ms: life.as_millis() as u64 });
+        let txn = site.transactor().begin();
+        let lifetime = Lifetime::Ttl { ttl_ms: life.as_millis() as u64 };
         let record = self.seal(site, secret.as_bytes(), person, life).into();
         txn.set_with_lifetime(&SESSIONS, &self.row(&secret), &record, lifetime);
         let commit = team::scope(person.team().map(TeamName::new), Box::pin(txn.commit()));

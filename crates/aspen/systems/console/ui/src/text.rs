@@ -14,19 +14,20 @@ pub fn visible_lines(text: &str) -> String {
 
 /// A word of a shell command.
 pub fn shell_word(word: &str) -> Cow<'_, str> {
-    match !word.is_empty()
-        && word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c))
-    {
-        true => word.into(),
+    if !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c)) {
+        word.into()
+    } else if word.split('\n').any(|line| visible(line) != line) {
         // A copy of the escaped text must name the same thing.
-        false if word.split('\n').any(|line| visible(line) != line) => {
-            let byte = |byte: u8| match byte.is_ascii_alphanumeric() {
-                true => char::from(byte).to_string(),
-                false => format!("\\x{byte:02x}"),
-            };
-            format!("$'{}'", word.bytes().map(byte).collect::<String>()).into()
-        }
-        false => format!("'{}'", word.replace('\'', "'\\''")).into(),
+        let byte = |byte: u8| {
+            if byte.is_ascii_alphanumeric() {
+                char::from(byte).to_string()
+            } else {
+                format!("\\x{byte:02x}")
+            }
+        };
+        format!("$'{}'", word.bytes().map(byte).collect::<String>()).into()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''")).into()
     }
 }
 

@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn a_team_leaves_objects_to_other_teams_and_to_administrators() {
-        let (mut active, key) = (Active::default(), |at: usize| Key::new(at.to_string()).unwrap());
+        let mut active = Active::default();
+        let key = |at: usize| Key::new(at.to_string()).unwrap();
         let mut fill = |team: Option<&str>, from: usize| {
             let team = team.map(TeamName::new);
             (from..).take_while(|at| active.insert(key(*at), team.clone(), ()).is_ok()).count()

@@ -182,7 +182,8 @@ impl Barrier {
             None if self.entering.is_empty() => (0, 0, 0),
             None => (0, self.required as usize, self.entering.len()),
         };
-        let (required, present) = (required as u64, present as u64);
+        let required = required as u64;
+        let present = present as u64;
         BarrierResult { is_success, generation, required, present }
     }
 

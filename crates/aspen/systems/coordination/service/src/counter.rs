@@ -157,9 +157,10 @@ pub(crate) fn read_and_write(name: &Key) -> Needs<'_> {
 impl SignedCounted {
     /// The value.
     pub fn value(&self) -> i64 {
-        match self.is_negative {
-            true => 0i64.saturating_sub_unsigned(self.magnitude),
-            false => 0i64.saturating_add_unsigned(self.magnitude),
+        if self.is_negative {
+            0i64.saturating_sub_unsigned(self.magnitude)
+        } else {
+            0i64.saturating_add_unsigned(self.magnitude)
         }
     }
 }
@@ -228,7 +229,8 @@ async fn sum<W: Width>(
     name: &Key,
     (amount, is_subtraction): (u64, bool),
 ) -> Result<W::Counted, ApiError> {
-    let (key, range) = (W::TABLE.key(name)?, W::RANGE);
+    let key = W::TABLE.key(name)?;
+    let range = W::RANGE;
     let step = TransactionOperation::Add { key, amount, is_subtraction, range };
     let result = store.transact_once(id, Transact::always([step])).await?;
     let sum = match result.outcomes.first() {
@@ -320,9 +322,10 @@ pub(crate) async fn delete<S: KeyValueStore>(
     caller: Caller,
     request: CounterDelete,
 ) -> Result<CounterDeleted, ApiError> {
-    let key = match request.is_signed {
-        true => SIGNED_COUNTERS.key(&request.name)?,
-        false => COUNTERS.key(&request.name)?,
+    let key = if request.is_signed {
+        SIGNED_COUNTERS.key(&request.name)?
+    } else {
+        COUNTERS.key(&request.name)?
     };
     let delete = Transact::always([WriteOperation::Delete { key }]);
     let result = store.transact_once(caller.request_id, delete).await?;

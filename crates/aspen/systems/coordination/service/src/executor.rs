@@ -131,10 +131,7 @@ async fn serve<S: KeyValueStore + Clone, M: Machine>(
 ) {
     let mut object = Object::new(executor.clone(), key.clone());
     loop {
-        let pause = match object.is_idle() {
-            true => IDLE,
-            false => object.next_change_in().min(LOOK),
-        };
+        let pause = if object.is_idle() { IDLE } else { object.next_change_in().min(LOOK) };
         match tokio::time::timeout(pause, arriving.recv()).await {
             Ok(Some(asked)) => object.push(asked),
             Ok(None) => return,

@@ -276,14 +276,15 @@ impl<K: Kinds> Machine for Lock<K> {
 /// `INVALID_REQUEST` unless a time is from 1 ms to an hour, and a wait at most five minutes.
 pub(crate) fn check_times(ttl_ms: u64, timeout_ms: u64) -> Result<(), ApiError> {
     let invalid = |text: String| Err(ApiError::new(ErrorCode::InvalidRequest, text));
-    let (most_ttl, most_wait) =
-        (MAX_HOLD.as_millis() as u64, MAX_COORDINATION_WAIT.as_millis() as u64);
+    let most_ttl = MAX_HOLD.as_millis() as u64;
+    let most_wait = MAX_COORDINATION_WAIT.as_millis() as u64;
     if !(1..=most_ttl).contains(&ttl_ms) {
         return invalid(format!("the time to live is {ttl_ms} ms; it must be 1 to {most_ttl} ms"));
     }
-    match timeout_ms > most_wait {
-        true => invalid(format!("the wait is {timeout_ms} ms; it can be at most {most_wait} ms")),
-        false => Ok(()),
+    if timeout_ms > most_wait {
+        invalid(format!("the wait is {timeout_ms} ms; it can be at most {most_wait} ms"))
+    } else {
+        Ok(())
     }
 }
 

@@ -106,7 +106,9 @@ impl<M: Machine> Outcome<M> {
 
 impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     pub(crate) fn new(executor: Arc<Executor<S, M>>, key: Key) -> Self {
-        let (waiting, looked_ms, has_more) = (VecDeque::new(), LogTime(0), false);
+        let waiting = VecDeque::new();
+        let looked_ms = LogTime(0);
+        let has_more = false;
         Self {
             executor,
             key,
@@ -197,7 +199,8 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             }
         };
         self.find_answers(loaded.known_since).await?;
-        let (before, token) = (loaded.machine.encode(), loaded.machine.token());
+        let before = loaded.machine.encode();
+        let token = loaded.machine.token();
         let outcome = self.apply(&mut loaded.machine, now_ms);
         let after = loaded.machine.encode();
         if outcome.rows.is_empty() && after == before && loaded.machine.token() == token {
@@ -256,21 +259,23 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         version: Option<Revision>,
         is_without_answers: bool,
     ) -> Result<bool, ApiError> {
-        let (store, key) = (&self.executor.store, self.key.clone());
-        let newest = match is_without_answers {
-            true => store.get_local(key).await?,
-            false => store.get(key).await?,
-        };
+        let store = &self.executor.store;
+        let key = self.key.clone();
+        let newest =
+            if is_without_answers { store.get_local(key).await? } else { store.get(key).await? };
         Ok(newest.item.map(|item| item.mod_revision) == version)
     }
 
     /// Applies operations in the order in which they came, as many as one transaction has room for.
     fn apply(&mut self, machine: &mut M, now_ms: LogTime) -> Outcome<M> {
-        let (answers, rows) = (Vec::new(), Vec::new());
+        let answers = Vec::new();
+        let rows = Vec::new();
         let mut outcome = Outcome { answers, rows, new_bytes: 0, freed_bytes: 0 };
-        let (mut is_done, mut is_closed) = (vec![false; self.waiting.len()], false);
+        let mut is_done = vec![false; self.waiting.len()];
+        let mut is_closed = false;
         loop {
-            let (mut is_behind, done_before) = (false, outcome.answers.len());
+            let mut is_behind = false;
+            let done_before = outcome.answers.len();
             for (at, asked_for) in self.waiting.iter().enumerate() {
                 is_closed |= !is_done[at] && !self.payer.covers(asked_for);
                 if is_done[at] || is_closed || !outcome.has_room() {

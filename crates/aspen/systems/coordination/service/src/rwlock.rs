@@ -167,9 +167,10 @@ impl RwLock {
     }
 
     fn result(&self, holder: &str, is_success: bool, now_ms: LogTime) -> RwLockResult {
-        let held = match is_success {
-            true => self.holders(now_ms).find(|held| held.holder == holder),
-            false => self.holders(now_ms).max_by_key(|held| held.deadline_ms),
+        let held = if is_success {
+            self.holders(now_ms).find(|held| held.holder == holder)
+        } else {
+            self.holders(now_ms).max_by_key(|held| held.deadline_ms)
         };
         let is_write = self.is_write && held.is_some();
         RwLockResult { is_success, is_write, held: held.cloned() }
@@ -250,10 +251,11 @@ impl Machine for RwLock {
                 // A writer that wants to read would wait for itself.
                 let is_writer =
                     self.is_write && self.holders(now_ms).any(|h| h.holder == wanted.holder);
-                match is_open {
-                    true => self.acquire(wanted, *is_write, now_ms),
-                    false if is_writer => {}
-                    false => return None,
+                if is_open {
+                    self.acquire(wanted, *is_write, now_ms)
+                } else if is_writer {
+                } else {
+                    return None;
                 }
                 (&wanted.holder, is_open)
             }
@@ -362,7 +364,8 @@ pub(crate) async fn status<S: KeyValueStore + Clone>(
     _: Caller,
     RwLockStatus { name }: RwLockStatus,
 ) -> Result<RwLockHolders, ApiError> {
-    let (lock, now_ms) = (locks.inspect(&name).await?, locks.member.log_time());
+    let lock = locks.inspect(&name).await?;
+    let now_ms = locks.member.log_time();
     let holders: Vec<_> = lock.holders(now_ms).cloned().collect();
     Ok(RwLockHolders { is_write: lock.is_write && !holders.is_empty(), holders })
 }

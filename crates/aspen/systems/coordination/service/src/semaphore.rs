@@ -173,7 +173,8 @@ impl Machine for Semaphore {
     }
 
     fn encode(&self) -> Option<Bytes> {
-        let (capacity, holders) = (self.capacity, self.holders.clone());
+        let capacity = self.capacity;
+        let holders = self.holders.clone();
         (!holders.is_empty()).then(|| SemaphoreHolders { capacity, holders }.to_bytes())
     }
 
@@ -275,7 +276,8 @@ pub(crate) async fn status<S: KeyValueStore + Clone>(
     _: Caller,
     SemaphoreStatus { name }: SemaphoreStatus,
 ) -> Result<SemaphoreHolders, ApiError> {
-    let (semaphore, now_ms) = (semaphores.inspect(&name).await?, semaphores.member.log_time());
+    let semaphore = semaphores.inspect(&name).await?;
+    let now_ms = semaphores.member.log_time();
     let holders: Vec<_> = semaphore.holders(now_ms).cloned().collect();
     let capacity = if holders.is_empty() { 0 } else { semaphore.capacity };
     Ok(SemaphoreHolders { capacity, holders })

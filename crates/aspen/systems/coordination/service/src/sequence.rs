@@ -94,7 +94,9 @@ pub(crate) async fn reserve<S: KeyValueStore>(
     let key = SEQUENCES.key(&name)?;
     // The addition alone would stop at the end of the range, and give out numbers twice.
     let target = CompareTarget::Number { magnitude: u64::MAX - (count - 1), is_negative: false };
-    let (amount, is_subtraction, range) = (count, false, Sequences::RANGE);
+    let amount = count;
+    let is_subtraction = false;
+    let range = Sequences::RANGE;
     let transaction = Transact {
         compares: vec![Compare { key: key.clone(), relation: Relation::Less, target }],
         then: vec![TransactionOperation::Add { key: key.clone(), amount, is_subtraction, range }],

@@ -30,7 +30,8 @@ impl<S: KeyValueStore + Clone> Service for CoordinationService<S> {
 
     fn routes(self: Arc<Self>) -> Routes {
         let store = Arc::new(self.store.clone());
-        let (member, of_store) = (&self.member, &self.store);
+        let member = &self.member;
+        let of_store = &self.store;
         let mark = Arc::new(LeaderMark::default());
         let locks = Executor::new(of_store.clone(), member.clone(), mark.clone());
         let queues = Executor::new(of_store.clone(), member.clone(), mark.clone());

@@ -182,10 +182,13 @@ fn caa(fields: &mut Fields) -> Result<Caa, InvalidData> {
 fn soa(fields: &mut Fields) -> Result<Soa, InvalidData> {
     // Zone files have it. Only the zone's own serial number changes.
     fields.drop("serial");
-    let (mname, rname) = (fields.text("mname", HOST, host)?, fields.text("rname", HOST, host)?);
+    let mname = fields.text("mname", HOST, host)?;
+    let rname = fields.text("rname", HOST, host)?;
     let mut time = |name, default| fields.number_or(name, TIME, default);
-    let (refresh, retry) = (time("refresh", 7_200)?, time("retry", 900)?);
-    let (expire, minimum) = (time("expire", 1_209_600)?, time("minimum", 300)?);
+    let refresh = time("refresh", 7_200)?;
+    let retry = time("retry", 900)?;
+    let expire = time("expire", 1_209_600)?;
+    let minimum = time("minimum", 300)?;
     Ok(Soa { mname, rname, refresh, retry, expire, minimum })
 }
 

@@ -140,7 +140,8 @@ impl Fields {
             let Value::Object(map) = value else {
                 return Err(self.fault(&format!("records[{at}]"), "expected a JSON object"));
             };
-            let (record_type, at) = (self.record_type, format!("records[{at}]."));
+            let record_type = self.record_type;
+            let at = format!("records[{at}].");
             let mut fields = Self { record_type, at, map };
             let value = read(&mut fields)?;
             fields.end()?;

@@ -231,7 +231,8 @@ impl Names {
 
     /// Resolves a name with its wildcards and aliases.
     pub fn look_up(&self, name: &Domain, wanted: Wanted) -> Answer {
-        let (mut name, mut records) = (name.clone(), Vec::new());
+        let mut name = name.clone();
+        let mut records = Vec::new();
         for _ in 0..=MAX_DNS_ALIASES {
             let Some(place) = self.place(name.as_str()) else {
                 return Answer { records, end: End::Foreign(name) };

@@ -30,9 +30,10 @@ pub(crate) fn ensure_own(name: &Domain) -> Result<(), ApiError> {
         );
         return Err(invalid(text));
     }
-    match RESERVED_NAMES.contains(&name.as_str()) {
-        true => Err(invalid(format!("the name {name} is reserved"))),
-        false => Ok(()),
+    if RESERVED_NAMES.contains(&name.as_str()) {
+        Err(invalid(format!("the name {name} is reserved")))
+    } else {
+        Ok(())
     }
 }
 
@@ -84,14 +85,16 @@ pub(crate) async fn set(
     ensure_ttl(ttl_seconds)?;
     let data = RecordData::from_json(record_type, &data_json);
     let data = data.map_err(|error| invalid(error.to_string()))?;
-    let (domain, set) = (&domain, &RecordSet { ttl_seconds, data });
+    let domain = &domain;
+    let set = &RecordSet { ttl_seconds, data };
     let change = |txn: Txn| async move {
         let (types, zone) = find(&txn, domain).await?;
         let is_alias = |one: RecordType| one == RecordType::Cname;
         if let Some(other) =
             types.into_iter().find(|other| is_alias(*other) != is_alias(record_type))
         {
-            let (new, old) = (record_type.name(), other.name());
+            let new = record_type.name();
+            let old = other.name();
             let text = format!(
                 "{domain} cannot have a {new} record beside its {old} record: an alias (CNAME) has no other \
                  records. Delete the {old} record first"
@@ -122,7 +125,8 @@ pub(crate) async fn delete(
 }
 
 fn shown(domain: Domain, ttl_seconds: Option<u32>, data: &RecordData) -> DnsRecord {
-    let (record_type, data_json) = (data.record_type(), data.to_json().to_string());
+    let record_type = data.record_type();
+    let data_json = data.to_json().to_string();
     DnsRecord { domain, record_type, ttl_seconds, data_json }
 }
 
@@ -139,9 +143,10 @@ pub(crate) async fn get(
 }
 
 pub(crate) fn check_limit(limit: u32) -> Result<usize, ApiError> {
-    match (1..=MAX_DNS_RESULTS).contains(&(limit as usize)) {
-        true => Ok(limit as usize),
-        false => Err(invalid(format!("the limit is {limit}; it must be 1 to {MAX_DNS_RESULTS}"))),
+    if (1..=MAX_DNS_RESULTS).contains(&(limit as usize)) {
+        Ok(limit as usize)
+    } else {
+        Err(invalid(format!("the limit is {limit}; it must be 1 to {MAX_DNS_RESULTS}")))
     }
 }
 
@@ -155,7 +160,9 @@ pub(crate) async fn scan(
     let after = after.map(|key| RECORDS.parse(&key).ok_or_else(unknown)).transpose()?;
     let scan = RECORDS.scan().starting_with(&prefix.to_ascii_lowercase());
     let mut scan = scan.continuing(after.as_ref()).limit(limit + 1);
-    let (mut records, mut bytes, mut damaged) = (Vec::<DnsRecord>::new(), 0, Vec::new());
+    let mut records = Vec::<DnsRecord>::new();
+    let mut bytes = 0;
+    let mut damaged = Vec::new();
     while let Some(page) = scan.next_page(&*store).await? {
         damaged.extend(page.damaged);
         for Row { key: (domain, _), value, .. } in page.rows {
@@ -180,7 +187,8 @@ async fn load(store: &AnyStore, name: &Domain, names: &mut Names) -> Result<(), 
     let wildcards = name.with_parents().skip(1).flat_map(|above| format!("*.{above}").parse());
     let owners: Vec<Domain> = wildcards.chain([name.clone()]).collect();
     let keys: Vec<_> = owners.iter().flat_map(record_keys).collect();
-    let (mut records, mut zones) = (RECORDS.get_many(store, &keys, None).await?, zone_names(name));
+    let mut records = RECORDS.get_many(store, &keys, None).await?;
+    let mut zones = zone_names(name);
     if records.iter().flatten().any(|row| row.key.0 != *name) {
         // The closest name that exists may keep a wildcard from standing for this name.
         let record = closest(store, RECORDS.scan(), name, |key| &key.0).await?;
@@ -218,7 +226,8 @@ pub(crate) async fn resolve(
     _: Caller,
     DnsResolve { domain, record_type }: DnsResolve,
 ) -> Result<DnsResolved, ApiError> {
-    let (mut names, mut read) = (Names::default(), Vec::new());
+    let mut names = Names::default();
+    let mut read = Vec::new();
     let mut next = Some(domain.clone());
     while let Some(name) = next.take().filter(|_| read.len() <= MAX_DNS_ALIASES) {
         load(&store, &name, &mut names).await?;

@@ -71,7 +71,8 @@ pub struct RecordSet {
 }
 
 fn encode(RecordSet { ttl_seconds, data }: &RecordSet) -> Result<Bytes, String> {
-    let (record_type, data_json) = (data.record_type(), data.to_json().to_string());
+    let record_type = data.record_type();
+    let data_json = data.to_json().to_string();
     let stored = StoredRecord { record_type, ttl_seconds: *ttl_seconds, data_json };
     stored.check().map(|()| stored.to_bytes()).map_err(|error| error.to_string())
 }

@@ -62,7 +62,8 @@ impl RecordData {
                 serde_json::json!({ "records": all })
             }
             (Form::One(_) | Form::Fields(_), _) => {
-                let (field, text) = ("value".to_owned(), "expected exactly one".to_owned());
+                let field = "value".to_owned();
+                let text = "expected exactly one".to_owned();
                 return Err(InvalidData { record_type, field, text });
             }
         };

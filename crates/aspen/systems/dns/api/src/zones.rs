@@ -27,7 +27,8 @@ pub(crate) async fn set(
     if name.as_str().starts_with('*') {
         return Err(ApiError::new(ErrorCode::InvalidRequest, "a zone's name has no wildcard"));
     }
-    let (name, description) = (&name, &description);
+    let name = &name;
+    let description = &description;
     let change = |txn: Txn| async move {
         let old = txn.get(&ZONES, name).await?.unwrap_or_else(StoredZone::new);
         let zone = StoredZone {
@@ -84,7 +85,8 @@ pub(crate) async fn list(
 
 /// Deletes all records of a zone, in several steps. Returns how many there were.
 async fn delete_records(store: &AnyStore, name: &Domain) -> Result<u64, ApiError> {
-    let (mut zones, mut below) = (ZONES.scan(), Vec::new());
+    let mut zones = ZONES.scan();
+    let mut below = Vec::new();
     while let Some(zones) = zones.next_keys(store).await? {
         below
             .extend(zones.into_iter().filter(|zone| zone != name && zone.is_within(name.as_str())));
@@ -92,7 +94,8 @@ async fn delete_records(store: &AnyStore, name: &Domain) -> Result<u64, ApiError
     let is_own = |domain: &Domain| {
         domain.is_within(name.as_str()) && !below.iter().any(|zone| domain.is_within(zone.as_str()))
     };
-    let (mut records, mut count) = (RECORDS.scan().limit(DELETED_AT_ONCE), 0);
+    let mut records = RECORDS.scan().limit(DELETED_AT_ONCE);
+    let mut count = 0;
     while let Some(mut keys) = records.next_keys(store).await? {
         keys.retain(|(domain, _)| is_own(domain));
         if !keys.is_empty() {
@@ -112,10 +115,8 @@ pub(crate) async fn delete(
     if store.get(ZONES.key(&name)?).await?.item.is_none() {
         return Ok(DnsZoneDeleted { was_deleted: false, deleted_records: 0 });
     }
-    let deleted_records = match should_delete_records {
-        true => delete_records(&store, &name).await?,
-        false => 0,
-    };
+    let deleted_records =
+        if should_delete_records { delete_records(&store, &name).await? } else { 0 };
     store.write(vec![CHANGES.delete(&name)?, ZONES.delete(&name)?]).await?;
     Ok(DnsZoneDeleted { was_deleted: true, deleted_records })
 }

@@ -327,8 +327,8 @@ mod tests {
     #[test]
     fn a_service_of_hosts_is_an_alias() {
         let name = "web.service.aspen".parse().unwrap();
-        let (host, ip) =
-            (instance("web.example.com:80").unwrap(), instance("10.0.0.5:80").unwrap());
+        let host = instance("web.example.com:80").unwrap();
+        let ip = instance("10.0.0.5:80").unwrap();
         let wanted = Wanted::Type(RecordType::A);
         let alias = of_service(&name, wanted, &[&host]);
         assert_eq!(alias.end, End::Foreign("web.example.com".parse().unwrap()));

@@ -91,7 +91,8 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
                         count(&responder.counts.dropped);
                         continue;
                     };
-                    let (udp, responder) = (udp.clone(), responder.clone());
+                    let udp = udp.clone();
+                    let responder = responder.clone();
                     net_task::spawn(async move {
                         let _place = place;
                         let answer = responder.answer(question, client.addr, Transport::Udp).await;
@@ -109,7 +110,8 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
 async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: Stop) {
     // DNS has no credentials, so each client stays a stranger.
     let stranger = connection.client().clone();
-    let (client, mut connection) = (stranger.peer(), connection.stream);
+    let client = stranger.peer();
+    let mut connection = connection.stream;
     let mut buffer = vec![0; MAX_DNS_QUERY_BYTES];
     while !stranger.is_spent() {
         let len = tokio::select! {

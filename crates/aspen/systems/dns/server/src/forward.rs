@@ -57,10 +57,7 @@ impl FromStr for Resolvers {
             addr.map_err(|_| InvalidResolver::Address(text.to_owned()))
         };
         let all: Vec<_> = text.split(',').map(|one| read(one.trim())).collect::<Result<_, _>>()?;
-        match all.len() <= MAX_DNS_RESOLVERS {
-            true => Ok(Self(all)),
-            false => Err(InvalidResolver::Count),
-        }
+        if all.len() <= MAX_DNS_RESOLVERS { Ok(Self(all)) } else { Err(InvalidResolver::Count) }
     }
 }
 
@@ -193,10 +190,7 @@ async fn over_tcp(
     let len = stream.read_u16().await?;
     let mut answer = vec![0; len.into()];
     stream.read_exact(&mut answer).await?;
-    match is_answer(&answer, id, query) {
-        true => Ok(answer),
-        false => Err(io::ErrorKind::InvalidData.into()),
-    }
+    if is_answer(&answer, id, query) { Ok(answer) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
 #[cfg(test)]

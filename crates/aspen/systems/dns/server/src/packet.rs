@@ -212,19 +212,20 @@ fn wire_name(text: &str) -> Option<Name> {
 /// The data of a zone, for answers that say that there is no such record.
 pub(crate) fn soa(authority: &Authority) -> Option<Record> {
     let Authority { zone, soa, serial } = authority;
-    let (mname, rname) = (wire_name(&soa.mname)?, wire_name(&soa.rname)?);
+    let mname = wire_name(&soa.mname)?;
+    let rname = wire_name(&soa.rname)?;
     let time = |seconds: u32| i32::try_from(seconds).unwrap_or(i32::MAX);
-    let (refresh, retry, expire) = (time(soa.refresh), time(soa.retry), time(soa.expire));
+    let refresh = time(soa.refresh);
+    let retry = time(soa.retry);
+    let expire = time(soa.expire);
     let data = SOA::new(mname, rname, *serial, refresh, retry, expire, soa.minimum);
     Some(Record::from_rdata(wire_name(zone)?, soa.minimum, RData::SOA(data)))
 }
 
 /// Writes a long text in pieces.
 fn txt(text: &str) -> Option<RData> {
-    let pieces: Vec<_> = match text.is_empty() {
-        true => vec![&b""[..]],
-        false => text.as_bytes().chunks(TEXT_BYTES).collect(),
-    };
+    let pieces: Vec<_> =
+        if text.is_empty() { vec![&b""[..]] } else { text.as_bytes().chunks(TEXT_BYTES).collect() };
     TXT::try_new(pieces.into_iter()).ok().map(RData::TXT)
 }
 

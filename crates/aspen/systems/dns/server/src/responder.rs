@@ -84,9 +84,10 @@ impl Responder {
         match self.mirror.look_up(&name, wanted) {
             None => only(Code::Failed),
             Some(Answer { end: End::Foreign(_), records }) => {
-                match records.is_empty() && self.forwarder.is_none() {
-                    true => only(Code::Refused),
-                    false => AtOnce::Later(question),
+                if records.is_empty() && self.forwarder.is_none() {
+                    only(Code::Refused)
+                } else {
+                    AtOnce::Later(question)
                 }
             }
             Some(answer) => {
@@ -149,15 +150,16 @@ impl Responder {
         let mut answer = Answer { records: Vec::new(), end: End::Foreign(name.clone()) };
         for _ in 0..=MAX_DNS_ALIASES {
             let End::Foreign(next) = &answer.end else { break };
-            let more = match next.is_within(SERVICES_DOMAIN) {
-                true => match self.cluster.look_up(next, wanted).await {
+            let more = if next.is_within(SERVICES_DOMAIN) {
+                match self.cluster.look_up(next, wanted).await {
                     Ok(more) => more,
                     Err(error) => {
                         tracing::debug!(%error, "cannot look up a name of the cluster");
                         return None;
                     }
-                },
-                false => self.mirror.look_up(next, wanted)?,
+                }
+            } else {
+                self.mirror.look_up(next, wanted)?
             };
             let is_over = more.records.is_empty();
             answer.records.extend(more.records);

@@ -64,7 +64,8 @@ impl FromStr for DocumentId {
 
     /// Reads an id or a URL.
     fn from_str(text: &str) -> Result<Self, ApiError> {
-        let (text, mut checked) = (text.strip_prefix(SCHEME).unwrap_or(text), [0; 20]);
+        let text = text.strip_prefix(SCHEME).unwrap_or(text);
+        let mut checked = [0; 20];
         match (bs58::decode(text).with_check(None).onto(&mut checked), checked.first_chunk()) {
             (Ok(16), Some(&bytes)) => Ok(Self(bytes)),
             _ => Err(invalid("invalid Automerge URL; `aspen-cli doc ls` prints the URLs")),

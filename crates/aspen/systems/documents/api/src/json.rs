@@ -6,8 +6,11 @@ use serde_json::{Number, Value};
 pub fn parse_json(json: &str) -> serde_json::Result<Value> {
     // Errors must name places in the original text.
     serde_json::from_str::<Value>(json)?;
-    let (mut indexed, mut numbers, mut rest) = (String::new(), Vec::new(), json);
-    let (mut is_text, mut is_escaped) = (false, false);
+    let mut indexed = String::new();
+    let mut numbers = Vec::new();
+    let mut rest = json;
+    let mut is_text = false;
+    let mut is_escaped = false;
     while let Some(next) = rest.chars().next() {
         let mut len = next.len_utf8();
         if !is_text && matches!(next, '-' | '0'..='9') {

@@ -260,7 +260,8 @@ impl ImportDocument {
         }
         let mut pieces = Vec::new();
         while self.bytes.len() > MAX_FILE_PAGE_BYTES {
-            let (index, bytes) = (pieces.len() as u64, self.bytes.split_to(MAX_PIECE_BYTES));
+            let index = pieces.len() as u64;
+            let bytes = self.bytes.split_to(MAX_PIECE_BYTES);
             pieces.push(StageDocument { name: self.name.clone(), upload, index, bytes });
             self.staged = Some(Staged { upload, pieces: index + 1 });
         }

@@ -16,7 +16,8 @@ fn pin<R: Request>(index: u16, request: R, bytes: &[&[u8]]) {
 }
 
 fn import(bytes: Vec<u8>) -> ImportDocument {
-    let (id, staged) = (Some(DocumentId([7; 16])), Some(Staged { upload: 3, pieces: 4 }));
+    let id = Some(DocumentId([7; 16]));
+    let staged = Some(Staged { upload: 3, pieces: 4 });
     ImportDocument {
         name: "a".into(),
         id,
@@ -28,7 +29,8 @@ fn import(bytes: Vec<u8>) -> ImportDocument {
 
 #[test]
 fn requests_are_pinned() {
-    let (name, id) = (|| "a".to_owned(), ChangeId([7; 32]));
+    let name = || "a".to_owned();
+    let id = ChangeId([7; 32]);
     pin(0, CreateDocument { name: name(), json: "{}".into() }, &[b"\x01a\x02{}"]);
     pin(
         1,

@@ -63,7 +63,8 @@ impl Charge {
         let mut used = lock(&self.budget.used);
         let resized = |sum: u64| (sum - self.bytes).saturating_add(bytes);
         let own = self.team.as_ref().map_or(0, |team| resized(*used.teams.get(team).unwrap_or(&0)));
-        let (total, limit) = (resized(used.total), self.budget.limit);
+        let total = resized(used.total);
+        let limit = self.budget.limit;
         let others = if self.budget.keeps_headroom { total - own } else { 0 };
         if bytes > self.bytes && (total > limit || own > (limit - others) / 2) {
             let text =

@@ -71,7 +71,8 @@ impl Differ {
             Some(row) => (row[deleted - 1] + 1, deleted - 1),
         };
         let (mut end, mut deleted) = 'search: loop {
-            let (edits, mut row) = (rows.len(), Vec::new());
+            let edits = rows.len();
+            let mut row = Vec::new();
             for deleted in 0..=edits {
                 if edits > MAX_DIFF_EDITS || self.steps > MAX_DIFF_STEPS {
                     return None;
@@ -114,7 +115,8 @@ fn trim<T: Eq>(old: &[T], new: &[T], (mut a, mut b): Hunk) -> Hunk {
 
 /// Splits a hunk at matches, whose places count from its start.
 fn gaps((a, b): &Hunk, matches: Matches) -> Vec<Hunk> {
-    let (mut hunks, mut next) = (Vec::new(), (0, 0));
+    let mut hunks = Vec::new();
+    let mut next = (0, 0);
     for (x, y) in matches.into_iter().chain([(a.len(), b.len())]) {
         if (x, y) != next {
             hunks.push((a.start + next.0..a.start + x, b.start + next.1..b.start + y));
@@ -133,7 +135,8 @@ fn anchors((old, new): (&[usize], &[usize])) -> Matches {
         }
         places
     });
-    let (mut tails, mut previous) = (Matches::new(), HashMap::new());
+    let mut tails = Matches::new();
+    let mut previous = HashMap::new();
     for pair in old.iter().filter_map(|item| in_old[item].zip(*in_new.get(item)?)) {
         let len = tails.partition_point(|tail| tail.1 < pair.1);
         previous.insert(pair, tails[..len].last().copied());

@@ -129,8 +129,8 @@ pub(crate) fn edit(
     now: UnixMillis,
 ) -> Result<(), ApiError> {
     let value = json.map(parse_json).transpose();
-    let (value, steps) =
-        (value.map_err(|error| invalid(format!("invalid JSON: {error}")))?, steps(path)?);
+    let value = value.map_err(|error| invalid(format!("invalid JSON: {error}")))?;
+    let steps = steps(path)?;
     if steps.len() + value.as_ref().map_or(0, depth) > MAX_JSON_DEPTH {
         return Err(too_large());
     }
@@ -165,7 +165,8 @@ fn set(
     steps: &[String],
     value: Json,
 ) -> Result<(), ApiError> {
-    let (step, rest) = (&steps[0], &steps[1..]);
+    let step = &steps[0];
+    let rest = &steps[1..];
     let property = property(txn, object, step).ok_or_else(|| {
         invalid(format!(
             "cannot set {step:?}: its parent is neither an object nor a list with this index"
@@ -321,7 +322,8 @@ fn fill_list(
             .map(|(id, json)| id.as_ref().filter(|id| !repeated.contains(id)).ok_or(json))
             .collect()
     });
-    let (end, mut next) = ((old.len()..old.len(), new.len()..new.len()), (0, 0));
+    let end = (old.len()..old.len(), new.len()..new.len());
+    let mut next = (0, 0);
     for (gone, added) in differ.lists(&old, &new).into_iter().chain([end]) {
         for (was, index) in (next.0..gone.start).zip(next.1..) {
             if sides[0][was] != sides[1][index] {

@@ -149,7 +149,8 @@ impl Library {
         mut known: Option<Box<Loaded>>,
         consistency: Consistency,
     ) -> Result<Box<Loaded>, ApiError> {
-        let (store, is_behind) = (&self.site.store, slot.is_behind.swap(false, SeqCst));
+        let store = &self.site.store;
+        let is_behind = slot.is_behind.swap(false, SeqCst);
         if let Some(mut loaded) = known.take_if(|_| consistency == Consistency::Stale) {
             loaded.used_at = Instant::now();
             if !is_behind {
@@ -182,7 +183,8 @@ impl Library {
         known: Option<Box<Loaded>>,
         Row { value: row, revision, .. }: Row<String, DocumentRow>,
     ) -> Result<Option<Box<Loaded>>, ApiError> {
-        let (team, used_at) = (row.team.clone(), Instant::now());
+        let team = row.team.clone();
+        let used_at = Instant::now();
         let (from, doc, charge, export) = match known {
             Some(known) => (known.row.next, known.doc, known.charge, known.export),
             None => (row.first, Automerge::new(), self.memory.empty(&team), None),

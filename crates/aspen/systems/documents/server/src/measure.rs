@@ -166,13 +166,17 @@ pub(crate) struct Chunk {
 
 /// Splits bytes into their chunks, and adds up what they expand to.
 pub(crate) fn measure(bytes: &Bytes) -> Result<(Vec<Chunk>, Size), ApiError> {
-    let (mut input, mut chunks, mut size) = (Reader(bytes), Vec::new(), Size::default());
+    let mut input = Reader(bytes);
+    let mut chunks = Vec::new();
+    let mut size = Size::default();
     while !input.0.is_empty() {
         let start = bytes.len() - input.0.len();
         if input.take(4)? != MAGIC {
             return Err(malformed("it is neither a saved document nor a change"));
         }
-        let (checksum, kind, body) = (input.take(4)?, input.take(1)?[0], input.bytes()?);
+        let checksum = input.take(4)?;
+        let kind = input.take(1)?[0];
+        let body = input.bytes()?;
         let (hash, (dependencies, has_marks)) = match kind {
             0 => (hash_of(0, body), document(body, &mut size).map(|()| (Vec::new(), false))?),
             1 => (hash_of(1, body), change(body, &mut size)?),
@@ -191,7 +195,8 @@ pub(crate) fn measure(bytes: &Bytes) -> Result<(Vec<Chunk>, Size), ApiError> {
 }
 
 pub(crate) fn hash_of(kind: u8, body: &[u8]) -> ChangeHash {
-    let (mut head, mut hasher) = (vec![kind], Context::new(&SHA256));
+    let mut head = vec![kind];
+    let mut hasher = Context::new(&SHA256);
     put_number(&mut head, body.len() as u64);
     hasher.update(&head);
     hasher.update(body);
@@ -199,7 +204,8 @@ pub(crate) fn hash_of(kind: u8, body: &[u8]) -> ChangeHash {
 }
 
 fn inflate(deflated: &[u8]) -> Result<Vec<u8>, ApiError> {
-    let (mut bytes, most) = (Vec::new(), MAX_DOCUMENT_MEMORY / COPIES);
+    let mut bytes = Vec::new();
+    let most = MAX_DOCUMENT_MEMORY / COPIES;
     DeflateDecoder::new(deflated).take(most).read_to_end(&mut bytes).map_err(malformed)?;
     if bytes.len() as u64 == most { Err(too_large()) } else { Ok(bytes) }
 }
@@ -207,9 +213,14 @@ fn inflate(deflated: &[u8]) -> Result<Vec<u8>, ApiError> {
 /// Adds a change to `size`, and returns its dependencies and whether it has marks.
 fn change(body: &[u8], size: &mut Size) -> Result<(Vec<ChangeHash>, bool), ApiError> {
     let mut input = Reader(body);
-    let (dependencies, (), sequence) = (input.hashes()?, input.actor()?, input.number()?);
-    let (_start, _time, _message) = (input.number()?, input.signed()?, input.bytes()?);
-    let (others, layout) = (input.actors()?, input.layout()?);
+    let dependencies = input.hashes()?;
+    let () = input.actor()?;
+    let sequence = input.number()?;
+    let _start = input.number()?;
+    let _time = input.signed()?;
+    let _message = input.bytes()?;
+    let others = input.actors()?;
+    let layout = input.layout()?;
     let found = columns(&mut input, &layout, size)?;
     let operations = found.rows.max(found.links).max(others);
     size.add(Size {
@@ -223,7 +234,8 @@ fn change(body: &[u8], size: &mut Size) -> Result<(Vec<ChangeHash>, bool), ApiEr
 
 fn document(body: &[u8], size: &mut Size) -> Result<(), ApiError> {
     let mut input = Reader(body);
-    let (actors, _heads) = (input.actors()?, input.hashes()?);
+    let actors = input.actors()?;
+    let _heads = input.hashes()?;
     let layouts = (input.layout()?, input.layout()?);
     let changes = columns(&mut input, &layouts.0, size)?;
     let operations = columns(&mut input, &layouts.1, size)?;
@@ -256,13 +268,16 @@ fn columns(
     layout: &[(u64, u64)],
     size: &mut Size,
 ) -> Result<Counts, ApiError> {
-    let (mut counts, mut group) = (Counts::default(), None);
+    let mut counts = Counts::default();
+    let mut group = None;
     if !layout.is_sorted_by(|a, b| a.0 & !DEFLATED < b.0 & !DEFLATED) {
         return Err(malformed("its columns are out of order"));
     }
     let mut keys = Vec::new();
     for &(spec, len) in layout {
-        let (id, kind, data) = (spec >> 4, spec & 7, input.take(len)?);
+        let id = spec >> 4;
+        let kind = spec & 7;
+        let data = input.take(len)?;
         let inflated = (spec & DEFLATED != 0).then(|| inflate(data)).transpose()?;
         let data = inflated.as_deref().unwrap_or(data);
         size.add_bytes((data.len() as u64).saturating_sub(len))?;

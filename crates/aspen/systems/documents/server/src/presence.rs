@@ -81,7 +81,8 @@ pub(crate) async fn send(library: Arc<Library>) {
 }
 
 pub(crate) async fn receive(library: Arc<Library>) {
-    let (connections, mut from) = (&library.presence.connections, 0);
+    let connections = &library.presence.connections;
+    let mut from = 0;
     loop {
         while Arc::strong_count(connections) == 1 {
             from = 0;
@@ -117,7 +118,8 @@ pub(crate) async fn read(
     request: ReadEphemeral,
 ) -> Result<Relayed, ApiError> {
     let mut recent = library.presence.recent.subscribe();
-    let (member, news) = (&library.site.member, recent.wait_for(|(_, next)| *next != request.from));
+    let member = &library.site.member;
+    let news = recent.wait_for(|(_, next)| *next != request.from);
     let deposed = async { member.leadership(member.leadership(None).await).await };
     tokio::select! {
         _ = timeout(WAIT, news) => {}

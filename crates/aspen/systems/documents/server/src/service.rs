@@ -106,7 +106,8 @@ async fn create(
     caller: Caller,
     request: CreateDocument,
 ) -> ApiResult<Document> {
-    let (CreateDocument { name, json }, now) = (request, library.site.member.wall());
+    let CreateDocument { name, json } = request;
+    let now = library.site.member.wall();
     check_name(&name)?;
     let mut charge = library.memory.empty(&caller.team);
     library.reserve(&mut charge, json.len() as u64 * OPERATION_MEMORY)?;
@@ -149,8 +150,10 @@ async fn get(library: Arc<Library>, _: Caller, request: GetDocument) -> ApiResul
 }
 
 async fn edit(library: Arc<Library>, caller: Caller, request: EditDocument) -> ApiResult<Document> {
-    let (EditDocument { name, path, json, message }, id) = (request, caller.request_id);
-    let (slot, now) = (library.slot(&name)?, library.site.member.wall());
+    let EditDocument { name, path, json, message } = request;
+    let id = caller.request_id;
+    let slot = library.slot(&name)?;
+    let now = library.site.member.wall();
     let mut charge = library.memory.empty(&caller.team);
     library.reserve(&mut charge, json.as_ref().map_or(0, String::len) as u64 * OPERATION_MEMORY)?;
     let edit: Edit = Box::new(move |doc, _| json::edit(doc, &path, json.as_deref(), &message, now));
@@ -230,7 +233,8 @@ async fn remove(
     caller: Caller,
     request: RemoveDocument,
 ) -> ApiResult<Document> {
-    let (name, slot) = (&request.name, library.slot(&request.name)?);
+    let name = &request.name;
+    let slot = library.slot(&request.name)?;
     // Without the lock, busy editors would win each race for the row.
     let mut place = slot.loaded.lock().await;
     *place = None;
@@ -310,23 +314,23 @@ async fn import(
     caller: Caller,
     request: ImportDocument,
 ) -> ApiResult<Document> {
-    let (slot, team) = (library.slot(&request.name)?, caller.team.clone());
+    let slot = library.slot(&request.name)?;
+    let team = caller.team.clone();
     let mut charge = library.memory.empty(&team);
     library
         .reserve(&mut charge, request.staged.as_ref().map_or(0, |_| 2 * MAX_IMPORT_BYTES as u64))?;
     let bytes = assemble(&library, &request).await?;
     let (chunks, size) = library.compute(&team, move || measure(&bytes)).await?;
     library.reserve(&mut charge, size.memory())?;
-    let (ImportDocument { name, id, if_absent, .. }, chunks) = (request, Arc::<[_]>::from(chunks));
+    let ImportDocument { name, id, if_absent, .. } = request;
+    let chunks = Arc::<[_]>::from(chunks);
     let merge = || library.merge(&slot, id, (chunks.clone(), size));
     match merge().await {
         Err(error) if error.code == ErrorCode::NotFound && if_absent != IfAbsent::Fail => {}
         merged => return merged,
     }
-    let (new, all) = (
-        New { name, id, team, restorer: (if_absent == IfAbsent::Restore).then_some(caller) },
-        chunks.clone(),
-    );
+    let new = New { name, id, team, restorer: (if_absent == IfAbsent::Restore).then_some(caller) };
+    let all = chunks.clone();
     match library.create(None, new, Box::new(move |doc, _| apply(doc, all.iter()))).await {
         // Another import may have created it meanwhile.
         Err(taken) if taken.code == ErrorCode::Conflict => merge()

@@ -26,7 +26,8 @@ const SUMMARY_ACTORS: usize = 256;
 
 /// The heads, and the last changes of recent actors: the source does not know the heads of an edited copy.
 fn summarize(Loaded { doc, .. }: &mut Loaded) -> Result<Bytes, ApiError> {
-    let (changes, mut actors) = (doc.get_changes_meta(&[]), HashSet::new());
+    let changes = doc.get_changes_meta(&[]);
+    let mut actors = HashSet::new();
     let last = changes.iter().rev().filter(|change| actors.insert(&change.actor));
     let hashes = last.take(SUMMARY_ACTORS).map(|change| change.hash).chain(doc.get_heads());
     Ok(hashes.flat_map(|hash| hash.0).collect())

@@ -217,8 +217,10 @@ impl Client {
     ) -> Result<Infallible, ApiError> {
         let join = self.next(&mut input).await?.0;
         let peer = self.join(join, input.out.clone()).await?;
-        let (mut sessions, mut tasks) = (HashMap::new(), JoinSet::new());
-        let (mut second, mut ephemeral) = (Instant::now(), 0);
+        let mut sessions = HashMap::new();
+        let mut tasks = JoinSet::new();
+        let mut second = Instant::now();
+        let mut ephemeral = 0;
         loop {
             let (message, charge) = tokio::select! {
                 next = self.next(&mut input) => next?,

@@ -73,7 +73,8 @@ impl Node {
     }
 
     async fn import(&self, name: &str, bytes: &[u8]) -> Result<Document, ErrorCode> {
-        let (name, bytes) = (name.into(), bytes.to_vec().into());
+        let name = name.into();
+        let bytes = bytes.to_vec().into();
         self.ask(ImportDocument {
             name,
             id: None,

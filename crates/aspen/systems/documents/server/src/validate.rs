@@ -39,7 +39,8 @@ pub(crate) fn validate(doc: &Automerge, new: &[Chunk], operations: u64) -> Resul
         let index = actors.len();
         actors.entry(change.actor.to_bytes()).or_insert((index, change.start_op));
     }
-    let (mut last, mut needs) = (HashMap::new(), Vec::new());
+    let mut last = HashMap::new();
+    let mut needs = Vec::new();
     for (place, change) in changes.iter().enumerate() {
         let actor = change.actor.to_bytes();
         let previous = last.insert(actor, change.max_op).unwrap_or(0);
@@ -122,9 +123,14 @@ fn check_operations<'c>(
     chunk: &'c [u8],
 ) -> Result<BTreeMap<&'c [u8], u64>, ApiError> {
     let mut input = Reader(chunk);
-    let (_head, _len, _dependencies) = (input.take(9)?, input.number()?, input.hashes()?);
-    let (mut actors, _sequence) = (vec![(input.bytes()?, 0)], input.number()?);
-    let (mut own, _time, _message) = (input.number()?, input.signed()?, input.bytes()?);
+    let _head = input.take(9)?;
+    let _len = input.number()?;
+    let _dependencies = input.hashes()?;
+    let mut actors = vec![(input.bytes()?, 0)];
+    let _sequence = input.number()?;
+    let mut own = input.number()?;
+    let _time = input.signed()?;
+    let _message = input.bytes()?;
     for _ in 0..input.number()? {
         actors.push((input.bytes()?, 0));
     }
@@ -137,7 +143,8 @@ fn check_operations<'c>(
         [ACTIONS, KEYS, INSERTS, PREDECESSOR_COUNTS].map(column);
     let [mut objects, mut elements, mut predecessors] =
         [OBJECTS, ELEMENTS, PREDECESSORS].map(|specs| specs.map(column));
-    let (mut current, mut kind) = (None, ObjType::Map);
+    let mut current = None;
+    let mut kind = ObjType::Map;
     while let Some(action) = actions.entry()? {
         let mut reference = |[actor, counter]: &mut [Runs<'_>; 2]| {
             let Some((actor, counter)) = actor.entry()?.zip(counter.entry()?) else {
@@ -149,7 +156,8 @@ fn check_operations<'c>(
             *highest = counter.max(*highest);
             Ok::<_, ApiError>(Some((*actor, counter)))
         };
-        let (object, element) = (reference(&mut objects)?, reference(&mut elements)?);
+        let object = reference(&mut objects)?;
+        let element = reference(&mut elements)?;
         let replaced = counts.entry()?.unwrap_or(0);
         (0..replaced).try_for_each(|_| reference(&mut predecessors).map(drop))?;
         if object != current {

@@ -54,7 +54,8 @@ fn conflict(text: String) -> ApiError {
 
 /// Takes the name and the id for a new document.
 async fn claim(txn: &Txn, about: &Document, restorer: Option<&Caller>) -> Result<(), ApiError> {
-    let (name, id) = (&about.name, about.id.to_string());
+    let name = &about.name;
+    let id = about.id.to_string();
     txn.load(vec![DOCUMENTS.key(name)?, IDS.key(&id)?]).await?;
     if txn.get(&DOCUMENTS, name).await?.is_some() {
         return Err(conflict(format!("the document {name} exists already")));
@@ -116,7 +117,8 @@ impl Library {
     ) -> Result<Document, ApiError> {
         let New { name, id, team, restorer } = new;
         let id = id.unwrap_or_else(|| DocumentId::from_random(rand::random()));
-        let (now, first) = (self.site.member.wall().0, rand::random::<u64>() >> 1);
+        let now = self.site.member.wall().0;
+        let first = rand::random::<u64>() >> 1;
         let (heads, changes, bytes, size) = Default::default();
         let about =
             Document { name, id, heads, changes, bytes, created_at_ms: now, updated_at_ms: now };
@@ -124,7 +126,8 @@ impl Library {
         let build = move || Ok((advance(&mut Automerge::new(), &mut row, edit)?, row));
         let (bytes, row) = self.compute(&team, build).await?;
         let bytes = bytes.ok_or_else(|| malformed("it has no changes"))?;
-        let (about, restorer) = (&row.about, restorer.as_ref());
+        let about = &row.about;
+        let restorer = restorer.as_ref();
         self.store(request, &row, (first, bytes), |txn| async move {
             claim(&txn, about, restorer).await
         })
@@ -141,7 +144,8 @@ impl Library {
     ) -> Result<Document, ApiError> {
         let (segment, hold) = Segment::of(&self.site, &row.team, bytes).await?;
         let update = Box::pin(self.site.update(request, |txn| {
-            let (prepared, segment) = (prepare(txn.clone()), &segment);
+            let prepared = prepare(txn.clone());
+            let segment = &segment;
             async move {
                 prepared.await?;
                 txn.set(&SEGMENTS, &row.segment_key(number), segment);
@@ -221,12 +225,10 @@ impl Library {
             let is_mixed =
                 group.len() > 1 && result.as_ref().is_err_and(|error| !error.code.is_retryable());
             for merge in group {
-                let result = match is_mixed {
-                    true => {
-                        self.change(slot, place, None, merge_all(core::slice::from_ref(&merge)))
-                            .await
-                    }
-                    false => result.clone(),
+                let result = if is_mixed {
+                    self.change(slot, place, None, merge_all(core::slice::from_ref(&merge))).await
+                } else {
+                    result.clone()
                 };
                 let _ = merge.answer.send(result);
             }

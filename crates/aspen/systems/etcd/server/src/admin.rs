@@ -101,7 +101,9 @@ pub(crate) async fn alarm(
 
 /// The hash of all keys on this member, and its revision.
 async fn hash_of(session: &Session, at: Option<Revision>) -> Result<(u32, Revision), Status> {
-    let (mut hash, mut after, mut revision) = (0u64, None, at);
+    let mut hash = 0u64;
+    let mut after = None;
+    let mut revision = at;
     loop {
         let page = session.ask(&HashKeys { range: KeyRange::ALL, after, revision }).await?;
         hash = hash.wrapping_add(page.hash);

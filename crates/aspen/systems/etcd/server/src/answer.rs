@@ -168,7 +168,8 @@ pub(crate) fn whole(
             response(JSON, Body::Whole { data: Some(data), trailers: None, _room: room })
         }
         (Format::Json, Err(status)) => {
-            let (message, code) = (&*status.message, status.code as i32);
+            let message = &*status.message;
+            let code = status.code as i32;
             let text = serde_json::to_vec(&Refusal { error: message, code, message });
             let data = text.ok().map(Bytes::from);
             let mut response = response(JSON, Body::Whole { data, trailers: None, _room: None });

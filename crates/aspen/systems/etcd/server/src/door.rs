@@ -61,7 +61,8 @@ impl Door for EtcdDoor {
         let url = (self.url)(listener.local_addr()?);
         let publishing = net_task::spawn(publish(self.own.clone(), url));
         let node = Arc::new(Node::new(self.judged, self.own, self.tokens, stop.clone()));
-        let (routes, hosts) = (methods::routes(), listener.hosts().clone());
+        let routes = methods::routes();
+        let hosts = listener.hosts().clone();
         let shared = Arc::new(Shared { node, routes, hosts, certified: self.certified });
         let answer = move |request| {
             let shared = shared.clone();
@@ -114,9 +115,10 @@ fn token_of(headers: &HeaderMap) -> Result<Option<Bytes>, Status> {
     let Some(shown) = shown.map(HeaderValue::as_bytes).filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
-    let shown = match shown.contains(&b' ') {
-        true => Credentials::bearer([shown]),
-        false => String::from_utf8_lossy(shown).parse(),
+    let shown = if shown.contains(&b' ') {
+        Credentials::bearer([shown])
+    } else {
+        String::from_utf8_lossy(shown).parse()
     };
     let shown = shown.map_err(|_| Status::INVALID_TOKEN)?;
     Ok(shown.token().cloned())
@@ -130,12 +132,13 @@ impl Shared {
         if let Err(foreign) = self.hosts.check(request.uri(), request.headers()) {
             return page(StatusCode::FORBIDDEN, format!("{foreign}\n"));
         }
-        let (format, path) = match is_grpc {
-            true => (Format::Grpc, request.uri().path()),
-            false => match call_at(request.uri().path()) {
+        let (format, path) = if is_grpc {
+            (Format::Grpc, request.uri().path())
+        } else {
+            match call_at(request.uri().path()) {
                 Some(name) => (Format::Json, name),
                 None => return self.about(request.uri().path()).await,
-            },
+            }
         };
         let Some(method) = self.routes.find(path) else { return unknown(format, path) };
         if request.method() != Method::POST {
@@ -155,10 +158,12 @@ impl Shared {
         };
         // Who asks is decided before any of the message is read.
         let session = Session::new(self.node.clone(), token, needs_leader);
-        let admitted = match session.is_stranger() {
-            true if !methods::OPEN.contains(&path) => Err(Status::USER_EMPTY),
-            true => Ok(()),
-            false => recognize(client, &session).await,
+        let admitted = if !session.is_stranger() {
+            recognize(client, &session).await
+        } else if !methods::OPEN.contains(&path) {
+            Err(Status::USER_EMPTY)
+        } else {
+            Ok(())
         };
         match admitted {
             Ok(()) => method(session, format, request.into_body()).await,

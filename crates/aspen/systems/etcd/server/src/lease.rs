@@ -126,7 +126,8 @@ pub(crate) async fn time_to_live(
 
 /// Lists all leases.
 pub(crate) async fn leases(session: Session, _: Empty) -> Result<LeaseLeasesResponse, Status> {
-    let (mut leases, mut after) = (Vec::new(), None);
+    let mut leases = Vec::new();
+    let mut after = None;
     loop {
         let page = session.ask(&LeaseList { after, limit: None }).await?;
         after = page.leases.last().map(|lease| lease.lease_id);

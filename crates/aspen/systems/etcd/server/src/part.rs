@@ -143,7 +143,8 @@ fn door(
     if let Some(host) = host {
         opening.config.hosts = opening.config.hosts.clone().and(host);
     }
-    let (host, scheme) = (opening.host(), if opening.tls.is_some() { "https" } else { "http" });
+    let host = opening.host();
+    let scheme = if opening.tls.is_some() { "https" } else { "http" };
     let own =
         move |listens: SocketAddr| format!("{scheme}://{}", SocketAddr::new(host, listens.port()));
     EtcdDoor {

@@ -119,7 +119,8 @@ impl Routes {
     {
         let method = move |session: Session, format, body| -> BoxFuture<'static, _> {
             let response = stream(format, |answers| async move {
-                let (answers, node) = (Arc::new(answers), session.node.clone());
+                let answers = Arc::new(answers);
+                let node = session.node.clone();
                 let requests = Messages::new(&session, body, format, |_| Ok(()));
                 let served = tokio::select! {
                     served = call(session, requests, answers.clone()) => served,

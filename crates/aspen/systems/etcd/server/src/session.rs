@@ -171,15 +171,17 @@ impl Session {
     pub(crate) async fn try_ask<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
         let is_judged = self.token.is_some() || self.is_stranger();
         let services = if is_judged { &self.node.judged } else { &self.node.own };
-        let (begun, kind) = (Instant::now(), request.kind());
+        let begun = Instant::now();
+        let kind = request.kind();
         loop {
             let answer = services.ask(self.token.as_ref(), request);
-            let answer = match kind.is_for_leader() {
-                false => answer.await,
-                true => tokio::select! {
+            let answer = if kind.is_for_leader() {
+                tokio::select! {
                     answer = answer => answer,
                     error = self.node.lost_majority() => return Err(error),
-                },
+                }
+            } else {
+                answer.await
             };
             let may_repeat = |error: &ApiError| match error.code {
                 ErrorCode::NotLeader => true,

@@ -150,12 +150,17 @@ pub(crate) struct Messages<M> {
 impl<M: Message> Messages<M> {
     /// The messages that a client sends in `body`.
     pub(crate) fn new(session: &Session, body: Upload, format: Format, check: Check) -> Self {
-        let (max, memory) = match session.is_stranger() {
-            true => (MAX_ETCD_STRANGER_BYTES, None),
-            false => (MAX_ETCD_MESSAGE_BYTES, Some(session.node.memory.clone())),
+        let (max, memory) = if session.is_stranger() {
+            (MAX_ETCD_STRANGER_BYTES, None)
+        } else {
+            (MAX_ETCD_MESSAGE_BYTES, Some(session.node.memory.clone()))
         };
-        let (received, is_end, scan) = (BytesMut::new(), false, Scan::default());
-        let (room, due, of) = (None, None, PhantomData);
+        let received = BytesMut::new();
+        let is_end = false;
+        let scan = Scan::default();
+        let room = None;
+        let due = None;
+        let of = PhantomData;
         Self { body, format, check, received, is_end, scan, max, memory, room, due, of }
     }
 

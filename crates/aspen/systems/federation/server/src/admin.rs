@@ -83,10 +83,13 @@ impl Federation {
         caller: Caller,
         request: Share,
     ) -> Result<Invitation> {
-        let (this, site, Share { with, items, via }) = (&*self, &self.site, &request);
+        let this = &*self;
+        let site = &self.site;
+        let Share { with, items, via } = &request;
         check_name(with)?;
         self.check_exist(items).await?;
-        let (identity, lineage) = (&self.identity().await?, &site.lineage(&caller).await?);
+        let identity = &self.identity().await?;
+        let lineage = &site.lineage(&caller).await?;
         let update = site.update(caller.request_id, |txn| async move {
             let mut share = match txn.get(&SHARES, with).await? {
                 Some(share) => share,
@@ -102,7 +105,8 @@ impl Federation {
             share.expires_ms = site.member.wall().0 + INVITATION_LIFE.as_millis() as u64;
             txn.set(&SHARES, with, &share);
             let (contact, relay) = this.way(&txn, share.via.as_ref()).await?;
-            let (name, key) = (identity.name.clone(), identity.keypair().entity_id());
+            let name = identity.name.clone();
+            let key = identity.keypair().entity_id();
             Ok(Invitation {
                 name,
                 key,
@@ -196,7 +200,9 @@ impl Federation {
         caller: Caller,
         request: Follow,
     ) -> Result<SourceStatus> {
-        let (this, request, key) = (&*self, &request, self.identity().await?.keypair());
+        let this = &*self;
+        let request = &request;
+        let key = self.identity().await?.keypair();
         let lineage = &self.site.lineage(&caller).await?;
         // Before the first contact, which uses the invitation up.
         self.accept(request).await?;
@@ -343,7 +349,8 @@ impl Federation {
         NameCluster { name }: NameCluster,
     ) -> Result<Done> {
         check_name(&name)?;
-        let (name, first) = (&name, &self.identity().await?);
+        let name = &name;
+        let first = &self.identity().await?;
         let update = self.site.update(caller.request_id, |txn| async move {
             let mut identity = txn.get(&IDENTITY, &Only).await?.unwrap_or(first.clone());
             identity.name.clone_from(name);

@@ -144,7 +144,8 @@ impl Export<'_> {
 /// Drops the revisions that make a page too large for one transaction, but never the first. Returns the last
 /// revision that stays if it has dropped any.
 fn cut(changes: &mut Vec<Change>) -> Option<Revision> {
-    let (first, mut bytes) = (changes.first()?.revision, 0);
+    let first = changes.first()?.revision;
+    let mut bytes = 0;
     let (_, excess) = changes.iter().enumerate().find(|(count, change)| {
         bytes += change.key.as_bytes().len() + change.item.as_ref().map_or(0, |it| it.value.len());
         change.revision > first && (*count >= STEP_KEYS || bytes > PAGE_BYTES)

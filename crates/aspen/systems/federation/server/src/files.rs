@@ -49,7 +49,8 @@ impl Scratch {
         question: Question,
         limit: u64,
     ) -> Result<Self> {
-        let (scratch, mut answer) = (Self::new(site)?, link.stream(question).await?);
+        let scratch = Self::new(site)?;
+        let mut answer = link.stream(question).await?;
         let mut file = tokio::fs::File::from_std(scratch.open()?);
         let mut account = site.room.account(team::current().as_ref().map_or("", |it| it.as_str()));
         let mut bytes = 0;
@@ -79,7 +80,8 @@ impl Scratch {
 /// At the source: the bytes of a large value. `NOT_FOUND` only if no later attempt can find them.
 pub(crate) async fn read_blob(site: &Site, value: Option<&[u8]>) -> Result<Scratch> {
     let absent = || ApiError::new(ErrorCode::NotFound, "the key has no large value");
-    let (blob, scratch) = (value.and_then(Reference::of).ok_or_else(absent)?, Scratch::new(site)?);
+    let blob = value.and_then(Reference::of).ok_or_else(absent)?;
+    let scratch = Scratch::new(site)?;
     // Any writer can store the text of a reference, also to a file that was never a value.
     let info = site.blobs.info(blob.hash).await.map_err(unavailable)?;
     if info.is_some_and(|it| !it.names.contains_key(large::NAME) || it.bytes != blob.bytes) {

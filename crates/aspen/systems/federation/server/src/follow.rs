@@ -36,7 +36,8 @@ pub(crate) async fn all(federation: Arc<Federation>) {
         sleep(FIRST_RETRY).await;
     }
     // A set ends its task when it is dropped.
-    let (mut watch, mut tasks) = (SOURCES.watch(store), BTreeMap::<_, JoinSet<()>>::new());
+    let mut watch = SOURCES.watch(store);
+    let mut tasks = BTreeMap::<_, JoinSet<()>>::new();
     let ranks = watch::Sender::new(());
     watch.changed().await;
     loop {
@@ -50,7 +51,8 @@ pub(crate) async fn all(federation: Arc<Federation>) {
         ranks.send_replace(());
         for source in sources {
             let Vacant(task) = tasks.entry(source.revision) else { continue };
-            let (federation, site) = (federation.clone(), federation.site.clone());
+            let site = federation.site.clone();
+            let federation = federation.clone();
             let progress =
                 Arc::new(Progress::new(site.member.clone(), &source.value.invitation.items));
             lock(&federation.progress)
@@ -107,8 +109,8 @@ impl Follower {
     }
 
     async fn connect(&self) -> Result<(Link, Welcome)> {
-        let (key, mut invitation) =
-            (self.federation.key().await?, self.source.value.invitation.clone());
+        let key = self.federation.key().await?;
+        let mut invitation = self.source.value.invitation.clone();
         if invitation.key == key.entity_id() {
             invitation.contact = self.federation.contact().await?;
         } else if let Some(heard) = HEARD.get(&self.site.store, &self.source.key).await? {
@@ -147,7 +149,8 @@ impl Follower {
     }
 
     async fn follow_keys(&self, remote: Linked<'_>) -> Result<()> {
-        let (mut ranks, report) = (self.ranks.clone(), &|state| self.progress.set_keys(state));
+        let mut ranks = self.ranks.clone();
+        let report = &|state| self.progress.set_keys(state);
         while !remote.items.is_empty() {
             ranks.mark_unchanged();
             let mirror = Mirror::open(&self.site.store, &self.source).await?;
@@ -160,7 +163,8 @@ impl Follower {
     }
 
     async fn check_permit(&self) -> Result<()> {
-        let (store, name) = (&self.site.store, &self.source.key);
+        let store = &self.site.store;
+        let name = &self.source.key;
         if let Some(permit) = PERMITS.get(store, name).await?
             && !has_ended(&permit.value, store, Consistency::Linearizable).await?
         {
@@ -173,7 +177,8 @@ impl Follower {
     }
 
     async fn watch_permit(&self) -> Result<()> {
-        let (store, key) = (&self.site.store, PERMITS.key(&self.source.key)?);
+        let store = &self.site.store;
+        let key = PERMITS.key(&self.source.key)?;
         loop {
             let from = Revision(store.get(key.clone()).await?.revision.0 + 1);
             self.check_permit().await?;
@@ -197,7 +202,8 @@ impl Follower {
     }
 
     async fn note(&self, Welcome { contact, announcement }: &Welcome) -> Result<()> {
-        let (txn, name) = (self.site.transactor().begin(), &self.source.key);
+        let txn = self.site.transactor().begin();
+        let name = &self.source.key;
         let (Some(old), now) = (txn.get(&HEARD, name).await?, self.site.member.wall().0) else {
             return Ok(());
         };
@@ -223,13 +229,14 @@ impl Follower {
     }
 
     async fn leave(&self, should_delete: bool) -> Result<()> {
-        let (store, name) = (&self.site.store, &self.source.key);
+        let store = &self.site.store;
+        let name = &self.source.key;
         let tell = async { self.connect().await?.0.ask::<bool>(Question::Leave {}).await };
         if !matches!(timeout(DIAL_TIME, tell).await, Ok(Ok(_))) {
             tracing::info!(source = name, "the source has not confirmed the end of its share");
         }
-        let (mut mirror, mut claims) =
-            (Mirror::open(store, &self.source).await?, CLAIMS.scan().under(name).limit(PAGE_KEYS));
+        let mut mirror = Mirror::open(store, &self.source).await?;
+        let mut claims = CLAIMS.scan().under(name).limit(PAGE_KEYS);
         while should_delete && let Some(keys) = claims.next_keys(store).await? {
             let gone: Vec<_> =
                 keys.into_iter().map(|(_, key)| Entry { key, value: None }).collect();

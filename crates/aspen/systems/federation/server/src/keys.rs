@@ -48,7 +48,8 @@ pub(crate) struct Keys<'r, R> {
 impl<R: Remote> Keys<'_, R> {
     /// Follows until something fails.
     pub(crate) async fn run(mut self) -> Result<()> {
-        let (mut is_current, mut saved) = (false, Instant::now());
+        let mut is_current = false;
+        let mut saved = Instant::now();
         loop {
             is_current = self.step(is_current).await?;
             if saved.elapsed() > SAVE_INTERVAL {
@@ -65,9 +66,10 @@ impl<R: Remote> Keys<'_, R> {
     /// Completes a copy, or applies one page of changes. Returns whether the source has no more.
     pub(crate) async fn step(&mut self, waits: bool) -> Result<bool> {
         let has_position = self.mirror.position.revision.is_some();
-        let done = match self.is_copying() {
-            true => self.copy().await.map(|()| false),
-            false => self.follow(waits).await,
+        let done = if self.is_copying() {
+            self.copy().await.map(|()| false)
+        } else {
+            self.follow(waits).await
         };
         match done {
             Err(error) if error.code == ErrorCode::Compacted && has_position => {
@@ -78,13 +80,15 @@ impl<R: Remote> Keys<'_, R> {
     }
 
     async fn copy(&mut self) -> Result<()> {
-        let (remote, Position { revision, generation, copied_through: after, .. }) =
-            (self.remote, self.mirror.position.clone());
+        let remote = self.remote;
+        let Position { revision, generation, copied_through: after, .. } =
+            self.mirror.position.clone();
         let mut next =
             Some(remote.read(revision.map(|_| generation), Read::List { revision, after }).await?);
         while let Some(page) = next {
-            let (generation, revision, after) =
-                (Some(page.generation), Some(page.revision), page.through.clone());
+            let generation = Some(page.generation);
+            let revision = Some(page.revision);
+            let after = page.through.clone();
             let ahead = async move {
                 match after {
                     Some(_) => {
@@ -102,8 +106,8 @@ impl<R: Remote> Keys<'_, R> {
     }
 
     async fn copy_page(&mut self, page: Page) -> Result<()> {
-        let (name, after) =
-            (self.mirror.source.key.clone(), self.mirror.position.copied_through.clone());
+        let name = self.mirror.source.key.clone();
+        let after = self.mirror.position.copied_through.clone();
         self.check(&page)?;
         if page.through.is_some() && page.through <= after {
             return Err(forbidden("the source's list does not advance"));
@@ -138,7 +142,8 @@ impl<R: Remote> Keys<'_, R> {
 
     async fn follow(&mut self, waits: bool) -> Result<bool> {
         let Position { revision, generation, .. } = self.mirror.position;
-        let (remote, store) = (self.remote, self.mirror.store.clone());
+        let remote = self.remote;
+        let store = self.mirror.store.clone();
         let mut news =
             pin!(remote.read(
                 Some(generation),
@@ -216,7 +221,9 @@ impl<R: Remote> Keys<'_, R> {
         most: usize,
         advance: impl Fn(&mut Position),
     ) -> Result<bool> {
-        let (mut entries, mut holds, mut skipped) = (Vec::new(), Hold::default(), 0);
+        let mut entries = Vec::new();
+        let mut holds = Hold::default();
+        let mut skipped = 0;
         for Entry { key, value } in &page.entries {
             let mut local = Key::new(self.here(key)).ok();
             if let Some(blob) = value.as_deref().and_then(Reference::of) {

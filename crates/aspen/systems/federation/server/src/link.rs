@@ -126,8 +126,8 @@ impl Link {
         invitation: &Invitation,
         own: &Announcement,
     ) -> Result<(Self, Welcome)> {
-        let (socket, members) =
-            (Arc::new(bind(key, &invitation.contact)?), &invitation.contact.members);
+        let socket = Arc::new(bind(key, &invitation.contact)?);
+        let members = &invitation.contact.members;
         let mut attempts = FuturesUnordered::new();
         for (place, member) in (0..).zip(members) {
             let id = member.entity_id.node_id();
@@ -220,8 +220,8 @@ impl Link {
 
     async fn send(&self, to: NodeId, signer: EntityId, question: Question) -> Result<Answer> {
         let Socket { node, cluster, proof, letters } = &*self.socket;
-        let (share, number) =
-            (self.invitation.share.clone(), letters.fetch_add(1, Ordering::Relaxed));
+        let share = self.invitation.share.clone();
+        let number = letters.fetch_add(1, Ordering::Relaxed);
         let letter =
             Letter { cluster: *cluster, proof: proof.clone(), share, number, question }.to_bytes();
         let parts =

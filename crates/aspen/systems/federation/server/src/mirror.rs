@@ -209,7 +209,8 @@ impl Mirror {
 
     async fn try_apply(&mut self, entries: &[Entry], mut position: Position) -> Result<bool> {
         let keys: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();
-        let (mut compares, mut writes) = (Vec::new(), Vec::new());
+        let mut compares = Vec::new();
+        let mut writes = Vec::new();
         for (Entry { key, value }, local) in entries.iter().zip(self.look(&keys).await?) {
             let wanted = value.as_deref().map(|value| local.claim_for(digest(value)));
             if local.is_settled(wanted.as_ref()) {

@@ -103,7 +103,8 @@ impl Progress {
 
     /// Notes an answer of the source.
     fn advance(&self, change: impl FnOnce(&mut State)) {
-        let (mut state, now) = (lock(&self.state), self.member.wall().0);
+        let mut state = lock(&self.state);
+        let now = self.member.wall().0;
         change(&mut state);
         state.contact_ms = Some(now);
         if state.work() != SourceState::Connecting {

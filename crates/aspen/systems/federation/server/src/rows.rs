@@ -227,8 +227,8 @@ pub(crate) async fn read_first(
     keys: &[Key],
     revision: Option<Revision>,
 ) -> Result<Vec<Option<Stored>>> {
-    let (mut count, consistency) =
-        (keys.len().min(MAX_BATCH_OPERATIONS), Consistency::Linearizable);
+    let mut count = keys.len().min(MAX_BATCH_OPERATIONS);
+    let consistency = Consistency::Linearizable;
     loop {
         match store
             .batch_read(BatchRead { keys: keys[..count].to_vec(), consistency, revision })

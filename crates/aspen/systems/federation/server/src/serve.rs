@@ -81,7 +81,8 @@ impl Federation {
             return Err(forbidden("the question is too long"));
         }
         let turn = self.unchecked.acquire().await.map_err(unavailable)?;
-        let (key, mut transcript) = (self.key().await?, Transcript::of(&letter));
+        let key = self.key().await?;
+        let mut transcript = Transcript::of(&letter);
         let work = async {
             let letter = Letter::from_bytes(letter)?;
             verify(&letter.cluster, SESSION, &session.0, &letter.proof)?;
@@ -161,7 +162,8 @@ impl Federation {
     }
 
     async fn answer(&self, letter: &Letter, share: &ShareRow, session: EntityId) -> Result<Body> {
-        let (site, store) = (&self.site, &self.site.store);
+        let site = &self.site;
+        let store = &self.site.store;
         let require = |items: &[Item]| match items.iter().find(|item| !share.items.contains(item)) {
             Some(item) => Err(forbidden(format!("{item} is not shared"))),
             None => Ok(()),
@@ -180,10 +182,8 @@ impl Federation {
                 body(&Export { store, prefixes, era }.read(generation, read).await?)
             }
             Question::LargeValue { key, revision } => {
-                let (prefixes, read) = (
-                    &rows::prefixes(&share.items, &Prefix::ALL)?,
-                    Read::Fetch { revision, keys: vec![key] },
-                );
+                let prefixes = &rows::prefixes(&share.items, &Prefix::ALL)?;
+                let read = Read::Fetch { revision, keys: vec![key] };
                 share.check_history(&read)?;
                 let page = Export { store, prefixes, era: 0 }.read(None, read).await?;
                 file(
@@ -229,7 +229,8 @@ impl Federation {
         announcement: &Announcement,
         session: EntityId,
     ) -> Result<Welcome> {
-        let (now, transactor) = (self.site.member.wall().0, self.site.transactor());
+        let now = self.site.member.wall().0;
+        let transactor = self.site.transactor();
         let share = transactor.run(|txn| async move {
             let share = txn.get(&SHARES, &letter.share).await?;
             let mut share = share.filter(|it| self.is_for(it, letter)).ok_or_else(no_share)?;

@@ -35,8 +35,9 @@ impl Federation {
         _: Caller,
         _: GetFederation,
     ) -> Result<FederationStatus> {
-        let (identity, now_ms, mut sources) =
-            (self.identity().await?, self.site.member.wall().0, Vec::new());
+        let identity = self.identity().await?;
+        let now_ms = self.site.member.wall().0;
+        let mut sources = Vec::new();
         for source in rows::sources(&self.site.store, None).await? {
             match self.status_of(source).await {
                 Err(removed) if removed.code == ErrorCode::NotFound => {}
@@ -68,7 +69,8 @@ impl Federation {
     }
 
     pub(crate) async fn status_of(&self, row: SourceRow) -> Result<SourceStatus> {
-        let (store, source) = (&self.site.store, &row.value);
+        let store = &self.site.store;
+        let source = &row.value;
         let live =
             self.progress_of(&row, |it| (it.summary(), it.error(), it.contact_ms, it.current_ms));
         let (state, error, contact_ms, current_ms) =
@@ -125,7 +127,8 @@ impl Federation {
         _: Caller,
         request: ListConflicts,
     ) -> Result<ConflictList> {
-        let (store, mut conflicts) = (&self.site.store, Vec::new());
+        let store = &self.site.store;
+        let mut conflicts = Vec::new();
         let all = rows::sources(store, None).await?;
         if let Some(name) =
             request.source.as_ref().filter(|name| !all.iter().any(|it| it.key == **name))

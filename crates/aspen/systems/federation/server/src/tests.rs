@@ -117,15 +117,16 @@ async fn clusters_that_all_follow_each_other_settle_on_the_best_values() {
     for seed in 0..30 {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut pick = |count: usize| random.next_u32() as usize % count;
-        let (stores, mut priorities) = ([store(), store(), store()], [[1; 3]; 3]);
+        let stores = [store(), store(), store()];
+        let mut priorities = [[1; 3]; 3];
         let mut remotes = stores.each_ref().map(Fake::of);
         let mut own: [BTreeMap<Key, Bytes>; 3] = Default::default();
         for (here, there) in pairs {
             follow(&stores[here], &there.to_string(), 1).await;
         }
         for _ in 0..150 {
-            let ((here, there), key) =
-                (pairs[pick(6)], key(&format!("k/{}{}", ["a", "b", "c"][pick(3)], pick(3))));
+            let (here, there) = pairs[pick(6)];
+            let key = key(&format!("k/{}{}", ["a", "b", "c"][pick(3)], pick(3)));
             match pick(20) {
                 0..5 => {
                     own[here].insert(key.clone(), pick(3).to_string().into());
@@ -147,8 +148,9 @@ async fn clusters_that_all_follow_each_other_settle_on_the_best_values() {
             own[of].clone().into_iter().filter(|it| !it.0.as_bytes().starts_with(b"k/b"))
         };
         for (here, there) in pairs {
-            let (store, name, mut order) =
-                (&stores[here], there.to_string(), [there, 3 - here - there]);
+            let store = &stores[here];
+            let name = there.to_string();
+            let mut order = [there, 3 - here - there];
             order.sort_by_key(|it| (priorities[here][*it], *it));
             let mut expected = BTreeMap::new();
             expected.extend(shared(order[1]).chain(shared(order[0])).chain(own[here].clone()));
@@ -169,7 +171,8 @@ async fn clusters_that_all_follow_each_other_settle_on_the_best_values() {
 
 #[tokio::test]
 async fn the_largest_transaction_of_a_client_arrives_at_one_revision() {
-    let (source, here) = (Fake::of(&store()), store());
+    let source = Fake::of(&store());
+    let here = store();
     source.store.write(sets("k/a")).await.unwrap();
     follow(&here, "a", 1).await;
     sync(&here, "a", &source).await.unwrap();
@@ -190,7 +193,8 @@ async fn the_largest_transaction_of_a_client_arrives_at_one_revision() {
 
 #[tokio::test]
 async fn a_copy_that_is_cut_off_deletes_nothing_else_and_continues() {
-    let (mut source, here) = (Fake::of(&store()), store());
+    let mut source = Fake::of(&store());
+    let here = store();
     for prefix in ["k/a1", "k/a2", "k/c"] {
         source.store.write(sets(prefix)).await.unwrap();
     }
@@ -230,7 +234,8 @@ async fn a_hostile_source_writes_nothing_outside_its_invitation() {
         |_, page| Ok(Page { through: Some(key("z")), ..page }),
     ];
     for (tamper, has_copy) in attacks.into_iter().flat_map(|it| [(it, false), (it, true)]) {
-        let (source, here) = (Fake::of(&store()), store());
+        let source = Fake::of(&store());
+        let here = store();
         follow(&here, "a", 1).await;
         if has_copy {
             sync(&here, "a", &source).await.unwrap();
@@ -248,7 +253,8 @@ async fn a_hostile_source_writes_nothing_outside_its_invitation() {
 async fn a_former_leader_applies_nothing() {
     let here = store();
     follow(&here, "a", 1).await;
-    let (mut former, mut new) = (mirror(&here, "a").await, mirror(&here, "a").await);
+    let mut former = mirror(&here, "a").await;
+    let mut new = mirror(&here, "a").await;
     let set = |value: &'static str| [Entry { key: key("k/a"), value: Some(value.into()) }];
     new.apply(&set("new"), 1, |_| ()).await.unwrap();
     former.apply(&set("old"), 1, |_| ()).await.unwrap_err();

@@ -43,8 +43,8 @@ pub(crate) async fn versions(
     items: &[Item],
     share: Option<&ShareRow>,
 ) -> Result<Versions> {
-    let (keys, mut found) =
-        (items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?, Vec::new());
+    let keys = items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?;
+    let mut found = Vec::new();
     while found.len() < keys.len() {
         found.extend(rows::read_first(&site.store, &keys[found.len()..], None).await?);
     }
@@ -114,8 +114,8 @@ pub(crate) async fn follow(
     if items.is_empty() {
         return Ok(());
     }
-    let (mut known, mut attempts) =
-        (Versions { revisions: Vec::new() }, vec![None::<Attempt>; items.len()]);
+    let mut known = Versions { revisions: Vec::new() };
+    let mut attempts = vec![None::<Attempt>; items.len()];
     loop {
         known = link.ask(Question::Versions { items: items.clone(), known }).await?;
         if known.revisions.len() != items.len() {
@@ -123,7 +123,8 @@ pub(crate) async fn follow(
         }
         let here = versions(site, &items, None).await?.revisions;
         for (place, item) in items.iter().enumerate() {
-            let (remote, local) = (known.revisions[place], here[place]);
+            let remote = known.revisions[place];
+            let local = here[place];
             if attempts[place].as_ref().is_some_and(|last| !last.is_due(remote, local)) {
                 continue;
             }

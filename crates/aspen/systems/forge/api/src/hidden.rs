@@ -35,10 +35,7 @@ fn escape(bytes: &[u8], is_hidden: fn(char) -> bool) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            match is_hidden(c) {
-                true => text.extend(c.escape_default()),
-                false => text.push(c),
-            }
+            if is_hidden(c) { text.extend(c.escape_default()) } else { text.push(c) }
         }
         for byte in chunk.invalid() {
             // Writing to a string cannot fail.

@@ -41,9 +41,10 @@ macro_rules! name {
             type Err = InvalidName;
 
             fn from_str(text: &str) -> Result<Self, InvalidName> {
-                match text.len() <= $bytes && $is_valid(text) {
-                    true => Ok(Self(text.to_owned())),
-                    false => Err(InvalidName(format!("{}, in at most {} bytes", $advice, $bytes))),
+                if text.len() <= $bytes && $is_valid(text) {
+                    Ok(Self(text.to_owned()))
+                } else {
+                    Err(InvalidName(format!("{}, in at most {} bytes", $advice, $bytes)))
                 }
             }
         }
@@ -252,9 +253,10 @@ impl Wire for RepoId {
 impl RepoName {
     /// Where git or Pijul finds the repository at the HTTP address of a member.
     pub fn clone_url(&self, address: &str, is_pijul: bool) -> String {
-        match is_pijul {
-            true => format!("{address}/pijul/{self}"),
-            false => format!("{address}/git/{self}.git"),
+        if is_pijul {
+            format!("{address}/pijul/{self}")
+        } else {
+            format!("{address}/git/{self}.git")
         }
     }
 

@@ -164,7 +164,8 @@ impl Summary {
 
     /// Applies a change after the first one. Returns whether it had an effect.
     fn apply(&mut self, change: &Change) -> bool {
-        let (author, is_open) = (&change.author, self.state == State::Open);
+        let author = &change.author;
+        let is_open = self.state == State::Open;
         match (&change.action, &mut self.patch) {
             (Action::Comment { text, .. }, _) => self.comment_count += u64::from(!text.is_empty()),
             (Action::Close {}, _) if is_open => self.state = State::Closed,
@@ -219,7 +220,8 @@ impl Review {
                 children.entry(*parent).or_default().insert(*id);
             }
         }
-        let (mut ready, mut done) = (BTreeSet::from([first]), BTreeSet::new());
+        let mut ready = BTreeSet::from([first]);
+        let mut done = BTreeSet::new();
         while let Some(id) = ready.pop_first() {
             if id != first {
                 review.apply(changes[&id]);

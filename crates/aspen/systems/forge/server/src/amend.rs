@@ -80,7 +80,8 @@ impl Edit {
         place: u64,
         new: Option<&str>,
     ) -> ApiResult<()> {
-        let (kind, number) = (loaded.review.summary.kind().name(), loaded.review.summary.number);
+        let kind = loaded.review.summary.kind().name();
+        let number = loaded.review.summary.number;
         let found = (1..).zip(loaded.review.comments()).find(|(own, _)| *own == place);
         let (_, entry) = found.ok_or_else(|| {
             not_found(format!(

@@ -70,7 +70,9 @@ impl Edit {
 
     /// The open patches for some bases, whose own branches stay as they are.
     async fn patches_for(&self, bases: &BTreeSet<Branch>) -> ApiResult<Vec<Summary>> {
-        let (store, id, at) = (&self.forge.site.store, self.row.repo.id, Some(self.revision()));
+        let store = &self.forge.site.store;
+        let id = self.row.repo.id;
+        let at = Some(self.revision());
         if self.row.repo.open_patches == 0 || bases.is_empty() {
             return Ok(Vec::new());
         }
@@ -129,14 +131,16 @@ impl Edit {
         let changed: Vec<_> = self.changed_branches().collect();
         let bases = changed.iter().filter(|(_, before, _)| before.is_some());
         let patches = self.patches_for(&bases.map(|(branch, ..)| branch.clone()).collect()).await?;
-        let (default, mut notes) = (self.row.repo.settings.default_branch.clone(), Vec::new());
+        let default = self.row.repo.settings.default_branch.clone();
+        let mut notes = Vec::new();
         for (base, before, after) in changed {
             let own = patches.iter().filter_map(|own| Some((own, own.patch.as_ref()?)));
             let own: Vec<_> = own.filter(|(_, patch)| patch.base == base).collect();
             let Some(onto) = before.filter(|_| !own.is_empty()) else { continue };
             let gained = gained(git, onto, after).await?;
             for (summary, patch) in own {
-                let (number, head) = (summary.number, patch.head);
+                let number = summary.number;
+                let head = patch.head;
                 match after {
                     _ if notes.len() >= MAX_FOLLOWING_PATCHES => {}
                     None if self.move_patch(actor, summary, &default).await? => {

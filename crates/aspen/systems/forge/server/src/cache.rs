@@ -158,14 +158,16 @@ pub(crate) async fn sync(
     (row, created, revision): (RepoRow, Revision, Revision),
     lock: Lock,
 ) -> ApiResult<()> {
-    let (cache, own) = (git.folder.clone(), row.clone());
+    let cache = git.folder.clone();
+    let own = row.clone();
     let restored = forge.site.era().await?.max(created);
     let mut position = on_disk(move || load(&cache, &own, [restored, revision])).await?;
     if position.version == row.version {
         return Ok(());
     }
     let _pending = forge.caches.reserve(&git.folder, &row.repo)?;
-    let (store, id) = (&forge.site.store, row.repo.content_id);
+    let store = &forge.site.store;
+    let id = row.repo.content_id;
     let packs = rows::packs_after(store, (id, position.last_pack), Some(revision));
     let refs = rows::all(store, || REFS.scan().under(&id).at(revision));
     let (packs, refs) = tokio::try_join!(packs, refs)?;
@@ -180,7 +182,8 @@ pub(crate) async fn sync(
         on_disk(move || objects.release().and_then(|()| position.write(&objects.git.folder)))
             .await?;
     }
-    let (cache, name) = (git.folder.clone(), row.repo.name.clone());
+    let cache = git.folder.clone();
+    let name = row.repo.name.clone();
     let packs = on_disk(move || finish(&cache, position, &row, &refs)).await?;
     drop(lock);
     forge.chores.after_change(&name, packs, fetched);

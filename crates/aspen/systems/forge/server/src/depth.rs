@@ -54,7 +54,8 @@ async fn walk(git: &Git, roots: Vec<Oid>) -> ApiResult<()> {
     let mut call = git.call(["cat-file", "--batch=%(objectsize)"]).in_push().input_stream(input);
     let mut process = call.spawn().await?;
     let mut output = BufReader::new(process.child.stdout.take().ok_or_else(broken)?);
-    let (mut deepest, mut tree) = (HashMap::new(), Vec::new());
+    let mut deepest = HashMap::new();
+    let mut tree = Vec::new();
     for roots in roots.chunks(BATCH) {
         let mut pending: Vec<(Oid, u16)> = roots.iter().map(|root| (*root, 0)).collect();
         while !pending.is_empty() {

@@ -126,7 +126,8 @@ impl Diff {
     fn with_texts(&self, forced: &Self) -> Self {
         let mut texts = forced.files();
         texts.retain(|text| text.is_whole && text.is_mostly_text());
-        let (mut bytes, mut done) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut done = 0;
         let mut room = MAX_DIFF_BYTES.saturating_sub(self.bytes.len());
         for file in self.files().iter().filter(|file| file.is_binary && file.is_whole) {
             let is_same =
@@ -187,14 +188,17 @@ fn fields(bytes: &[u8], end: u8) -> impl Iterator<Item = &[u8]> {
 /// Takes one record of the list: `:MODE MODE ID ID STATUS`, and one or two paths.
 fn listed<'a>(rest: &mut &'a [u8]) -> Option<FileDiff<'a>> {
     let mut parts = fields(rest.strip_prefix(b":")?, 0);
-    let (head, first) = (parts.next()?, parts.next()?);
+    let head = parts.next()?;
+    let first = parts.next()?;
     let words: Vec<_> = str::from_utf8(head).ok()?.split(' ').collect();
     let [old_mode, new_mode, old_id, new_id, status] = words[..] else { return None };
     let status = *status.as_bytes().first()?;
     let second = if status == b'R' { Some(parts.next()?) } else { None };
     *rest = &rest[head.len() + first.len() + 3 + second.map_or(0, |path| path.len() + 1)..];
-    let (path, old_path) = (second.unwrap_or(first), second.map(|_| first));
-    let (modes, ids) = ([old_mode, new_mode], [old_id, new_id]);
+    let path = second.unwrap_or(first);
+    let old_path = second.map(|_| first);
+    let modes = [old_mode, new_mode];
+    let ids = [old_id, new_id];
     Some(FileDiff { path, old_path, status, modes, ids, ..FileDiff::default() })
 }
 

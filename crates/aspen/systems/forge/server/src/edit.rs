@@ -96,7 +96,8 @@ impl Forge {
         name: &RepoName,
         deadline: Instant,
     ) -> ApiResult<(RepoRow, Txn)> {
-        let (txn, key) = (self.site.transactor().begin(), REPOS.key(name)?);
+        let txn = self.site.transactor().begin();
+        let key = REPOS.key(name)?;
         // The transaction does not read the rows that it replaces, so it cannot tell whether it frees room.
         // Packs, new reviews and comments have checks of their own.
         txn.allow_on_full_disk();
@@ -188,7 +189,8 @@ impl Edit {
         table: &Table<K, V>,
         key: K,
     ) -> ApiResult<Option<V>> {
-        let (store, at) = (&self.forge.site.store, Some(self.revision()));
+        let store = &self.forge.site.store;
+        let at = Some(self.revision());
         Ok(rows::values(store, (table, &[key]), at).await?.pop().flatten())
     }
 
@@ -206,7 +208,8 @@ impl Edit {
     pub(crate) fn set_ref(&mut self, pusher: &Actor, name: &RefName, oid: Option<Oid>) {
         let key = (self.row.repo.content_id, name.to_string());
         if !name.as_str().starts_with("refs/patches/") {
-            let (actor, before) = (pusher.name.clone(), self.refs.get(name.as_str()).copied());
+            let actor = pusher.name.clone();
+            let before = self.refs.get(name.as_str()).copied();
             self.notices.push(Notice::Pushed { actor, ref_name: name.clone(), before, after: oid });
         }
         match oid {
@@ -248,7 +251,8 @@ impl Edit {
         }
         self.row.receipts.push(Receipt { nonce: self.nonce, number: self.number });
         if !self.notices.is_empty() {
-            let (repo, notices) = (self.row.repo.name.clone(), std::mem::take(&mut self.notices));
+            let repo = self.row.repo.name.clone();
+            let notices = std::mem::take(&mut self.notices);
             News { repo, notices }.write(&self.txn);
         }
         self.txn.set(&REPOS, &self.row.repo.name, &self.row);
@@ -274,7 +278,8 @@ impl Edit {
     /// `None` if the change did not happen. Otherwise whether this very transaction made it, and not an earlier
     /// attempt of the request.
     async fn transact(&self) -> ApiResult<Option<bool>> {
-        let (name, mut attempts) = (&self.row.repo.name, 0);
+        let name = &self.row.repo.name;
+        let mut attempts = 0;
         let sent = retry(|| {
             attempts += 1;
             self.txn.commit()
@@ -306,7 +311,8 @@ impl Edit {
     async fn advance_cache(self, pack: Option<NewPack>) {
         let cache = self.git().folder;
         let Self { forge, row, refs, lock, .. } = self;
-        let (name, bytes) = (row.repo.name.clone(), pack.as_ref().map_or(0, |pack| pack.row.bytes));
+        let name = row.repo.name.clone();
+        let bytes = pack.as_ref().map_or(0, |pack| pack.row.bytes);
         forge.caches.count(&cache, &row.repo);
         let advanced = on_disk(move || {
             let _lock = lock;

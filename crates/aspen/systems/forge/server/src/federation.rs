@@ -77,7 +77,8 @@ fn repo_name(name: &str) -> ApiResult<RepoName> {
 impl Header {
     /// Starts an export. Returns its file, at the place for the pack.
     async fn write(&self, path: &Path) -> ApiResult<File> {
-        let (bytes, path) = (self.to_bytes(), path.to_owned());
+        let bytes = self.to_bytes();
+        let path = path.to_owned();
         on_disk(move || {
             let mut file = File::options().write(true).open(path)?;
             file.write_all(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes())?;
@@ -90,7 +91,9 @@ impl Header {
     async fn read(path: &Path) -> ApiResult<(Self, File)> {
         let path = path.to_owned();
         let (bytes, file) = on_disk(move || {
-            let (file, mut length, mut bytes) = (File::open(path)?, Vec::new(), Vec::new());
+            let file = File::open(path)?;
+            let mut length = Vec::new();
+            let mut bytes = Vec::new();
             (&file).take(4).read_to_end(&mut length)?;
             let length = u64::from(length.try_into().map_or(0, u32::from_be_bytes));
             (&file).take(length.min(MAX_EXPORT_HEADER_BYTES)).read_to_end(&mut bytes)?;
@@ -99,9 +102,10 @@ impl Header {
         .await?;
         let header = Self::from_bytes(bytes.into())
             .map_err(|error| invalid(format!("invalid export of a repository: {error}")))?;
-        match header.refs.iter().all(|one| is_shared(&one.name)) {
-            true => Ok((header, file)),
-            false => Err(invalid("the export has a ref that is neither a branch nor a tag")),
+        if header.refs.iter().all(|one| is_shared(&one.name)) {
+            Ok((header, file))
+        } else {
+            Err(invalid("the export has a ref that is neither a branch nor a tag"))
         }
     }
 }
@@ -138,14 +142,16 @@ impl Shareable for SharedRepos {
         file: &'a Path,
     ) -> BoxFuture<'a, ApiResult<()>> {
         Box::pin(async move {
-            let summary = match summary.is_empty() {
-                true => CopySummary::default(),
-                false => CopySummary::from_bytes(summary)
-                    .map_err(|error| invalid(format!("invalid summary: {error}")))?,
+            let summary = if summary.is_empty() {
+                CopySummary::default()
+            } else {
+                CopySummary::from_bytes(summary)
+                    .map_err(|error| invalid(format!("invalid summary: {error}")))?
             };
             let _turn = self.0.program.fetch_turn("other clusters").await?;
             let edit = Edit::begin(&self.0, &repo_name(name)?, random()).await?;
-            let (git, header) = (edit.sync().await?, header(&edit, &summary).await?);
+            let git = edit.sync().await?;
+            let header = header(&edit, &summary).await?;
             drop(edit);
             write_export(&git, &header, &summary, file).await
         })
@@ -166,7 +172,8 @@ async fn summarize(mut edit: Edit) -> ApiResult<CopySummary> {
     let git = edit.load_refs().await?;
     let scan = || SOURCE_REFS.scan().under(&edit.row.repo.content_id).at(edit.revision());
     let imported = rows::all(&edit.forge.site.store, scan).await?;
-    let (version, refs) = (edit.row.version, std::mem::take(&mut edit.refs));
+    let version = edit.row.version;
+    let refs = std::mem::take(&mut edit.refs);
     drop(edit);
     let count = format!("--max-count={RECENT_SUMMARY_COMMITS}");
     let recent = git.call(["rev-list", &count, "--branches"]).bytes().await?;
@@ -180,7 +187,9 @@ async fn summarize(mut edit: Edit) -> ApiResult<CopySummary> {
 }
 
 async fn header(edit: &Edit, summary: &CopySummary) -> ApiResult<Header> {
-    let (store, copy, at) = (&edit.forge.site.store, edit.row.repo.content_id, edit.revision());
+    let store = &edit.forge.site.store;
+    let copy = edit.row.repo.content_id;
+    let at = edit.revision();
     let imported = rows::all(store, || SOURCE_REFS.scan().under(&copy).at(at)).await?;
     let mut routes: BTreeMap<_, _> =
         imported.into_iter().map(|row| (row.key, row.value.route)).collect();

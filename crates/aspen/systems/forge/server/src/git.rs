@@ -102,9 +102,8 @@ impl Git {
     /// if there is no such object.
     #[net_task::boxed]
     pub async fn objects(&self, names: &[String]) -> ApiResult<Vec<Option<(Oid, String)>>> {
-        let line = |name: &String| match name.contains(['\n', '\r', '\0']) {
-            true => "\n".to_owned(),
-            false => format!("{name}\n"),
+        let line = |name: &String| {
+            if name.contains(['\n', '\r', '\0']) { "\n".to_owned() } else { format!("{name}\n") }
         };
         let call = self.call(["cat-file", "--batch-check=%(objectname) %(objecttype)"]);
         let text = call.input(names.iter().map(line).collect::<String>()).text().await?;
@@ -323,7 +322,8 @@ impl GitCall {
         mut self,
         turn: Permit,
     ) -> ApiResult<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
-        let (process, deadline) = (self.spawn().await?, Instant::now() + GIT_PACK_TIME);
+        let process = self.spawn().await?;
+        let deadline = Instant::now() + GIT_PACK_TIME;
         self.git.program.suspects.add(&self.git.folder, Reason::WasServed);
         Ok(stream::try_unfold(
             (process, self.git, turn),

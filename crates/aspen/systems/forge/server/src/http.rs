@@ -79,7 +79,8 @@ async fn admit(
     headers: &HeaderMap,
     service: &str,
 ) -> ApiResult<(RepoName, Person)> {
-    let (person, name) = (forge.visitor(headers).await?, name(path)?);
+    let person = forge.visitor(headers).await?;
+    let name = name(path)?;
     person.ensure(if service == PUSH { Role::Write } else { Role::Read }, &name)?;
     Ok((name, person))
 }
@@ -118,7 +119,8 @@ async fn whole(headers: &HeaderMap, body: Body) -> ApiResult<Bytes> {
         None => Ok(bytes),
         Some(b"gzip" | b"x-gzip") => {
             let inflated = crate::on_disk(move || {
-                let (mut plain, limit) = (Vec::new(), MAX_GIT_REQUEST_BYTES as u64 + 1);
+                let mut plain = Vec::new();
+                let limit = MAX_GIT_REQUEST_BYTES as u64 + 1;
                 Ok(GzDecoder::new(&bytes[..]).take(limit).read_to_end(&mut plain).map(|_| plain))
             });
             let plain = inflated.await?.map_err(|_| invalid("the request is not valid gzip"))?;
@@ -131,9 +133,10 @@ async fn whole(headers: &HeaderMap, body: Body) -> ApiResult<Bytes> {
 /// A browser sends a saved password by itself, but no form can send this type.
 fn ensure_type(headers: &HeaderMap, service: &str) -> ApiResult<()> {
     let wanted = format!("application/x-{service}-request");
-    match headers.get(header::CONTENT_TYPE).is_some_and(|kind| *kind == wanted) {
-        true => Ok(()),
-        false => Err(invalid(format!("the Content-Type must be {wanted}"))),
+    if headers.get(header::CONTENT_TYPE).is_some_and(|kind| *kind == wanted) {
+        Ok(())
+    } else {
+        Err(invalid(format!("the Content-Type must be {wanted}")))
     }
 }
 
@@ -192,9 +195,10 @@ async fn push(
     let (name, person) = admit(&forge, &path, &headers, PUSH).await?;
     ensure_type(&headers, PUSH)?;
     let turn = forge.program.push_turn(person.share()).await?;
-    let body = match headers.contains_key(header::CONTENT_ENCODING) {
-        true => whole(&headers, body).await?.into(),
-        false => body,
+    let body = if headers.contains_key(header::CONTENT_ENCODING) {
+        whole(&headers, body).await?.into()
+    } else {
+        body
     };
     let body = body.into_data_stream().map_err(|_| invalid("the connection broke during the push"));
     let pages = Some(format!("{own}/repos/{name}"));

@@ -107,18 +107,18 @@ async fn visitor(forge: &Forge, headers: &HeaderMap) -> ApiResult<Person> {
 }
 
 fn checked_oid(oid: &str) -> ApiResult<&str> {
-    match HEXLOWER.decode(oid.as_bytes()).is_ok_and(|hash| hash.len() == 32) {
-        true => Ok(oid),
-        false => Err(invalid("the id of an LFS object is its SHA-256, in 64 hexadecimal digits")),
+    if HEXLOWER.decode(oid.as_bytes()).is_ok_and(|hash| hash.len() == 32) {
+        Ok(oid)
+    } else {
+        Err(invalid("the id of an LFS object is its SHA-256, in 64 hexadecimal digits"))
     }
 }
 
 fn checked_size(bytes: u64) -> ApiResult<u64> {
-    match bytes <= MAX_LFS_OBJECT_BYTES {
-        true => Ok(bytes),
-        false => {
-            Err(too_large(format!("an LFS object has at most {} GiB", MAX_LFS_OBJECT_BYTES >> 30)))
-        }
+    if bytes <= MAX_LFS_OBJECT_BYTES {
+        Ok(bytes)
+    } else {
+        Err(too_large(format!("an LFS object has at most {} GiB", MAX_LFS_OBJECT_BYTES >> 30)))
     }
 }
 
@@ -192,7 +192,8 @@ async fn batch(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let (person, name) = (visitor(&forge, &headers).await?, repo_name(&team, &name)?);
+    let person = visitor(&forge, &headers).await?;
+    let name = repo_name(&team, &name)?;
     person.ensure(Role::Read, &name)?;
     let Batch { operation, objects, .. } = read_batch(&headers, body).await?;
     if operation == Operation::Upload {

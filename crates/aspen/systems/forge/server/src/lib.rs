@@ -159,15 +159,12 @@ fn unavailable(text: impl Into<String>) -> ApiError {
 
 /// An error of a file in the forge's folder.
 fn file_error(error: io::Error) -> ApiError {
-    match net_disk::is_full(&error) {
-        true => {
-            let text = "the disk of this node is almost full; free space, or use another member";
-            ApiError::new(ErrorCode::DiskFull, text)
-        }
-        false => {
-            tracing::warn!(%error, "cannot use the folder \"forge\" of the data folder");
-            unavailable(format!("this node cannot use its cache of repositories: {}", error.kind()))
-        }
+    if net_disk::is_full(&error) {
+        let text = "the disk of this node is almost full; free space, or use another member";
+        ApiError::new(ErrorCode::DiskFull, text)
+    } else {
+        tracing::warn!(%error, "cannot use the folder \"forge\" of the data folder");
+        unavailable(format!("this node cannot use its cache of repositories: {}", error.kind()))
     }
 }
 

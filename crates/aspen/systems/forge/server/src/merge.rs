@@ -30,7 +30,8 @@ pub(crate) async fn merge(
     loaded: &mut Loaded,
     how: &MergeOptions<'_>,
 ) -> ApiResult<Option<NewPack>> {
-    let (review, number) = (&loaded.review, loaded.review.summary.number);
+    let review = &loaded.review;
+    let number = loaded.review.summary.number;
     if let (Some(seen), Some(Patch { base, .. })) = (how.base, &review.summary.patch)
         && seen != base
     {
@@ -41,8 +42,11 @@ pub(crate) async fn merge(
     if review.summary.state == State::Merged {
         return Ok(None);
     }
-    let (patch, git) = (open_patch(review, how.commit)?.clone(), edit.load_refs().await?);
-    let (forge, settings, head) = (edit.forge.clone(), edit.row.repo.settings.clone(), patch.head);
+    let patch = open_patch(review, how.commit)?.clone();
+    let git = edit.load_refs().await?;
+    let forge = edit.forge.clone();
+    let settings = edit.row.repo.settings.clone();
+    let head = patch.head;
     let preview = forge.preview_patch(&git, &patch).await?;
     let obstacles = forge.obstacles(&edit.row.repo, review, preview.as_ref()).await?;
     let Some(preview) = preview.filter(|_| obstacles.is_empty()) else {
@@ -63,7 +67,8 @@ pub(crate) async fn merge(
                 Some(scratch) => scratch,
                 None => Quarantine::new(&forge, &git).await?,
             };
-            let (ids, message) = ([onto, head, result], message(review, &patch, how)?);
+            let ids = [onto, head, result];
+            let message = message(review, &patch, how)?;
             let commit = commit(&scratch.git, ids, how.strategy, &actor.name, message).await?;
             // A folder that one side has moved takes the other side's new files along.
             depth::check(&scratch.git, &[commit], &[]).await?;
@@ -95,7 +100,9 @@ pub(crate) async fn merge(
 }
 
 fn message(review: &Review, patch: &Patch, how: &MergeOptions<'_>) -> ApiResult<String> {
-    let (number, title, text) = (review.summary.number, &review.summary.title, review.text.trim());
+    let number = review.summary.number;
+    let title = &review.summary.title;
+    let text = review.text.trim();
     let message = match (how.message, how.strategy) {
         (Some(message), _) => message.to_owned(),
         (None, Strategy::Squash) => format!("{title} (#{number})\n\n{text}"),
@@ -115,13 +122,15 @@ async fn commit(
     merger: &Holder,
     message: String,
 ) -> ApiResult<Oid> {
-    let (onto, head, tree) = (onto.to_string(), head.to_string(), format!("{result}^{{tree}}"));
+    let onto = onto.to_string();
+    let head = head.to_string();
+    let tree = format!("{result}^{{tree}}");
     let person = merger.person();
     // RFC 2606 reserves the domain.
     let email =
         if person.contains('@') { person.to_owned() } else { format!("{person}@aspen.invalid") };
-    let (mut author, mut arguments) =
-        ((person.to_owned(), email.clone()), vec!["commit-tree", &tree, "-p", &onto]);
+    let mut author = (person.to_owned(), email.clone());
+    let mut arguments = vec!["commit-tree", &tree, "-p", &onto];
     if strategy == Strategy::Squash {
         let found =
             git.call(["log", "-1", "--no-mailmap", "--format=%an%n%ae", &head]).text().await?;

@@ -52,15 +52,16 @@ pub(crate) async fn open(
     }
     // A member that is cut off from the others must not answer first.
     forge.git_repo(&request.repo).await?;
-    let (allowed, until) =
-        ((client.node_id(), request.repo, request.is_push), Instant::now() + GIT_GRANT_TIME);
+    let allowed = (client.node_id(), request.repo, request.is_push);
+    let until = Instant::now() + GIT_GRANT_TIME;
     forge.grants.0.admit(allowed, caller.team.as_deref(), until, |_| (person, until))?;
     Ok(GitOpened { ttl_ms: GIT_GRANT_TIME.as_millis() as u64 })
 }
 
 /// Answers the calls of clients for as long as the result lives.
 pub(crate) fn serve(forge: &Arc<Forge>) -> ApiResult<Served> {
-    let (service, forge) = (forge.site.mesh.service(GIT_SERVICE).unlisted(), forge.clone());
+    let service = forge.site.mesh.service(GIT_SERVICE).unlisted();
+    let forge = forge.clone();
     let service = service.duplex(GIT_METHOD, move |context, input, output| {
         let session = timeout(GIT_PACK_TIME, session(forge.clone(), context.peer, input, output));
         async move {
@@ -98,8 +99,8 @@ async fn session(
     send(&mut output, stream::iter([Ok(refs.into())])).await?;
     // The client's hooks run now, perhaps for minutes, and need no turn.
     let Some(first) = input.try_next().await? else { return Ok(()) };
-    let (input, turn) =
-        (stream::iter([Ok(first)]).chain(input), forge.program.push_turn(person.share()).await?);
+    let input = stream::iter([Ok(first)]).chain(input);
+    let turn = forge.program.push_turn(person.share()).await?;
     send(&mut output, receive::receive(forge, (repo, person, None), input, turn).await?).await
 }
 

@@ -25,7 +25,10 @@ impl Options {
         commands: &[Command],
         options: &[String],
     ) -> ApiResult<Self> {
-        let (mut title, mut text, mut base, mut skips_pipelines) = (None, Vec::new(), None, false);
+        let mut title = None;
+        let mut text = Vec::new();
+        let mut base = None;
+        let mut skips_pipelines = false;
         for option in options {
             match option.split_once('=') {
                 Some(("patch", value)) => title = Some(value.to_owned()),
@@ -45,8 +48,9 @@ impl Options {
         }
         let patch = match title {
             Some(title) => {
-                let (repo, text, branch) =
-                    (repo.clone(), text.join("\n\n"), only_branch(commands)?);
+                let repo = repo.clone();
+                let text = text.join("\n\n");
+                let branch = only_branch(commands)?;
                 Some(OpenPatch { repo, title, text, branch, base })
             }
             None if text.is_empty() && base.is_none() => None,

@@ -73,9 +73,10 @@ impl<B: Stream<Item = ApiResult<Bytes>> + Unpin> Reader<B> {
 
     /// The next bytes after the packets; `None` at the end.
     pub(crate) async fn rest(&mut self) -> ApiResult<Option<Bytes>> {
-        match self.buffer.is_empty() {
-            true => self.body.next().await.transpose(),
-            false => Ok(Some(self.buffer.split().freeze())),
+        if self.buffer.is_empty() {
+            self.body.next().await.transpose()
+        } else {
+            Ok(Some(self.buffer.split().freeze()))
         }
     }
 }

@@ -52,7 +52,8 @@ impl Person {
         if self.may(role, repo) {
             return Ok(());
         }
-        let (holder, role) = (self.holder()?, role.name());
+        let holder = self.holder()?;
+        let role = role.name();
         let text = format!("the token of {holder} lacks the capability repo-{role}:{repo}");
         Err(ApiError::new(ErrorCode::Forbidden, text))
     }

@@ -67,22 +67,24 @@ impl RepoRow {
     /// `INVALID_REQUEST` for a Pijul repository.
     pub(crate) fn ensure_git(&self) -> ApiResult<()> {
         let name = &self.repo.name;
-        match self.is_pijul {
-            false => Ok(()),
-            true => Err(invalid(format!(
+        if self.is_pijul {
+            Err(invalid(format!(
                 "{name} is a Pijul repository, and this works only with git repositories. Use pijul with the \
                  address from \"aspen-cli repo pijul-url {name}\""
-            ))),
+            )))
+        } else {
+            Ok(())
         }
     }
 
     fn ensure_pijul(&self) -> ApiResult<()> {
         let name = &self.repo.name;
-        match self.is_pijul {
-            true => Ok(()),
-            false => Err(invalid(format!(
+        if self.is_pijul {
+            Ok(())
+        } else {
+            Err(invalid(format!(
                 "{name} is a git repository. Create another one with \"aspen-cli repo create NAME --pijul\""
-            ))),
+            )))
         }
     }
 }
@@ -135,12 +137,14 @@ impl Channel {
 
     /// Checks a change and adds it. Nothing happens if the channel has it.
     async fn apply(&self, change: &PijulHash, sent: Part, pusher: &Holder) -> ApiResult<()> {
-        let (id, nonce) = (self.repo.content_id, random());
+        let id = self.repo.content_id;
+        let nonce = random();
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let (mut edit, before) = self.begin(nonce).await?;
             self.check_limits(&edit.row, before.is_none()).await?;
             let known = edit.get(&PIJUL_CHANGES, (id, change.clone())).await?;
-            let (channel, before) = (&self.id(), before.as_ref());
+            let channel = &self.id();
+            let before = before.as_ref();
             let check = || async {
                 let cache = Cache::open(&edit, channel, before).await?;
                 cache
@@ -159,7 +163,9 @@ impl Channel {
             }
             edit.set(&PIJUL_CHANNELS, &(id, self.name.clone()), &after);
             edit.row.last_pack += 1;
-            let (channel, change, pusher) = (self.name.clone(), change.clone(), pusher.clone());
+            let channel = self.name.clone();
+            let change = change.clone();
+            let pusher = pusher.clone();
             let key = (id, Hex(edit.row.last_pack));
             edit.set(&PIJUL_LOG, &key, &LogEntry { channel, change, after, pusher });
             edit.row.repo.pushed_ms = Some(self.forge.site.member.wall().0);

@@ -51,10 +51,12 @@ impl Forge {
             _ => {}
         }
         let scratch = Quarantine::new(self, cache).await?;
-        let (git, ids) = (scratch.git.clone(), [onto.to_string(), head.to_string()]);
+        let git = scratch.git.clone();
+        let ids = [onto.to_string(), head.to_string()];
         let words =
             ["merge-tree", "--write-tree", "--name-only", "--no-messages", &ids[0], &ids[1]];
-        let (mut output, mut conflicts) = (git.call(words).run().await?, Vec::new());
+        let mut output = git.call(words).run().await?;
+        let mut conflicts = Vec::new();
         if output.code == Some(1) && !output.stdout.is_empty() {
             let text = String::from_utf8_lossy(&output.stdout);
             let files = text.lines().skip(1).take(MAX_NAMED_CONFLICTS);
@@ -101,8 +103,10 @@ impl Forge {
         let preview = self.preview_patch(&open.git, &patch).await?.ok_or_else(unrelated)?;
         let ends = (Some(preview.onto), preview.result);
         let whole = Diff::read(&preview.git, ends, &[], |call| call).await?;
-        let (diff, warnings) = (whole.patch().to_vec().into(), warnings(&whole));
-        let (Patch { head, base, .. }, conflicts) = (patch, preview.conflicts);
+        let diff = whole.patch().to_vec().into();
+        let warnings = warnings(&whole);
+        let Patch { head, base, .. } = patch;
+        let conflicts = preview.conflicts;
         Ok(PatchDiff { head, base, diff, is_truncated: whole.is_cut, conflicts, warnings })
     }
 }
@@ -111,7 +115,8 @@ impl Forge {
 fn warnings(diff: &Diff) -> Vec<Remark> {
     let warning = |file: &FileDiff<'_>| {
         // A long name must not push the warning out of the remark.
-        let (text, name) = (file.warning()?, visible(file.path));
+        let text = file.warning()?;
+        let name = visible(file.path);
         Some(format!("{} {text}", &name[..name.floor_char_boundary(MAX_REMARK_BYTES / 2)]))
     };
     let mut all: Vec<_> = diff.files().iter().filter_map(warning).collect();

@@ -48,7 +48,8 @@ struct Permits {
 
 impl Permits {
     fn new(count: usize) -> Self {
-        let (free, shares) = (Arc::new(Semaphore::new(count)), Mutex::default());
+        let free = Arc::new(Semaphore::new(count));
+        let shares = Mutex::default();
         Self { free, shares, given: AtomicU64::new(0), refused: AtomicU64::new(0) }
     }
 
@@ -119,7 +120,8 @@ impl Program {
             let rows = |count: fn(&Permits) -> &AtomicU64| {
                 all.map(|(kind, turns)| (kind, count(turns).load(Ordering::Relaxed)))
             };
-            let (begun, refused) = (rows(|turns| &turns.given), rows(|turns| &turns.refused));
+            let begun = rows(|turns| &turns.given);
+            let refused = rows(|turns| &turns.refused);
             families.counters(
                 "aspen_git_started_total",
                 "Git commands, fetches and pushes.",
@@ -169,7 +171,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_person_cannot_take_all_turns() {
-        let (program, mut held) = (Program::default(), Vec::new());
+        let program = Program::default();
+        let mut held = Vec::new();
         while let Ok(turn) = program.fetch_turn("eve").await {
             held.push(turn);
         }

@@ -219,7 +219,8 @@ impl Push {
         options: &Options,
         objects: &mut Objects,
     ) -> ApiResult<Report> {
-        let (nonce, tips) = (random(), self.checked_tips(commands, objects).await?);
+        let nonce = random();
+        let tips = self.checked_tips(commands, objects).await?;
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(&self.forge, &self.repo, nonce).await?;
             if edit.row.repo.content_id != self.id {
@@ -254,8 +255,9 @@ impl Push {
         tips: &[Tip],
         options: &Options,
     ) -> ApiResult<Report> {
-        let (mut report, mut changed, patch) =
-            (Report::default(), Vec::new(), options.patch.as_ref());
+        let mut report = Report::default();
+        let mut changed = Vec::new();
+        let patch = options.patch.as_ref();
         let had_branches = edit.refs.keys().any(|name| name.starts_with("refs/heads/"));
         let mut folded = folded_refs(edit);
         for (command, tip) in commands.iter().zip(tips) {
@@ -311,7 +313,8 @@ impl Push {
         tip: &Tip,
     ) -> Result<Option<RefName>, String> {
         let name: RefName = command.name.parse().map_err(|error: InvalidName| error.to_string())?;
-        let (now, settings) = (edit.refs.get(&command.name).copied(), &edit.row.repo.settings);
+        let now = edit.refs.get(&command.name).copied();
+        let settings = &edit.row.repo.settings;
         if now == command.new {
             return Ok(None);
         }
@@ -397,17 +400,19 @@ impl Push {
         inner: &str,
         object: Option<Oid>,
     ) -> Result<(), &'static str> {
-        let (settings, name) = (&edit.row.repo.settings, format!("refs/tags/{inner}"));
+        let settings = &edit.row.repo.settings;
+        let name = format!("refs/tags/{inner}");
         // `git tag stable v1.0` gives a tag a second ref.
         let is_alias = edit.refs.get(&name).copied() == object;
         let is_harmless = name
             .parse()
             .is_ok_and(|name| !settings.protects(&name) && !settings.is_lookalike(&name, folded));
-        match self.is_admin || !settings.has_protection() || is_alias || is_harmless {
-            true => Ok(()),
-            false => Err(
+        if self.is_admin || !settings.has_protection() || is_alias || is_harmless {
+            Ok(())
+        } else {
+            Err(
                 "git could take the name inside this annotated tag for a protected one; create the tag again",
-            ),
+            )
         }
     }
 
@@ -473,7 +478,8 @@ impl Push {
             ),
             (None, _, _) => return Ok(true),
         };
-        let (number, title) = (summary.number, &summary.title);
+        let number = summary.number;
+        let title = &summary.title;
         report.notes.push(format!("{verb} patch {number}: {title}"));
         report.notes.extend(self.pages.iter().map(|pages| format!("  {pages}/patches/{number}")));
         Ok(!tip.has_pipeline || edit.tell_of_patch(&self.actor, Cause::Patch, &summary))
@@ -482,7 +488,8 @@ impl Push {
 
 /// The refs that the names of new refs are compared with.
 fn folded_refs(edit: &Edit) -> FoldedRefs {
-    let (settings, mut folded) = (&edit.row.repo.settings, FoldedRefs::default());
+    let settings = &edit.row.repo.settings;
+    let mut folded = FoldedRefs::default();
     if !settings.protected_tags.is_empty() {
         let names = edit.refs.keys().filter_map(|name| name.parse().ok());
         names.for_each(|name| folded.add(settings, &name));

@@ -59,7 +59,8 @@ fn blob_error(error: BlobsError) -> ApiError {
 
 impl Quarantine {
     pub(crate) async fn new(forge: &Forge, cache: &Git) -> ApiResult<Self> {
-        let (temporary, objects) = (forge.temporary().await?, cache.folder.join("objects"));
+        let temporary = forge.temporary().await?;
+        let objects = cache.folder.join("objects");
         let folder = on_disk(move || {
             fs::create_dir_all(&temporary)?;
             let folder = TempDir::new_in(temporary)?;

@@ -93,7 +93,8 @@ impl Head {
 fn command(line: &str) -> Option<Command> {
     let mut words = line.splitn(3, ' ');
     let mut oid = || words.next()?.parse().ok().map(|oid| Some(oid).filter(|oid| *oid != NOTHING));
-    let (old, new) = (oid()?, oid()?);
+    let old = oid()?;
+    let new = oid()?;
     Some(Command { old, new, name: words.next()?.to_owned() })
 }
 
@@ -108,7 +109,8 @@ async fn spool(
     let objects = Quarantine::new(forge, &git).await?;
     let path = objects.file(Push::PACK);
     let mut file = tokio::fs::File::create(&path).await.map_err(file_error)?;
-    let (mut bytes, mut checked) = (0, EMPTY_PACK);
+    let mut bytes = 0;
+    let mut checked = EMPTY_PACK;
     while let Some(piece) = reader.rest().await? {
         bytes += piece.len() as u64;
         if bytes > MAX_PUSH_BYTES {
@@ -161,8 +163,10 @@ pub(crate) async fn receive(
     body: impl Stream<Item = ApiResult<Bytes>> + Unpin,
     turn: Permit,
 ) -> ApiResult<impl Stream<Item = ApiResult<Bytes>> + Send + 'static> {
-    let (actor, is_admin) = (person.actor()?, person.may(Role::Admin, &repo));
-    let (team, mut reader) = (person.team().map(str::to_owned), Reader::new(body));
+    let actor = person.actor()?;
+    let is_admin = person.may(Role::Admin, &repo);
+    let team = person.team().map(str::to_owned);
+    let mut reader = Reader::new(body);
     let arrived = timeout(GIT_PACK_TIME, async {
         let head = Head::read(&mut reader).await?;
         // Deletions come without a pack. So does the empty push by which git asks whether it may push.
@@ -177,8 +181,8 @@ pub(crate) async fn receive(
     let late = |_| too_large("the push took more than an hour; push older commits first");
     let (head, spooled) = arrived.await.map_err(late)??;
     let names: Vec<_> = head.commands.iter().map(|command| command.name.clone()).collect();
-    let (wishes, is_atomic) =
-        ((head.has("report-status"), head.has("side-band-64k")), head.has("atomic"));
+    let wishes = (head.has("report-status"), head.has("side-band-64k"));
+    let is_atomic = head.has("atomic");
     let Head { commands, options, .. } = head;
     let decided = net_task::spawn(async move {
         let _turn = turn;
@@ -220,7 +224,8 @@ mod tests {
     /// The head of a request that arrives in pieces of three bytes, and the bytes after it.
     async fn read(request: &[u8]) -> ApiResult<(Head, Vec<u8>)> {
         let pieces = request.chunks(3).map(|piece| Ok(Bytes::copy_from_slice(piece)));
-        let (mut reader, mut rest) = (Reader::new(stream::iter(pieces)), Vec::new());
+        let mut reader = Reader::new(stream::iter(pieces));
+        let mut rest = Vec::new();
         let head = Head::read(&mut reader).await?;
         while let Some(piece) = reader.rest().await? {
             rest.extend(piece);
@@ -229,7 +234,8 @@ mod tests {
     }
 
     fn request() -> Vec<u8> {
-        let (mut request, one) = (Vec::new(), Oid([1; 20]));
+        let mut request = Vec::new();
+        let one = Oid([1; 20]);
         packet::put(&mut request, &format!("shallow {one}"));
         packet::put(&mut request, &format!("{NOTHING} {one} refs/heads/a\0 atomic push-options"));
         packet::put(&mut request, &format!("{one} {NOTHING} refs/tags/b"));
@@ -240,7 +246,8 @@ mod tests {
 
     #[tokio::test]
     async fn commands_options_and_the_pack_are_told_apart() {
-        let ((head, rest), one) = (read(&request()).await.unwrap(), Some(Oid([1; 20])));
+        let (head, rest) = read(&request()).await.unwrap();
+        let one = Some(Oid([1; 20]));
         let command = |old, new, name: &str| Command { old, new, name: name.to_owned() };
         assert_eq!(
             head.commands,

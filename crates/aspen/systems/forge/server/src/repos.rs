@@ -16,9 +16,10 @@ use crate::{ApiResult, Forge, Person, conflict, invalid, random, too_large};
 
 /// Checks a title or a description.
 pub(crate) fn one_line(what: &str, text: &str) -> ApiResult<()> {
-    match text.contains(char::is_control) {
-        true => Err(invalid(format!("the {what} must be one line without control characters"))),
-        false => Ok(()),
+    if text.contains(char::is_control) {
+        Err(invalid(format!("the {what} must be one line without control characters")))
+    } else {
+        Ok(())
     }
 }
 
@@ -97,7 +98,8 @@ impl Forge {
     /// One page of the repositories that a person may read. It may be empty and still have a next page.
     #[net_task::boxed]
     pub async fn repos(&self, person: &Person, list: &ListRepos) -> ApiResult<RepoList> {
-        let (mut repos, mut after) = (Vec::<Repo>::new(), list.after.clone());
+        let mut repos = Vec::<Repo>::new();
+        let mut after = list.after.clone();
         loop {
             let scan = || REPOS.scan().starting_with(&list.prefix).continuing(after.as_ref());
             let page = retry(|| scan().page(&self.site.store)).await?;
@@ -123,11 +125,13 @@ impl Forge {
     ) -> ApiResult<Repo> {
         let mut settings = RepoSettings::default();
         apply(&mut settings, new, is_pijul)?;
-        match is_pijul {
-            true => self.program.pijul().await?,
-            false => self.program.path().await?,
+        if is_pijul {
+            self.program.pijul().await?
+        } else {
+            self.program.path().await?
         };
-        let (_creating, store) = (self.creating.lock().await, &self.site.store);
+        let _creating = self.creating.lock().await;
+        let store = &self.site.store;
         let all = REPOS.scan().keys(store, MAX_REPOS).await?;
         if all.len() >= MAX_REPOS {
             return Err(too_large(format!(

@@ -62,10 +62,11 @@ impl Forge {
     /// One page of a repository's reviews. It may be empty and still have a next page.
     #[net_task::boxed]
     pub async fn reviews(&self, repo: &Repo, list: &ListReviews) -> ApiResult<ReviewList> {
-        let (table, mut next) =
-            (rows::summaries(list.kind), list.before.map(|of| (repo.id, Hex(of))));
+        let table = rows::summaries(list.kind);
+        let mut next = list.before.map(|of| (repo.id, Hex(of)));
         let limit = (list.limit as usize).clamp(1, MAX_FORGE_PAGE);
-        let (mut reviews, mut read) = (Vec::new(), 0);
+        let mut reviews = Vec::new();
+        let mut read = 0;
         loop {
             let scan = || table.scan().under(&repo.id).descending().continuing(next.as_ref());
             let page = retry(|| scan().page(&self.site.store)).await?;
@@ -136,7 +137,8 @@ impl Forge {
         request: &ChangeReview,
         nonce: u64,
     ) -> ApiResult<Summary> {
-        let (actor, credential) = (&person.actor()?, person.token()?.1);
+        let actor = &person.actor()?;
+        let credential = person.token()?.1;
         let editor = Editor { actor, is_admin: person.may(Role::Admin, &request.repo) };
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, &request.repo, nonce).await?;
@@ -161,7 +163,9 @@ impl Forge {
                     .await?;
                 }
                 Step::Amend { title, text, base } => {
-                    let (title, text, base) = (title.as_deref(), text.as_deref(), base.as_ref());
+                    let title = title.as_deref();
+                    let text = text.as_deref();
+                    let base = base.as_ref();
                     if base.is_some() {
                         edit.load_refs().await?;
                     }

@@ -296,7 +296,8 @@ mod tests {
 
     #[test]
     fn rows_keep_their_bytes() {
-        let (name, branch) = ("a/b".parse::<RepoName>().unwrap(), "m".parse::<Branch>().unwrap());
+        let name = "a/b".parse::<RepoName>().unwrap();
+        let branch = "m".parse::<Branch>().unwrap();
         let settings = RepoSettings {
             description: "d".into(),
             default_branch: branch.clone(),

@@ -24,7 +24,8 @@ pub(crate) fn unrelated(number: u64, patch: &Patch) -> String {
 /// What to do if the head of a patch has another pipeline than its merge. Its runs then test by old rules.
 async fn old_pipeline(patch: &Patch, preview: &Preview) -> ApiResult<Option<String>> {
     let names = [patch.head, preview.result].map(|files| format!("{files}:{PIPELINE_FILE}"));
-    let (found, Patch { base, branch, .. }) = (preview.git.objects(&names).await?, patch);
+    let found = preview.git.objects(&names).await?;
+    let Patch { base, branch, .. } = patch;
     Ok((found.first() != found.last()).then(|| {
         format!(
             "{base} requires a successful run, and has changes of {PIPELINE_FILE} that the patch lacks. Merge \
@@ -42,18 +43,18 @@ impl Forge {
         review: &Review,
         preview: Option<&Preview>,
     ) -> ApiResult<Vec<Remark>> {
-        let (patch, number) = (open_patch(review, None)?, review.summary.number);
+        let patch = open_patch(review, None)?;
+        let number = review.summary.number;
         let Some(preview) = preview else { return Ok(vec![unrelated(number, patch).into()]) };
-        let (Patch { base, branch, head, .. }, mut found) = (patch, Vec::new());
+        let Patch { base, branch, head, .. } = patch;
+        let mut found = Vec::new();
         if preview.forks == [*head] {
             found.push(format!("{base} has all commits of patch {number}; close the patch"));
         }
         let need =
             if repo.settings.is_protected(base) { repo.settings.required_approvals } else { 0 };
-        let (have, advice) = (
-            review.summary.independent_approvals(),
-            format!("Merge {base} into {branch}, and push again"),
-        );
+        let have = review.summary.independent_approvals();
+        let advice = format!("Merge {base} into {branch}, and push again");
         if have < usize::from(need) {
             found.push(format!(
                 "patch {number} has {have} of the {need} approvals that {base} requires. Approvals do not count if \
@@ -100,7 +101,8 @@ impl Forge {
         number: u64,
         patch: &Patch,
     ) -> ApiResult<Option<String>> {
-        let (name, all) = (&repo.name, ListRuns::of(repo.name.clone()));
+        let name = &repo.name;
+        let all = ListRuns::of(repo.name.clone());
         let list =
             ListRuns { patch: Some(number), commit: Some(patch.head), limit: Some(1), ..all };
         let newest = self.site.others.ask(&list).await?.runs.pop();
@@ -133,7 +135,8 @@ impl Forge {
         (head, base): (Oid, &Branch),
     ) -> ApiResult<bool> {
         let (review, patch, open) = self.patch_in_cache(name, number).await?;
-        let (settings, summary) = (&open.repo.settings, &review.summary);
+        let settings = &open.repo.settings;
+        let summary = &review.summary;
         if (summary.state, patch.head, &patch.base) != (State::Open, head, base)
             || !settings.is_protected(base)
             || summary.independent_approvals() < usize::from(settings.required_approvals.max(1))

@@ -63,7 +63,8 @@ impl Suspects {
 
     /// The cache whose check is due, or else when the next one is.
     fn take(&self) -> Result<(PathBuf, Reason), Option<Instant>> {
-        let (mut all, now) = (lock(&self.all), Instant::now());
+        let mut all = lock(&self.all);
+        let now = Instant::now();
         all.retain(|_, suspect| suspect.reason.is_some() || suspect.not_before > now);
         let wanted = all.iter_mut().filter(|(_, suspect)| suspect.reason.is_some());
         let (cache, suspect) = wanted.min_by_key(|(_, suspect)| suspect.not_before).ok_or(None)?;
@@ -139,7 +140,8 @@ fn damaged_file(cache: &Path) -> Option<PathBuf> {
 
 fn matches_checksum(mut file: File) -> io::Result<bool> {
     let mut left = file.metadata()?.len().saturating_sub(SHA1_OUTPUT_LEN as u64);
-    let (mut sum, mut buffer) = (Context::new(&SHA1_FOR_LEGACY_USE_ONLY), vec![0; 256 << 10]);
+    let mut sum = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
+    let mut buffer = vec![0; 256 << 10];
     while left > 0 {
         let piece = &mut buffer[..left.min(256 << 10) as usize];
         file.read_exact(piece)?;

@@ -26,14 +26,16 @@ pub(crate) async fn has_new_fork(review: &Review, preview: &Preview) -> ApiResul
 }
 
 async fn diff(preview: &Preview, options: &[&str]) -> ApiResult<Vec<u8>> {
-    let (old, new) = (preview.onto.to_string(), preview.result.to_string());
+    let old = preview.onto.to_string();
+    let new = preview.result.to_string();
     let words = [&["diff-tree", "-r", "--no-renames"], options, &[&old, &new]].concat();
     preview.git.call(words).limit(4 * MAX_DIFF_BYTES).bytes().await
 }
 
 /// How often a diff has each line in each file, without the lines that only say where a change is.
 fn count_lines(diff: &[u8]) -> BTreeMap<(&[u8], &[u8]), usize> {
-    let (mut counts, mut file) = (BTreeMap::new(), &diff[..0]);
+    let mut counts = BTreeMap::new();
+    let mut file = &diff[..0];
     for line in diff.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         if line.starts_with(b"diff ") {
             file = line;
@@ -84,7 +86,8 @@ impl Forge {
             return Ok(true);
         }
         let now = diff(preview, &["-p", "-U0"]).await?;
-        let (now, cache) = (count_lines(&now), Git { quarantine: None, ..preview.git.clone() });
+        let now = count_lines(&now);
+        let cache = Git { quarantine: None, ..preview.git.clone() };
         for onto in later.into_iter().chain([first]).filter(|onto| *onto != preview.onto) {
             let Some(earlier) = self.preview(&cache, onto, head).await? else { return Ok(true) };
             let shown = diff(&earlier, &["-p", "-U0"]).await?;

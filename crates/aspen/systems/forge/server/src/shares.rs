@@ -76,7 +76,8 @@ impl UploadShare {
         let Some(account) = &self.account else { return Ok(()) };
         let piece = net_blobs::on_disk(object_bytes.min(MAX_PIECE_BYTES as u64));
         account.check(piece, Growth::New).map(drop).map_err(|full| {
-            let (ShareFull { team, used_bytes, free_bytes }, node) = (full, self.node.to_string());
+            let ShareFull { team, used_bytes, free_bytes } = full;
+            let node = self.node.to_string();
             too_large(BlobError::ShareFull { team, node, used_bytes, free_bytes }.to_string())
         })
     }

@@ -32,7 +32,8 @@ pub(crate) fn checked_title(title: &str) -> ApiResult<String> {
 /// The patch of a review, which must be open and have the commit that a person has looked at.
 pub(crate) fn open_patch<'s>(review: &'s Review, commit: Option<&str>) -> ApiResult<&'s Patch> {
     let summary = &review.summary;
-    let (number, patch) = (summary.number, summary.patch.as_ref());
+    let number = summary.number;
+    let patch = summary.patch.as_ref();
     let patch = patch.ok_or_else(|| invalid("an issue has no commits and no base"))?;
     if summary.state != State::Open {
         return Err(conflict(format!("patch {number} is {}", summary.state.name())));
@@ -99,7 +100,8 @@ impl Edit {
         }
         let keys: Vec<_> =
             branches.iter().map(|branch| (self.row.repo.id, branch.clone())).collect();
-        let (store, at) = (&self.forge.site.store, Some(self.revision()));
+        let store = &self.forge.site.store;
+        let at = Some(self.revision());
         let found = rows::values(store, (&OPEN_PATCHES, &keys), at).await?;
         Ok(found.into_iter().map(|row| Some(row?.number)).collect())
     }
@@ -115,7 +117,8 @@ impl Edit {
 
     /// Signs a change, and writes it with the summary of its review.
     pub(crate) fn set_change(&mut self, change: Change, summary: &Summary) {
-        let (id, number) = (self.row.repo.id, Hex(summary.number));
+        let id = self.row.repo.id;
+        let number = Hex(summary.number);
         let key = (id, number, change.id().to_string());
         self.set(&CHANGES, &key, &change.sign(&*self.forge.site.sign));
         self.set(rows::summaries(summary.kind()), &(id, number), summary);
@@ -123,8 +126,9 @@ impl Edit {
 
     /// Stores a change with the state after it. `was_open` is the state before it.
     fn store(&mut self, change: Change, summary: &Summary, was_open: bool) {
-        let (id, number, is_open) =
-            (self.row.repo.id, summary.number, summary.state == State::Open);
+        let id = self.row.repo.id;
+        let number = summary.number;
+        let is_open = summary.state == State::Open;
         let is_retargeted = matches!(change.action, Action::Retarget { .. });
         self.notices.push(notice(&change, summary));
         self.set_change(change, summary);
@@ -187,8 +191,9 @@ impl Edit {
             )));
         }
         let onto = self.branch(&base)?;
-        let (title, text, branch) =
-            (checked_title(&new.title)?, new.text.clone(), new.branch.clone());
+        let title = checked_title(&new.title)?;
+        let text = new.text.clone();
+        let branch = new.branch.clone();
         let summary = self.open_review(
             actor,
             Action::OpenPatch {
@@ -223,8 +228,8 @@ impl Edit {
         let (count, bytes) = loaded.size;
         if count >= MAX_REVIEW_CHANGES * percent / 100 || bytes >= MAX_REVIEW_BYTES * percent / 100
         {
-            let (kind, number) =
-                (loaded.review.summary.kind().name(), loaded.review.summary.number);
+            let kind = loaded.review.summary.kind().name();
+            let number = loaded.review.summary.number;
             return Err(too_large(format!(
                 "{kind} {number} is too long; close it, and open a new one"
             )));

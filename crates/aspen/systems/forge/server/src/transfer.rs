@@ -46,7 +46,9 @@ async fn pass(
     oid: Option<&str>,
     pieces: mpsc::Sender<Bytes>,
 ) -> ApiResult<()> {
-    let (mut body, mut hash, mut bytes) = (body.into_data_stream(), Context::new(&SHA256), 0);
+    let mut body = body.into_data_stream();
+    let mut hash = Context::new(&SHA256);
+    let mut bytes = 0;
     while let Some(piece) = body.next().await {
         let piece = piece.map_err(|_| invalid("the connection broke during the upload"))?;
         bytes = checked_size(bytes + piece.len() as u64)?;

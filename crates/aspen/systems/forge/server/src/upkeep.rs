@@ -49,7 +49,8 @@ pub(crate) struct MaintenanceQueue {
 
 impl MaintenanceQueue {
     fn add(&self, chore: MaintenanceTask, name: &RepoName) {
-        let (mut queue, chore) = (lock(&self.queue), (chore, name.clone()));
+        let mut queue = lock(&self.queue);
+        let chore = (chore, name.clone());
         if queue.len() < MAX_REPOS && !queue.contains(&chore) {
             queue.push_back(chore);
             self.added.notify_one();
@@ -134,7 +135,8 @@ async fn repack(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<()> {
 /// The newest packs that are worth combining. A pack that is larger than all later ones together stays, so each
 /// byte is rewritten only a few times.
 fn to_combine(packs: &[(u64, PackRow)]) -> &[(u64, PackRow)] {
-    let (mut start, mut later) = (packs.len(), 0);
+    let mut start = packs.len();
+    let mut later = 0;
     for (index, (_, pack)) in packs.iter().enumerate().rev().take(MAX_REFS_PER_TRANSACTION) {
         if later + pack.bytes > MAX_COMBINED_BYTES {
             break;
@@ -165,7 +167,9 @@ fn object_ids(indexes: &[PathBuf]) -> io::Result<BTreeSet<Vec<u8>>> {
 /// the old packs needs nothing, and any other cache fetches the combined pack.
 pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<()> {
     let edit = Edit::begin(forge, name, random()).await?;
-    let (git, id, store) = (edit.sync().await?, edit.row.repo.content_id, &forge.site.store);
+    let git = edit.sync().await?;
+    let id = edit.row.repo.content_id;
+    let store = &forge.site.store;
     let all = rows::packs_after(store, (id, 0), Some(edit.revision())).await?;
     drop(edit);
     let old = to_combine(&all);
@@ -212,9 +216,10 @@ async fn join(
     let hash = call.for_packs().run().await?.oid()?;
     let index = scratch.file(&format!("joined-{hash}.idx"));
     let pack = index.with_extension("pack");
-    match on_disk(move || Ok(object_ids(&indexes)? == object_ids(&[index])?)).await? {
-        true => forge.store_pack(&pack, Some(&crate::shares::team_of(repo))).await,
-        false => Err(unavailable("git has built a pack with other objects than it was given")),
+    if on_disk(move || Ok(object_ids(&indexes)? == object_ids(&[index])?)).await? {
+        forge.store_pack(&pack, Some(&crate::shares::team_of(repo))).await
+    } else {
+        Err(unavailable("git has built a pack with other objects than it was given"))
     }
 }
 

@@ -58,7 +58,8 @@ pub(crate) fn comment_form(links: &Links, review: &Summary) -> Markup {
 }
 
 pub(crate) fn state_button(links: &Links, review: &Summary) -> Markup {
-    let (page, seen) = (page_of(links, review), review.patch.as_ref().map(version));
+    let page = page_of(links, review);
+    let seen = review.patch.as_ref().map(version);
     let fields = Vec::from_iter(seen.iter().map(|seen| ("seen", seen.as_bytes())));
     match review.state {
         State::Open => button(&format!("{page}/close"), &fields, "Close"),
@@ -137,7 +138,8 @@ struct Action {
 
 impl Action {
     async fn new_issue(self) -> PageResult {
-        let (title, text) = (self.form.text("title")?, self.form.lines("text")?);
+        let title = self.form.text("title")?;
+        let text = self.form.lines("text")?;
         let issue = self.visit.ask(OpenIssue { repo: self.repo, title, text }).await?;
         done(&page_of(&self.links, &issue), "The issue is open.")
     }
@@ -149,7 +151,8 @@ impl Action {
             .ask(GetReview { repo: self.repo.clone(), kind: ReviewKind::Patch, number })
             .await?
             .summary;
-        let (commit, base) = (self.form.text("commit")?, self.form.text("base")?);
+        let commit = self.form.text("commit")?;
+        let base = self.form.text("base")?;
         match review
             .patch
             .clone()
@@ -164,7 +167,8 @@ impl Action {
     }
 
     async fn review(self, kind: ReviewKind, number: u64, verb: &str) -> PageResult {
-        let (form, seen) = (&self.form, self.form.optional("seen")?);
+        let form = &self.form;
+        let seen = self.form.optional("seen")?;
         let (step, note) = match verb {
             "close" => (Step::Close {}, "Closed."),
             "reopen" => (Step::Reopen {}, "Reopened."),
@@ -192,7 +196,8 @@ impl Action {
 
     async fn merge(&self, number: u64) -> Result<Step, aspen_console_ui::Stop> {
         let (review, patch) = self.shown_patch(number).await?;
-        let (commit, branch) = (patch.head.to_string(), visible(patch.branch.as_str()));
+        let commit = patch.head.to_string();
+        let branch = visible(patch.branch.as_str());
         let question = Page::new(format!("Merge #{number} into {}?", patch.base.as_str()))
             .under(&review.title, page_of(&self.links, &review))
             .command([

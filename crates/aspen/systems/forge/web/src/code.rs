@@ -139,7 +139,8 @@ impl Highlighter {
             self.bytes_left -= text.len();
             spans = language.spans(text);
         }
-        let (mut lines, mut done) = (Lines::default(), 0);
+        let mut lines = Lines::default();
+        let mut done = 0;
         for (range, class) in spans {
             // A range may overlap the one before, or split a character.
             if let (Some(gap), Some(span)) = (text.get(done..range.start), text.get(range.clone()))
@@ -273,7 +274,8 @@ mod tests {
 
     #[test]
     fn code_beyond_the_budget_has_no_colours() {
-        let (mut page, text) = (Highlighter::default(), "1\n".repeat(MAX_HIGHLIGHTED_BYTES / 3));
+        let mut page = Highlighter::default();
+        let text = "1\n".repeat(MAX_HIGHLIGHTED_BYTES / 3);
         assert_ne!(page.lines(&text, Language::named("json"))[0].0, "1");
         assert_eq!(page.lines(&text, Language::named("json"))[0].0, "1");
     }

@@ -20,7 +20,8 @@ pub(crate) enum Tab {
 impl Visit {
     /// A whole page of the repository.
     pub(crate) fn frame(&self, tab: Tab, title: &str, main: Markup) -> Page {
-        let (repo, links) = (&self.repo, &self.links);
+        let repo = &self.repo;
+        let links = &self.links;
         let (team, name) = repo.name.as_str().split_once('/').unwrap_or_default();
         let tabs = [
             (

@@ -50,7 +50,8 @@ enum Target {
 impl<'a> Markdown<'a> {
     pub(crate) fn new(links: &'a Links, revision: &'a str, folder: &'a [u8], style: Style) -> Self {
         let (highlighter, anchors) = Default::default();
-        let (bytes_left, html_left) = (MAX_MARKDOWN_BYTES, MAX_MARKDOWN_HTML_BYTES);
+        let bytes_left = MAX_MARKDOWN_BYTES;
+        let html_left = MAX_MARKDOWN_HTML_BYTES;
         Self {
             links,
             revision,
@@ -290,7 +291,8 @@ mod tests {
 
     #[test]
     fn a_text_that_grows_too_much_is_shown_as_written() {
-        let (links, folder) = (Links::of(&"t/r".parse().unwrap()), "a".repeat(4_000));
+        let links = Links::of(&"t/r".parse().unwrap());
+        let folder = "a".repeat(4_000);
         let mut page = Markdown::new(&links, "main", folder.as_bytes(), Style::Document);
         assert!(page.render(&"[a](b)".repeat(2_000)).0.starts_with("<pre class=\"plain\">[a](b)"));
         assert!(render(Style::Comment, &"<b>".repeat(200_000)).contains("plain\">&lt;b&gt;"));

@@ -177,7 +177,8 @@ pub(crate) fn entries(listing: &[u8]) -> Vec<Entry> {
             "120000" => Kind::Symlink,
             _ => Kind::File,
         };
-        let (id, bytes) = (words.nth(1)?.parse().ok()?, words.next()?.parse().unwrap_or(0));
+        let id = words.nth(1)?.parse().ok()?;
+        let bytes = words.next()?.parse().unwrap_or(0);
         Some(Entry { kind, id, bytes, name: name[1..].to_vec() })
     };
     fields(listing, 0).filter_map(entry).collect()
@@ -237,7 +238,8 @@ impl Log<'_> {
 
 /// The commits, and whether there are more.
 pub(crate) async fn log(git: &Git, log: Log<'_>) -> ApiResult<(Vec<Commit>, bool)> {
-    let (skip, count) = (format!("--skip={}", log.skip), format!("--max-count={}", log.count + 1));
+    let skip = format!("--skip={}", log.skip);
+    let count = format!("--max-count={}", log.count + 1);
     let range = log.without.map_or(log.from.to_string(), |old| format!("{old}..{}", log.from));
     let call =
         call(git, &["log", "-z", "--no-mailmap", SUMMARY, &skip, &count, &range], &[log.path]);

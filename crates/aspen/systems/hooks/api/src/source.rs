@@ -177,9 +177,10 @@ impl Source {
         let is_plain =
             |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-' | b'/');
         let is_whole = names.start.split_once('/').is_some_and(|(_, name)| !name.is_empty());
-        match names.start.bytes().all(is_plain) && (names.is_prefix || is_whole) {
-            true => Ok(Self::Repos(names)),
-            false => Err(InvalidHook("write repo:TEAM/NAME, repo:TEAM/* or repo:*".into())),
+        if names.start.bytes().all(is_plain) && (names.is_prefix || is_whole) {
+            Ok(Self::Repos(names))
+        } else {
+            Err(InvalidHook("write repo:TEAM/NAME, repo:TEAM/* or repo:*".into()))
         }
     }
 

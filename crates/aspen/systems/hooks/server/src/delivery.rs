@@ -59,7 +59,9 @@ pub(crate) async fn run(
         lease: LEASE,
         sandbox: None,
     };
-    let (mut calls, mut backoff, begun) = (JoinSet::new(), BACKOFF, Instant::now());
+    let mut calls = JoinSet::new();
+    let mut backoff = BACKOFF;
+    let begun = Instant::now();
     let quick = Arc::new(Semaphore::new(MAX_QUICK_HOOK_CALLS));
     loop {
         let worker = Worker::start(hooks.site.clone(), options.clone());
@@ -97,7 +99,8 @@ pub(crate) async fn run(
 
 /// Runs a call once it has a turn. A slow call gives its turn away, so that it holds up no other key.
 async fn in_turn<T>(turns: &Semaphore, call: impl Future<Output = T>) -> T {
-    let (turn, mut call) = (turns.acquire().await, pin!(call));
+    let turn = turns.acquire().await;
+    let mut call = pin!(call);
     if let Ok(done) = tokio::time::timeout(SLOW_HOOK_CALL_TIME, &mut call).await {
         return done;
     }

@@ -75,7 +75,8 @@ impl Stored {
 
     /// The job that carries an event to the hook's target.
     pub(crate) fn job(&self, event: Event) -> NewJob {
-        let (name, job_type) = (&self.hook.name, self.hook.job_type());
+        let name = &self.hook.name;
+        let job_type = self.hook.job_type();
         let id = self.id_prefix() + &event.position;
         let body = json!({
             "id": id,
@@ -90,9 +91,10 @@ impl Stored {
             "data": event.data,
         });
         // A script reads the event from its standard input. No shell ever expands it.
-        let data = match runs_commands(job_type.as_str()) {
-            true => ShellJob { input: format!("{body}\n"), ..ShellJob::default() }.to_data(),
-            false => body.to_string().into_bytes(),
+        let data = if runs_commands(job_type.as_str()) {
+            ShellJob { input: format!("{body}\n"), ..ShellJob::default() }.to_data()
+        } else {
+            body.to_string().into_bytes()
         };
         let mut job = NewJob::new(job_type, data);
         (job.file, job.idempotency_key) = (self.script.clone(), Some(id));
@@ -111,8 +113,9 @@ impl Stored {
 
 /// A subject as a short text.
 fn shown(subject: &[u8]) -> String {
-    match subject.len() <= LONG_SUBJECT && subject.iter().all(u8::is_ascii_graphic) {
-        true => String::from_utf8_lossy(subject).into_owned(),
-        false => format!("hash {}", &blake3::hash(subject).to_hex()[..32]),
+    if subject.len() <= LONG_SUBJECT && subject.iter().all(u8::is_ascii_graphic) {
+        String::from_utf8_lossy(subject).into_owned()
+    } else {
+        format!("hash {}", &blake3::hash(subject).to_hex()[..32])
     }
 }

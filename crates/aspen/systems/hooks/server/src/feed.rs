@@ -84,8 +84,11 @@ impl Feed {
         let is_last = |event: &Event| Some(&event.position) == self.cursor.submitted.as_ref();
         events.drain(..events.iter().position(is_last).map_or(0, |last| last + 1));
         events.retain(|event| self.stored.hook.wants(event.kind));
-        let (mut rest, mut most, mut was_refused) = (&events[..], MAX_JOBS_PER_REQUEST, false);
-        let (mut backoff, mut since) = (BACKOFF, Instant::now());
+        let mut rest = &events[..];
+        let mut most = MAX_JOBS_PER_REQUEST;
+        let mut was_refused = false;
+        let mut backoff = BACKOFF;
+        let mut since = Instant::now();
         while !rest.is_empty() {
             let jobs = self.batch(rest, most);
             let (batch, later) = rest.split_at(jobs.len());
@@ -192,7 +195,8 @@ impl Feed {
     }
 
     async fn store(&mut self) -> ApiResult<()> {
-        let (txn, name) = (self.site.transactor().begin(), &self.stored.hook.name);
+        let txn = self.site.transactor().begin();
+        let name = &self.stored.hook.name;
         txn.allow_on_full_disk();
         txn.expect(&CURSORS, name, self.revision);
         txn.set(&CURSORS, name, &self.cursor);

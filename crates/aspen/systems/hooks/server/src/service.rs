@@ -41,7 +41,8 @@ pub(crate) struct HookService {
 fn check(hook: &Hook, script: &[u8]) -> ApiResult<()> {
     let known = hook.source.events();
     if let Some(event) = hook.events.iter().find(|event| !known.contains(event)) {
-        let (source, event) = (&hook.source, event.name());
+        let source = &hook.source;
+        let event = event.name();
         let known = if known.is_empty() { "none".to_owned() } else { EventType::names(known) };
         return Err(invalid(format!("the source {source} has no event {event}; it has {known}")));
     }
@@ -61,16 +62,13 @@ fn check(hook: &Hook, script: &[u8]) -> ApiResult<()> {
 /// Checks that a hook may take the place of another one.
 fn check_replacement(old: &Hook, new: &AddHook) -> ApiResult<()> {
     let is_job = |hook: &Hook| matches!(hook.target, Target::Job { .. });
-    let text = match new.should_replace {
-        false => format!("a different hook is called {}; replace it with --force", old.name),
+    let text = if !new.should_replace {
+        format!("a different hook is called {}; replace it with --force", old.name)
+    } else if is_job(&new.hook) && !is_job(old) {
         // No worker would take its pending deliveries.
-        true if is_job(&new.hook) && !is_job(old) => {
-            format!(
-                "the hook {} calls a URL or a plugin; remove it before you give it a job",
-                old.name
-            )
-        }
-        true => return Ok(()),
+        format!("the hook {} calls a URL or a plugin; remove it before you give it a job", old.name)
+    } else {
+        return Ok(());
     };
     Err(ApiError::new(ErrorCode::Conflict, text))
 }
@@ -123,7 +121,8 @@ impl HookService {
     }
 
     async fn put(&self, txn: Txn, add: AddHook) -> ApiResult<Stored> {
-        let (site, name) = (&self.hooks.site, &add.hook.name.clone());
+        let site = &self.hooks.site;
+        let name = &add.hook.name.clone();
         let old = txn.get(&HOOKS, name).await?;
         let is_new_source = old.as_ref().is_none_or(|old| old.hook.source != add.hook.source);
         let stored = match old {
@@ -157,7 +156,8 @@ impl HookService {
         if REMOVED.get(&site.store, &hook.name).await?.is_some() {
             supervisor::clear_leftovers(site, &hook.name).await?;
         }
-        let (id, salt) = (u64::from_be_bytes(random()), random::<32>().to_vec().into());
+        let id = u64::from_be_bytes(random());
+        let salt = random::<32>().to_vec().into();
         let created_ms = site.member.wall().0;
         Ok(Stored { hook, script, id, salt, created_ms, is_paused: false, headers, retired: None })
     }
@@ -194,7 +194,9 @@ impl HookService {
         caller: Caller,
         ask: RotateHookSecret,
     ) -> ApiResult<HookAdded> {
-        let (site, name, overlap_ms) = (&self.hooks.site, &ask.name, ask.overlap_ms);
+        let site = &self.hooks.site;
+        let name = &ask.name;
+        let overlap_ms = ask.overlap_ms;
         let rotate = |txn: Txn| async move {
             let mut stored = txn.get(&HOOKS, name).await?.ok_or_else(|| rows::no_hook(name))?;
             if !matches!(stored.hook.target, Target::Webhook { .. }) {
@@ -271,7 +273,8 @@ impl HookService {
         let site = &self.hooks.site;
         let stored = rows::find(&site.store, &get.name).await?;
         let secret = if get.should_include_secret { self.secret(&stored).await? } else { None };
-        let (script, urls) = (stored.script.clone(), urls::list(site, &get.name).await?);
+        let script = stored.script.clone();
+        let urls = urls::list(site, &get.name).await?;
         let header_names =
             Vec::from_iter(stored.headers.iter().map(|header| &*header.name)).join(",");
         let status = self.status(stored, &site.others.ask(&GetJobStats {}).await?).await?;
@@ -300,7 +303,8 @@ impl HookService {
         let unique =
             caller.request_id.map_or_else(|| random::<16>().to_vec(), |id| id.to_bytes().to_vec());
         let position = format!("t{}", HEXLOWER.encode(&blake3::hash(&unique).as_bytes()[..16]));
-        let (origin, time_ms) = (Origin::Trigger, site.member.wall().0);
+        let origin = Origin::Trigger;
+        let time_ms = site.member.wall().0;
         let event = Event { kind, origin, position, subject: None, time_ms, data };
         let submits: Vec<_> = recipients
             .iter()

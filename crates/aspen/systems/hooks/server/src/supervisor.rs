@@ -96,8 +96,9 @@ async fn supervise<V: 'static, T>(
     table: Table<HookName, V>,
     start: impl Fn(Row<HookName, V>) -> T,
 ) {
-    let (mut watch, mut running, mut unconfirmed) =
-        (table.watch(&site.store), BTreeMap::new(), BTreeMap::new());
+    let mut watch = table.watch(&site.store);
+    let mut running = BTreeMap::new();
+    let mut unconfirmed = BTreeMap::new();
     loop {
         match watch.next().await {
             Update::Reset => unconfirmed.append(&mut running),
@@ -116,9 +117,11 @@ async fn supervise<V: 'static, T>(
 }
 
 fn start(hooks: &Arc<Hooks>, stored: Stored) -> Running {
-    let (mut tasks, (stop_worker, stop)) = (JoinSet::new(), oneshot::channel());
+    let mut tasks = JoinSet::new();
+    let (stop_worker, stop) = oneshot::channel();
     let name = stored.hook.name.clone();
-    let (stored, health) = (Arc::new(stored), Arc::new(Health::new(name.clone())));
+    let stored = Arc::new(stored);
+    let health = Arc::new(Health::new(name.clone()));
     lock(&hooks.health).insert(name.clone(), health.clone());
     if !stored.is_paused && !matches!(stored.hook.target, Target::Job { .. }) {
         net_task::spawn(delivery::run(hooks.clone(), stored.clone(), health.clone(), stop));
@@ -157,7 +160,8 @@ async fn clean_up(site: &Site, name: &HookName, revision: Revision) -> ApiResult
 /// Deletes the URLs of a removed hook, and ends the limits that `job limit` has set for its deliveries.
 pub(crate) async fn clear_leftovers(site: &Site, name: &HookName) -> ApiResult<()> {
     URLS.scan().under(name).clear(&site.store).await?;
-    let (keep, none) = (SetJobRules::of(name.job_type()), Some(Limit::default()));
+    let keep = SetJobRules::of(name.job_type());
+    let none = Some(Limit::default());
     let clear = SetJobRules { is_paused: Some(false), all: none, per_key: none, ..keep };
     site.others.ask(&clear).await.map(drop)
 }
@@ -165,7 +169,8 @@ pub(crate) async fn clear_leftovers(site: &Site, name: &HookName) -> ApiResult<(
 /// Cancels the deliveries with these statuses, or removes them if they are finished.
 async fn end_deliveries(site: &Site, name: &HookName, statuses: &[JobStatus]) -> ApiResult<()> {
     for status in statuses {
-        let (status, job_type) = (Some(*status), Some(name.job_type()));
+        let status = Some(*status);
+        let job_type = Some(name.job_type());
         let mut next = Some(ListJobs { status, job_type, ..ListJobs::default() });
         while let Some(list) = next {
             let page = site.others.ask(&list).await?;
@@ -175,10 +180,12 @@ async fn end_deliveries(site: &Site, name: &HookName, statuses: &[JobStatus]) ->
             let is_old =
                 |job: &_| heir.as_ref().is_none_or(|heir| heir.value.event_id(job).is_none());
             let ends = page.jobs.into_iter().filter(is_old).map(async |job| {
-                let (id, reason) = (job.id, Some(delivery::REMOVED.to_owned()));
-                let ended = match job.status.is_final() {
-                    true => site.others.ask(&RemoveJob { id }).await.map(drop),
-                    false => site.others.ask(&CancelJob { id, reason }).await.map(drop),
+                let id = job.id;
+                let reason = Some(delivery::REMOVED.to_owned());
+                let ended = if job.status.is_final() {
+                    site.others.ask(&RemoveJob { id }).await.map(drop)
+                } else {
+                    site.others.ask(&CancelJob { id, reason }).await.map(drop)
                 };
                 match ended {
                     Err(error)

@@ -62,13 +62,11 @@ impl Node {
         let store = aspen_kv::Store(memory.clone());
         let site = aspen_part::testing::site(store, tempfile::tempdir().unwrap()).await.unwrap();
         let jobs = aspen_jobs::part(&site, jobs, aspen_worker::store_blob).unwrap();
-        let (webhooks, retry_time) = (
-            Webhooks::new(
-                vec![Allowed::Loopback],
-                Arc::new(tokio_rustls::rustls::time_provider::DefaultTimeProvider),
-            ),
-            Duration::MAX,
+        let webhooks = Webhooks::new(
+            vec![Allowed::Loopback],
+            Arc::new(tokio_rustls::rustls::time_provider::DefaultTimeProvider),
         );
+        let retry_time = Duration::MAX;
         let hooks = Arc::new(Hooks { site, webhooks, retry_time, health: Mutex::default() });
         let registry = Registry::new(Arc::new(OpenGuard)).with(HookService::new(hooks.clone()));
         let registry = jobs.services.into_iter().try_fold(registry.unwrap(), Registry::with_shared);
@@ -259,7 +257,8 @@ async fn a_hook_has_room_in_a_full_cluster_and_waits_alone_at_its_share() {
         submit(format!("type{number}"), None).await.unwrap();
     }
     assert!(submit("more".to_owned(), None).await.is_err());
-    let (stuck, mut own) = (Team::Hook { name: "stuck".to_owned() }, Vec::new());
+    let stuck = Team::Hook { name: "stuck".to_owned() };
+    let mut own = Vec::new();
     while let Ok(id) = submit(format!("own{}", own.len()), Some(stuck.clone())).await {
         own.push(id);
     }

@@ -133,7 +133,8 @@ impl Page {
     /// Checks a URL, and the rate of its hook.
     async fn admit(&self, name: &HookName, secret: &str) -> ApiResult<()> {
         let (hash, id) = digest(secret);
-        let (store, key) = (&self.site.store, &(name.clone(), id));
+        let store = &self.site.store;
+        let key = &(name.clone(), id);
         let is_valid = |consistency| async move {
             let url = URLS.get_with(store, key, consistency).await?.map(|row| row.value);
             let now_ms = self.site.member.latest_wall().0;
@@ -153,7 +154,8 @@ impl Page {
     }
 
     async fn trigger(&self, name: &str, secret: &str, body: &[u8]) -> ApiResult<Response> {
-        let (site, name) = (&self.site, name.parse().map_err(|_| unknown())?);
+        let site = &self.site;
+        let name = name.parse().map_err(|_| unknown())?;
         self.admit(&name, secret).await?;
         // The URLs of a removed hook are deleted some seconds later.
         let stored = HOOKS.get(&site.store, &name).await?.ok_or_else(unknown)?.value;
@@ -161,10 +163,10 @@ impl Page {
         if backlog(&stats, &stored.hook.job_type()) >= MAX_HOOK_URL_BACKLOG {
             return Err(too_many("the hook has too many unfinished jobs"));
         }
-        let data = match body.is_empty() {
-            true => json!({}),
-            false => serde_json::from_slice(body)
-                .unwrap_or_else(|_| json!({ "body": text_or_base64(body) })),
+        let data = if body.is_empty() {
+            json!({})
+        } else {
+            serde_json::from_slice(body).unwrap_or_else(|_| json!({ "body": text_or_base64(body) }))
         };
         let job = stored.job(Event {
             kind: EventType::Triggered,
@@ -187,7 +189,8 @@ mod tests {
 
     #[test]
     fn a_hook_gets_a_burst_and_then_one_request_each_second_whatever_strangers_do() {
-        let (mut rates, start) = (Rates::default(), Instant::now());
+        let mut rates = Rates::default();
+        let start = Instant::now();
         let mut admitted = |hook: &str, seconds| {
             let now = start + Duration::from_secs(seconds);
             (0..100).filter(|_| rates.take(hook.parse().ok(), now)).count()

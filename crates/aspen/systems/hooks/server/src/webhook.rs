@@ -207,7 +207,8 @@ pub(crate) fn check_headers(target: &Target, headers: &[Header]) -> ApiResult<()
         return Err(invalid("only a hook with a URL has headers"));
     }
     for Header { name, value } in headers {
-        let (name, value) = (name.to_ascii_lowercase(), value.expose());
+        let name = name.to_ascii_lowercase();
+        let value = value.expose();
         if name.is_empty()
             || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         {
@@ -291,7 +292,8 @@ async fn exchange(
 ) -> io::Result<Head> {
     stream.write_all(request).await?;
     stream.flush().await?;
-    let (mut stream, mut response) = (stream.take(MAX_WEBHOOK_RESPONSE_BYTES as u64), Vec::new());
+    let mut stream = stream.take(MAX_WEBHOOK_RESPONSE_BYTES as u64);
+    let mut response = Vec::new();
     while stream.read_buf(&mut response).await? > 0 {
         if let Some(head) = head(&response)? {
             return Ok(head);

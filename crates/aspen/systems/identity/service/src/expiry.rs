@@ -71,7 +71,9 @@ mod tests {
     const DAY_MS: u64 = 24 * HOUR_MS;
 
     fn token(holder: &str, issued_ms: u64, expires_ms: u64) -> ListedToken {
-        let (id, holder, issued_by) = (expires_ms.to_string(), holder.to_owned(), String::new());
+        let id = expires_ms.to_string();
+        let holder = holder.to_owned();
+        let issued_by = String::new();
         ListedToken {
             id,
             lineage: Lineage::default(),

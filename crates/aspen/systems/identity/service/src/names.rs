@@ -79,7 +79,8 @@ impl Identities {
         let of_request = |id: aspen_api::RequestId| {
             u128::from_le_bytes(id.client.0) as u64 ^ id.counter.rotate_left(32)
         };
-        let (id, request) = (new_id(), caller.request_id.map_or(0, of_request));
+        let id = new_id();
+        let request = caller.request_id.map_or(0, of_request);
         let created_ms = self.site.member.wall().0;
         Principal { name, id, is_person: true, role: None, capabilities, created_ms, request }
     }
@@ -155,7 +156,8 @@ impl Identities {
         if name.is_empty() {
             return Err(invalid("the name is empty"));
         }
-        let (_adding, Site { store, tables, .. }) = (self.adding.lock().await, &self.site);
+        let _adding = self.adding.lock().await;
+        let Site { store, tables, .. } = &self.site;
         let owner = self.named(&name).await?;
         if self.token_of(&caller).await?.is_some_and(|own| has(&own.sponsors, &owner).is_some()) {
             let text = format!("{name} is your own name. Ask another administrator to remove it");
@@ -195,9 +197,11 @@ mod tests {
 
     #[test]
     fn a_credential_keeps_the_keys_of_its_creator_and_only_its_own_name() {
-        let (key, creator) = (EntityId([1; 32]), new_id());
+        let key = EntityId([1; 32]);
+        let creator = new_id();
         let at = |key, since_ms| Sponsor { key, since_ms };
-        let (name, capabilities) = (String::new(), Vec::new());
+        let name = String::new();
+        let capabilities = Vec::new();
         let owner = Principal {
             name,
             id: new_id(),

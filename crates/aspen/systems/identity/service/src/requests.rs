@@ -223,7 +223,8 @@ mod tests {
 
     #[test]
     fn requests_and_rows_are_pinned() {
-        let (name, capabilities) = (|| "a".to_owned(), || vec![Capability::ClusterAdmin {}]);
+        let name = || "a".to_owned();
+        let capabilities = || vec![Capability::ClusterAdmin {}];
         let role = Some(UserRole::Viewer);
         let add = AddName {
             name: name(),
@@ -234,7 +235,8 @@ mod tests {
         };
         assert_eq!(add.to_bytes(), &b"\x01a\x01\x01\x03\x01\x06\x09"[..]);
         assert_eq!(RemoveName { name: name(), is_dry_run: true }.to_bytes(), &b"\x01a\x01"[..]);
-        let (id, lineage) = (EntityId([7; 32]), Lineage::default());
+        let id = EntityId([7; 32]);
+        let lineage = Lineage::default();
         let row = Principal {
             name: name(),
             id,

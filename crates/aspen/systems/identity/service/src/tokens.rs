@@ -42,7 +42,9 @@ fn check(capabilities: &[Capability], ttl_seconds: u64) -> Result<(), ApiError> 
 impl Identities {
     /// The listed tokens that may still be valid. Deletes some of the others.
     async fn listed(&self, should_delete: bool) -> Result<Vec<(TokenId, ListedToken)>, ApiError> {
-        let (mut valid, mut expired, now) = (Vec::new(), Vec::new(), self.site.member.wall().0);
+        let mut valid = Vec::new();
+        let mut expired = Vec::new();
+        let now = self.site.member.wall().0;
         for row in TOKENS.scan().all(&self.site.store).await?.complete()? {
             let token = row.value;
             match token_id(&row.key) {
@@ -152,7 +154,8 @@ impl Identities {
         ttl_seconds: u64,
         sponsors: &Lineage,
     ) -> Result<Token, ApiError> {
-        let (issuer, now) = (self.site.mesh.entity_id(), self.site.member.wall().0 / 1_000);
+        let issuer = self.site.mesh.entity_id();
+        let now = self.site.member.wall().0 / 1_000;
         let claims = Claims::root(
             issuer,
             Audience::Bearer {},

@@ -98,7 +98,8 @@ fn unpack(
     let mut bytes = 0_u64;
     for entry in archive.entries()? {
         let mut entry = entry?;
-        let (name, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
+        let name = entry.path()?.into_owned();
+        let kind = entry.header().entry_type();
         if kind.is_gnu_sparse() || (kind.is_file() && has_sparse_map(&mut entry)?) {
             let name = name.display();
             return Err(io::Error::other(format!(
@@ -164,8 +165,8 @@ fn write_entry(
 
 impl Input {
     pub(crate) fn unpack(&self, folder: &Path, user: Ids, max_bytes: u64) -> io::Result<()> {
-        let (file, cache) =
-            (File::open(&self.file)?, self.cache.as_deref().map(patterns).transpose()?);
+        let file = File::open(&self.file)?;
+        let cache = self.cache.as_deref().map(patterns).transpose()?;
         as_user(user, || {
             unpack(&file, folder, (max_bytes, "--max-disk"), cache.as_deref(), &|| false)
         })
@@ -213,14 +214,16 @@ impl Output {
     fn write(&self, folder: &Path, out: impl Write) -> io::Result<()> {
         let patterns = patterns(&self.paths)?;
         let name = |path: &Path| path.strip_prefix(folder).unwrap_or(path).to_owned();
-        let (mut archive, mut unmatched) = (Packer::new(out), patterns.clone());
+        let mut archive = Packer::new(out);
+        let mut unmatched = patterns.clone();
         let walk = WalkDir::new(folder).min_depth(1).sort_by_file_name();
         let is_on_the_way = |path: &Path| {
             patterns.iter().any(|own| own.reaches_into(&name(path).to_string_lossy()))
         };
         for entry in walk.into_iter().filter_entry(|entry| is_on_the_way(entry.path())) {
             let entry = entry?;
-            let (name, kind) = (name(entry.path()), entry.file_type());
+            let name = name(entry.path());
+            let kind = entry.file_type();
             let covers = |pattern: &Glob| pattern.covers(&name.to_string_lossy());
             if patterns.iter().any(covers) && (kind.is_file() || kind.is_dir() || kind.is_symlink())
             {

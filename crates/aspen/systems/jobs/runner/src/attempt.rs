@@ -107,12 +107,14 @@ impl Runner {
         files: &mut Files,
         secrets: impl AsyncFn(&[String]) -> Result<Variables, ApiError>,
     ) -> Result<Prepared, Outcome> {
-        let (job, (mut shell, script, input)) = (task.job(), self.command(task)?);
-        let secrets = match shell.secrets.is_empty() {
-            true => Variables::new(),
-            false => task.persist(|| secrets(&shell.secrets)).await.map_err(|error| {
+        let job = task.job();
+        let (mut shell, script, input) = self.command(task)?;
+        let secrets = if shell.secrets.is_empty() {
+            Variables::new()
+        } else {
+            task.persist(|| secrets(&shell.secrets)).await.map_err(|error| {
                 failed(format!("the worker cannot read its secrets: {}", error.message))
-            })?,
+            })?
         };
         if let Some(blob) = &shell.image {
             files.image = Some(self.images.get(&self.client, task, blob).await.map_err(failed)?);
@@ -141,8 +143,11 @@ impl Runner {
 
     /// Has a keeper run the command, within the limits on time and output.
     async fn keep(&self, task: &Task, prepared: Prepared) -> Report {
-        let (Prepared { launch, script, input, secrets }, limits) = (prepared, self.options.limits);
-        let (mut is_late, mut logged, too_much) = (false, 0, Notify::new());
+        let Prepared { launch, script, input, secrets } = prepared;
+        let limits = self.options.limits;
+        let mut is_late = false;
+        let mut logged = 0;
+        let too_much = Notify::new();
         let stop = async {
             tokio::select! {
                 _ = task.interrupted() => {}
@@ -173,7 +178,8 @@ impl Runner {
 
 /// Logs the output up to its limit. Returns how many bytes there were.
 async fn log(task: &Task, mut output: ChildStdout, mut mask: Mask, limit: u64) -> u64 {
-    let (mut buffer, mut bytes) = (vec![0; 64 << 10], 0);
+    let mut buffer = vec![0; 64 << 10];
+    let mut bytes = 0;
     while let Ok(read @ 1..) = output.read(&mut buffer).await {
         let room = limit.saturating_sub(bytes).min(read as u64);
         bytes += read as u64;

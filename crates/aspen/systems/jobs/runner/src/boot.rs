@@ -26,7 +26,8 @@ pub(crate) struct Boot {
 /// Removes the folders of workers that were killed together with their janitors.
 fn remove_stale(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
-        let (path, own) = (entry.path(), rustix::process::geteuid().as_raw());
+        let path = entry.path();
+        let own = rustix::process::geteuid().as_raw();
         // A new folder is locked before it gets its kernel.
         if entry.file_name().to_string_lossy().starts_with(PREFIX)
             && entry.metadata().is_ok_and(|found| found.is_dir() && found.uid() == own)
@@ -58,9 +59,10 @@ impl Boot {
             .arg(include_str!("keeper/vm/init.sh"));
         shell.env_clear().env("PATH", SYSTEM_PATH).env("MORE_DRIVERS", drivers.join(" "));
         let done = shell.current_dir(&folder).output().await?;
-        match done.status.success() {
-            true => Ok(Self { folder, _lock: lock, _janitor: janitor }),
-            false => Err(io::Error::other(String::from_utf8_lossy(&done.stderr).trim())),
+        if done.status.success() {
+            Ok(Self { folder, _lock: lock, _janitor: janitor })
+        } else {
+            Err(io::Error::other(String::from_utf8_lossy(&done.stderr).trim()))
         }
     }
 

@@ -111,7 +111,8 @@ impl Cgroups {
 
 impl Cgroup {
     fn child(&self, name: &str) -> Self {
-        let (memory, pids) = (self.memory.join(name), self.pids.join(name));
+        let memory = self.memory.join(name);
+        let pids = self.pids.join(name);
         Self { version: self.version, memory, pids, cpu: self.cpu.as_ref().map(|it| it.join(name)) }
     }
 

@@ -39,7 +39,8 @@ pub(crate) async fn fetch(
     limit: (u64, &'static str),
     is_cache: bool,
 ) -> Result<File, String> {
-    let (blob, file) = (blob.parse().map_err(|error| format!("{error}"))?, temporary()?);
+    let blob = blob.parse().map_err(|error| format!("{error}"))?;
+    let file = temporary()?;
     let path = &path_of(&file);
     let get = |blobs: Blobs| async move {
         let mut out = Bounded::new(File::create(path)?, limit);
@@ -89,7 +90,8 @@ impl Files {
     pub(crate) fn expect(&mut self, job: &ShellJob, max_bytes: u64) -> Result<Vec<Output>, String> {
         let mut outputs = Vec::new();
         for (name, pack) in &job.pack {
-            let (file, is_cache) = (temporary()?, pack.is_cache);
+            let file = temporary()?;
+            let is_cache = pack.is_cache;
             outputs.push(Output {
                 file: path_of(&file),
                 paths: pack.paths.clone(),
@@ -120,9 +122,10 @@ impl Files {
                     task.reserve(client, bytes).await?;
                 }
                 // A job does not wait for room for its cache.
-                match is_cache {
-                    true => store_archive(client, task.team().name(), file).await,
-                    false => task.persist(|| store_archive(client, task.team().name(), file)).await,
+                if *is_cache {
+                    store_archive(client, task.team().name(), file).await
+                } else {
+                    task.persist(|| store_archive(client, task.team().name(), file)).await
                 }
             };
             match store.await.map_err(|error| error.message) {

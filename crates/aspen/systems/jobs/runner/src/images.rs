@@ -30,7 +30,8 @@ struct Unpacked {
 
 impl Drop for Unpacked {
     fn drop(&mut self) {
-        let (folder, user) = (std::mem::take(&mut self.folder), self.user);
+        let folder = std::mem::take(&mut self.folder);
+        let user = self.user;
         // The janitor removes whatever is left.
         let remove = move || as_user(user, || fs::remove_dir_all(folder));
         let _ = std::thread::Builder::new().spawn(remove);
@@ -62,7 +63,8 @@ pub(crate) struct Images {
 
 impl Images {
     pub(crate) fn new(parent: &Path, user: Ids, max_bytes: u64) -> Self {
-        let (folder, janitor) = (parent.join(random_name("aspen-images")), OnceCell::new());
+        let folder = parent.join(random_name("aspen-images"));
+        let janitor = OnceCell::new();
         Self { folder, user, max_bytes, janitor, known: Mutex::default() }
     }
 
@@ -93,7 +95,8 @@ impl Images {
             None => Arc::new(Image { blob: blob.to_owned(), unpacked: OnceCell::new() }),
         };
         known.insert(0, image.clone());
-        let (mut count, mut bytes) = (0, 0_u64);
+        let mut count = 0;
+        let mut bytes = 0_u64;
         known.retain(|image| {
             let is_used = Arc::strong_count(image) > 1;
             let Some(idle) = image.unpacked.get().filter(|_| !is_used) else { return is_used };
@@ -104,7 +107,8 @@ impl Images {
     }
 
     async fn unpack(&self, file: File) -> io::Result<Unpacked> {
-        let (user, max_bytes) = (self.user, self.max_bytes);
+        let user = self.user;
+        let max_bytes = self.max_bytes;
         let begin = async || {
             let janitor = Janitor::start(None, &self.folder, &[], &[])?;
             create_private(&self.folder, user).map(|()| janitor)

@@ -146,7 +146,8 @@ fn receive(bytes: u64) -> io::Result<File> {
 
 impl Launch {
     fn run(&self) -> io::Result<Report> {
-        let (script, input) = (receive(self.script_bytes)?, receive(self.input_bytes)?);
+        let script = receive(self.script_bytes)?;
+        let input = receive(self.input_bytes)?;
         if let Some((user, group)) = self.user {
             // Scripts open /dev/stdout and /dev/stderr again.
             fchown(io::stdout(), Some(user), Some(group))?;
@@ -175,7 +176,8 @@ impl Launch {
     fn run_without_sandbox(&self, script: File, input: File) -> io::Result<Report> {
         self.create_cgroup(0)?;
         let root = Folder::create_root(&self.folder, self.user)?;
-        let (folder, job) = (Folder::open(&root)?, root.join("job"));
+        let folder = Folder::open(&root)?;
+        let job = root.join("job");
         let (program, args) = self.words(&script, &job)?;
         folder.fill(self, script)?;
         let mut command = Command::new(program);
@@ -196,7 +198,8 @@ impl Launch {
 
     /// The program and its arguments. `job` is the path of the folder with the script, as the job sees it.
     fn words(&self, mut script: &File, job: &Path) -> io::Result<(OsString, Vec<OsString>)> {
-        let (mut start, path) = (Vec::new(), job.join("script").into_os_string());
+        let mut start = Vec::new();
+        let path = job.join("script").into_os_string();
         script.take(4).read_to_end(&mut start)?;
         script.rewind()?;
         let program = match &start[..] {

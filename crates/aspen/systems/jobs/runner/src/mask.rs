@@ -83,7 +83,8 @@ impl Mask {
         if self.pieces.is_empty() {
             return held;
         }
-        let (mut shown, mut rest) = (Vec::with_capacity(held.len()), &held[..]);
+        let mut shown = Vec::with_capacity(held.len());
+        let mut rest = &held[..];
         while let [first, others @ ..] = rest
             && !(may_continue && self.begins_a_piece(rest))
         {

@@ -20,7 +20,9 @@ pub(crate) const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/
 ///
 /// `canonicalize` cannot do this: the folder of a sandbox has no path outside of it.
 pub(crate) fn resolve(folder: &Path, path: &Path) -> Option<PathBuf> {
-    let (mut done, mut rest, mut steps) = (PathBuf::new(), Vec::new(), 0);
+    let mut done = PathBuf::new();
+    let mut rest = Vec::new();
+    let mut steps = 0;
     let mut add = |rest: &mut Vec<OsString>, path: &Path| {
         steps += path.iter().count();
         let is_allowed = steps <= MAX_PATH_STEPS && path.is_relative();

@@ -55,9 +55,10 @@ pub struct Runner {
 fn find(program: &str) -> Result<PathBuf, String> {
     let folders = std::env::var_os("PATH").unwrap_or_else(|| SYSTEM_PATH.into());
     let mut paths = std::env::split_paths(&folders).map(|folder| folder.join(program));
-    let found = match program.contains('/') {
-        true => std::path::absolute(program).ok().filter(|path| path.is_file()),
-        false => paths.find(|path| path.is_absolute() && path.is_file()),
+    let found = if program.contains('/') {
+        std::path::absolute(program).ok().filter(|path| path.is_file())
+    } else {
+        paths.find(|path| path.is_absolute() && path.is_file())
     };
     found.ok_or_else(|| format!("the program {program} is not installed"))
 }
@@ -70,7 +71,8 @@ fn check_privacy(sandbox: &Sandbox, work_dir: &Path) -> Result<(), StartError> {
     let private = sandbox.private.iter().map(PathBuf::as_path).chain([work_dir]);
     for path in private.filter_map(|path| path.canonicalize().ok()) {
         if let Some(folder) = visible.iter().find(|folder| path.starts_with(folder)) {
-            let (path, folder) = (path.display(), folder.display());
+            let path = path.display();
+            let folder = folder.display();
             return Err(StartError::Options(format!(
                 "jobs must not read {path}, but the sandbox shows them {folder}. Move one of the two"
             )));
@@ -86,7 +88,8 @@ fn check_nesting(sandbox: &Sandbox) -> Result<(), StartError> {
     for (index, path) in paths.iter().enumerate() {
         let overlaps = |other: &&&PathBuf| path.starts_with(other) || other.starts_with(path);
         if let Some(other) = paths[..index].iter().find(overlaps) {
-            let (path, other) = (path.display(), other.display());
+            let path = path.display();
+            let other = other.display();
             return Err(StartError::Options(format!(
                 "cannot mount both {other} and {path}: one is inside the other. Mount separate folders"
             )));
@@ -114,7 +117,8 @@ impl Runner {
             check_nesting(sandbox)?;
         }
         let ids = sandbox_user.as_ref().map(|user| user.ids);
-        let (images, cgroups) = (Images::new(&images, ids, options.limits.image), Cgroups::find());
+        let images = Images::new(&images, ids, options.limits.image);
+        let cgroups = Cgroups::find();
         let mut runner =
             Self { client, options, images, cgroups, backend: None, boot: None, sandbox_user };
         let started = match runner.options.sandbox.as_ref().map(|it| it.isolation.clone()) {
@@ -150,7 +154,9 @@ impl Runner {
         if !cfg!(target_arch = "x86_64") {
             return Err("QEMU has its microvm only for x86-64".to_owned());
         }
-        let (bwrap, qemu, mut drivers) = (find("bwrap")?, find("qemu-system-x86_64")?, Vec::new());
+        let bwrap = find("bwrap")?;
+        let qemu = find("qemu-system-x86_64")?;
+        let mut drivers = Vec::new();
         drivers.extend(self.options.work_dir.iter().flat_map(|_| ["virtio_blk", "ext4"]));
         drivers.extend(self.options.allows_network().then_some("virtio_net"));
         let boot = Boot::prepare(&self.options.disk(), kernel, &drivers).await;
@@ -194,7 +200,8 @@ impl Runner {
     /// How jobs are confined, such as `bwrap, seccomp, cgroup v2`. After a semicolon follow the limits that
     /// only the keeper checks, so that a hostile job can exceed them.
     pub fn description(&self) -> String {
-        let (has_sandbox, is_vm) = (self.backend.is_some(), self.boot.is_some());
+        let has_sandbox = self.backend.is_some();
+        let is_vm = self.boot.is_some();
         let mut parts = vec![match &self.backend {
             None => "none".to_owned(),
             Some(Backend::Bwrap(_)) => "bwrap, seccomp".to_owned(),
@@ -218,9 +225,10 @@ impl Runner {
         missing.extend(self.cgroups.is_none().then_some("memory"));
         missing.extend((self.cgroups.is_none() && !has_sandbox).then_some("processes"));
         missing.extend((!self.options.is_in_memory()).then_some("disk"));
-        match missing.is_empty() || is_vm {
-            true => parts.join(", "),
-            false => format!("{}; no hard limit on {}", parts.join(", "), missing.join(", ")),
+        if missing.is_empty() || is_vm {
+            parts.join(", ")
+        } else {
+            format!("{}; no hard limit on {}", parts.join(", "), missing.join(", "))
         }
     }
 

@@ -34,9 +34,10 @@ impl User {
             _ => None,
         };
         let user = user().ok_or("this machine has no such user")?;
-        match geteuid().is_root() {
-            true => Ok(user),
-            false => Err("only root can run jobs as another user".to_owned()),
+        if geteuid().is_root() {
+            Ok(user)
+        } else {
+            Err("only root can run jobs as another user".to_owned())
         }
     }
 
@@ -62,7 +63,8 @@ pub(crate) fn as_user<T: Send>(
 ) -> io::Result<T> {
     let Some((user, group)) = user else { return work() };
     let work = move || {
-        let (user, group) = (Uid::from_raw(user), Gid::from_raw(group));
+        let user = Uid::from_raw(user);
+        let group = Gid::from_raw(group);
         set_thread_groups(&[])?;
         set_thread_res_gid(group, group, group)?;
         set_thread_res_uid(user, user, user)?;

@@ -156,11 +156,10 @@ impl Engine {
 
 /// The error for a request that the task did not answer. Clients repeat the request after either.
 pub(crate) fn interrupted(may_be_stored: bool) -> ApiError {
-    match may_be_stored {
-        true => {
-            ApiError::new(ErrorCode::Timeout, "the leader was interrupted before it had an answer")
-        }
-        false => ApiError::new(ErrorCode::ServiceUnavailable, "no node hands out jobs right now"),
+    if may_be_stored {
+        ApiError::new(ErrorCode::Timeout, "the leader was interrupted before it had an answer")
+    } else {
+        ApiError::new(ErrorCode::ServiceUnavailable, "no node hands out jobs right now")
     }
 }
 
@@ -181,7 +180,8 @@ struct Term<'s> {
 
 impl<'s> Term<'s> {
     async fn load(site: &'s Site, commands: mpsc::Receiver<Command>) -> Result<Self, ApiError> {
-        let (store, mut job_table) = (&site.store, JobTable::default());
+        let store = &site.store;
+        let mut job_table = JobTable::default();
         let found = store.get(HEAD.key(&Only)?).await?;
         let head = found.item.as_ref().map_or(Revision(0), |item| item.mod_revision);
         if let Some(item) = found.item {
@@ -225,8 +225,8 @@ impl<'s> Term<'s> {
             }
             if checked_ms.is_none_or(|at| self.job_table.now_ms.abs_diff(at) >= DISK_CHECK_MS) {
                 checked_ms = Some(self.job_table.now_ms);
-                let (disk, used) =
-                    (DiskUsage::of(&self.site.folder), self.job_table.storage_used());
+                let disk = DiskUsage::of(&self.site.folder);
+                let used = self.job_table.storage_used();
                 let of_disk = disk.ok().map(|disk| self.site.room.limit(disk, used as u64));
                 self.job_table.limit_storage(storage, of_disk);
             }
@@ -245,7 +245,8 @@ impl<'s> Term<'s> {
 
     /// Waits until there is something to do. Returns when that should have been at the latest.
     async fn wait(&mut self) -> u64 {
-        let (last_ms, timer_ms) = (self.job_table.now_ms, self.job_table.next_timer_ms());
+        let last_ms = self.job_table.now_ms;
+        let timer_ms = self.job_table.next_timer_ms();
         let now_ms = self.site.member.wall().0;
         let is_busy = !self.queued.is_empty()
             || self.job_table.wants_rows()
@@ -277,8 +278,8 @@ impl<'s> Term<'s> {
             keys.extend_from_slice(&command.reads);
             self.queued.push_back(command);
         }
-        let (loader, job_table) =
-            (Loader { store: &self.site.store, head: self.head }, &mut self.job_table);
+        let loader = Loader { store: &self.site.store, head: self.head };
+        let job_table = &mut self.job_table;
         keys.iter().filter_map(|key| HEADS.parse(key)).for_each(|line| job_table.want_line(&line));
         loader.refill(job_table, self.site.member.wall().0).await?;
         let settled: Vec<u64> = job_table.unsettled().take(SETTLED).collect();

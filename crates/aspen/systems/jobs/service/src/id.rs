@@ -43,9 +43,10 @@ macro_rules! name {
 
             fn from_str(text: &str) -> Result<Self, InvalidName> {
                 let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:/=".contains(&byte);
-                match (1..=MAX_JOB_NAME_BYTES).contains(&text.len()) && text.bytes().all(is_allowed) {
-                    true => Ok(Self(text.into())),
-                    false => Err(InvalidName::Name(text.to_owned())),
+                if (1..=MAX_JOB_NAME_BYTES).contains(&text.len()) && text.bytes().all(is_allowed) {
+                    Ok(Self(text.into()))
+                } else {
+                    Err(InvalidName::Name(text.to_owned()))
                 }
             }
         }

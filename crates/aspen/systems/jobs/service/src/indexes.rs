@@ -109,7 +109,8 @@ impl Index {
     }
 
     pub(crate) fn ready(row: &Row) -> Self {
-        let (job_type, team) = (row.job.id.job_type.clone(), row.team.clone());
+        let job_type = row.job.id.job_type.clone();
+        let team = row.team.clone();
         Self::Ready { job_type, team, is_suspect: is_suspect(row) }
     }
 
@@ -153,8 +154,10 @@ pub(crate) fn by_priority(priority: Priority, number: u64) -> Position {
 
 /// The entries that a job has while it is parked.
 pub(crate) fn entries(row: &Row) -> Vec<(Index, Position)> {
-    let (job, number) = (&row.job, row.job.id.number);
-    let (job_type, priority) = (job.id.job_type.clone(), job.options.priority);
+    let job = &row.job;
+    let number = row.job.id.number;
+    let job_type = job.id.job_type.clone();
+    let priority = job.options.priority;
     let after = row.awaited.iter().map(|number| Index::After { number: *number });
     let mut all: Vec<_> = after.chain(Index::line(row)).map(|index| (index, (0, number))).collect();
     match job.status {

@@ -130,9 +130,10 @@ fn seconds(pairs: &BTreeSet<(u64, u64)>, first: u64) -> impl Iterator<Item = u64
 }
 
 fn toggle<T: Ord>(set: &mut BTreeSet<T>, element: T, is_in: bool) {
-    match is_in {
-        true => set.insert(element),
-        false => set.remove(&element),
+    if is_in {
+        set.insert(element)
+    } else {
+        set.remove(&element)
     };
 }
 
@@ -210,7 +211,8 @@ impl JobTable {
     /// Removes a job from the job table, until it is saved or entered again.
     fn take_out(&mut self, number: u64) -> Option<Box<Open>> {
         let row = &self.open.get(&number)?.row;
-        let (job_type, key) = (row.job.id.job_type.clone(), row.order_key().map(Cow::into_owned));
+        let job_type = row.job.id.job_type.clone();
+        let key = row.order_key().map(Cow::into_owned);
         self.mark_first(&job_type, key.as_deref(), false);
         let open = self.open.remove(&number)?;
         self.index(&open, false);
@@ -221,7 +223,8 @@ impl JobTable {
     /// Puts a job in the job table without a write.
     fn enter(&mut self, open: Box<Open>) {
         let job = &open.row.job;
-        let (job_type, key) = (job.id.job_type.clone(), open.row.order_key().map(Cow::into_owned));
+        let job_type = job.id.job_type.clone();
+        let key = open.row.order_key().map(Cow::into_owned);
         self.mark_first(&job_type, key.as_deref(), false);
         self.index(&open, true);
         for awaited in &open.row.awaited {

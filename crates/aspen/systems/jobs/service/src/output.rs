@@ -79,7 +79,8 @@ impl JobService {
         if lock(&self.slow_upload).is_some_and(|at| at.elapsed() < UPLOAD_PAUSE) {
             return None;
         }
-        let (places, options) = (at..at + bytes.len() as u64, KeepOptions::named(LOG_BLOBS));
+        let places = at..at + bytes.len() as u64;
+        let options = KeepOptions::named(LOG_BLOBS);
         match timeout(UPLOAD_TIME, (self.store_blob)(&self.site, &team, bytes, options)).await {
             Ok(Ok((hash, hold))) => return Some((LogBlob { hash, places }, hold)),
             Ok(Err(error)) => tracing::debug!(%error, "the output of a job is stored in rows"),
@@ -98,13 +99,15 @@ impl JobService {
         read: ReadJobLog,
     ) -> Result<JobLog, ApiError> {
         let (Found { row, revision, .. }, live) = self.wait_for_output(&team, &read).await?;
-        let (stored, mut job) = (row.job.log_bytes, row.job.clone().at(self.site.member.wall().0));
+        let stored = row.job.log_bytes;
+        let mut job = row.job.clone().at(self.site.member.wall().0);
         job.log_bytes += live.len() as u64;
         // The reader may have seen live bytes that this leader has yet to get. It must not see them twice.
         let is_early = row.lease.is_some() && read.from <= stored + MAX_LIVE_JOB_LOG_BYTES as u64;
         let from = read.from.clamp(row.log_from, if is_early { u64::MAX } else { job.log_bytes });
         let pages = row.log_pages();
-        let (first, end) = (pages.end.min(from / PAGE), pages.end.min((from + PART) / PAGE));
+        let first = pages.end.min(from / PAGE);
+        let end = pages.end.min((from + PART) / PAGE);
         let mut text = self.pages(&read.id, first..end, revision).await?;
         if end == pages.end {
             text.extend(row.log_pieces);
@@ -121,11 +124,13 @@ impl JobService {
         team: &Team,
         read: &ReadJobLog,
     ) -> Result<(Found, Bytes), ApiError> {
-        let (store, until) = (&self.site.store, Instant::now() + reads::wait(read.wait_ms));
+        let store = &self.site.store;
+        let until = Instant::now() + reads::wait(read.wait_ms);
         loop {
             let found = reads::find(store, team, &read.id, 0, |_| true).await?;
             let mut updates = self.live_log(team, &found.row).await?;
-            let (stored, is_final) = (found.row.job.log_bytes, found.row.job.status.is_final());
+            let stored = found.row.job.log_bytes;
+            let is_final = found.row.job.status.is_final();
             let is_unknown = updates
                 .as_ref()
                 .is_some_and(|live| live.borrow().is_unknown(self.site.member.wall().0));
@@ -181,7 +186,9 @@ impl JobService {
     }
 
     async fn bytes_of(&self, id: &JobId, text: Vec<LogPiece>) -> Result<Vec<u8>, ApiError> {
-        let (mut all, mut last_blob, mut content) = (Vec::new(), None, Vec::new());
+        let mut all = Vec::new();
+        let mut last_blob = None;
+        let mut content = Vec::new();
         for piece in text {
             match piece {
                 LogPiece::Inline { bytes } => all.extend_from_slice(&bytes),

@@ -64,7 +64,8 @@ pub(crate) fn encode(page: &[LogPiece]) -> Bytes {
 }
 
 pub(crate) fn decode(bytes: Bytes) -> Result<Vec<LogPiece>, String> {
-    let (mut input, mut page) = (Input::new(bytes), Vec::new());
+    let mut input = Input::new(bytes);
+    let mut page = Vec::new();
     while page.is_empty() || input.remaining() > 0 {
         page.push(LogPiece::take(&mut input).map_err(|error| error.to_string())?);
     }

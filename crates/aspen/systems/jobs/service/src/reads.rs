@@ -149,7 +149,9 @@ pub(crate) async fn list(
         || list.status.is_some();
     let searched = if is_filtered { MAX_SEARCHED_JOBS as usize } else { limit };
     let stages = list.status.as_ref().map_or(&STAGES[..], std::slice::from_ref);
-    let (mut jobs, mut before, mut revision) = (Vec::<Job>::new(), None, None);
+    let mut jobs = Vec::<Job>::new();
+    let mut before = None;
+    let mut revision = None;
     for status in stages {
         let scan =
             rows::jobs(*status).scan().descending().continuing(list.before.map(Hex).as_ref());
@@ -197,7 +199,9 @@ pub(crate) async fn to_cancel(
     // A cancellation changes at least three rows.
     const PAGE: usize = MAX_JOB_TURN_ROWS / 3;
     let mut scan = OPEN.scan().descending().continuing(cancel.before.map(Hex).as_ref()).limit(PAGE);
-    let (mut numbers, mut before, mut next) = (Vec::new(), cancel.before, None);
+    let mut numbers = Vec::new();
+    let mut before = cancel.before;
+    let mut next = None;
     for _ in 0..MAX_SEARCHED_OPEN_JOBS / PAGE {
         let Some(page) = scan.next_page(store).await? else { break };
         before = before.or(page.rows.first().map(|newest| newest.key.0.saturating_add(1)));

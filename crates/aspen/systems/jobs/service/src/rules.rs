@@ -49,9 +49,10 @@ impl Limit {
             return Err(invalid("a limit of 0 lets no job start; pause the type instead"));
         }
         let most = |rate: Rate| rate.period_ms.saturating_mul(MAX_JOBS_PER_SECOND / 1_000);
-        match self.rate.is_some_and(|rate| rate.count > most(rate)) {
-            true => Err(invalid(format!("a rate is at most {MAX_JOBS_PER_SECOND} jobs a second"))),
-            false => Ok(()),
+        if self.rate.is_some_and(|rate| rate.count > most(rate)) {
+            Err(invalid(format!("a rate is at most {MAX_JOBS_PER_SECOND} jobs a second")))
+        } else {
+            Ok(())
         }
     }
 }

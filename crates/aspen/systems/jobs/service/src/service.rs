@@ -60,7 +60,8 @@ fn team_of(caller: &Caller, job_type: Option<&JobType>) -> Team {
 
 /// The team that pays for the jobs of a submit.
 fn payer(caller: &Caller, jobs: &[NewJob]) -> ApiResult<Team> {
-    let (own, named) = (Team::of(caller), jobs.first().and_then(|job| job.team.as_ref()));
+    let own = Team::of(caller);
+    let named = jobs.first().and_then(|job| job.team.as_ref());
     if jobs.iter().any(|job| job.team.as_ref() != named) {
         return Err(invalid("the jobs of one request belong to one team"));
     }
@@ -82,17 +83,19 @@ fn check(worker: &WorkerSpec) -> ApiResult<()> {
         return Err(invalid(format!("a worker needs a type, and 1 to {MAX_WORKER_SLOTS} slots")));
     }
     worker.offers.iter().try_for_each(|offer| offer.policy.validate())?;
-    match worker.name.contains(char::is_control) {
-        true => Err(invalid("the name of a worker has no control characters")),
-        false => Ok(()),
+    if worker.name.contains(char::is_control) {
+        Err(invalid("the name of a worker has no control characters"))
+    } else {
+        Ok(())
     }
 }
 
 /// A client repeats a read only after an error that says so.
 pub(crate) fn repeatable(error: ApiError) -> ApiError {
-    match error.code == ErrorCode::Timeout {
-        true => ApiError::new(ErrorCode::ServiceUnavailable, error.message),
-        false => error,
+    if error.code == ErrorCode::Timeout {
+        ApiError::new(ErrorCode::ServiceUnavailable, error.message)
+    } else {
+        error
     }
 }
 
@@ -258,7 +261,8 @@ impl JobService {
 
     async fn stats(self: Arc<Self>, caller: Caller, _: GetJobStats) -> ApiResult<JobStats> {
         let stats = self.engine.ask(Team::of(&caller), Vec::new(), move |job_table, workers| {
-            let (types, workers) = (job_table.counts().collect(), workers.list(job_table));
+            let types = job_table.counts().collect();
+            let workers = workers.list(job_table);
             Ok(JobStats { types, workers, storage_limit_bytes: job_table.storage_limit() as u64 })
         });
         let mut stats = stats.await.map_err(repeatable)?;
@@ -297,7 +301,9 @@ impl JobService {
 
     async fn take(self: Arc<Self>, caller: Caller, take: TakeJobs) -> ApiResult<Assignments> {
         check(&take.worker)?;
-        let ((sender, answer), id, wait_ms) = (oneshot::channel(), take.worker.id, take.wait_ms);
+        let (sender, answer) = oneshot::channel();
+        let id = take.worker.id;
+        let wait_ms = take.wait_ms;
         let team = team_of(&caller, take.worker.types().next());
         self.engine.send(team.clone(), Vec::new(), move |job_table, workers| {
             workers.take(job_table, team, take, sender);
@@ -315,12 +321,16 @@ impl JobService {
         let mut values = reads::values(&self.site.store, keys.flatten().collect(), None).await?;
         values.reverse();
         // A value is missing if this node has ceased to lead. The worker must not run the job without it.
-        let mut next = |has_value: bool| match has_value {
-            true => values.pop().flatten().ok_or_else(|| interrupted(false)),
-            false => Ok(Bytes::new()),
+        let mut next = |has_value: bool| {
+            if has_value {
+                values.pop().flatten().ok_or_else(|| interrupted(false))
+            } else {
+                Ok(Bytes::new())
+            }
         };
         let assign = |AssignedJob { job, policy, team, keeps_place, has_data, has_file }| {
-            let (data, file) = (next(has_data)?, next(has_file)?);
+            let data = next(has_data)?;
+            let file = next(has_file)?;
             Ok(Assignment { job, data, file, policy, team, keeps_place })
         };
         taken.into_iter().map(assign).collect()
@@ -328,7 +338,9 @@ impl JobService {
 
     async fn keep(self: Arc<Self>, caller: Caller, keep: KeepJobs) -> ApiResult<Stops> {
         check(&keep.worker)?;
-        let ((sender, answer), id, wait_ms) = (oneshot::channel(), keep.worker.id, keep.wait_ms);
+        let (sender, answer) = oneshot::channel();
+        let id = keep.worker.id;
+        let wait_ms = keep.wait_ms;
         let team = team_of(&caller, keep.worker.types().next());
         self.engine.send(team.clone(), Vec::new(), move |job_table, workers| {
             workers.keep(job_table, team, keep, sender);
@@ -399,7 +411,8 @@ impl Service for JobService {
     }
 
     fn collectors(&self) -> Vec<Box<dyn Collector>> {
-        let (engine, member) = (self.engine.clone(), self.site.member.clone());
+        let engine = self.engine.clone();
+        let member = self.site.member.clone();
         vec![net_metrics::collector("aspen_jobs", move |families| {
             if engine.is_running() {
                 lock(&engine.snapshot).collect(families, member.wall().0);

@@ -126,7 +126,8 @@ impl<const LIMIT: usize> Shares<LIMIT> {
     /// Whether a team may use so much more.
     pub fn allows(&self, team: &Team, more: usize) -> bool {
         let limit = self.limit;
-        let (own, total) = (self.used(team) + more, self.total + more);
+        let own = self.used(team) + more;
+        let total = self.total + more;
         match team {
             Team::Administrators {} => total <= limit || own <= limit / 5,
             Team::Hook { .. } if self.hooks + more <= limit / 5 => own <= limit / 10,
@@ -153,7 +154,8 @@ impl<const LIMIT: usize> Shares<LIMIT> {
             return Ok(());
         }
         let limit = self.limit;
-        let (own, total) = (self.used(team), self.total);
+        let own = self.used(team);
+        let total = self.total;
         let text = match team {
             Team::Administrators {} => {
                 format!("{team} has {total} {what}, and its limit is {limit}")

@@ -24,9 +24,10 @@ pub(crate) async fn run(service: &JobService, settings: &Settings) {
         // The earlier of two readings, so that a short jump of the clock removes nothing early.
         let now = before.min(service.site.member.wall());
         for status in JobStatus::FINAL {
-            let retention = match status == JobStatus::Failed {
-                true => settings.failed_job_retention,
-                false => settings.job_retention,
+            let retention = if status == JobStatus::Failed {
+                settings.failed_job_retention
+            } else {
+                settings.job_retention
             };
             if let Err(error) = sweep(service, status, retention, now).await {
                 tracing::info!(%error, "old jobs are removed later");
@@ -48,11 +49,13 @@ pub(crate) async fn trim_hooks(service: &JobService) {
 
 /// Searches one page for each hook, so that no hook waits for the long search of another.
 async fn trim(service: &JobService) -> Result<(), ApiError> {
-    let (engine, admins) = (&service.engine, || Team::Administrators {});
+    let engine = &service.engine;
+    let admins = || Team::Administrators {};
     for (team, from) in
         engine.ask(admins(), Vec::new(), |job_table, _| Ok(job_table.begin_trim())).await?
     {
-        let (mut ids, mut end) = (Vec::new(), u64::MAX);
+        let mut ids = Vec::new();
+        let mut end = u64::MAX;
         for status in [JobStatus::Completed, JobStatus::Cancelled] {
             let scan = rows::jobs(status).scan().from(&Hex(from)).limit(4 * PAGE);
             let page = scan.page(&service.site.store).await?;
@@ -62,7 +65,8 @@ async fn trim(service: &JobService) -> Result<(), ApiError> {
         ids.sort_unstable_by_key(|id| id.number);
         end = ids.get(PAGE).map_or(end, |id| end.min(id.number));
         for id in ids.into_iter().filter(|id| id.number < end) {
-            let (team, reads) = (team.clone(), rows::places(id.number).into());
+            let team = team.clone();
+            let reads = rows::places(id.number).into();
             engine.send(admins(), reads, move |job_table, _| job_table.trim(&team, &id))?;
         }
         let finish = move |job_table: &mut crate::job_table::JobTable, _: &mut _| {

@@ -118,7 +118,8 @@ impl Workers {
         take: TakeJobs,
         sender: Sender<Vec<AssignedJob>>,
     ) {
-        let (id, count) = (take.worker.id, take.count as usize);
+        let id = take.worker.id;
+        let count = take.count as usize;
         let known = match self.meet(team, take.worker, job_table.now_ms) {
             // A late copy of an old request must get nothing, since its worker does not wait for it.
             Ok(known) if take.round < known.round => return drop(sender.send(Ok(Vec::new()))),

@@ -40,7 +40,8 @@ pub async fn store_archive(
         let input = Reader { file: file.try_clone().map_err(BlobError::from)?, position: 0 };
         let blobs = RowBlobs::of_client(client, &blobs).for_team(team);
         let (stored, hold) = blobs.put(input, options).await?;
-        let (blob, bytes) = (stored.hash.to_string(), stored.data.bytes);
+        let blob = stored.hash.to_string();
+        let bytes = stored.data.bytes;
         Ok::<_, BlobsError>(PackedBlob { blob, bytes, hold: hold.hand_over().await? })
     };
     Ok(with_blobs(client, Rights::Write, put).await?)
@@ -65,7 +66,8 @@ fn archive_of(path: &Path) -> io::Result<File> {
         pack_image(path, BufWriter::new(&file))?;
         return Ok(file);
     }
-    let (file, mut magic) = (File::open(path)?, [0; 5]);
+    let file = File::open(path)?;
+    let mut magic = [0; 5];
     if file.read_exact_at(&mut magic, 257).is_err() || &magic != b"ustar" {
         return Err(io::Error::other(
             "it is neither a folder nor a tar archive without compression",

@@ -24,7 +24,8 @@ pub(crate) struct Pause<'c>(&'c Clock);
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        let (used, at) = (Duration::ZERO, Instant::now());
+        let used = Duration::ZERO;
+        let at = Instant::now();
         Self(watch::Sender::new(Reading { used, at, pauses: 0, was_paused: false }))
     }
 

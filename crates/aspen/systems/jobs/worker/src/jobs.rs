@@ -19,11 +19,10 @@ pub async fn submit(link: &impl Link, job: NewJob) -> Result<Admitted, ApiError>
             return Ok(stand_in);
         }
     }
-    let (mut hold, team) = (Hold::default(), job.team.as_ref().and_then(Team::name));
-    let (data, file) = (
-        link.store(team, job.data, &mut hold).await?,
-        link.store(team, job.file, &mut hold).await?,
-    );
+    let mut hold = Hold::default();
+    let team = job.team.as_ref().and_then(Team::name);
+    let data = link.store(team, job.data, &mut hold).await?;
+    let file = link.store(team, job.file, &mut hold).await?;
     let mut submitted = link.send(SubmitJobs { jobs: vec![NewJob { data, file, ..job }] }).await?;
     hold.end().await;
     submitted

@@ -33,7 +33,8 @@ impl<W: Write> Packer<W> {
     }
 
     fn append(&mut self, path: &Path, name: &Path) -> io::Result<()> {
-        let (found, mut header) = (path.symlink_metadata()?, Header::new_gnu());
+        let found = path.symlink_metadata()?;
+        let mut header = Header::new_gnu();
         header.set_metadata(&found);
         if found.is_dir() {
             return self.archive.append_data(&mut header, name, io::empty());
@@ -58,9 +59,10 @@ impl<W: Write> Packer<W> {
         }
         let mut content = File::open(path)?.take(found.len());
         self.archive.append_data(&mut header, name, &mut content)?;
-        match content.limit() == 0 && content.into_inner().read(&mut [0])? == 0 {
-            true => Ok(()),
-            false => Err(io::Error::other("it changed its size while it was packed")),
+        if content.limit() == 0 && content.into_inner().read(&mut [0])? == 0 {
+            Ok(())
+        } else {
+            Err(io::Error::other("it changed its size while it was packed"))
         }
     }
 

@@ -88,7 +88,8 @@ impl Shared {
         mut operation: impl FnMut() -> F,
         ends_it: fn(Interruption) -> bool,
     ) -> Result<T, ApiError> {
-        let (_pause, mut backoff) = (self.clock.pause(), Backoff::new(PAUSES));
+        let _pause = self.clock.pause();
+        let mut backoff = Backoff::new(PAUSES);
         let mut interruption = self.interruption.subscribe();
         loop {
             let error = match operation().await {
@@ -287,7 +288,8 @@ pub(crate) fn attend<L: Link>(
     tasks: mpsc::UnboundedSender<Result<Task, ApiError>>,
 ) -> impl Future<Output = ()> + Send + use<L> {
     let attempt = Attempt { id: assignment.job.id.clone(), number: assignment.job.attempts };
-    let (key, (ending, ended)) = ((attempt.id.number, attempt.number), oneshot::channel());
+    let key = (attempt.id.number, attempt.number);
+    let (ending, ended) = oneshot::channel();
     let (interruption, unsent, has_news, has_room, reserved_bytes) = Default::default();
     let ending = Mutex::new(Some(ending));
     let permit = Arc::new(slot);
@@ -306,7 +308,8 @@ pub(crate) fn attend<L: Link>(
         slot,
     });
     state.held.send_modify(|held| drop(held.insert(key, shared.clone())));
-    let (state, timeout_ms) = (state.clone(), assignment.policy.timeout_ms);
+    let state = state.clone();
+    let timeout_ms = assignment.policy.timeout_ms;
     async move {
         let mut reporter = Reporter { link, shared, team: assignment.team.clone(), offset: 0 };
         reporter.hand_over(assignment, tasks).await;
@@ -365,7 +368,8 @@ impl<L: Link> Reporter<L> {
         timeout_ms: Option<u64>,
         slot: &mut Option<Arc<Option<OwnedSemaphorePermit>>>,
     ) -> (Outcome, Option<oneshot::Sender<bool>>) {
-        let (shared, (over, mut is_over)) = (self.shared.clone(), watch::channel(false));
+        let shared = self.shared.clone();
+        let (over, mut is_over) = watch::channel(false);
         let run = async {
             let mut ended = pin!(ended);
             let timeout = Duration::from_millis(timeout_ms.unwrap_or(u64::MAX));
@@ -389,11 +393,11 @@ impl<L: Link> Reporter<L> {
             while !*is_over.borrow() {
                 let news = async {
                     let is_stored = lock(&shared.unsent).log.is_empty();
-                    match is_stored {
-                        true => shared.has_news.notified().await,
-                        false => drop(
-                            tokio::time::timeout(REPEAT_PAUSE, shared.has_news.notified()).await,
-                        ),
+                    if is_stored {
+                        shared.has_news.notified().await
+                    } else {
+                        let _ =
+                            tokio::time::timeout(REPEAT_PAUSE, shared.has_news.notified()).await;
                     }
                     self.report(false).await;
                     tokio::time::sleep(REPORT_PAUSE).await;
@@ -420,12 +424,14 @@ impl<L: Link> Reporter<L> {
             if log.is_empty() && progress.is_none() {
                 return;
             }
-            let (worker, attempt, offset) =
-                (self.shared.worker, self.shared.attempt.clone(), self.offset);
-            let (sent, sent_progress) = (log.len(), progress.clone());
+            let worker = self.shared.worker;
+            let attempt = self.shared.attempt.clone();
+            let offset = self.offset;
+            let sent = log.len();
+            let sent_progress = progress.clone();
             let is_last = is_over && sent < MAX_JOB_LOG_PART_BYTES;
-            let (report, is_full) =
-                (ReportJob { worker, attempt, offset, log, progress, is_last }, Notify::new());
+            let report = ReportJob { worker, attempt, offset, log, progress, is_last };
+            let is_full = Notify::new();
             let tell = |error: ApiError| {
                 if error.code == ErrorCode::DiskFull {
                     is_full.notify_one();
@@ -461,7 +467,8 @@ impl<L: Link> Reporter<L> {
             Outcome::Completed { result } => self.with_result(result, &mut hold).await,
             outcome => outcome,
         };
-        let (worker, attempt) = (self.shared.worker, self.shared.attempt.clone());
+        let worker = self.shared.worker;
+        let attempt = self.shared.attempt.clone();
         let receipt = persist(&self.link, FinishJob { worker, attempt, outcome }).await;
         if receipt.is_ok() {
             hold.end().await;

@@ -60,7 +60,9 @@ impl WorkerOptions {
             .name
             .unwrap_or_else(|| format!("{}:{}", net_node::host_name(), std::process::id()));
         name.truncate(name.floor_char_boundary(MAX_WORKER_NAME_BYTES));
-        let (offers, slots, lease_ms) = (self.offers, self.slots, self.lease.as_millis() as u64);
+        let offers = self.offers;
+        let slots = self.slots;
+        let lease_ms = self.lease.as_millis() as u64;
         Ok(WorkerSpec {
             id: OsRng.next_u64(),
             name,
@@ -179,7 +181,8 @@ async fn take(
     tasks: mpsc::UnboundedSender<Result<Task, ApiError>>,
 ) {
     let slots = Arc::new(Semaphore::new(state.spec.slots as usize));
-    let (mut is_closed, mut attempts) = (state.is_closed.subscribe(), JoinSet::new());
+    let mut is_closed = state.is_closed.subscribe();
+    let mut attempts = JoinSet::new();
     let wait_ms = MAX_JOB_WAIT.as_millis() as u64;
     let mut request = TakeJobs { worker: state.spec.clone(), round: 0, count: 0, wait_ms };
     let mut is_last = false;
@@ -223,8 +226,10 @@ async fn take(
 
 /// Sends heartbeats while the worker has jobs, and interrupts the jobs that the cluster names.
 async fn keep(link: impl Link, state: Arc<State>) {
-    let (mut held, lease) = (state.held.subscribe(), Duration::from_millis(state.spec.lease_ms));
-    let (wait, mut refused_since) = ((lease / 4).min(MAX_JOB_WAIT), None);
+    let mut held = state.held.subscribe();
+    let lease = Duration::from_millis(state.spec.lease_ms);
+    let wait = (lease / 4).min(MAX_JOB_WAIT);
+    let mut refused_since = None;
     while held.wait_for(|held| !held.is_empty()).await.is_ok() {
         tokio::time::sleep(HEARTBEAT_PAUSE).await;
         let kept: Vec<Arc<Shared>> = {

@@ -234,7 +234,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_grant_is_for_some_names_and_some_time() {
-        let (clients, node) = (Clients::default(), NodeId(1));
+        let clients = Clients::default();
+        let node = NodeId(1);
         let may = |wanted, log: &str| clients.may_use_log(node, wanted, log);
         assert!(!may(Use::Read, "clicks"));
         let wants =
@@ -250,7 +251,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_right_to_all_logs_opens_no_histories_and_no_lists() {
-        let (clients, node) = (Clients::default(), NodeId(1));
+        let clients = Clients::default();
+        let node = NodeId(1);
         let all = |want: fn(Prefix) -> Intent| want(Prefix::ALL);
         let wants = vec![
             all(|prefix| Intent::Read { prefix }),
@@ -272,7 +274,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn grants_are_bounded() {
-        let (clients, node) = (Clients::default(), NodeId(1));
+        let clients = Clients::default();
+        let node = NodeId(1);
         for n in 0..2 * MAX_GRANTS {
             clients
                 .admit(node, None, vec![Intent::Read { prefix: prefix(&format!("{n}/")) }])

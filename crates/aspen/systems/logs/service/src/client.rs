@@ -33,8 +33,10 @@ impl ClusterLogs {
     pub async fn open(client: &Client, wants: Vec<Intent>) -> Result<Self, ApiError> {
         let wants = wants.into_iter().map(Intent::in_lower_case).collect();
         let access = Access::open(client, OpenLogs { wants }, |opened| opened.ttl_ms).await?;
-        let (node, gate) = (client.node(), Gate::from(access.members()));
-        let (logs, daemons) = (Logs::through(node, gate.clone()), Daemons::through(node, gate));
+        let node = client.node();
+        let gate = Gate::from(access.members());
+        let logs = Logs::through(node, gate.clone());
+        let daemons = Daemons::through(node, gate);
         Ok(Self { logs, daemons, access })
     }
 

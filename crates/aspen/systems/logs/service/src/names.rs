@@ -73,7 +73,8 @@ impl StoreNames {
         name: &str,
         decide: impl Fn(Option<Listed>) -> Option<Listed>,
     ) -> Result<(), LogsError> {
-        let (key, decide) = (&(self.known_id().await?.to_owned(), name.to_owned()), &decide);
+        let key = &(self.known_id().await?.to_owned(), name.to_owned());
+        let decide = &decide;
         NAMES.key(key).map_err(|error| LogsError::Name(error.message))?;
         let change = |txn: Txn| async move {
             let old = txn.get(&NAMES, key).await?;
@@ -104,7 +105,8 @@ impl StoreNames {
             should_include_previous: true,
             ..ReadChanges::since(range, Revision(since + 1))
         };
-        let (mut changes, mut until) = (Vec::new(), None);
+        let mut changes = Vec::new();
+        let mut until = None;
         loop {
             let page = match self.store.changes(read.clone()).await {
                 Ok(page) => page,
@@ -181,7 +183,8 @@ mod tests {
     use super::*;
 
     fn log(name: &str, id: &str) -> Listed {
-        let (name, id) = (name.to_owned(), id.to_owned());
+        let name = name.to_owned();
+        let id = id.to_owned();
         Listed { name, id, members: vec![1], epoch: [0; 3], manifest: None, wish: None }
     }
 

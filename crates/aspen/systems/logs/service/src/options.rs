@@ -14,7 +14,8 @@ pub fn options(
     members: Members,
     clients: &Clients,
 ) -> (net_redex::StorageOptions, net_daemons::HostOptions) {
-    let (known, users) = (members.clone(), clients.clone());
+    let known = members.clone();
+    let users = clients.clone();
     let logs: net_redex::Admission = Arc::new(move |node, want| {
         use net_redex::Intent;
         known().contains(&node)
@@ -23,7 +24,8 @@ pub fn options(
                 Intent::Store => users.may_operate(node),
             }
     });
-    let (known, users) = (members.clone(), clients.clone());
+    let known = members.clone();
+    let users = clients.clone();
     let daemons: net_daemons::Admission = Arc::new(move |node, want| {
         use net_daemons::Intent;
         known().contains(&node)

@@ -20,15 +20,17 @@ pub async fn ensure_followed(site: &Site) -> Result<(), ApiError> {
     let keys = Keys::of(site);
     // In a box, since callers put this into futures that are deep already.
     let stored = Box::pin(rows::read(&site.store, &keys)).await?;
-    match stored.is_none_or(|stored| stored.secrets.first == site.mesh.secrets().first) {
-        true => Ok(()),
-        false => Err(ApiError::new(ErrorCode::ServiceUnavailable, "this node has just joined")),
+    if stored.is_none_or(|stored| stored.secrets.first == site.mesh.secrets().first) {
+        Ok(())
+    } else {
+        Err(ApiError::new(ErrorCode::ServiceUnavailable, "this node has just joined"))
     }
 }
 
 /// Follows the store. Never returns.
 pub(crate) async fn run(site: Site) {
-    let (mut watch, mut complaint) = (rows::CURRENT.watch(&site.store), None);
+    let mut watch = rows::CURRENT.watch(&site.store);
+    let mut complaint = None;
     loop {
         watch.changed().await;
         // Without a leader, the member keeps what it has.

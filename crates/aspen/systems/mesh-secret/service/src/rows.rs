@@ -78,7 +78,8 @@ fn seal(text: &str, current: &MeshSecret, members: &[EntityId]) -> Result<String
 fn open(row: &Row<Only, Bytes>, keys: &Keys) -> Option<Stored> {
     let text = str::from_utf8(&row.value).ok()?;
     let mut lines = text.lines().flat_map(|line| HEXLOWER.decode(line.as_bytes()));
-    let (sealed, sealed_keys) = (lines.next()?, lines);
+    let sealed = lines.next()?;
+    let sealed_keys = lines;
     let open_key = |line: Vec<u8>| keys.secret.open(DOMAIN, &line).or_else(|| (keys.own)(&line));
     let key = { sealed_keys }.find_map(open_key)?;
     let opened = MeshSecret::new(key.try_into().ok()?).open(DOMAIN, &sealed)?;
@@ -105,9 +106,10 @@ pub(crate) async fn write(
     let txn = Transactor::new(store.clone()).begin();
     txn.expect(&CURRENT, &Only, seen.unwrap_or_default());
     txn.set(&CURRENT, &Only, &seal(&lines.to_string(), &secrets.current, members)?.into());
-    match txn.commit().await? {
-        true => Ok(()),
-        false => Err(ApiError::new(ErrorCode::Conflict, "the mesh secret changes at this moment")),
+    if txn.commit().await? {
+        Ok(())
+    } else {
+        Err(ApiError::new(ErrorCode::Conflict, "the mesh secret changes at this moment"))
     }
 }
 
@@ -170,7 +172,8 @@ mod tests {
         let [old, new] = [1, 2].map(|byte| MeshSecret::new([byte; 32]));
         let [member, thief] = [3, 4].map(|byte| EntityKeypair::from_seed([byte; 32]));
         let lines = SecretLines::new(key_text(&old)).changed(key_text(&new));
-        let (left_out, readers) = (keys(&old, &thief), [member.entity_id()]);
+        let left_out = keys(&old, &thief);
+        let readers = [member.entity_id()];
         assert!(read(&store, &left_out).await.unwrap().is_none());
         write(&store, &lines, &readers, None).await.unwrap();
         let again = write(&store, &lines, &readers, None).await;

@@ -80,7 +80,8 @@ async fn end_old(
             "no change has begun. To create a new secret, run: aspen-cli cluster rotate-secret";
         return Err(ApiError::new(ErrorCode::Conflict, text));
     };
-    let (lines, members) = (stored.lines.settled(), site.member.member_entities());
+    let lines = stored.lines.settled();
+    let members = site.member.member_entities();
     rows::write(&site.store, &lines, &members, Some(stored.revision)).await?;
     show(site, caller, GetMeshSecret {}).await
 }

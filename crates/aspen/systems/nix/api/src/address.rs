@@ -29,9 +29,10 @@ pub(crate) fn verified(info: &NarInfo, archive: &NarFacts) -> Result<Option<Stri
         }
         _ => return Ok(None),
     };
-    match found == Some(hash) && path_hash(&kind, inner, info.path.name()) == info.path.hash {
-        true => Ok(Some(format!("{method}sha256:{hash}"))),
-        false => Err(wrong()),
+    if found == Some(hash) && path_hash(&kind, inner, info.path.name()) == info.path.hash {
+        Ok(Some(format!("{method}sha256:{hash}")))
+    } else {
+        Err(wrong())
     }
 }
 

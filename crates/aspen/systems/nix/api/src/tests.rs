@@ -76,8 +76,8 @@ fn a_huge_file_is_rejected_before_its_contents() {
 
 #[test]
 fn only_true_content_addresses_are_passed_on() {
-    let (facts, other) =
-        (check(&nar(FILE), 64).unwrap(), check(&nar(&FILE.replace("hello", "other")), 64).unwrap());
+    let facts = check(&nar(FILE), 64).unwrap();
+    let other = check(&nar(&FILE.replace("hello", "other")), 64).unwrap();
     for text in FROM_NIX.split("\n\n") {
         let info = NarInfo::parse(text).unwrap().0;
         assert_eq!(info.clone().verified(&facts).unwrap(), info);
@@ -116,7 +116,9 @@ fn pin<R: Request>(index: u16, request: R, bytes: &[&[u8]]) {
 
 #[test]
 fn requests_are_pinned() {
-    let (cache, hash, a) = (|| "a".to_owned(), PathHash([7; 20]), b"\x01a");
+    let cache = || "a".to_owned();
+    let hash = PathHash([7; 20]);
+    let a = b"\x01a";
     let [max_age_ms, max_bytes, min_age_ms, max_path_bytes] = [3, 4, 5, 6].map(Some);
     let changes = NixChanges {
         is_public: Some(true),

@@ -64,12 +64,14 @@ pub(crate) async fn create(
     caller: Caller,
     request: CreateNixCache,
 ) -> Result<NixCache, ApiError> {
-    let (name, caches) = (&request.cache, &*caches);
+    let name = &request.cache;
+    let caches = &*caches;
     check_name(name)?;
     let settings = changed(&DEFAULTS, &request.changes)?;
     let _alone = caches.creating.lock().await;
     let key = caches.create_key(name).await?;
-    let (public_key, created_at_ms) = (key.public_key.clone(), caches.now_ms());
+    let public_key = key.public_key.clone();
+    let created_at_ms = caches.now_ms();
     let row = &CacheRow {
         about: NixCache {
             name: name.clone(),

@@ -58,9 +58,10 @@ pub(crate) async fn remove_path(
             )));
         }
         caches.sweep(&cache, &mut graph).await?;
-        match graph.nodes[*own].is_kept {
-            true => Err(unavailable(format!("{hash} was used meanwhile"))),
-            false => Ok(removed(&graph)),
+        if graph.nodes[*own].is_kept {
+            Err(unavailable(format!("{hash} was used meanwhile")))
+        } else {
+            Ok(removed(&graph))
         }
     };
     caches.alone(work(caches.clone())).await
@@ -91,7 +92,8 @@ impl Caches {
         &self,
         name: &str,
     ) -> Result<(NixSettings, Graph), ApiError> {
-        let (turn, transactor) = (self.turn(name).await, self.site.transactor());
+        let turn = self.turn(name).await;
+        let transactor = self.site.transactor();
         let begun = transactor.run(|txn| async move {
             let row = rows::cache(&txn, name).await?;
             txn.set(&CACHES, &row.about.name, &row);
@@ -128,7 +130,8 @@ impl Caches {
         graph: &mut Graph,
         batch: &[usize],
     ) -> Result<bool, ApiError> {
-        let (_turn, txn) = (self.turn(name).await, self.site.transactor().begin());
+        let _turn = self.turn(name).await;
+        let txn = self.site.transactor().begin();
         let mut cache = rows::cache(&txn, name).await?;
         let batch = batch.iter().copied().filter(|place| !graph.nodes[*place].is_kept);
         let batch: Vec<_> =

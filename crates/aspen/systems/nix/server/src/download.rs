@@ -55,7 +55,8 @@ impl Call {
         let is_due = age_ms >= opened.cache.about.settings.min_age_ms / 2;
         if is_due && opened.access.as_ref().is_some_and(|access| access.may_write) {
             // An uploader skips the paths that it finds, so they must be safe before it hears of them.
-            let (transactor, hashes) = (self.caches.site.transactor(), [key.1]);
+            let transactor = self.caches.site.transactor();
+            let hashes = [key.1];
             let marked = transactor.run(|txn| self.caches.mark_used(txn, &key.0, &hashes));
             marked.await?.pop().flatten().ok_or_else(|| no_path(key))?;
         } else if is_due {
@@ -147,12 +148,14 @@ impl Call {
         if self.head.method == Method::HEAD {
             return Ok(Some(Body::empty()));
         }
-        let (caches, is_small) = (&self.caches, data.bytes <= MAX_SMALL_TRANSFER_BYTES as u64);
+        let caches = &self.caches;
+        let is_small = data.bytes <= MAX_SMALL_TRANSFER_BYTES as u64;
         let budget =
             if opened.access.is_some() { &caches.downloads } else { &caches.public_downloads };
-        let reservation = match is_small {
-            true => None,
-            false => Some(self.transfer(budget).download(data.bytes).await.map_err(unavailable)?),
+        let reservation = if is_small {
+            None
+        } else {
+            Some(self.transfer(budget).download(data.bytes).await.map_err(unavailable)?)
         };
         let shared = std::sync::Arc::new((caches.clone(), key));
         let watch = move |piece: Result<bytes::Bytes, net_blobs::BlobError>| {
@@ -170,9 +173,10 @@ impl Call {
             Err(error) => return Err(unavailable(error)),
         };
         // The door charges a stranger less for a small body whose size it knows.
-        Ok(Some(match is_small {
-            true => to_bytes(body, MAX_SMALL_TRANSFER_BYTES).await.map_err(unavailable)?.into(),
-            false => body,
+        Ok(Some(if is_small {
+            to_bytes(body, MAX_SMALL_TRANSFER_BYTES).await.map_err(unavailable)?.into()
+        } else {
+            body
         }))
     }
 }

@@ -38,7 +38,8 @@ impl Graph {
         cache: &str,
         at: Option<Revision>,
     ) -> Result<Self, ApiError> {
-        let (cache, mut nodes) = (cache.to_owned(), Vec::new());
+        let cache = cache.to_owned();
+        let mut nodes = Vec::new();
         let mut uses = USES.scan().under(&cache).at(at);
         while let Some(page) = uses.next_page(store).await? {
             nodes.extend(page.complete()?.into_iter().map(|row| Node {
@@ -63,7 +64,8 @@ impl Graph {
         let mut paths = PATHS.scan().under(&cache).at(at);
         while let Some(page) = paths.next_page(store).await? {
             for row in page.complete()? {
-                let (node, info) = (&mut nodes[place(row.key.1)?], row.value.info);
+                let node = &mut nodes[place(row.key.1)?];
+                let info = row.value.info;
                 (node.number, node.bytes) = (row.value.number, info.nar_bytes);
                 node.dependencies =
                     info.dependencies().map(|path| place(path.hash)).collect::<Result<_, _>>()?;
@@ -74,7 +76,8 @@ impl Graph {
 
     /// Keeps a path and all that it needs. Returns the paths that were not kept before.
     pub(crate) fn keep(&mut self, root: usize) -> Vec<usize> {
-        let (mut added, mut open) = (Vec::new(), vec![root]);
+        let mut added = Vec::new();
+        let mut open = vec![root];
         while let Some(place) = open.pop() {
             if !std::mem::replace(&mut self.nodes[place].is_kept, true) {
                 added.push(place);
@@ -92,10 +95,12 @@ impl Graph {
             Reverse((node.is_pinned, node.used_at_ms, node.number))
         });
         let exceeds = |value: u64, limit: u64| limit != 0 && value > limit;
-        let (mut bytes, mut skipped) = (0, 0);
+        let mut bytes = 0;
+        let mut skipped = 0;
         for place in order {
             let node = &self.nodes[place];
-            let (age_ms, is_pinned) = (now_ms.saturating_sub(node.used_at_ms), node.is_pinned);
+            let age_ms = now_ms.saturating_sub(node.used_at_ms);
+            let is_pinned = node.is_pinned;
             let must_stay = is_pinned || age_ms < settings.min_age_ms;
             let is_costly = skipped > MAX_NIX_SKIPPED_REFERENCES
                 && node.dependencies.iter().any(|other| !self.nodes[*other].is_kept);

@@ -131,7 +131,8 @@ impl Call {
 
     /// Sends a request with the caller's rights.
     async fn ask<R: aspen_api::Request>(&self, request: R) -> Result<R::Reply, ApiError> {
-        let (shown, ports) = (Credentials::or_password(&self.head.headers), self.caches.site.ports);
+        let shown = Credentials::or_password(&self.head.headers);
+        let ports = self.caches.site.ports;
         let has_none = shown.as_ref().is_ok_and(|shown| shown.token().is_none());
         match (ports.tokens.at(ports.host), has_none) {
             (Some(TokenPolicy::Ignored), _) | (Some(TokenPolicy::Optional), true) => {

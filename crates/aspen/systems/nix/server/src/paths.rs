@@ -46,9 +46,10 @@ async fn uploader(caches: &Caches, caller: Caller) -> Option<String> {
 
 fn other_contents(cache: &str, old: &PathRow) -> ApiError {
     let path = &old.info.path;
-    let advice = match old.is_lost {
-        true => format!("They are lost. First run: aspen-cli nix path rm {cache} {}", path.hash),
-        false => "It keeps them. Run `nix copy` with --refresh, which skips this path".to_owned(),
+    let advice = if old.is_lost {
+        format!("They are lost. First run: aspen-cli nix path rm {cache} {}", path.hash)
+    } else {
+        "It keeps them. Run `nix copy` with --refresh, which skips this path".to_owned()
     };
     conflict(format!("the cache has {path} with other contents. {advice}"))
 }
@@ -62,7 +63,8 @@ impl Caches {
         url: &str,
         uploaded_by: Option<String>,
     ) -> Result<(), ApiError> {
-        let (key, upload) = ((name.to_owned(), info.path.hash), (name.to_owned(), url.to_owned()));
+        let key = (name.to_owned(), info.path.hash);
+        let upload = (name.to_owned(), url.to_owned());
         txn.load(vec![CACHES.key(&key.0)?, PATHS.key(&key)?, UPLOADS.key(&upload)?]).await?;
         let mut cache = rows::cache(&txn, name).await?;
         let absent =
@@ -154,14 +156,16 @@ pub(crate) async fn list(
     _: Caller,
     request: ListNixPaths,
 ) -> Result<NixPaths, ApiError> {
-    let (name, store) = (&request.cache, &caches.site.store);
+    let name = &request.cache;
+    let store = &caches.site.store;
     caches.read(name).await?;
     let after = request.after.map(|hash| (name.clone(), hash));
     let scan = PATHS.scan().under(name).continuing(after.as_ref()).limit(MAX_NIX_PAGE_PATHS);
     let page = scan.page(store).await?;
     let keys: Vec<_> = page.rows.iter().map(|row| row.key.clone()).collect();
     let uses = USES.get_many(store, &keys, Some(page.revision)).await?;
-    let (next, damaged_count) = (page.next.as_ref().map(|key| key.1), page.damaged.len() as u32);
+    let next = page.next.as_ref().map(|key| key.1);
+    let damaged_count = page.damaged.len() as u32;
     let paths = page.values().zip(uses).map(|(row, used)| NixPath {
         path: row.info.path,
         bytes: row.info.nar_bytes,
@@ -178,7 +182,8 @@ pub(crate) async fn pin(
     caller: Caller,
     request: PinNixPath,
 ) -> Result<Done, ApiError> {
-    let (key, is_pinned) = (&(request.cache, request.hash), request.is_pinned);
+    let key = &(request.cache, request.hash);
+    let is_pinned = request.is_pinned;
     caches.read(&key.0).await?;
     let update = caches.site.update(caller.request_id, |txn| async move {
         let row = txn.get(&USES, key).await?.ok_or_else(|| rows::no_path(key))?;

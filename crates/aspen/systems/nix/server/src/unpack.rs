@@ -56,9 +56,10 @@ fn explained(error: &io::Error) -> ApiError {
     let of_zstd = error.get_ref().and_then(|inner| inner.downcast_ref::<FrameDecoderError>());
     let needs_memory = error.kind() == io::ErrorKind::OutOfMemory
         || matches!(of_zstd, Some(FrameDecoderError::WindowSizeTooBig { .. }));
-    let advice = match needs_memory {
-        true => "The highest levels are 7 for xz and 19 for zstd",
-        false => "It is damaged, incomplete or in another format",
+    let advice = if needs_memory {
+        "The highest levels are 7 for xz and 19 for zstd"
+    } else {
+        "It is damaged, incomplete or in another format"
     };
     invalid(format!("cannot unpack the archive: {error}. {advice}"))
 }

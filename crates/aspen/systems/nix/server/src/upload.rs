@@ -106,12 +106,14 @@ impl Call {
         team: Option<&str>,
         body: &mut Pieces,
     ) -> Result<(), ApiError> {
-        let (site, max_bytes) = (&self.caches.site, cache.about.settings.max_path_bytes);
+        let site = &self.caches.site;
+        let max_bytes = cache.about.settings.max_path_bytes;
         let (hash, compression) = parse_url(&self.url)?;
         let mut memory = self.reserve(team, compression.memory_mib()).await?;
         let (sender, incoming) = Incoming::channel();
         let (archive, verdict) = Unpacker::new(incoming, compression, max_bytes);
-        let (blobs, options) = (RowBlobs::of_site(site).for_team(team), KeepOptions::named(BLOBS));
+        let blobs = RowBlobs::of_site(site).for_team(team);
+        let options = KeepOptions::named(BLOBS);
         let passed = async {
             let passed = tokio::select! {
                 passed = pass(body, &sender, &mut memory, hash, max_bytes) => passed,
@@ -128,8 +130,8 @@ impl Call {
         let facts = verdict.get().cloned().transpose()?;
         let (stored, hold) = stored?;
         let facts = facts.ok_or_else(|| invalid("cannot unpack the archive"))?;
-        let (key, row) =
-            ((self.cache.clone(), self.url.clone()), UploadRow { facts, data: stored.data });
+        let key = (self.cache.clone(), self.url.clone());
+        let row = UploadRow { facts, data: stored.data };
         let txn = site.transactor().begin();
         txn.set_with_lifetime(&UPLOADS, &key, &row, Lifetime::Ttl { ttl_ms: NIX_UPLOAD_LIFE_MS });
         // It compares no row, so it has no conflict.

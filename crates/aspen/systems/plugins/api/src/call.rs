@@ -161,7 +161,8 @@ impl TryFrom<Request> for Call {
             }
             Request::DeleteKey { key: name } => Self::DeleteKey { key: key(name)? },
             Request::CompareAndSwapKey { key: name, expected, new_value } => {
-                let (expected, new_value) = (expected.map(bytes), bytes(new_value));
+                let expected = expected.map(bytes);
+                let new_value = bytes(new_value);
                 Self::CompareAndSwapKey { key: key(name)?, expected, new_value }
             }
             Request::CompareAndDeleteKey { key: name, expected } => {
@@ -191,7 +192,8 @@ impl From<Call> for Request {
             }
             Call::DeleteKey { key: name } => Self::DeleteKey { key: key(name) },
             Call::CompareAndSwapKey { key: name, expected, new_value } => {
-                let (expected, new_value) = (expected.map(data), data(new_value));
+                let expected = expected.map(data);
+                let new_value = data(new_value);
                 Self::CompareAndSwapKey { key: key(name), expected, new_value }
             }
             Call::CompareAndDeleteKey { key: name, expected } => {

@@ -240,7 +240,8 @@ impl Manifest {
         let manifest: Self = serde_json::from_str(json)?;
         let written: serde_json::Value = serde_json::from_str(json)?;
         // With these values, no field is left out.
-        let (permissions, doc_prefixes) = (Permissions::all(), vec![String::new()]);
+        let permissions = Permissions::all();
+        let doc_prefixes = vec![String::new()];
         let services = vec![String::new()];
         let known =
             serde_json::to_value(Self { permissions, doc_prefixes, services, ..manifest.clone() })?;
@@ -249,9 +250,10 @@ impl Manifest {
 
     /// The beginnings of the plugin's keys; never none.
     pub fn prefixes(&self) -> Vec<String> {
-        match self.kv_prefixes.is_empty() {
-            true => vec![default_prefix(&self.name)],
-            false => self.kv_prefixes.clone(),
+        if self.kv_prefixes.is_empty() {
+            vec![default_prefix(&self.name)]
+        } else {
+            self.kv_prefixes.clone()
         }
     }
 

@@ -63,9 +63,10 @@ pub fn resolve<'m>(plugins: impl IntoIterator<Item = &'m Manifest>) -> Resolutio
         let needed = manifest.dependencies.iter().filter(|needed| !needed.optional);
         let needed: Vec<_> = needed.map(|needed| needed.name.as_str()).collect();
         let is_blocked = needed.iter().any(|name| blocked.contains(*name));
-        let text = match is_blocked {
-            true => format!("DEPENDENCY_MISSING: {} cannot start", needed.join(", ")),
-            false => format!("DEPENDENCY_CYCLE: it needs {}, which needs it", needed.join(", ")),
+        let text = if is_blocked {
+            format!("DEPENDENCY_MISSING: {} cannot start", needed.join(", "))
+        } else {
+            format!("DEPENDENCY_CYCLE: it needs {}, which needs it", needed.join(", "))
         };
         found.problems.insert(manifest.name.clone(), vec![text]);
     }
@@ -82,7 +83,8 @@ fn problems(manifest: &Manifest, all: &BTreeMap<&str, &Manifest>) -> Vec<String>
     };
     let mut found: Vec<_> = is_too_new.then(text).into_iter().collect();
     for needed in &manifest.dependencies {
-        let (name, floor) = (&needed.name, needed.min_version.as_deref().unwrap_or("0.0.0"));
+        let name = &needed.name;
+        let floor = needed.min_version.as_deref().unwrap_or("0.0.0");
         match all.get(name.as_str()) {
             Some(other) if !needed.accepts(other) => found.push(format!(
                 "DEPENDENCY_VERSION: it needs {name} {floor}, and {} is installed",

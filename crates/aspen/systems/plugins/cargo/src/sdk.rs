@@ -50,16 +50,18 @@ mod tests {
     fn files(folder: &Path, root: &Path, found: &mut Vec<String>) {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
-            match path.is_dir() {
-                true => files(&path, root, found),
-                false => found.push(path.strip_prefix(root).unwrap().to_str().unwrap().to_owned()),
+            if path.is_dir() {
+                files(&path, root, found)
+            } else {
+                found.push(path.strip_prefix(root).unwrap().to_str().unwrap().to_owned())
             }
         }
     }
 
     #[test]
     fn the_copy_is_whole() {
-        let (root, mut found) = (crates().join("guest-sdk/src"), Vec::new());
+        let root = crates().join("guest-sdk/src");
+        let mut found = Vec::new();
         files(&root, &root, &mut found);
         found.sort();
         assert_eq!(FILES.iter().map(|(path, _)| *path).collect::<Vec<_>>(), found);

@@ -73,7 +73,8 @@ pub const MANIFEST_SECTION: &str = "aspen-manifest";
 /// The bytes of a text as an array.
 #[doc(hidden)]
 pub const fn array<const LEN: usize>(text: &str) -> [u8; LEN] {
-    let (mut array, mut at) = ([0; LEN], 0);
+    let mut array = [0; LEN];
+    let mut at = 0;
     while at < LEN {
         array[at] = text.as_bytes()[at];
         at += 1;

@@ -177,13 +177,12 @@ impl Rights {
     fn own(&self, key: &[u8]) -> Result<(), HostError> {
         let usual = [format!("__plugin:{}:", self.name)];
         let own = if self.kv_prefixes.is_empty() { &usual[..] } else { &self.kv_prefixes };
-        match own.iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
-            true => Ok(()),
-            false => {
-                let key = String::from_utf8_lossy(key);
-                let text = format!("the key {key:?} is not under the plugin's prefixes");
-                Err(HostError::new("KV_PREFIX_DENIED", text))
-            }
+        if own.iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
+            Ok(())
+        } else {
+            let key = String::from_utf8_lossy(key);
+            let text = format!("the key {key:?} is not under the plugin's prefixes");
+            Err(HostError::new("KV_PREFIX_DENIED", text))
         }
     }
 }
@@ -247,7 +246,8 @@ impl<P: AspenPlugin> TestHost<P> {
             let revision = host.store.set(key.into(), value.into());
             let payload =
                 json!({ "key": key, "size": value.len(), "is_create": is_create, "value": value });
-            let (topic, timestamp_ms) = ("hooks.kv.write_committed".to_owned(), host.store.now_ms);
+            let topic = "hooks.kv.write_committed".to_owned();
+            let timestamp_ms = host.store.now_ms;
             Event { topic, revision: Some(revision), timestamp_ms, node_id: 1, payload }
         });
         let is_told = HOST.with_borrow(|host| {

@@ -12,17 +12,19 @@ pub fn check_pattern(pattern: &str) -> Result<(), String> {
         && words.len() <= LIMITS.1
         && is_word(last)
         && others.iter().all(|word| is_word(word) && *word != ">");
-    match is_right {
-        true => Ok(()),
-        false => Err(format!(
+    if is_right {
+        Ok(())
+    } else {
+        Err(format!(
             "{pattern:?} is no pattern; write hooks.kv.write_committed, hooks.kv.* or hooks.>"
-        )),
+        ))
     }
 }
 
 /// Whether a pattern names a topic.
 pub fn matches(pattern: &str, topic: &str) -> bool {
-    let (mut pattern, mut topic) = (pattern.split('.'), topic.split('.'));
+    let mut pattern = pattern.split('.');
+    let mut topic = topic.split('.');
     loop {
         match (pattern.next(), topic.next()) {
             (Some(">"), _) | (None, None) => return true,

@@ -41,7 +41,8 @@ pub fn inspect(module: &[u8]) -> Result<ModuleInfo, Vec<String>> {
 }
 
 fn functions(module: &[u8]) -> wasmparser::Result<(ModuleInfo, Vec<String>)> {
-    let (mut info, mut problems) = (ModuleInfo::default(), Vec::new());
+    let mut info = ModuleInfo::default();
+    let mut problems = Vec::new();
     let mut parameters: Vec<usize> = Vec::new();
     for payload in Parser::new(0).parse_all(module) {
         match payload? {
@@ -56,7 +57,8 @@ fn functions(module: &[u8]) -> wasmparser::Result<(ModuleInfo, Vec<String>)> {
             Payload::ImportSection(imports) => {
                 for import in imports.into_imports() {
                     let import = import?;
-                    let (from, name) = (import.module, import.name);
+                    let from = import.module;
+                    let name = import.name;
                     let given = match import.ty {
                         TypeRef::Func(ty) => parameters.get(ty as usize).copied(),
                         _ => None,

@@ -142,9 +142,12 @@ impl Catalog {
         let generation = GENERATION.scan().consistency(consistency).page(store).await?;
         let changed = generation.rows.first().map_or(Revision(0), |row| row.revision);
         let at = (store, consistency, generation.revision);
-        let (mut grants, mut reloads) = (rows(GRANTS, at).await?, rows(RELOADS, at).await?);
-        let (mut pending, mut previous) = (rows(PENDING, at).await?, rows(PREVIOUS, at).await?);
-        let (authors, purges) = (rows(AUTHORS, at).await?, rows(PURGES, at).await?);
+        let mut grants = rows(GRANTS, at).await?;
+        let mut reloads = rows(RELOADS, at).await?;
+        let mut pending = rows(PENDING, at).await?;
+        let mut previous = rows(PREVIOUS, at).await?;
+        let authors = rows(AUTHORS, at).await?;
+        let purges = rows(PURGES, at).await?;
         let plugins = rows(INSTALLED, at).await?.into_iter().map(|(name, installed)| {
             let plugin = Plugin {
                 installed,

@@ -107,7 +107,8 @@ async fn counter(others: &Others, name: Key, operation: Counter) -> Result<Value
 async fn lock(others: &Others, name: Key, operation: Lock) -> Result<Value, ApiError> {
     let result = match operation {
         Lock::Acquire { holder, ttl_ms, wait_ms } => {
-            let (timeout_ms, most) = (wait_ms.unwrap_or(0), MAX_PLUGIN_LOCK_WAIT.as_millis());
+            let timeout_ms = wait_ms.unwrap_or(0);
+            let most = MAX_PLUGIN_LOCK_WAIT.as_millis();
             if u128::from(timeout_ms) > most {
                 return Err(invalid(format!("use wait_ms up to {most}, and try again if needed")));
             }
@@ -133,7 +134,8 @@ async fn queue(
 ) -> Result<Value, ApiError> {
     Ok(match operation {
         Queue::Enqueue { payload, delay_ms, deduplication_id } => {
-            let (payload, delay_ms) = (payload.0.into(), delay_ms.unwrap_or(0));
+            let payload = payload.0.into();
+            let delay_ms = delay_ms.unwrap_or(0);
             let item = NewItem { payload, ttl_ms: None, delay_ms, group: None, deduplication_id };
             let item =
                 ask_leader(others, &QueueEnqueue { name, items: vec![item] }).await?.items.pop();
@@ -166,7 +168,8 @@ async fn queue(
 
 async fn rate_limit(others: &Others, name: Key, operation: RateLimit) -> Result<Value, ApiError> {
     let RateLimit::Acquire { capacity, refill, interval_ms, tokens } = operation;
-    let (rate, tokens) = (Rate { capacity, refill, interval_ms }, tokens.unwrap_or(1));
+    let rate = Rate { capacity, refill, interval_ms };
+    let tokens = tokens.unwrap_or(1);
     let result = ask_leader(others, &RateAcquire { name, tokens, timeout_ms: 0, rate }).await?;
     Ok(json!({ "is_success": result.is_success, "retry_after_ms": result.retry_after_ms }))
 }

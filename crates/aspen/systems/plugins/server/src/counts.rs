@@ -96,7 +96,9 @@ impl Log {
         };
         let mut lines = lock(&self.0);
         lines.written += 1;
-        let (number, at_ms, level) = (lines.written, wall_clock().0, level.into());
+        let number = lines.written;
+        let at_ms = wall_clock().0;
+        let level = level.into();
         lines.kept.push_back(LogLine { number, at_ms, level, text: text.into() });
         if lines.kept.len() > MAX_PLUGIN_LOG_LINES {
             lines.kept.pop_front();

@@ -117,7 +117,8 @@ struct Cursor {
 impl Cursor {
     /// Where the plugin continues: after the last event that it was told, or after it was installed.
     async fn read(running: &Running) -> Result<Self, ApiError> {
-        let (store, name) = (&running.context.site.own_store, &running.context.name);
+        let store = &running.context.site.own_store;
+        let name = &running.context.name;
         let key = CURSORS.key(name)?;
         let installed = store.get(INSTALLED.key(name)?).await?;
         let installed = installed.item.map(|item| (item.create_revision, item.mod_revision));
@@ -126,7 +127,8 @@ impl Cursor {
         let saved = saved.and_then(|item| CURSORS.row(&key, item).ok()).map(|row| row.value);
         // Events sent to an earlier plugin of this name do not count.
         let reached = saved.map_or(changed, |saved| Revision(saved).max(created));
-        let (saved_at, has_news) = (Instant::now(), saved.is_none());
+        let saved_at = Instant::now();
+        let has_news = saved.is_none();
         let mut cursor = Self { key, reached, saved_at, saved: reached, has_news };
         cursor.save(running, true).await?;
         Ok(cursor)
@@ -154,7 +156,8 @@ impl Cursor {
 
 /// Tells a plugin of a change. Returns whether it could handle it; `None` if it is not to hear of it.
 async fn tell(running: &Arc<Running>, change: &Change) -> Option<bool> {
-    let (key, site) = (change.key.as_bytes(), &running.context.site);
+    let key = change.key.as_bytes();
+    let site = &running.context.site;
     let starts = |prefix: &str| key.starts_with(prefix.as_bytes());
     let is_heard = |prefixes: &Vec<String>| prefixes.iter().any(|prefix| starts(prefix));
     if OWN.iter().any(|own| starts(own)) || site.hearing.read().is_ok_and(|all| is_heard(&all)) {
@@ -188,14 +191,16 @@ async fn deliver(
         return None;
     }
     let node_id = running.context.site.node.member.id().0;
-    let (topic, revision) = (topic.to_owned(), Some(revision.0));
+    let topic = topic.to_owned();
+    let revision = Some(revision.0);
     let event = Event { topic, revision, timestamp_ms, node_id, payload };
     let input = serde_json::to_vec(&event).unwrap_or_default();
     let answer = running.call("plugin_on_hook_event", input, Purpose::Background).await;
     let done = answer.map_err(|error| error.to_string()).and_then(|answer| outcome(&answer));
     if let Err(error) = &done {
         count(&running.counts().events_failed);
-        let (plugin, topic) = (&running.context.name, &event.topic);
+        let plugin = &running.context.name;
+        let topic = &event.topic;
         tracing::warn!(plugin, topic, "an event failed: {}", error.escape_debug());
         return Some(false);
     }

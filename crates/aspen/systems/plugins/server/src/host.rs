@@ -397,7 +397,8 @@ mod tests {
 
     #[test]
     fn a_full_share_is_no_outage() {
-        let (team, node) = (String::new(), String::new());
+        let team = String::new();
+        let node = String::new();
         let full = BlobError::ShareFull { team, node, used_bytes: 1, free_bytes: 0 };
         assert!(matches!(unstored(&full), Reply::Error { code, .. } if code == "TOO_LARGE"));
     }

@@ -82,7 +82,8 @@ impl Interceptor for Intercept {
         };
         let key = operation.key();
         let answer = self.ask(key, reach, || single(transaction))?;
-        let (key, transaction) = (key.clone(), transaction.clone());
+        let key = key.clone();
+        let transaction = transaction.clone();
         Some(Box::pin(async move {
             let (failed_compare, outcome) = outcome(answer.await?, &transaction)?;
             let revision = self.stored(key).await?.revision;

@@ -85,7 +85,8 @@ impl Host for JobHost {
 }
 
 async fn attempt(site: Arc<Shared>, host: Arc<JobHost>) {
-    let (task, running) = (&host.0, host.clone());
+    let task = &host.0;
+    let running = host.clone();
     // If the node stops meanwhile, dropping the task gives the job back.
     let Ok(outcome) = spawn_blocking(move || outcome(&site, running)).await else { return };
     match outcome {
@@ -106,9 +107,12 @@ async fn attempt(site: Arc<Shared>, host: Arc<JobHost>) {
 
 /// Runs a job. An error is trouble of the node.
 fn outcome(site: &Shared, host: Arc<JobHost>) -> Result<Outcome, WasmError> {
-    let failed = |error: WasmError, is_final| match error.is_of_machine() {
-        true => Err(error),
-        false => Ok(Outcome::Failed { error: error.to_string(), is_final }),
+    let failed = |error: WasmError, is_final| {
+        if error.is_of_machine() {
+            Err(error)
+        } else {
+            Ok(Outcome::Failed { error: error.to_string(), is_final })
+        }
     };
     let module = match load(site, &host) {
         Ok(module) => module,
@@ -127,7 +131,8 @@ fn outcome(site: &Shared, host: Arc<JobHost>) -> Result<Outcome, WasmError> {
 }
 
 fn load(site: &Shared, host: &JobHost) -> Result<Module, WasmError> {
-    let (found, limit) = (host.0.file().len(), MAX_JOB_MODULE_BYTES);
+    let found = host.0.file().len();
+    let limit = MAX_JOB_MODULE_BYTES;
     if found > limit {
         return Err(WasmError::TooLarge { what: "the module", found, limit });
     }

@@ -117,7 +117,8 @@ impl Drop for Starting {
 
 /// The module, from this node's folder or from any node that stores it.
 async fn fetch(site: &Shared, plugin: &Plugin) -> Result<Bytes, CallError> {
-    let (hash, blob) = (plugin.installed.wasm_hash.clone(), plugin.installed.blob.clone());
+    let hash = plugin.installed.wasm_hash.clone();
+    let blob = plugin.installed.blob.clone();
     let is_name = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !is_name {
         return Err(fault("HASH_MISMATCH", "the manifest has no hash of a module"));

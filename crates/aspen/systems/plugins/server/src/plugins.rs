@@ -55,7 +55,8 @@ impl Plugins {
 
     /// Follows the catalog for as long as the node runs.
     pub(crate) async fn follow(self: Arc<Self>) {
-        let (mut watch, mut leads) = (Catalog::watch(&self.site.own_store), None);
+        let mut watch = Catalog::watch(&self.site.own_store);
+        let mut leads = None;
         loop {
             tokio::select! {
                 () = watch.changed() => {}
@@ -72,9 +73,10 @@ impl Plugins {
     /// Runs what the catalog says. The leader also deletes the keys of removed plugins.
     async fn catch_up(&self) -> Result<(), ApiError> {
         self.read().await?;
-        match self.site.node.member.is_leader() {
-            true => purge::finish(&Stores::of(&self.site), usize::MAX).await,
-            false => Ok(()),
+        if self.site.node.member.is_leader() {
+            purge::finish(&Stores::of(&self.site), usize::MAX).await
+        } else {
+            Ok(())
         }
     }
 
@@ -171,7 +173,8 @@ pub(crate) async fn ask(
         );
         return Err(ApiError::new(ErrorCode::PluginLoading, text));
     };
-    let (handle, lease) = (call.handle(), call.lease());
+    let handle = call.handle();
+    let lease = call.lease();
     if !running.plugin.installed.manifest.handles.contains(&handle) {
         let message = format!("the plugin {name} does not handle {handle}");
         return Ok(Err(CallError { code: "UNHANDLED", message }));

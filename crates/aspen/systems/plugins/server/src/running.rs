@@ -193,7 +193,8 @@ impl Running {
             return wrong(format!("the module is the plugin {:?}, not {name:?}", own.name));
         }
         if own.version != manifest.version {
-            let (found, expected) = (&own.version, &manifest.version);
+            let found = &own.version;
+            let expected = &manifest.version;
             return wrong(format!(
                 "the module has version {found}, and the manifest {expected}; build it again"
             ));

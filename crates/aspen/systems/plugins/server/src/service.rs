@@ -42,7 +42,8 @@ async fn forward(
     caller: &Caller,
     call: CallPlugin,
 ) -> Result<PluginReply, ApiError> {
-    let (site, name) = (&plugins.site, call.plugin.to_string());
+    let site = &plugins.site;
+    let name = call.plugin.to_string();
     // Calls from other clusters come from the process, so none travels twice. A lease has no meaning elsewhere.
     let may_leave = caller.origin != Origin::Process && call.call.lease().is_none();
     INSTALLED.key(&name).map_err(|_| missing(&name))?;
@@ -107,7 +108,8 @@ async fn log(
 
 impl Service for PluginService {
     fn family(&self) -> Family {
-        let (number, name) = (family::PLUGIN, "plugins");
+        let number = family::PLUGIN;
+        let name = "plugins";
         Family { number, name, tier: Tier::Native }
     }
 

@@ -55,10 +55,12 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(node: Site, settings: Settings) -> Self {
-        let (folder, signatures) = (node.folder.join("plugins"), settings.plugin_signatures);
-        let (hearing, engine) = (RwLock::default(), Mutex::default());
-        let (own_store, node) =
-            (node.store.clone(), Site { store: node.guarded_store.clone(), ..node });
+        let folder = node.folder.join("plugins");
+        let signatures = settings.plugin_signatures;
+        let hearing = RwLock::default();
+        let engine = Mutex::default();
+        let own_store = node.store.clone();
+        let node = Site { store: node.guarded_store.clone(), ..node };
         Self { node, own_store, folder, signatures, hearing, engine }
     }
 

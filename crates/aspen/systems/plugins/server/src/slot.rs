@@ -147,7 +147,8 @@ impl Slot {
 
     async fn keep(self: Arc<Self>, site: Arc<Shared>) {
         let mut wanted = self.wanted.subscribe();
-        let (mut backoff, mut attempts) = (Backoff::new(PAUSES), 0);
+        let mut backoff = Backoff::new(PAUSES);
+        let mut attempts = 0;
         loop {
             let target = wanted.borrow_and_update().clone();
             let Some(Target { plugin, refusal }) = target.clone() else {
@@ -224,11 +225,12 @@ impl Slot {
             (false, "PLUGIN_LOADING") => State::Loading,
             (false, _) => State::Failed,
         };
-        let text = match is_serving {
-            true => format!(
+        let text = if is_serving {
+            format!(
                 "the new version does not start; the old one serves until the node restarts: {error}"
-            ),
-            false => error.to_string(),
+            )
+        } else {
+            error.to_string()
         };
         tracing::warn!("a plugin does not start: {}", text.escape_debug());
         self.set_state(state, text);
@@ -238,12 +240,11 @@ impl Slot {
     async fn retire(&self, new: Option<Arc<Running>>) {
         let is_replaced = new.is_some();
         let Some(old) = self.replace(new) else { return };
-        match is_replaced {
-            true => drop(net_task::spawn(old.end(DRAIN))),
-            false => {
-                self.set_state(State::Stopping, "");
-                old.end(STOP).await;
-            }
+        if is_replaced {
+            net_task::spawn(old.end(DRAIN));
+        } else {
+            self.set_state(State::Stopping, "");
+            old.end(STOP).await;
         }
     }
 }

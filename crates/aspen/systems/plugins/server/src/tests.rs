@@ -51,7 +51,9 @@ pub(crate) fn plugin(fields: &str) -> Plugin {
 pub(crate) async fn context(plugin: &Plugin, permissions: Permissions) -> Arc<Context> {
     let mut rights = plugin.grant.clone();
     rights.permissions = permissions;
-    let (name, counts, log) = ("guest".to_owned(), Arc::default(), Arc::default());
+    let name = "guest".to_owned();
+    let counts = Arc::default();
+    let log = Arc::default();
     let is_ended = AtomicBool::new(false);
     Arc::new(Context {
         name,

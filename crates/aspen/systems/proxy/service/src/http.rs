@@ -91,7 +91,9 @@ async fn read_head(connection: &mut TcpStream) -> io::Result<Option<(String, Byt
 fn parse(head: &str) -> Option<Asked> {
     let (line, headers) = head.split_once("\r\n")?;
     let mut words = line.split(' ');
-    let (method, url, version) = (words.next()?, words.next()?, words.next()?);
+    let method = words.next()?;
+    let url = words.next()?;
+    let version = words.next()?;
     if method == "CONNECT" {
         return url.contains(':').then(|| Asked { target: url.to_owned(), head: None });
     }

@@ -59,7 +59,8 @@ struct Connection {
 
 /// Connections for clients, as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<Part, InvalidSetting> {
-    let (targets, places) = (settings.proxy_allow, Arc::new(Semaphore::new(MAX_TUNNELS)));
+    let targets = settings.proxy_allow;
+    let places = Arc::new(Semaphore::new(MAX_TUNNELS));
     let proxy = Arc::new(Proxy { targets, places, waiting: Mutex::default() });
     let service = ProxyService { mesh: site.mesh.clone(), proxy, served: Mutex::default() };
     Ok(Part::service(service))
@@ -125,14 +126,15 @@ impl Proxy {
             }
         };
         let allowed: Vec<_> = found.into_iter().filter(|a| targets.allow(host, *a)).collect();
-        match allowed.is_empty() {
-            true => refuse(
+        if allowed.is_empty() {
+            refuse(
                 ErrorCode::Forbidden,
                 format!(
                     "this node does not connect to {target}; --proxy-allow lists what it allows"
                 ),
-            ),
-            false => Ok(allowed),
+            )
+        } else {
+            Ok(allowed)
         }
     }
 }

@@ -49,9 +49,10 @@ impl Entry {
             port => Some(port.parse().map_err(|_| bad())?),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        match host.is_empty() {
-            true => Err(bad()),
-            false => Ok(Self::Host { host: host.to_ascii_lowercase(), port }),
+        if host.is_empty() {
+            Err(bad())
+        } else {
+            Ok(Self::Host { host: host.to_ascii_lowercase(), port })
         }
     }
 

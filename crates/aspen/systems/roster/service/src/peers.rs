@@ -70,7 +70,8 @@ impl Peers {
         let known = self.peers.get(&entity).map_or(&[][..], |old| &old.entry.announcements);
         for new in entry.announcements.iter().filter(|new| !known.contains(new)) {
             if let Ok(topic) = new.topic.try_into().map(Topic) {
-                let (peer, body) = (entity.node_id(), new.body.clone());
+                let peer = entity.node_id();
+                let body = new.body.clone();
                 cx.report(PeerEvent::Announced { peer, entity, topic, body });
             }
         }

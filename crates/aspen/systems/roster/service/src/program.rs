@@ -121,9 +121,10 @@ impl Follower {
             wait_ms: wait.as_millis() as u64,
         };
         let answer = async {
-            match wait.is_zero() {
-                true => self.client.send(request).await,
-                false => self.client.send_within(request, wait * 2).await,
+            if wait.is_zero() {
+                self.client.send(request).await
+            } else {
+                self.client.send_within(request, wait * 2).await
             }
         };
         let changes = tokio::select! {

@@ -146,7 +146,8 @@ mod tests {
 
     fn program(number: usize, right: &str) -> Registration {
         let named = vec![NamedRight::parse(right).unwrap()];
-        let (rights, team) = (mesh_rights(&named), Some(right.to_owned()));
+        let rights = mesh_rights(&named);
+        let team = Some(right.to_owned());
         let addr = PeerAddr::direct(entity(number), ([10, 0, 0, 1], 1).into());
         let entry =
             RosterEntry { addr, name: String::new(), rights: named, announcements: Vec::new() };
@@ -185,7 +186,8 @@ mod tests {
 
     #[test]
     fn a_reader_misses_no_departure_between_pages_or_after_a_flood() {
-        let (mut roster, mut reader) = (Roster::new(1, NodeId(1)), Reader::default());
+        let mut roster = Roster::new(1, NodeId(1));
+        let mut reader = Reader::default();
         (1..200).for_each(|number| drop(roster.register(program(number, "serve:"))));
         assert!(reader.read_page(&roster));
         [1, 199, 5].into_iter().for_each(|number| roster.remove(entity(number)));

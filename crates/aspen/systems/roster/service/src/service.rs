@@ -92,7 +92,8 @@ impl Keeper {
 
     /// Drops the programs that have left, are silent, or have lost their token.
     async fn sweep(&self) -> Result<(), ApiError> {
-        let (mesh, now) = (&self.site.mesh, Instant::now());
+        let mesh = &self.site.mesh;
+        let now = Instant::now();
         let facts = |it: &Registration| (it.entry.addr.entity_id, it.until, it.token.clone());
         let programs: Vec<_> = self.with(|roster| roster.after(None).map(facts).collect())?;
         for (entity, until, token) in programs {
@@ -186,7 +187,8 @@ async fn sync(
             "only nodes of the mesh join the roster",
         ));
     };
-    let (rights, Caller { team, token, .. }) = (mesh_rights(&named), caller);
+    let rights = mesh_rights(&named);
+    let Caller { team, token, .. } = caller;
     announcements.iter().try_for_each(|announcement| check(announcement, &rights))?;
     let name = keeper.holder(entity, token.clone()).await?;
     let entry =
@@ -206,7 +208,8 @@ async fn sync(
     }
     let end = Instant::now() + Duration::from_millis(wait_ms).min(SYNC_WAIT);
     loop {
-        let (changed, pause) = (keeper.changed.notified(), sleep(SYNC_PAUSE));
+        let changed = keeper.changed.notified();
+        let pause = sleep(SYNC_PAUSE);
         let changes = keeper.with(|roster| roster.changes(entity, &rights, cursor))?;
         let is_news =
             changes.is_reset || !changes.entries.is_empty() || !changes.departed.is_empty();

@@ -46,9 +46,10 @@ impl Rights {
         let allows = |one: &Capability| {
             one.scope(action).is_some_and(|scope| name.as_bytes().starts_with(scope.as_bytes()))
         };
-        match self.0.iter().any(allows) {
-            true => Ok(()),
-            false => Err(s3_error!(AccessDenied, "the access key does not {action} {name:?}")),
+        if self.0.iter().any(allows) {
+            Ok(())
+        } else {
+            Err(s3_error!(AccessDenied, "the access key does not {action} {name:?}"))
         }
     }
 
@@ -79,9 +80,10 @@ impl Access {
             Err(error) if error.code != ErrorCode::TooLarge => return Err(failed(error)),
             _ => return Err(unknown()),
         };
-        match has_ended(&key.lineage, &self.0, Consistency::Stale).await.map_err(failed)? {
-            true => Err(unknown()),
-            false => Ok(key),
+        if has_ended(&key.lineage, &self.0, Consistency::Stale).await.map_err(failed)? {
+            Err(unknown())
+        } else {
+            Ok(key)
         }
     }
 }
@@ -166,7 +168,8 @@ impl S3Access for Access {
     }
 
     async fn delete_objects(&self, request: &mut S3Request<DeleteObjectsInput>) -> S3Result<()> {
-        let (rights, bucket) = (rights(request)?, &request.input.bucket);
+        let rights = rights(request)?;
+        let bucket = &request.input.bucket;
         let mut objects = request.input.delete.objects.iter();
         objects.try_for_each(|object| {
             rights.ensure(Action::Delete, &format!("{bucket}/{}", object.key))
@@ -194,7 +197,8 @@ mod tests {
     #[tokio::test]
     async fn a_key_that_is_written_after_the_revocation_of_its_sponsor_is_refused() {
         let store = AnyStore::new(aspen_kv::Store(Arc::new(aspen_kv::MemoryStore::new())));
-        let (sponsor, id) = (net_types::EntityId([7; 32]), "ID".to_owned());
+        let sponsor = net_types::EntityId([7; 32]);
+        let id = "ID".to_owned();
         store.set(aspen_auth::key_revocation(&sponsor), 10u64.to_bytes()).await.unwrap();
         for (created_ms, is_kept) in [(9, true), (10, false)] {
             let lineage = Lineage::default().bound_to(sponsor).derive(UnixMillis(created_ms));

@@ -129,7 +129,9 @@ async fn pass(
     mut reservation: Option<&mut Reservation>,
 ) -> S3Result<([u8; 16], Option<NamedChecksum>)> {
     let passed = async {
-        let (mut md5, mut sums, mut len) = (Md5::new(), hashers(expected), 0);
+        let mut md5 = Md5::new();
+        let mut sums = hashers(expected);
+        let mut len = 0;
         while let Some(piece) =
             wait(reservation.as_deref_mut(), next_piece(&mut body)).await.map_err(crowded)??
         {

@@ -64,7 +64,8 @@ impl Catalog {
 
     /// Writes the row of a bucket. `false` if the bucket exists.
     pub(crate) async fn create_bucket(&self, bucket: &str, row: &BucketRow) -> S3Result<bool> {
-        let (txn, bucket) = (self.begin(), bucket.to_owned());
+        let txn = self.begin();
+        let bucket = bucket.to_owned();
         txn.expect(&BUCKETS, &bucket, Revision(0));
         txn.set(&BUCKETS, &bucket, row);
         txn.commit().await.map_err(failed)
@@ -81,9 +82,10 @@ impl Catalog {
     /// Checks that no object is in a bucket, not even a damaged one.
     pub(crate) async fn ensure_empty(&self, bucket: &str) -> S3Result<()> {
         let objects = OBJECTS.scan().under(&bucket.to_owned());
-        match objects.keys(&self.0, 1).await.map_err(failed)?.is_empty() {
-            true => Ok(()),
-            false => Err(s3_error!(BucketNotEmpty, "{bucket} has objects: delete them first")),
+        if objects.keys(&self.0, 1).await.map_err(failed)?.is_empty() {
+            Ok(())
+        } else {
+            Err(s3_error!(BucketNotEmpty, "{bucket} has objects: delete them first"))
         }
     }
 

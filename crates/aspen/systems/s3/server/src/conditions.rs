@@ -61,9 +61,10 @@ pub(crate) async fn of_write(
 ) -> S3Result<Condition> {
     if let Some(condition) = if_match {
         let (object, revision) = catalog.object(bucket, name).await?;
-        return match is(condition, &object) {
-            true => Ok(Condition::At(revision)),
-            false => Err(s3_error!(PreconditionFailed, "the object has another ETag")),
+        return if is(condition, &object) {
+            Ok(Condition::At(revision))
+        } else {
+            Err(s3_error!(PreconditionFailed, "the object has another ETag"))
         };
     }
     match if_none_match {

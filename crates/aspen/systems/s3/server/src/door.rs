@@ -31,7 +31,8 @@ impl Door for S3Door {
     const NAME: &'static str = "s3";
 
     async fn serve(self, listener: Listener, stop: Stop) -> io::Result<()> {
-        let (catalog, blobs) = (self.catalog.clone(), self.blobs.clone());
+        let catalog = self.catalog.clone();
+        let blobs = self.blobs.clone();
         let mut builder = S3ServiceBuilder::new(Objects {
             catalog,
             gate: Gate::new(blobs).await,

@@ -44,7 +44,8 @@ impl Front {
     fn admit(&self, request: &mut Request<Incoming>) -> S3Result<()> {
         take_presigned(request);
         Options::new(request.uri(), request.headers()).check_signed()?;
-        let (wall, latest) = (self.member.wall().0 / 1_000, self.member.latest_wall().0 / 1_000);
+        let wall = self.member.wall().0 / 1_000;
+        let latest = self.member.latest_wall().0 / 1_000;
         signatures::check_dates(request, Now { wall, latest })?;
         signatures::move_into_headers(request);
         Ok(())
@@ -87,9 +88,10 @@ impl Front {
             *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
         // Only answers that begin before their end is known have this.
-        match answer.headers().contains_key(TRANSFER_ENCODING) {
-            true => answer.map(one_document),
-            false => answer,
+        if answer.headers().contains_key(TRANSFER_ENCODING) {
+            answer.map(one_document)
+        } else {
+            answer
         }
     }
 }
@@ -125,9 +127,10 @@ fn take_presigned(request: &mut Request<Incoming>) {
     let found: Vec<(HeaderName, HeaderValue)> = options.presigned().filter_map(header).collect();
     for (name, value) in found {
         // A header that differs is refused later, unless it may be there without being signed.
-        match is_harmless(name.as_str()) {
-            true => drop(request.headers_mut().insert(name, value)),
-            false => drop(request.headers_mut().entry(name).or_insert(value)),
+        if is_harmless(name.as_str()) {
+            request.headers_mut().insert(name, value);
+        } else {
+            request.headers_mut().entry(name).or_insert(value);
         }
     }
 }

@@ -53,7 +53,8 @@ impl Catalog {
         table: Table<Path, V>,
         query: &Query<'_>,
     ) -> S3Result<Page<V>> {
-        let (mut page, mut last) = (Page { rows: vec![], shared: vec![], next: None }, None);
+        let mut page = Page { rows: vec![], shared: vec![], next: None };
+        let mut last = None;
         if query.limit == 0 {
             return Ok(page);
         } else if query.prefix.len() > LONGEST {
@@ -143,7 +144,8 @@ mod tests {
             ("b", None, Some("c"), &[]),
         ] {
             for limit in 1..=names.len() {
-                let (mut found, mut next) = (Vec::new(), start.map(str::to_owned));
+                let mut found = Vec::new();
+                let mut next = start.map(str::to_owned);
                 loop {
                     let query =
                         Query { bucket: "b", prefix, delimiter, after: next.as_deref(), limit };

@@ -96,8 +96,10 @@ pub(crate) async fn put(
     transfer: Transfer,
 ) -> S3Result<PutObjectOutput> {
     catalog.ensure_bucket(&input.bucket).await?;
-    let (bucket, name) = (&input.bucket, &input.key);
-    let (if_match, if_none_match) = (input.if_match.as_ref(), input.if_none_match.as_ref());
+    let bucket = &input.bucket;
+    let name = &input.key;
+    let if_match = input.if_match.as_ref();
+    let if_none_match = input.if_none_match.as_ref();
     // Before the bytes are sent, and again when they are there.
     of_write(catalog, bucket, name, if_match, if_none_match).await?;
     let properties = properties!(input);
@@ -186,9 +188,10 @@ pub(crate) async fn get(
     let range = input.range.filter(|_| is_unchanged(if_range.as_ref(), &object));
     let (range, content_range) = part(&object, range)?;
     let shows_checksum = input.checksum_mode.is_some() && content_range.is_none();
-    let reservation = match object.data.bytes > MAX_SMALL_TRANSFER_BYTES as u64 {
-        true => Some(transfer.download(object.data.bytes).await.map_err(crowded)?),
-        false => None,
+    let reservation = if object.data.bytes > MAX_SMALL_TRANSFER_BYTES as u64 {
+        Some(transfer.download(object.data.bytes).await.map_err(crowded)?)
+    } else {
+        None
     };
     let body = send(blobs, object.data, range.clone(), reservation).await?;
     let properties = &object.properties;

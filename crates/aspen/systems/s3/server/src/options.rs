@@ -21,9 +21,10 @@ pub(crate) struct Options<'a> {
 
 /// The name of an option. Names of headers ignore case, also in a URL.
 fn canonical(name: &str) -> Cow<'_, str> {
-    match name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-")) {
-        true => name.to_ascii_lowercase().into(),
-        false => name.into(),
+    if name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-")) {
+        name.to_ascii_lowercase().into()
+    } else {
+        name.into()
     }
 }
 

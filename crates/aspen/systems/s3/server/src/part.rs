@@ -49,7 +49,8 @@ pub struct Settings {
 
 /// S3 as a part of a node. Nodes without an S3 port keep the blobs of objects too.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
-    let (leader, catalog) = (site.clone(), Catalog(site.store.clone(), site.member.clone()));
+    let leader = site.clone();
+    let catalog = Catalog(site.store.clone(), site.member.clone());
     let rows = catalog.clone();
     let tidy = async move { leader.while_leading(|_| tidy::run(&catalog)).await };
     let part = Part::service(KeyService(site.clone().into())).tables(&TABLES).work(tidy);

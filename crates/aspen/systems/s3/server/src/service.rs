@@ -96,9 +96,10 @@ impl S3 for Objects {
             return Err(s3_error!(NotImplemented, "directory buckets are not supported"));
         }
         let row = BucketRow { created_ms: self.catalog.now_ms() };
-        match catalog.create_bucket(&bucket, &row).await? {
-            true => answer(CreateBucketOutput { location: Some(format!("/{bucket}")) }),
-            false => Err(s3_error!(BucketAlreadyOwnedByYou, "{bucket} exists")),
+        if catalog.create_bucket(&bucket, &row).await? {
+            answer(CreateBucketOutput { location: Some(format!("/{bucket}")) })
+        } else {
+            Err(s3_error!(BucketAlreadyOwnedByYou, "{bucket} exists"))
         }
     }
 
@@ -152,14 +153,16 @@ impl S3 for Objects {
     }
 
     async fn put_object(&self, request: Request<PutObjectInput>) -> S3Reply<PutObjectOutput> {
-        let (catalog, blobs) = (self.catalog_of(&request), self.storing(&request).await);
-        let (transfer, trailers) = (self.transfer(&request), request.trailing_headers);
+        let catalog = self.catalog_of(&request);
+        let blobs = self.storing(&request).await;
+        let transfer = self.transfer(&request);
+        let trailers = request.trailing_headers;
         answer(objects::put(&catalog, &blobs, request.input, trailers, transfer).await?)
     }
 
     async fn get_object(&self, request: Request<GetObjectInput>) -> S3Reply<GetObjectOutput> {
-        let (transfer, if_range) =
-            (self.transfer(&request), request.headers.get(IF_RANGE).cloned());
+        let transfer = self.transfer(&request);
+        let if_range = request.headers.get(IF_RANGE).cloned();
         answer(
             objects::get(&self.catalog, self.gate.own(), request.input, if_range, transfer).await?,
         )
@@ -200,7 +203,8 @@ impl S3 for Objects {
             return Err(s3_error!(MalformedXML, "a request deletes {MAX_DELETED} objects at most"));
         }
         self.catalog.ensure_bucket(&bucket).await?;
-        let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+        let mut deleted = Vec::new();
+        let mut errors = Vec::new();
         for object in delete.objects {
             match self.delete_one(&bucket, &object).await {
                 Ok(()) if delete.quiet == Some(true) => {}
@@ -242,8 +246,10 @@ impl S3 for Objects {
     }
 
     async fn upload_part(&self, request: Request<UploadPartInput>) -> S3Reply<UploadPartOutput> {
-        let (catalog, blobs) = (self.catalog_of(&request), self.storing(&request).await);
-        let (transfer, trailers) = (self.transfer(&request), request.trailing_headers);
+        let catalog = self.catalog_of(&request);
+        let blobs = self.storing(&request).await;
+        let transfer = self.transfer(&request);
+        let trailers = request.trailing_headers;
         answer(uploads::put_part(&catalog, &blobs, request.input, trailers, transfer).await?)
     }
 
@@ -251,7 +257,8 @@ impl S3 for Objects {
         &self,
         request: Request<UploadPartCopyInput>,
     ) -> S3Reply<UploadPartCopyOutput> {
-        let (transfer, blobs) = (self.transfer(&request), self.storing(&request).await);
+        let transfer = self.transfer(&request);
+        let blobs = self.storing(&request).await;
         answer(
             uploads::copy_part(&self.catalog_of(&request), &blobs, request.input, transfer).await?,
         )

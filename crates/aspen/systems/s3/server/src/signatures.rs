@@ -99,7 +99,8 @@ fn header_form<B>(request: &Request<B>) -> Option<(Uri, Vec<(HeaderName, HeaderV
         ],
         _ => {
             value("X-Amz-Algorithm").filter(|name| *name == "AWS4-HMAC-SHA256")?;
-            let (key, signed) = (value("X-Amz-Credential")?, value("X-Amz-SignedHeaders")?);
+            let key = value("X-Amz-Credential")?;
+            let signed = value("X-Amz-SignedHeaders")?;
             let parts = format!("Credential={key}, SignedHeaders={signed}, Signature={signature}");
             vec![
                 (AUTHORIZATION, format!("AWS4-HMAC-SHA256 {parts}")),

@@ -36,7 +36,8 @@ async fn tidy(catalog: &Catalog) -> S3Result<()> {
 
 /// The buckets that the rows of objects or of uploads name.
 async fn buckets<V>(catalog: &Catalog, table: Table<Path, V>) -> S3Result<Vec<String>> {
-    let (mut buckets, mut rest) = (Vec::new(), table.scan());
+    let mut buckets = Vec::new();
+    let mut rest = table.scan();
     while let Some((bucket, _)) = rest.keys(&catalog.0, 1).await.map_err(failed)?.pop() {
         rest = table.scan().past(&(bucket.clone(), String::new()));
         buckets.push(bucket);

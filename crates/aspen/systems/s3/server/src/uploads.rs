@@ -71,20 +71,23 @@ async fn keep_part(
     number: i32,
     part: &PartRow,
 ) -> S3Result<()> {
-    let (txn, id) = (catalog.begin(), upload_id(&upload.key.1));
+    let txn = catalog.begin();
+    let id = upload_id(&upload.key.1);
     // An upload that was aborted meanwhile gets no part.
     txn.expect(&UPLOADS, &upload.key, upload.revision);
     txn.set(&PARTS, &(id.to_owned(), Hex(number as u64)), part);
-    match txn.commit().await.map_err(failed)? {
-        true => Ok(()),
-        false => Err(s3_error!(NoSuchUpload, "no upload {id}")),
+    if txn.commit().await.map_err(failed)? {
+        Ok(())
+    } else {
+        Err(s3_error!(NoSuchUpload, "no upload {id}"))
     }
 }
 
 fn check_number(number: i32) -> S3Result<()> {
-    match PART_NUMBERS.contains(&number) {
-        true => Ok(()),
-        false => Err(s3_error!(InvalidArgument, "part numbers are 1 to 10000")),
+    if PART_NUMBERS.contains(&number) {
+        Ok(())
+    } else {
+        Err(s3_error!(InvalidArgument, "part numbers are 1 to 10000"))
     }
 }
 
@@ -177,7 +180,8 @@ async fn parts(catalog: &Catalog, upload: &str) -> S3Result<Vec<(i32, PartRow)>>
 
 /// The parts that a client names, which must be in order and as it knows them.
 fn choose(asked: &[CompletedPart], known: &[(i32, PartRow)]) -> S3Result<Vec<PartRow>> {
-    let (mut chosen, mut before) = (Vec::<PartRow>::new(), 0);
+    let mut chosen = Vec::<PartRow>::new();
+    let mut before = 0;
     for part in asked {
         let number = part.part_number.unwrap_or_default();
         if number <= before {
@@ -196,10 +200,7 @@ fn choose(asked: &[CompletedPart], known: &[(i32, PartRow)]) -> S3Result<Vec<Par
         }
         chosen.push(row.clone());
     }
-    match chosen.is_empty() {
-        true => Err(s3_error!(MalformedXML, "no parts are named")),
-        false => Ok(chosen),
-    }
+    if chosen.is_empty() { Err(s3_error!(MalformedXML, "no parts are named")) } else { Ok(chosen) }
 }
 
 fn completed(bucket: &str, name: &str, tag: &str) -> CompleteMultipartUploadOutput {
@@ -219,7 +220,9 @@ pub(crate) async fn complete(
     blobs: Blobs,
     input: CompleteMultipartUploadInput,
 ) -> S3Result<CompleteMultipartUploadOutput> {
-    let (bucket, name, id) = (&*input.bucket, &*input.key, &*input.upload_id);
+    let bucket = &*input.bucket;
+    let name = &*input.key;
+    let id = &*input.upload_id;
     let asked = input.multipart_upload.as_ref().and_then(|upload| upload.parts.clone());
     let asked = asked.unwrap_or_default();
     let upload = match find(&catalog, bucket, name, id).await {
@@ -240,7 +243,8 @@ pub(crate) async fn complete(
     let chosen = choose(&asked, &known)?;
     let tag = etag_of_parts(chosen.iter().map(|part| &*part.etag));
     let tag = tag.ok_or_else(|| s3_error!(InternalError, "a part has no ETag"))?;
-    let (if_match, if_none_match) = (input.if_match.as_ref(), input.if_none_match.as_ref());
+    let if_match = input.if_match.as_ref();
+    let if_none_match = input.if_none_match.as_ref();
     of_write(&catalog, bucket, name, if_match, if_none_match).await?;
     let numbers: Vec<i32> = known.iter().map(|(number, _)| *number).collect();
     let data: Vec<Data> = chosen.iter().map(|part| part.data).collect();
@@ -273,7 +277,9 @@ impl Upload {
         blobs: &Blobs,
     ) -> S3Result<CompleteMultipartUploadOutput> {
         let Self { input, row, data, tag, numbers } = self;
-        let (bucket, name, id) = (&*input.bucket, &*input.key, &*input.upload_id);
+        let bucket = &*input.bucket;
+        let name = &*input.key;
+        let id = &*input.upload_id;
         let (stored, hold) = catalog
             .row_blobs(blobs)
             .join(&data, &KeepOptions::named(BLOB_NAME))
@@ -287,7 +293,8 @@ impl Upload {
             parts: data.len(),
             checksum: None,
         };
-        let (if_match, if_none_match) = (input.if_match.as_ref(), input.if_none_match.as_ref());
+        let if_match = input.if_match.as_ref();
+        let if_none_match = input.if_none_match.as_ref();
         let condition = of_write(catalog, bucket, name, if_match, if_none_match).await?;
         let key = upload_key(bucket, name, id)?;
         let over = s3_error!(NoSuchUpload, "the upload was completed or aborted meanwhile");
@@ -305,7 +312,8 @@ impl Upload {
 
 /// The MD5 of the parts' MD5s, and their number.
 fn etag_of_parts<'a>(tags: impl Iterator<Item = &'a str>) -> Option<String> {
-    let (mut md5, mut count) = (Md5::new(), 0);
+    let mut md5 = Md5::new();
+    let mut count = 0;
     for tag in tags {
         md5.update(&HEXLOWER.decode(tag.as_bytes()).ok()?);
         count += 1;

@@ -137,7 +137,9 @@ impl Calendar {
     /// The runs from `next_ms` until now, and which of them get a job.
     pub(crate) fn due(&self, next_ms: u64, now_ms: u64, missed: Missed) -> Due {
         let kept = if missed == Missed::All { MAX_MADE_UP_RUNS } else { 1 };
-        let (mut runs, mut next_ms, mut count) = (VecDeque::new(), Some(next_ms), 0);
+        let mut runs = VecDeque::new();
+        let mut next_ms = Some(next_ms);
+        let mut count = 0;
         while let Some(time_ms) = next_ms.filter(|time_ms| *time_ms <= now_ms) {
             if count == MAX_COUNTED_RUNS {
                 // The newest runs are not known yet. The next step begins with the candidates of this one.
@@ -155,9 +157,10 @@ impl Calendar {
 
 fn cron(expression: &str) -> Result<Cron, String> {
     let is_elapsed = expression.split_whitespace().take(2).any(|field| field.starts_with('*'));
-    let rule = match is_elapsed || expression.trim().eq_ignore_ascii_case("@hourly") {
-        true => FixedTimeRule::SingleValue,
-        false => FixedTimeRule::All,
+    let rule = if is_elapsed || expression.trim().eq_ignore_ascii_case("@hourly") {
+        FixedTimeRule::SingleValue
+    } else {
+        FixedTimeRule::All
     };
     let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
     parser.fixed_time_rule(rule).build().parse(expression).map_err(|error| {
@@ -266,7 +269,9 @@ mod tests {
     #[test]
     fn a_long_outage_is_counted_in_steps() {
         let calendar = Calendar::new(&When::Every { interval_ms: 1_000 }).unwrap();
-        let (now_ms, mut next_ms, mut missed) = (20_020_000, 1_000, 0);
+        let now_ms = 20_020_000;
+        let mut next_ms = 1_000;
+        let mut missed = 0;
         let runs = loop {
             let due = calendar.due(next_ms, now_ms, Missed::All);
             (next_ms, missed) = (due.next_ms.unwrap(), missed + due.missed);

@@ -31,7 +31,8 @@ pub type Settings = ();
 
 /// Schedules as a part of a node.
 pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
-    let (site, metrics) = (site.clone(), Arc::<Metrics>::default());
+    let site = site.clone();
+    let metrics = Arc::<Metrics>::default();
     let part = Part::service(ScheduleService(site.clone(), metrics.clone(), Default::default()));
     let part = part.tables(&rows::TABLES);
     Ok(part.work(async move { site.while_active(|_| runner::run(&site, &metrics)).await }))

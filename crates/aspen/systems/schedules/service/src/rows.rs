@@ -51,7 +51,8 @@ impl Stored {
         run: Option<String>,
     ) -> Result<NewJob, ApiError> {
         let spec = &self.schedule.spec;
-        let (name, mut options) = (&spec.name, spec.options.clone());
+        let name = &spec.name;
+        let mut options = spec.options.clone();
         options.tags.extend(format!("schedule={name}").parse::<Tag>());
         if spec.overlap != Overlap::Allow {
             options.order_key.get_or_insert_with(|| format!("schedule/{name}"));

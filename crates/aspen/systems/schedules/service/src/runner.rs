@@ -35,7 +35,8 @@ impl DueTimes<'_> {
     fn note(&mut self, name: Tag, schedule: Option<Schedule>, now_ms: u64) {
         self.1.note(&name, schedule.as_ref());
         let next_ms = schedule.filter(|schedule| !schedule.is_paused).and_then(|schedule| {
-            let (next_ms, calendar) = (schedule.next_ms?, Calendar::new(&schedule.spec.when));
+            let next_ms = schedule.next_ms?;
+            let calendar = Calendar::new(&schedule.spec.when);
             let is_wrong = |calendar: Calendar| calendar.corrected(next_ms, 0, now_ms).0 != next_ms;
             Some(if calendar.is_ok_and(is_wrong) { now_ms } else { next_ms })
         });
@@ -66,7 +67,8 @@ impl DueTimes<'_> {
 /// Reads all schedules, and then waits for their times and for changes. Returns if the clock is set back.
 async fn follow(site: &Site, metrics: &Metrics) {
     let mut due_times = DueTimes(BTreeMap::new(), metrics.watch());
-    let (mut watch, mut now_ms) = (SCHEDULES.watch(&site.store), site.member.wall().0);
+    let mut watch = SCHEDULES.watch(&site.store);
+    let mut now_ms = site.member.wall().0;
     loop {
         let next_ms = due_times.0.values().min();
         let wait_ms = next_ms.map(|next_ms| next_ms.saturating_sub(site.member.wall().0));

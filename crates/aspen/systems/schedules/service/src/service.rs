@@ -71,8 +71,8 @@ async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Stored> {
 impl ScheduleService {
     /// Fails unless a team has room for a schedule of so many bytes, in place of one with the same name.
     async fn check_quota(&self, team: &Team, name: &Tag, bytes: u64) -> ApiResult<()> {
-        let (mut counts, mut sizes) =
-            (Shares::<MAX_SCHEDULES>::default(), Shares::<DEFAULT_JOB_STORAGE_BYTES>::default());
+        let mut counts = Shares::<MAX_SCHEDULES>::default();
+        let mut sizes = Shares::<DEFAULT_JOB_STORAGE_BYTES>::default();
         let limit = self.0.others.ask(&GetJobStats {}).await?.storage_limit_bytes;
         sizes.set_limit(limit as usize / JOB_EXTRA_PARTS);
         let mut is_new = true;
@@ -105,7 +105,8 @@ impl ScheduleService {
     }
 
     async fn store(&self, txn: Txn, caller: &Caller, set: &SetSchedule) -> ApiResult<Schedule> {
-        let (SetSchedule { spec, data, file }, team) = (set, Team::of(caller));
+        let SetSchedule { spec, data, file } = set;
+        let team = Team::of(caller);
         let first_ms = Calendar::new(&spec.when).map_err(invalid)?.after(self.0.member.wall().0);
         let old = read(&txn, caller, &spec.name).await?;
         old.iter().try_for_each(|old| check_owner(caller, old))?;
@@ -121,7 +122,8 @@ impl ScheduleService {
         if old.as_ref().is_none_or(|old| old.team != team || old.bytes < bytes) {
             self.check_quota(&team, &spec.name, bytes).await?;
         }
-        let (name, spec) = (&spec.name, spec.clone());
+        let name = &spec.name;
+        let spec = spec.clone();
         let schedule = match old {
             Some(old) => Schedule { spec, next_ms, error: None, ..old.schedule },
             None => {
@@ -143,7 +145,8 @@ impl ScheduleService {
     async fn list(self: Arc<Self>, caller: Caller, list: ListSchedules) -> ApiResult<SchedulePage> {
         let scan = SCHEDULES.scan().continuing(list.after.as_ref()).limit(MAX_LISTED_SCHEDULES);
         let page = scan.page(&self.0.store).await?;
-        let (after, team) = (page.next.clone(), Team::of(&caller));
+        let after = page.next.clone();
+        let team = Team::of(&caller);
         let own = page.values().filter(|stored| {
             let job_type = &stored.schedule.spec.job_type;
             caller.may(Role::Read, Scope::Jobs, job_type.as_str())
@@ -153,7 +156,9 @@ impl ScheduleService {
     }
 
     async fn pause(self: Arc<Self>, caller: Caller, pause: PauseSchedule) -> ApiResult<Schedule> {
-        let (caller, name, now_ms) = (&caller, &pause.name, self.0.member.wall().0);
+        let caller = &caller;
+        let name = &pause.name;
+        let now_ms = self.0.member.wall().0;
         let change = |txn| async move {
             let mut stored = find(&txn, caller, name).await?;
             let schedule = &mut stored.schedule;
@@ -178,7 +183,8 @@ impl ScheduleService {
     }
 
     async fn remove(self: Arc<Self>, caller: Caller, remove: RemoveSchedule) -> ApiResult<Done> {
-        let (caller, name) = (&caller, &remove.name);
+        let caller = &caller;
+        let name = &remove.name;
         let remove = |txn| async move {
             find(&txn, caller, name).await?;
             txn.delete(&SCHEDULES, name);
@@ -206,7 +212,8 @@ impl Service for ScheduleService {
     }
 
     fn collectors(&self) -> Vec<Box<dyn Collector>> {
-        let (metrics, member) = (self.1.clone(), self.0.member.clone());
+        let metrics = self.1.clone();
+        let member = self.0.member.clone();
         vec![net_metrics::collector("aspen_schedules", move |out| {
             metrics.collect(out, member.wall().0);
         })]

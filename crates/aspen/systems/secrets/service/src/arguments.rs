@@ -101,17 +101,19 @@ impl<'c> Arguments<'c> {
             Ok(Some(items)) => items.join(","),
             _ => value.to_string(),
         };
-        match values.iter().any(|own| own.eq_ignore_ascii_case(&text)) {
-            true => Ok(()),
-            false => Err(invalid(format!("unsupported {name}: use {}", values.join(" or ")))),
+        if values.iter().any(|own| own.eq_ignore_ascii_case(&text)) {
+            Ok(())
+        } else {
+            Err(invalid(format!("unsupported {name}: use {}", values.join(" or "))))
         }
     }
 
     /// Rejects an argument with a better reason than the general one.
     pub(crate) fn reject(self, name: &str, why: &str) -> Result<(), Failure> {
-        match self.is_set(name) {
-            true => Err(invalid(format!("unsupported argument {name:?}: {why}"))),
-            false => Ok(()),
+        if self.is_set(name) {
+            Err(invalid(format!("unsupported argument {name:?}: {why}")))
+        } else {
+            Ok(())
         }
     }
 
@@ -267,7 +269,8 @@ pub fn parse_seconds(text: &str) -> Option<u64> {
         return Some(seconds);
     }
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut seconds) = (text, 0.0);
+    let mut rest = text;
+    let mut seconds = 0.0;
     while !rest.is_empty() {
         let (number, unit) = rest.split_at(rest.find(|c| !is_numeric(c))?);
         let (unit, after) = unit.split_at(unit.find(is_numeric).unwrap_or(unit.len()));
@@ -290,7 +293,9 @@ pub fn parse_seconds(text: &str) -> Option<u64> {
 
 /// Writes a time as Go does, such as `1h30m0s`.
 pub(crate) fn go_time(seconds: u64) -> String {
-    let (hours, minutes, seconds) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    let hours = seconds / 3_600;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     match (hours, minutes) {
         (0, 0) => format!("{seconds}s"),
         (0, _) => format!("{minutes}m{seconds}s"),

@@ -51,7 +51,8 @@ impl Audit {
     pub(crate) fn start(folder: &Path, file: &str) -> io::Result<Self> {
         let (lines, waiting) = channel(MAX_WAITING);
         let is_writable = Arc::<Mutex<_>>::default();
-        let (path, noted) = (folder.join(file), is_writable.clone());
+        let path = folder.join(file);
+        let noted = is_writable.clone();
         let of_disk = DiskUsage::of(folder).map_or(u64::MAX, |disk| disk.total_bytes / DISK_PARTS);
         let max_bytes = MAX_FILE_BYTES.min(of_disk);
         let work = move || LogFile { path, file: None, bytes: 0, max_bytes }.run(waiting, &noted);

@@ -103,7 +103,8 @@ impl Cipher {
         let (text, tag) = rest.split_at_checked(rest.len().checked_sub(TAG_BYTES)?)?;
         let key = self.0.get(usize::from(number).checked_sub(1)?)?;
         let mut value = Zeroizing::new(text.to_vec());
-        let (nonce, tag) = (XNonce::from_slice(nonce), Tag::from_slice(tag));
+        let nonce = XNonce::from_slice(nonce);
+        let tag = Tag::from_slice(tag);
         key.decrypt_in_place_detached(nonce, row, &mut value, tag).ok()?;
         Some(value)
     }

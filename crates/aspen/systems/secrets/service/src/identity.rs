@@ -65,7 +65,8 @@ impl System {
         text: Option<&SecretText>,
         task: &Task<'_>,
     ) -> Result<(Identity, View), Failure> {
-        let (origin, now_ms) = (task.trail().origin, self.latest_ms(task.now_ms));
+        let origin = task.trail().origin;
+        let now_ms = self.latest_ms(task.now_ms);
         let text = text.filter(|text| !text.expose().is_empty());
         let text = text.ok_or_else(|| refused("missing client token"))?;
         if let Ok(capability) = text.expose().parse::<aspen_auth::Token>() {
@@ -73,7 +74,8 @@ impl System {
             return Ok((self.capability(&capability, text, origin, now_ms).await?, view));
         }
         let accessor = accessor(text.expose()).ok_or_else(denied)?;
-        let (txn, accessor) = (self.rows.begin(), accessor.to_owned());
+        let txn = self.rows.begin();
+        let accessor = accessor.to_owned();
         let view = self.state.view(&txn, Some(TOKENS.key(&accessor)?)).await?;
         let known = find(&txn, accessor).await?;
         let known = known.filter(|known| known.token.is_valid(text.expose(), now_ms));
@@ -131,10 +133,11 @@ impl System {
             return Err(refused("the token was revoked"));
         }
         let mut policies = policy::names(verified.grant.policies());
-        match verified.grant.is_admin() {
-            true => policies = vec![ROOT.to_owned()],
+        if verified.grant.is_admin() {
+            policies = vec![ROOT.to_owned()]
+        } else {
             // Else a policy named "root" would allow everything.
-            false => policies.retain(|name| name != ROOT),
+            policies.retain(|name| name != ROOT)
         }
         if policies.is_empty() {
             return Err(refused(
@@ -161,7 +164,8 @@ impl System {
         which: TokenSelector<'_>,
         now_ms: u64,
     ) -> Result<Option<Known>, Failure> {
-        let (known, now_ms) = (which.read(txn).await?, self.latest_ms(now_ms));
+        let known = which.read(txn).await?;
+        let now_ms = self.latest_ms(now_ms);
         let Some(known) = known.filter(|known| known.token.is_alive(now_ms)) else {
             return Ok(None);
         };

@@ -75,8 +75,8 @@ impl KeyFile {
         static WRITING: Mutex<()> = Mutex::new(());
         let _writing = net_types::lock(&WRITING);
         let mut all = read(&self.0)?;
-        let (before, is_kept) =
-            (all.len(), all.is_empty() || all.iter().any(|old| keys.contains(old)));
+        let before = all.len();
+        let is_kept = all.is_empty() || all.iter().any(|old| keys.contains(old));
         for key in keys {
             if is_kept && !all.contains(key) {
                 all.push(key.clone());

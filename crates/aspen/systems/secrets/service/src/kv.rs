@@ -38,9 +38,10 @@ impl Engine for KvEngine {
 
     fn call<'c>(&'c self, rows: &'c Rows, call: Call<'c>) -> BoxFuture<'c, Result<Reply, Failure>> {
         Box::pin(async move {
-            match is_versioned(call.options) {
-                true => versioned::call(rows, call).await,
-                false => plain::call(rows, call).await,
+            if is_versioned(call.options) {
+                versioned::call(rows, call).await
+            } else {
+                plain::call(rows, call).await
             }
         })
     }
@@ -51,9 +52,10 @@ impl Engine for KvEngine {
         call: Call<'c>,
     ) -> BoxFuture<'c, Result<bool, Failure>> {
         Box::pin(async move {
-            match is_versioned(call.options) {
-                true => versioned::exists(rows, call.path).await,
-                false => plain::exists(rows, call.path).await,
+            if is_versioned(call.options) {
+                versioned::exists(rows, call.path).await
+            } else {
+                plain::exists(rows, call.path).await
             }
         })
     }
@@ -65,9 +67,10 @@ impl Engine for KvEngine {
         now_ms: u64,
     ) -> BoxFuture<'c, Result<(), Failure>> {
         Box::pin(async move {
-            match is_versioned(options) {
-                true => convert::to_versions(rows, now_ms).await,
-                false => Err(invalid("cannot downgrade mount from version 2")),
+            if is_versioned(options) {
+                convert::to_versions(rows, now_ms).await
+            } else {
+                Err(invalid("cannot downgrade mount from version 2"))
             }
         })
     }

@@ -55,10 +55,7 @@ pub(crate) async fn list<K: Listed, V>(
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     let after = arguments.text("after")?.filter(|after| !after.is_empty());
     let names = names(rows, table, &folder.with(slash), after, limit).await?;
-    match names.is_empty() {
-        true => Err(missing()),
-        false => Ok(Reply::Data(json!({ "keys": names }))),
-    }
+    if names.is_empty() { Err(missing()) } else { Ok(Reply::Data(json!({ "keys": names }))) }
 }
 
 /// The names in a folder. Fails if they are too many for an answer.
@@ -70,7 +67,8 @@ pub(crate) async fn names<K: Listed, V>(
     limit: Option<usize>,
 ) -> Result<Vec<String>, Failure> {
     let most = limit.unwrap_or(MAX_LISTED + 1).min(MAX_LISTED + 1);
-    let (mut names, mut bytes): (Vec<String>, usize) = (Vec::new(), 0);
+    let mut names: Vec<String> = Vec::new();
+    let mut bytes: usize = 0;
     loop {
         let scan = table.scan().starting_like(folder);
         let scan = match names.last().map(String::as_str).or(after) {

@@ -123,9 +123,10 @@ impl Mounts {
         {
             return Err(invalid(format!("path is already in use at {other}")));
         }
-        match self.all.len() >= MAX_MOUNTS {
-            true => Err(invalid(format!("there are {MAX_MOUNTS} mounts; disable one first"))),
-            false => Ok(()),
+        if self.all.len() >= MAX_MOUNTS {
+            Err(invalid(format!("there are {MAX_MOUNTS} mounts; disable one first")))
+        } else {
+            Ok(())
         }
     }
 }

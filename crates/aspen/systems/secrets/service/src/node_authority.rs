@@ -38,8 +38,8 @@ fn failed(error: rcgen::Error) -> Failure {
 
 impl NodeAuthority {
     fn new(now_ms: u64) -> Result<Self, Failure> {
-        let (key, mut params) =
-            (KeyPair::generate().map_err(failed)?, CertificateParams::default());
+        let key = KeyPair::generate().map_err(failed)?;
+        let mut params = CertificateParams::default();
         // Clients that trust several clusters find an authority by its name.
         let name = format!("Aspen cluster {:.8}", crate::random::uuid());
         params.distinguished_name.push(DnType::CommonName, name);

@@ -89,7 +89,8 @@ impl Engine for PkiEngine {
 
 async fn route(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> {
     use Operation::{Delete, List, Patch, Read, Write};
-    let (arguments, now_ms) = (call.arguments, call.now_ms);
+    let arguments = call.arguments;
+    let now_ms = call.now_ms;
     let path = match call.operation {
         List => call.path.trim_end_matches('/'),
         _ => call.path,

@@ -116,9 +116,10 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Rule>, String> {
         return Err(format!("a policy has at most {MAX_POLICY_BYTES} bytes"));
     }
     let wrong = |error: String| format!("failed to parse policy: {error}");
-    let all: Value = match text.trim_start().starts_with('{') {
-        true => serde_json::from_str(text).map_err(|error| wrong(error.to_string()))?,
-        false => hcl::parse(text).map_err(wrong)?,
+    let all: Value = if text.trim_start().starts_with('{') {
+        serde_json::from_str(text).map_err(|error| wrong(error.to_string()))?
+    } else {
+        hcl::parse(text).map_err(wrong)?
     };
     let Value::Object(all) = all else { return Err(wrong("it has no paths".to_owned())) };
     let mut rules = Vec::new();
@@ -137,9 +138,10 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Rule>, String> {
             _ => return Err(wrong(format!("invalid key {key:?}; write path \"..\" {{ .. }}"))),
         }
     }
-    match rules.len() > MAX_POLICY_PATHS {
-        true => Err(format!("a policy has at most {MAX_POLICY_PATHS} paths")),
-        false => Ok(rules),
+    if rules.len() > MAX_POLICY_PATHS {
+        Err(format!("a policy has at most {MAX_POLICY_PATHS} paths"))
+    } else {
+        Ok(rules)
     }
 }
 

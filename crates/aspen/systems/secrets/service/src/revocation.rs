@@ -33,9 +33,10 @@ pub(crate) async fn revoke(
     let claims = token.claims();
     let left = claims.expires_at.saturating_sub(claims.issued_at.min(now_ms / 1_000));
     let seconds = left.saturating_add(GRACE_SECONDS);
-    let lifetime = match Duration::from_secs(seconds) <= MAX_TIME_TO_LIVE {
-        true => Lifetime::Ttl { ttl_ms: seconds * 1_000 },
-        false => Lifetime::Forever {},
+    let lifetime = if Duration::from_secs(seconds) <= MAX_TIME_TO_LIVE {
+        Lifetime::Ttl { ttl_ms: seconds * 1_000 }
+    } else {
+        Lifetime::Forever {}
     };
     let key = REVOKED_TOKENS.key(&token.id().to_string())?;
     store.set_with_lifetime(key, Bytes::new(), lifetime).await.map(|_| Done {})

@@ -53,7 +53,8 @@ impl Unsealer {
         answers.extend(members.spread(&key).await);
         let who =
             |answer| Vec::from_iter(answers.iter().filter(|it| it.1 == answer).map(|it| it.0));
-        let (stored, failed) = (who(Some(true)), who(None));
+        let stored = who(Some(true));
+        let failed = who(None);
         if stored.len() > failed.len() {
             return Ok((key, stored));
         }
@@ -79,11 +80,13 @@ impl Unsealer {
                 "the secrets have had {MAX_KEY_GENERATIONS} keys, and can have no more"
             )));
         }
-        let (seal_key, stored_by) = match keeps_seal_key {
-            true => (old.seal_key.clone(), Vec::new()),
-            false => self.new_seal_key(unsealed, members).await?,
+        let (seal_key, stored_by) = if keeps_seal_key {
+            (old.seal_key.clone(), Vec::new())
+        } else {
+            self.new_seal_key(unsealed, members).await?
         };
-        let (new, txn) = (old.replaced(seal_key), Transactor::new(self.store.clone()).begin());
+        let new = old.replaced(seal_key);
+        let txn = Transactor::new(self.store.clone()).begin();
         txn.expect(&SEAL, &Only, revision);
         txn.set(&SEAL, &Only, &new.sealed().ok_or_else(|| refused("the keys cannot be sealed"))?);
         if !txn.commit().await? {
@@ -105,7 +108,8 @@ impl Unsealer {
         let all = Prefix::new("__secrets:").expect("shorter than a key");
         let scan =
             ScanKeys { limit: Some(PAGE), continuation_token: after, ..ScanKeys::newest(all) };
-        let (page, cipher) = (self.store.scan(scan).await?, unsealed.keyring().0.cipher());
+        let page = self.store.scan(scan).await?;
+        let cipher = unsealed.keyring().0.cipher();
         let rows = page.entries.into_iter().filter(|row| SEAL.parse(&row.key).is_none());
         let done = try_join_all(rows.map(|row| reseal_row(&self.store, &cipher, row, now))).await?;
         let count = |outcome| done.iter().filter(|it| **it == outcome).count() as u32;
@@ -125,10 +129,10 @@ async fn reseal_row(
     now: LogTime,
 ) -> Result<Option<bool>, ApiError> {
     let mut credentials = TABLES.iter().filter(|table| table.credential_kind().is_some());
-    let start = match credentials.any(|table| key.as_bytes().starts_with(table.prefix().as_bytes()))
-    {
-        true => Lineage::from_newer(item.value.clone()).map_or(0, |it| it.to_bytes().len()),
-        false => 0,
+    let start = if credentials.any(|table| key.as_bytes().starts_with(table.prefix().as_bytes())) {
+        Lineage::from_newer(item.value.clone()).map_or(0, |it| it.to_bytes().len())
+    } else {
+        0
     };
     let (lineage, sealed) = item.value.split_at(start);
     if cipher.age_of(sealed).is_ge() {
@@ -140,10 +144,8 @@ async fn reseal_row(
         return Ok(None);
     };
     let ttl = |end: LogTime| Lifetime::Ttl { ttl_ms: end.0.saturating_sub(now.0).max(1) };
-    let (txn, lifetime) = (
-        Transactor::new(store.clone()).begin(),
-        item.expires_at_ms.map_or(Lifetime::Forever {}, ttl),
-    );
+    let txn = Transactor::new(store.clone()).begin();
+    let lifetime = item.expires_at_ms.map_or(Lifetime::Forever {}, ttl);
     let target = CompareTarget::ModRevision { revision: item.mod_revision };
     txn.require(Compare { key: key.clone(), relation: Relation::Equal, target });
     txn.write(Ok(WriteOperation::Set { key, value, lifetime }));

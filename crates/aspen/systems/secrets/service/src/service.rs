@@ -58,7 +58,8 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
     let file = key_file.map(|path| KeyFile::new(&path, &site.folder)).transpose();
     let file = file.map_err(|text| InvalidSetting::new("--seal-key-file", text))?;
     let members = MeshMembers { mesh: site.mesh.clone(), member: site.member.clone() };
-    let (store, root_token) = (site.store.clone(), site.folder.join(ROOT_TOKEN_FILE));
+    let store = site.store.clone();
+    let root_token = site.folder.join(ROOT_TOKEN_FILE);
     let logs = Logs::start(&site.folder, site.member.id().0);
     let logs = logs.map_err(|error| InvalidSetting::new("--data-dir", error.to_string()))?;
     let mut unsealer = Unsealer::new(store, Arc::new(members.clone()), file, root_token);
@@ -77,10 +78,12 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
         logs: Arc::new(logs),
         warnings: Mutex::default(),
     });
-    let (begin, probe) = (secrets.clone().begin(), secrets.clone().probe_audit_log());
+    let begin = secrets.clone().begin();
+    let probe = secrets.clone().probe_audit_log();
     let part =
         Part::default().tables(TABLES).work(begin).work(probe).work(secrets.clone().watch_mounts());
-    let (logs, member) = (secrets.logs.clone(), site.member.clone());
+    let logs = secrets.logs.clone();
+    let member = site.member.clone();
     let part = part.work(async move { logs.accesses.report(&*member).await });
     let part = secrets.engines.iter().fold(part, |part, engine| part.tables(engine.tables()));
     Ok(part.and(SecretsService(secrets)))
@@ -262,7 +265,8 @@ async fn read_for_node(
     };
     let trail =
         Arc::new(AuditTrail::new(secrets.logs.clone(), &call, caller.origin, secrets.now_ms()));
-    let (own_trail, clock) = (trail.clone(), secrets.clone());
+    let own_trail = trail.clone();
+    let clock = secrets.clone();
     let work = async move {
         let sealed = |_| Failure { status: 503, text: "the secrets are sealed".to_owned() };
         secrets.system().await.map_err(sealed)?.read_for_node(&call, own_trail).await
@@ -290,7 +294,8 @@ async fn call(
     }
     let trail =
         Arc::new(AuditTrail::new(secrets.logs.clone(), &call, caller.origin, secrets.now_ms()));
-    let (own_trail, clock) = (trail.clone(), secrets.clone());
+    let own_trail = trail.clone();
+    let clock = secrets.clone();
     let work = async move {
         let system = secrets.system().await.map_err(|sealed| Failure {
             status: 503,

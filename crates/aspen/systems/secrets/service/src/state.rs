@@ -74,11 +74,10 @@ pub(crate) async fn set_policy(rows: &Rows, name: &str, text: Option<&str>) -> R
             None => texts.remove(name),
         };
         let bytes: usize = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
-        match bytes > MAX_POLICIES_BYTES {
-            true => Err(invalid(format!(
-                "all policies together have at most {MAX_POLICIES_BYTES} bytes"
-            ))),
-            false => Ok(()),
+        if bytes > MAX_POLICIES_BYTES {
+            Err(invalid(format!("all policies together have at most {MAX_POLICIES_BYTES} bytes")))
+        } else {
+            Ok(())
         }
     })
     .await

@@ -89,10 +89,11 @@ pub(crate) struct Allowed<'c> {
 /// Checks a path, and takes the slashes at its ends away.
 pub(crate) fn plain_path(path: &str) -> Result<&str, Failure> {
     let path = path.trim_matches('/');
-    match path.contains("//") || path.chars().any(char::is_control) {
+    if path.contains("//") || path.chars().any(char::is_control) {
         // Policies and engines must see one path.
-        true => Err(invalid("the path has an empty part or a control character")),
-        false => Ok(path),
+        Err(invalid("the path has an empty part or a control character"))
+    } else {
+        Ok(path)
     }
 }
 
@@ -133,7 +134,8 @@ impl<'c> Task<'c> {
     /// The call as the engine of a mount sees it.
     fn for_mount(&self, mount: &'c Mount, path: &'c str) -> Call<'c> {
         let Task { operation, now_ms, .. } = *self;
-        let (options, lifetimes) = (&mount.options, mount.lifetimes());
+        let options = &mount.options;
+        let lifetimes = mount.lifetimes();
         Call { operation, path, arguments: self.arguments(), options, lifetimes, now_ms }
     }
 }
@@ -153,7 +155,9 @@ impl System {
         trail: Arc<AuditTrail>,
     ) -> Result<SecretsReply, Failure> {
         let path = &policy::path(plain_path(&call.path)?);
-        let (text, token, now_ms) = (call.arguments.expose(), call.token.as_ref(), trail.now_ms);
+        let text = call.arguments.expose();
+        let token = call.token.as_ref();
+        let now_ms = trail.now_ms;
         if text.len() > MAX_STRANGERS_JSON_BYTES
             && !self.is_known(token, trail.origin, now_ms).await?
         {
@@ -191,7 +195,8 @@ impl System {
         call: &SecretsCall,
         trail: Arc<AuditTrail>,
     ) -> Result<SecretsReply, Failure> {
-        let (path, now_ms) = (&policy::path(plain_path(&call.path)?), trail.now_ms);
+        let path = &policy::path(plain_path(&call.path)?);
+        let now_ms = trail.now_ms;
         let guard =
             &Arc::new(CallGuard { given: CallArguments::parse(path, "", MAX_JSON_BYTES)?, trail });
         let (lineage, team) = Default::default();
@@ -205,8 +210,10 @@ impl System {
     /// The system as the endpoints of one call have it: each change passes the guard.
     fn behind(&self, guard: &Arc<CallGuard>) -> Self {
         let rows = self.rows.behind(guard.clone());
-        let (engines, check_token) = (self.engines.clone(), self.check_token.clone());
-        let (state, member) = (self.state.clone(), self.member.clone());
+        let engines = self.engines.clone();
+        let check_token = self.check_token.clone();
+        let state = self.state.clone();
+        let member = self.member.clone();
         Self { rows, engines, check_token, state, member, issuer_keys: self.issuer_keys.clone() }
     }
 
@@ -278,9 +285,10 @@ impl System {
             (Operation::Read, path) if self.may_be_public(path) => {
                 let view = self.view().await?;
                 let Some((_, mount, rest)) = view.mounts.find(path) else { return Ok(None) };
-                match self.engine(&mount.kind).is_some_and(|engine| engine.is_public(rest)) {
-                    true => self.mounted(task, &view).await.map(Some),
-                    false => Ok(None),
+                if self.engine(&mount.kind).is_some_and(|engine| engine.is_public(rest)) {
+                    self.mounted(task, &view).await.map(Some)
+                } else {
+                    Ok(None)
                 }
             }
             _ => Ok(None),
@@ -364,10 +372,7 @@ impl System {
         }) && task.operation == Operation::Delete;
         let needs_sudo = is_authority
             || matches!(task.path, "auth/token/accessors" | "auth/token/create-orphan");
-        match is_allowed && (!needs_sudo || rights.has(Rights::SUDO)) {
-            true => Ok(()),
-            false => Err(denied()),
-        }
+        if is_allowed && (!needs_sudo || rights.has(Rights::SUDO)) { Ok(()) } else { Err(denied()) }
     }
 }
 

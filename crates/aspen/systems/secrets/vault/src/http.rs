@@ -188,9 +188,10 @@ fn respond(reply: SecretsReply) -> Response {
     let status = status.and_then(|status| StatusCode::from_u16(status).ok());
     let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let body = reply.body.expose();
-    let body = match reply.is_base64 {
-        true => BASE64.decode(body.as_bytes()).unwrap_or_default().into(),
-        false => Body::from(body.to_owned()),
+    let body = if reply.is_base64 {
+        BASE64.decode(body.as_bytes()).unwrap_or_default().into()
+    } else {
+        Body::from(body.to_owned())
     };
     let kind = reply.content_type.as_deref().unwrap_or("application/json");
     let kind = HeaderValue::from_str(kind).unwrap_or(HeaderValue::from_static("text/plain"));

@@ -87,7 +87,8 @@ pub(crate) async fn query(
         snapshot: OnceCell::new(),
     });
     let query = Query { sql: text, parameters, allows_partial: false, timeout_ms };
-    let (queries, (output, parts)) = (sql.started()?, mpsc::channel(1));
+    let queries = sql.started()?;
+    let (output, parts) = mpsc::channel(1);
     let run = async move {
         // The sender lives until the error is known, so that `collect` does not end first.
         queries.run_over(catalog, query, output.clone()).await
@@ -106,8 +107,11 @@ async fn collect(
     max_rows: usize,
 ) -> QueryResult<String> {
     let invalid = || ErrorKind::Unavailable.error("the SQL engine gave an invalid answer; retry");
-    let (begun, mut bytes) = (Instant::now(), 0);
-    let (mut columns, mut rows, mut warnings) = (Vec::new(), Vec::<Value>::new(), Vec::new());
+    let begun = Instant::now();
+    let mut bytes = 0;
+    let mut columns = Vec::new();
+    let mut rows = Vec::<Value>::new();
+    let mut warnings = Vec::new();
     while rows.len() <= max_rows {
         match parts.recv().await.ok_or_else(invalid)?? {
             Output::Columns(all) => columns = all,

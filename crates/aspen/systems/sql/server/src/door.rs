@@ -52,7 +52,8 @@ impl SqlDoor {
 
     /// The client's startup message and its token.
     async fn login(&self, connection: &mut Connection) -> io::Result<(Vec<u8>, Credentials)> {
-        let (stream, mut caller) = (&mut connection.stream, Credentials::default());
+        let stream = &mut connection.stream;
+        let mut caller = Credentials::default();
         let startup = read_startup(stream, &self.cancels).await?;
         if self.tokens != TokenPolicy::Ignored {
             let Some(token) = ask_password(stream).await? else {
@@ -71,16 +72,16 @@ impl SqlDoor {
 
     async fn talk(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
         let (startup, caller) = timeout(LOGIN_TIME, self.login(&mut connection)).await??;
-        let (key, cancel) =
-            (((OsRng.next_u32() >> 1) as i32, OsRng.next_u32() as i32), Arc::default());
+        let key = ((OsRng.next_u32() >> 1) as i32, OsRng.next_u32() as i32);
+        let cancel = Arc::default();
         lock(&self.cancels).retain(|_, connection| connection.strong_count() > 0);
         lock(&self.cancels).insert(key, Arc::downgrade(&cancel));
         let (mut own, theirs) = UnixStream::pair()?;
         own.write_all(&startup).await?;
         let engine = net_query::Connection { socket: theirs.into_std()?, key, cancel };
         let engine = self.sql.queries.wait().await.connect(caller, engine);
-        let ((from_engine, mut to_engine), (mut from_client, mut to_client)) =
-            (own.split(), tokio::io::split(&mut connection.stream));
+        let (from_engine, mut to_engine) = own.split();
+        let (mut from_client, mut to_client) = tokio::io::split(&mut connection.stream);
         let requests = async {
             let copied = tokio::io::copy(&mut from_client, &mut to_engine).await;
             // The client of an engine that has ended still waits for the reason.
@@ -104,7 +105,8 @@ impl SqlDoor {
 /// Copies messages until the engine ends. Fails within a message, where no error can follow.
 async fn relay(engine: impl AsyncRead + Unpin, client: impl AsyncWrite + Unpin) -> io::Result<()> {
     let mut engine = BufReader::with_capacity(BUFFER_BYTES, engine);
-    let (mut client, mut head) = (BufWriter::with_capacity(BUFFER_BYTES, client), [0; 5]);
+    let mut client = BufWriter::with_capacity(BUFFER_BYTES, client);
+    let mut head = [0; 5];
     let mut piece = vec![0; BUFFER_BYTES];
     while engine.read_exact(&mut head).await.is_ok() {
         client.write_all(&head).await?;
@@ -127,7 +129,8 @@ impl Door for SqlDoor {
 
     /// Queries change nothing, so a node that stops does not wait for them.
     async fn serve(self, mut listener: Listener, mut stop: Stop) -> io::Result<()> {
-        let (door, mut connections) = (Arc::new(self), JoinSet::new());
+        let door = Arc::new(self);
+        let mut connections = JoinSet::new();
         loop {
             tokio::select! {
                 () = stop.requested() => return Ok(()),

@@ -33,7 +33,8 @@ pub(crate) async fn open(
     let asked = asked.start.max(1)..asked.end.min(snapshot.revision.0 + 1);
     let first = first_kept(&snapshot, asked.start..snapshot.revision.0 + 1).await?;
     let text = format!("the history before revision {first} was compacted");
-    let (left, notice) = (first..asked.end, (first > asked.start).then_some(Notice::Warning(text)));
+    let left = first..asked.end;
+    let notice = (first > asked.start).then_some(Notice::Warning(text));
     let plan = format!("keys {wanted}, revisions {left:?}");
     Ok(Box::new(History { snapshot, keys: wanted.and(&USER_KEYS), left, notice, plan }))
 }

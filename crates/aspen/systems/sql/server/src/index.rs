@@ -164,9 +164,10 @@ fn terms(
         all.push(Range::between(&text(&range.start), range.end.as_deref().map(text).as_deref()));
         // `->>` gives a number as it was written.
         let written = str::from_utf8(&range.start).ok().and_then(|text| text.parse::<f64>().ok());
-        all.extend(match range.is_point() {
-            true => written.filter(|it| it.is_finite()).map(|it| numbers((it, it))),
-            false => Some(Range::prefix(&[NUMBER])),
+        all.extend(if range.is_point() {
+            written.filter(|it| it.is_finite()).map(|it| numbers((it, it)))
+        } else {
+            Some(Range::prefix(&[NUMBER]))
         });
     }
     is_meant.then(|| all.into())
@@ -239,7 +240,8 @@ mod tests {
             "{}",
             "x",
         ];
-        let (mut index, key) = (Index::default(), |at: usize| Key::new(format!("k{at}")).unwrap());
+        let mut index = Index::default();
+        let key = |at: usize| Key::new(format!("k{at}")).unwrap();
         (0..)
             .zip(values)
             .for_each(|(at, value)| index.set(&key(at), field_term("a", &value.into())));

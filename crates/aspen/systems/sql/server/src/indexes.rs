@@ -61,7 +61,8 @@ impl Indexes {
     /// Keeps one task for each definition.
     pub(crate) async fn follow(self, store: AnyStore) {
         let mut watch = INDEXES.watch(&store).consistency(Consistency::Stale);
-        let (mut wanted, mut tasks) = (BTreeMap::new(), JoinSet::new());
+        let mut wanted = BTreeMap::new();
+        let mut tasks = JoinSet::new();
         loop {
             match watch.next().await {
                 Update::Reset => wanted.clear(),
@@ -104,8 +105,8 @@ impl Indexes {
                 .contains(key.as_bytes())
                 .then(|| (key, item.and_then(|item| term(&on, &item))))
         });
-        let (mut watch, mut index) =
-            (watch.consistency(Consistency::Stale).progress_every(PROGRESS), Index::default());
+        let mut watch = watch.consistency(Consistency::Stale).progress_every(PROGRESS);
+        let mut index = Index::default();
         loop {
             let version = match watch.next().await {
                 Update::Reset => {

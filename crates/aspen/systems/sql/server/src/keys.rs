@@ -47,9 +47,10 @@ pub(crate) async fn open(
     let keys = wanted.and(visible);
     // Indexes leave out reserved keys.
     let may_use_index = scan.may_use_index && keys.and(&USER_KEYS) == keys;
-    let found = match may_use_index && !keys.ranges().iter().all(Range::is_point) {
-        true => by_index(&snapshot, &keys, &scan.conditions).await?,
-        false => None,
+    let found = if may_use_index && !keys.ranges().iter().all(Range::is_point) {
+        by_index(&snapshot, &keys, &scan.conditions).await?
+    } else {
+        None
     };
     let memory =
         found.as_ref().and_then(|(_, it)| MATCH_MEMORY.try_acquire_many(it.bytes as u32).ok());

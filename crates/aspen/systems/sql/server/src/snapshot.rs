@@ -39,11 +39,15 @@ pub(crate) fn range_of(keys: &KeyRange) -> Range {
 /// The same keys as a range of the store, whose bounds have a limited length. `None` if there are no such keys.
 fn key_range(range: &Range) -> Option<KeyRange> {
     // No key lies between a bound that is too long and the end of its first bytes as a prefix.
-    let fit = |bound: &Vec<u8>| match bound.len() > MAX_KEY_BYTES {
-        true => Range::prefix(&bound[..MAX_KEY_BYTES]).end,
-        false => Some(bound.clone()),
+    let fit = |bound: &Vec<u8>| {
+        if bound.len() > MAX_KEY_BYTES {
+            Range::prefix(&bound[..MAX_KEY_BYTES]).end
+        } else {
+            Some(bound.clone())
+        }
     };
-    let (start, end) = (fit(&range.start)?, range.end.as_ref().and_then(fit));
+    let start = fit(&range.start)?;
+    let end = range.end.as_ref().and_then(fit);
     end.as_ref()
         .is_none_or(|end| start < *end)
         .then(|| KeyRange::new(start, end.map(Into::into)).ok())?
@@ -74,7 +78,8 @@ impl Snapshot {
         Cluster { site, indexes }: &Cluster,
         freshness: Consistency,
     ) -> QueryResult<Self> {
-        let (store, indexes) = (site.store.clone(), indexes.versions());
+        let store = site.store.clone();
+        let indexes = indexes.versions();
         let revision = probe(&store, freshness, None).await.map_err(store_error)?.revision;
         let is_here = Self::arrives(&store, revision).await;
         let consistency = if is_here { Consistency::Stale } else { Consistency::Linearizable };
@@ -137,7 +142,8 @@ impl RangeReader {
 
     /// One page of a large range, or several small ranges.
     pub(crate) async fn page(&mut self, is_keys_only: bool) -> QueryResult<Vec<KeyValue>> {
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut bytes = 0;
         for _ in 0..RANGES_PER_PAGE {
             let entries = self.step(is_keys_only).await.map_err(store_error)?;
             bytes += entries
@@ -154,7 +160,8 @@ impl RangeReader {
 
     async fn step(&mut self, is_keys_only: bool) -> Result<Vec<KeyValue>, ApiError> {
         let Snapshot { ref store, revision, consistency, .. } = *self.snapshot;
-        let (revision, limit) = (Some(revision), Some(FIRST_PAGE_ROWS));
+        let revision = Some(revision);
+        let limit = Some(FIRST_PAGE_ROWS);
         if self.next.is_none()
             && let Some(range) = self.ranges.pop_front()
         {

@@ -62,7 +62,9 @@ pub(crate) fn open(
 /// values. Only the last part sorts as its column does, since no separator follows it.
 fn narrow(table: &dyn AnyTable, conditions: &Conditions) -> (RangeSet, Vec<String>) {
     let (key_columns, all_parts) = table.key_shape();
-    let (mut starts, mut last, mut used) = (vec![Vec::<Key>::new()], None, Vec::new());
+    let mut starts = vec![Vec::<Key>::new()];
+    let mut last = None;
+    let mut used = Vec::new();
     for (part, column) in (1..=key_columns).zip(table.info().columns) {
         let values = conditions.texts(&column.name);
         let exact = values

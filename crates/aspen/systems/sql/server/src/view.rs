@@ -130,7 +130,8 @@ impl View for ClusterView {
     }
 
     async fn open(self: Arc<Self>, scan: &Scan) -> QueryResult<Vec<Box<dyn Cursor>>> {
-        let (site, mut cursors) = (&self.cluster.site, Vec::new());
+        let site = &self.cluster.site;
+        let mut cursors = Vec::new();
         let wanted = || scan.conditions.texts("key").and(&self.keys);
         match &*scan.table {
             "kv" => {

@@ -81,7 +81,8 @@ impl VolumeClient {
 
     /// The request for a change that happens now and relies on no lock.
     pub fn request(&self, change: Change) -> ChangeVolume {
-        let (time, sequence) = (Timestamp::now(), self.next_sequence());
+        let time = Timestamp::now();
+        let sequence = self.next_sequence();
         ChangeVolume { volume: self.id(), change, time, sequence, fence: None }
     }
 

@@ -121,7 +121,8 @@ impl VolumeClient {
     /// Stores the inline extents of a map: for each chunk in one blob, unless they fit into its row.
     pub fn upload<'a>(&'a self, data: &'a Extents) -> BoxFuture<'a, Result<Upload, ApiError>> {
         Box::pin(async move {
-            let (runs, mut packs) = (data.inline_runs(), Vec::new());
+            let runs = data.inline_runs();
+            let mut packs = Vec::new();
             for chunk in runs.chunk_by(|a, b| a.start / CHUNK_BYTES == b.start / CHUNK_BYTES) {
                 for runs in chunk.chunks(MAX_WRITE_EXTENTS / MAX_WRITE_BLOBS) {
                     packs.push(self.upload_pack(data, runs));
@@ -143,7 +144,8 @@ impl VolumeClient {
             return Ok((Source::Inline { bytes: data.pack(runs) }.unpack(runs), Hold::default()));
         }
         let _turn = self.transfers.uploads.acquire().await;
-        let (bytes, options) = (&data.pack(runs), &KeepOptions::named(BLOB_NAME));
+        let bytes = &data.pack(runs);
+        let options = &KeepOptions::named(BLOB_NAME);
         let put = |blobs| async move {
             RowBlobs::of_client(&self.client, &blobs).put(Cursor::new(bytes.clone()), options).await
         };
@@ -160,12 +162,14 @@ impl VolumeClient {
     async fn download_extent(&self, extent: Extent) -> Result<Vec<Extent>, ApiError> {
         let Source::Blob { blob, offset, length } = extent.source else { return Ok(vec![extent]) };
         // The blob of a chunk is so small that its tree has at most one node.
-        let pieces = match blob.is_node {
-            true => children_of(self.piece(blob, blob).await?).ok_or_else(|| damaged(blob))?,
-            false => vec![blob],
+        let pieces = if blob.is_node {
+            children_of(self.piece(blob, blob).await?).ok_or_else(|| damaged(blob))?
+        } else {
+            vec![blob]
         };
-        let (wanted, mut end, mut parts) =
-            (&(offset..offset.saturating_add(length)), 0, Vec::new());
+        let wanted = &(offset..offset.saturating_add(length));
+        let mut end = 0;
+        let mut parts = Vec::new();
         for piece in pieces {
             let start = end;
             end += piece.bytes;

@@ -95,8 +95,10 @@ impl Extent {
 
     /// Its part within a range of the file, if it has one.
     pub fn within(&self, range: &Range<u64>) -> Option<Self> {
-        let (start, end) = (self.start.max(range.start), self.range().end.min(range.end));
-        let (skipped, length) = (start - self.start, end.checked_sub(start).filter(|it| *it > 0)?);
+        let start = self.start.max(range.start);
+        let end = self.range().end.min(range.end);
+        let skipped = start - self.start;
+        let length = end.checked_sub(start).filter(|it| *it > 0)?;
         let source = match &self.source {
             Source::Inline { bytes } => {
                 Source::Inline { bytes: bytes.slice(skipped as usize..(skipped + length) as usize) }
@@ -180,7 +182,8 @@ impl Source {
 
     /// An extent for each run, if this source has the result of [`Extents::pack`].
     pub fn unpack(self, runs: &[Range<u64>]) -> Vec<Extent> {
-        let (packed, mut taken) = (Extent { start: 0, source: self }, 0..0);
+        let packed = Extent { start: 0, source: self };
+        let mut taken = 0..0;
         let take = |run: &Range<u64>| {
             taken = taken.end..taken.end + (run.end - run.start);
             Some(Extent { start: run.start, ..packed.within(&taken)? })
@@ -219,7 +222,9 @@ mod tests {
         fn a_map_has_the_bytes_of_an_array_also_after_packing(
             steps in vec((0..80_usize, vec(1..=255_u8, 0..20), any::<bool>()), 0..30),
         ) {
-            let (mut map, mut array, first) = (Extents::default(), [0; 100], CHUNK_BYTES - 50);
+            let mut map = Extents::default();
+            let mut array = [0; 100];
+            let first = CHUNK_BYTES - 50;
             for (at, bytes, is_erased) in steps {
                 let extent = Extent::inline(first + at as u64, bytes.clone().into());
                 if is_erased {

@@ -188,7 +188,8 @@ impl Inode {
     /// An inode with one name.
     pub fn new(number: u64, new: NewInode, now: Timestamp) -> Self {
         let NewInode { kind, mode, uid, gid, device, target } = new;
-        let (links, size) = (1 + u32::from(kind == FileKind::Folder), target.len() as u64);
+        let links = 1 + u32::from(kind == FileKind::Folder);
+        let size = target.len() as u64;
         Self {
             number,
             kind,

@@ -368,9 +368,10 @@ request! {
     number: family::VOLUME, 11;
     reply: Locked;
     kind: |_| Kind::Write;
-    needs: |it| match !it.is_test && it.locks.iter().any(|lock| lock.is_exclusive) {
-        true => needs(Role::Write, &it.volume.name),
-        false => needs(Role::Read, &it.volume.name),
+    needs: |it| if !it.is_test && it.locks.iter().any(|lock| lock.is_exclusive) {
+        needs(Role::Write, &it.volume.name)
+    } else {
+        needs(Role::Read, &it.volume.name)
     };
 }
 

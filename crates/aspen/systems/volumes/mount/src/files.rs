@@ -80,7 +80,8 @@ impl Mount {
         if handles.busy.insert(node.number, node.clone()).is_none() {
             self.nodes.retain(node.number);
         }
-        let (mut state, is_writer) = (node.state(), flags.acc_mode() != OpenAccMode::O_RDONLY);
+        let mut state = node.state();
+        let is_writer = flags.acc_mode() != OpenAccMode::O_RDONLY;
         state.handles += 1;
         let mut options = FopenFlags::empty();
         options.set(FopenFlags::FOPEN_KEEP_CACHE, state.purged_edits == state.foreign_edits);
@@ -234,7 +235,8 @@ impl Mount {
         value: Option<&[u8]>,
         must_exist: Option<bool>,
     ) -> Result<()> {
-        let (name, value) = (xattr_name(name)?, value.map(Bytes::copy_from_slice));
+        let name = xattr_name(name)?;
+        let value = value.map(Bytes::copy_from_slice);
         self.revalidate_unless_open(pid, &*self.nodes.get(inode.0)?).await?;
         let change = Change::SetXattr { inode: inode.0, name, value, must_exist };
         self.change(self.volume.request(change)).await.map(drop)
@@ -247,8 +249,9 @@ pub(crate) fn xattr_name(name: &OsStr) -> Result<Bytes> {
     let is_known = ["user.", "trusted.", "security."]
         .iter()
         .any(|it| name.as_bytes().starts_with(it.as_bytes()));
-    match is_known && name != "security.capability" {
-        true => Ok(Bytes::copy_from_slice(name.as_bytes())),
-        false => Err(Errno::EOPNOTSUPP),
+    if is_known && name != "security.capability" {
+        Ok(Bytes::copy_from_slice(name.as_bytes()))
+    } else {
+        Err(Errno::EOPNOTSUPP)
     }
 }

@@ -108,7 +108,8 @@ impl AsyncFilesystem for MountedVolume {
         handle: Option<FileHandle>,
         _: bool,
     ) -> Result<AttrResponse> {
-        let (node, now) = (self.0.nodes.get(inode.0)?, Timestamp::now());
+        let node = self.0.nodes.get(inode.0)?;
+        let now = Timestamp::now();
         let [accessed, modified] = [set.atime, set.mtime].map(|time| match time? {
             TimeOrNow::SpecificTime(time) => Some(time.into()),
             TimeOrNow::Now => Some(now),
@@ -215,7 +216,8 @@ impl AsyncFilesystem for MountedVolume {
             _ if flags.is_empty() => RenameMode::Replace,
             _ => return Err(Errno::EINVAL),
         };
-        let (from, to) = (entry(folder, name)?, entry(new_folder, new_name)?);
+        let from = entry(folder, name)?;
+        let to = entry(new_folder, new_name)?;
         interruptible(call, self.0.revalidate_entries(call, &[&from, &to])).await?;
         abandonable(call, self.0.rename(from, to, mode)).await
     }
@@ -277,7 +279,8 @@ impl AsyncFilesystem for MountedVolume {
         flags: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<u32> {
-        let (length, bytes) = (data.len() as u32, Bytes::from_owner(data));
+        let length = data.len() as u32;
+        let bytes = Bytes::from_owner(data);
         if origin.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) {
             interruptible(call, self.0.drop_privileges(&self.0.handle(handle)?.node)).await?;
         }
@@ -400,7 +403,8 @@ impl AsyncFilesystem for MountedVolume {
     async fn statfs(&self, call: &Context, _: INodeNo) -> Result<StatfsResponse> {
         let info =
             interruptible(call, self.0.send(ShowVolume { name: self.0.volume.id().name })).await?;
-        let (mut it, free) = (StatfsResponse::default(), info.free_bytes / BLOCK_BYTES);
+        let mut it = StatfsResponse::default();
+        let free = info.free_bytes / BLOCK_BYTES;
         (it.blocks, it.bfree, it.bavail) =
             (info.used_bytes.div_ceil(BLOCK_BYTES) + free, free, free);
         (it.files, it.ffree, it.namelen) = (info.inodes + free, free, MAX_FILE_NAME_BYTES as u32);
@@ -425,7 +429,8 @@ impl AsyncFilesystem for MountedVolume {
     }
 
     async fn getxattr(&self, call: &Context, inode: INodeNo, name: &OsStr) -> Result<Vec<u8>> {
-        let (name, all) = (xattr_name(name)?, interruptible(call, self.0.xattrs(inode)).await?);
+        let name = xattr_name(name)?;
+        let all = interruptible(call, self.0.xattrs(inode)).await?;
         all.into_iter().find(|it| it.name == name).map(|it| it.value.into()).ok_or(Errno::NO_XATTR)
     }
 

@@ -71,7 +71,8 @@ impl MountedVolume {
         is_read_only: bool,
     ) -> std::result::Result<Self, ApiError> {
         let (volume, info) = VolumeClient::open(client, name).await?;
-        let (asked, root) = (Instant::now(), volume.send(ReadInode::of(volume.id(), ROOT)).await?);
+        let asked = Instant::now();
+        let root = volume.send(ReadInode::of(volume.id(), ROOT)).await?;
         let mount = Arc::new(Mount {
             volume,
             refusal: is_read_only

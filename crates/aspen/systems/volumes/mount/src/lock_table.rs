@@ -48,7 +48,8 @@ impl LockTable {
     pub(crate) fn lock(&mut self, mut new: Held) {
         self.unlock(&new);
         self.0.retain(|held| {
-            let (old, lock) = (held.lock, new.lock);
+            let old = held.lock;
+            let lock = new.lock;
             let touches = old.first <= lock.last.saturating_add(1)
                 && lock.first <= old.last.saturating_add(1);
             let joins = touches && held.has_owner_of(&new) && old.is_exclusive == lock.is_exclusive;

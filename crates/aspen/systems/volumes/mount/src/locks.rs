@@ -61,8 +61,9 @@ impl Node {
 
 impl Mount {
     fn lock_request(&self, node: &Node, session: u64, locks: Vec<FileLock>) -> SetFileLocks {
-        let (volume, inode, sequence) =
-            (self.volume.id(), node.number, self.volume.next_sequence());
+        let volume = self.volume.id();
+        let inode = node.number;
+        let sequence = self.volume.next_sequence();
         SetFileLocks {
             volume,
             inode,
@@ -81,7 +82,8 @@ impl Mount {
             (locks.table.clone(), locks.session)
         };
         new.into_iter().for_each(|new| table.lock(new));
-        let (locks, session) = (table.distinct(), own.unwrap_or_else(|| self.session.id()));
+        let locks = table.distinct();
+        let session = own.unwrap_or_else(|| self.session.id());
         // An unlock may split a range, so new locks leave room.
         if locks.len() > if new.is_some() { MAX_FILE_LOCKS / 2 } else { MAX_FILE_LOCKS } {
             return Err(Errno::ENOLCK);
@@ -98,7 +100,8 @@ impl Mount {
         };
         let request =
             SetFileLocks { follows_failure, ..self.lock_request(node, session, locks.clone()) };
-        let (asked, answer) = (Instant::now(), self.volume.send(request).await);
+        let asked = Instant::now();
+        let answer = self.volume.send(request).await;
         if answer.as_ref().is_err_and(|error| Fault::of(error) == Some(Fault::SessionEnded)) {
             self.renew().await.map_err(|error| errno(&error))?;
             return if own.is_some() {
@@ -155,8 +158,8 @@ impl Mount {
 
     /// Takes a lock. Call [`Self::drop_stale_pages`] afterwards.
     pub(crate) async fn lock(&self, new: Held, waits: bool) -> Result<()> {
-        let (handle, mut backoff) =
-            (self.handle(FileHandle(new.handle))?, Backoff::new(LOCK_PAUSES));
+        let handle = self.handle(FileHandle(new.handle))?;
+        let mut backoff = Backoff::new(LOCK_PAUSES);
         let begun = Instant::now();
         loop {
             let mut unlocked = pin!(handle.node.unlocked.notified());

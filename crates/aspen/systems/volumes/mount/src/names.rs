@@ -42,7 +42,8 @@ impl Node {
 impl Mount {
     /// Adds a reference to the inode with a name.
     pub(crate) async fn find(&self, pid: u32, entry: &Entry) -> Result<Arc<Node>> {
-        let (asked, found) = (Instant::now(), self.read_entry(pid, entry).await?);
+        let asked = Instant::now();
+        let found = self.read_entry(pid, entry).await?;
         match found.inode {
             Some(inode) => Ok(self.nodes.acquire(inode, asked)),
             None if self.end_retry(pid) || found.stale_links.is_empty() => Err(Errno::ENOENT),
@@ -54,15 +55,16 @@ impl Mount {
         // The fence comes first: a session that begins afterwards cannot let this change through.
         let fence = request.fence.or(self.session.fence());
         self.check_writable()?;
-        let (asked, changed) =
-            (Instant::now(), self.send(ChangeVolume { fence, ..request }).await?);
+        let asked = Instant::now();
+        let changed = self.send(ChangeVolume { fence, ..request }).await?;
         self.nodes.observe(&changed, asked);
         Ok(changed)
     }
 
     /// Carries out a change that adds a name, and adds a reference to its inode.
     pub(crate) async fn add(&self, change: Change) -> Result<Arc<Node>> {
-        let (asked, changed) = (Instant::now(), self.change(self.volume.request(change)).await?);
+        let asked = Instant::now();
+        let changed = self.change(self.volume.request(change)).await?;
         Ok(self.nodes.acquire(changed.inode, asked))
     }
 
@@ -76,7 +78,8 @@ impl Mount {
     }
 
     pub(crate) async fn link(&self, pid: u32, link: Link) -> Result<EntryResponse> {
-        let (node, entry) = (self.nodes.get(link.inode)?, link.entry.clone());
+        let node = self.nodes.get(link.inode)?;
+        let entry = link.entry.clone();
         self.revalidate(pid, &node, None).await?;
         self.flush(&node).await?;
         Ok(self.add(Change::Link { link }).await?.named(entry, CACHE_TIME))

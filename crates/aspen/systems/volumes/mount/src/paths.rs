@@ -42,7 +42,8 @@ impl Mount {
     fn links(&self, pid: u32, number: u64) -> Vec<Link> {
         let retry =
             lock(&self.retries).get(&pid).filter(|it| it.time.elapsed() < NAME_TIME).cloned();
-        let (mut links, mut open) = (Vec::<Link>::new(), vec![number]);
+        let mut links = Vec::<Link>::new();
+        let mut open = vec![number];
         while let Some(inode) =
             open.pop().filter(|_| links.len() + MAX_CACHED_NAMES <= MAX_CHECKED_LINKS)
         {
@@ -85,7 +86,8 @@ impl Mount {
         let request =
             ReadInode { links: self.links(pid, node.number), ..self.read_request(node, chunk) };
         let is_retry = self.end_retry(pid);
-        let (found, now) = (self.read_inode(node, request).await?, node.state().current());
+        let found = self.read_inode(node, request).await?;
+        let now = node.state().current();
         // An earlier answer may have had news that the kernel has not asked for.
         self.expire_attributes(node);
         // The kernel has checked the permissions already, and `mmap` trusts its size.
@@ -110,7 +112,8 @@ impl Mount {
 
     /// Looks up a name, and checks the path of its folder.
     pub(crate) async fn read_entry(&self, pid: u32, entry: &Entry) -> Result<Found> {
-        let (name, links) = (Some(entry.name.clone()), self.links(pid, entry.folder));
+        let name = Some(entry.name.clone());
+        let links = self.links(pid, entry.folder);
         self.send(ReadInode { name, links, ..ReadInode::of(self.volume.id(), entry.folder) }).await
     }
 
@@ -120,12 +123,11 @@ impl Mount {
         call: &RequestContext,
         entries: &[&Entry],
     ) -> Result<()> {
-        let (mut stale, mut is_foreign) = (Vec::new(), false);
+        let mut stale = Vec::new();
+        let mut is_foreign = false;
         for entry in entries {
-            let (found, (mode, owner, _)) = (
-                self.read_entry(call.pid(), entry).await?,
-                self.nodes.get(entry.folder)?.state().told,
-            );
+            let found = self.read_entry(call.pid(), entry).await?;
+            let (mode, owner, _) = self.nodes.get(entry.folder)?.state().told;
             stale.extend(found.stale_links);
             // The kernel may have compared the caller with the owner of an earlier file.
             let may_remove = |file| [0, owner, file].map(Some).contains(&call.uid());

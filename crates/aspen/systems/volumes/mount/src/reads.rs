@@ -61,7 +61,9 @@ impl Mount {
     }
 
     pub(crate) async fn read_inode(&self, node: &Node, request: ReadInode) -> Result<Found> {
-        let (asked, index, fence) = (Instant::now(), request.chunk, node.state().locks.session);
+        let asked = Instant::now();
+        let index = request.chunk;
+        let fence = node.state().locks.session;
         let found = self.send(ReadInode { fence, ..request }).await?;
         let inode = found.inode.clone().ok_or(Errno::ESTALE)?;
         if let Some(index) = index {
@@ -116,7 +118,8 @@ impl Mount {
                 && let Ok(place) = self.prefetches.clone().try_acquire_owned()
             {
                 read_ahead.fetched = next.end;
-                let (mount, node) = (self.clone(), handle.node.clone());
+                let mount = self.clone();
+                let node = handle.node.clone();
                 // The reader gets an error when it arrives there.
                 net_task::spawn(async move { drop((mount.fetch(&node, &next).await, place)) });
             }

@@ -85,7 +85,8 @@ impl Unsent {
         attributes: Attributes,
         extent: Option<Extent>,
     ) -> usize {
-        let (changed, begun) = (Timestamp::now(), Instant::now());
+        let changed = Timestamp::now();
+        let begun = Instant::now();
         let batch = self.filling.get_or_insert_with(|| {
             Box::new(Batch {
                 extents: Extents::default(),
@@ -163,7 +164,8 @@ impl Mount {
             return Err(Errno::EFBIG);
         }
         self.make_room(&handle.node).await?;
-        let (mut state, length) = (handle.node.state(), extent.length() as usize);
+        let mut state = handle.node.state();
+        let length = extent.length() as usize;
         if state.locks.losses != handle.lock_losses {
             return Err(Errno::EIO);
         }
@@ -171,7 +173,8 @@ impl Mount {
         state.writers += usize::from(!handle.has_written.swap(true, Ordering::Relaxed));
         let bytes = state.unsent.add(&self.unsent_bytes, attributes, Some(extent));
         if bytes >= BATCH_BYTES && bytes - length - OVERHEAD_BYTES < BATCH_BYTES {
-            let (mount, node) = (self.clone(), handle.node.clone());
+            let mount = self.clone();
+            let node = handle.node.clone();
             net_task::spawn(async move { mount.flush(&node).await });
         }
         Ok(())
@@ -196,7 +199,8 @@ impl Mount {
 
     /// The leader chooses the offset, so appends of several machines do not overwrite each other.
     pub(crate) async fn append(&self, handle: FileHandle, bytes: Bytes) -> Result<()> {
-        let (handle, asked) = (self.handle(handle)?, Instant::now());
+        let handle = self.handle(handle)?;
+        let asked = Instant::now();
         let _turn = handle.node.sending.lock().await;
         self.send_batch(&handle.node, asked).await?;
         let update = self.begin_update(&handle.node.state(), Attributes::default());
@@ -240,7 +244,8 @@ impl Mount {
         if node.state().unsent.is_empty() {
             return Ok(());
         }
-        let (asked, _turn) = (Instant::now(), node.sending.lock().await);
+        let asked = Instant::now();
+        let _turn = node.sending.lock().await;
         self.send_batch(node, asked).await
     }
 
@@ -273,7 +278,8 @@ impl Mount {
                 return Err(errno);
             }
             let Some(batch) = state.unsent.seal() else { return Ok(()) };
-            let (attributes, extents) = (batch.attributes, batch.extents.clone());
+            let attributes = batch.attributes;
+            let extents = batch.extents.clone();
             (
                 Update { time: state.current().changed, ..self.begin_update(&state, attributes) },
                 extents,

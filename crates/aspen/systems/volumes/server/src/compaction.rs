@@ -33,7 +33,8 @@ impl Transaction<'_> {
         // Each volume waits for one place at a time, so that it cannot take all. No inode has the number 0.
         let _turn = self.volumes.turns.take(&self.request.volume.name, 0).await;
         let _place = self.volumes.compactions.acquire().await;
-        let (site, team) = (self.volumes.site.clone(), self.caller.team.clone());
+        let site = self.volumes.site.clone();
+        let team = self.caller.team.clone();
         let rewritten = self.volumes.site.pool.spawn(async move {
             let extents = if is_fragmented { merge(&site.blobs, &extents).await? } else { extents };
             store(&site, team.as_deref(), extents).await
@@ -50,7 +51,8 @@ async fn store(
     team: Option<&str>,
     mut extents: Extents,
 ) -> Result<(Extents, Hold), ApiError> {
-    let (runs, blobs) = (extents.inline_runs(), RowBlobs::of_site(site).for_team(team));
+    let runs = extents.inline_runs();
+    let blobs = RowBlobs::of_site(site).for_team(team);
     let (stored, hold) =
         blobs.put(Cursor::new(extents.pack(&runs)), &KeepOptions::named(BLOB_NAME)).await?;
     extents.extend(Source::whole(stored.data).unpack(&runs));

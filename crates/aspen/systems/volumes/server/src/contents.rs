@@ -117,10 +117,8 @@ impl Transaction<'_> {
     }
 
     fn set_chunk(&self, inode: u64, index: u64, extents: &Extents) {
-        let (key, chunk) = (
-            self.rows.chunk_key(inode, index),
-            Chunk { extents: extents.iter().cloned().collect() },
-        );
+        let key = self.rows.chunk_key(inode, index);
+        let chunk = Chunk { extents: extents.iter().cloned().collect() };
         self.rows.txn.write(if chunk.extents.is_empty() {
             CHUNKS.delete(&key)
         } else {

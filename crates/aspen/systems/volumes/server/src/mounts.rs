@@ -57,8 +57,10 @@ impl Volumes {
     async fn set_locks(&self, txn: Txn, request: &SetFileLocks) -> Result<Locked, ApiError> {
         let SetFileLocks { session, sequence, ref locks, .. } = *request;
         let rows = Rows::open(txn, &request.volume, Some(session)).await?;
-        let (key, inode) = (rows.key(request.inode), rows.inode(request.inode).await?);
-        let (mut all, mut silent) = (Vec::new(), Vec::new());
+        let key = rows.key(request.inode);
+        let inode = rows.inode(request.inode).await?;
+        let mut all = Vec::new();
+        let mut silent = Vec::new();
         for holder in rows.txn.get(&LOCKS, &key).await?.unwrap_or_default().all {
             if holder.session == session {
                 Fault::Superseded.unless(holder.sequence <= sequence)?;

@@ -58,7 +58,8 @@ pub(crate) async fn folder(
     let after = after.map(|name| rows.entry_key(&Entry { folder: number, name })).transpose()?;
     let scan = ENTRIES.scan().under(&(rows.id, Hex(number))).continuing(after.as_ref());
     let page = scan.limit(MAX_LISTED_ENTRIES).consistency(READS).page(&volumes.site.store).await?;
-    let (has_more, entries) = (page.next.is_some(), page.complete()?);
+    let has_more = page.next.is_some();
+    let entries = page.complete()?;
     let keys =
         entries.iter().map(|entry| INODES.key(&rows.key(entry.value))).collect::<Result<_, _>>()?;
     rows.txn.load(keys).await?;

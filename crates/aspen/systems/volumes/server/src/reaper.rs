@@ -31,7 +31,8 @@ impl Drop for Serving<'_> {
 pub(crate) async fn run(volumes: Arc<Volumes>) {
     let volumes = &*volumes;
     let work = |_| async move {
-        let (_serving, site) = (Serving(volumes), &volumes.site);
+        let _serving = Serving(volumes);
+        let site = &volumes.site;
         let mut woken = site.member.log_time();
         loop {
             let is_served = REMOVED.scan().keys(&site.store, 1).await.is_ok();
@@ -77,7 +78,8 @@ pub(crate) async fn pass(store: &AnyStore, since: LogTime, now: LogTime) -> Resu
 
 /// The orphans of one volume that no session lists.
 async fn unopened(store: &AnyStore, orphans: &[Numbered]) -> Result<Vec<Numbered>, ApiError> {
-    let (id, mut left) = (orphans[0].0, BTreeSet::from_iter(orphans.iter().copied()));
+    let id = orphans[0].0;
+    let mut left = BTreeSet::from_iter(orphans.iter().copied());
     let mut sessions = SESSIONS.scan().under(&id);
     while let Some(page) = sessions.next_page(store).await? {
         for inode in page.complete()?.into_iter().flat_map(|session| session.value.open) {
@@ -94,7 +96,8 @@ async fn reap(store: &AnyStore, orphans: &[Numbered]) -> Result<(), ApiError> {
     // The inodes go first. A late reader then gets an error and no zeros, and a late writer adds no chunk.
     let txn = aspen_table::Transactor::new(store.clone()).begin();
     txn.load(orphans.iter().map(|key| INODES.key(key)).collect::<Result<_, _>>()?).await?;
-    let (mut large, mut rest) = (Vec::new(), Vec::new());
+    let mut large = Vec::new();
+    let mut rest = Vec::new();
     for key in orphans {
         if !matches!(txn.get(&INODES, key).await, Ok(Some(inode)) if inode.size <= CHUNK_BYTES) {
             large.push(key);

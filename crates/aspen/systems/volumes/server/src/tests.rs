@@ -78,7 +78,8 @@ impl Rig {
     }
 
     async fn change(&self, change: Change) -> Result<Inode, Fault> {
-        let (volume, sequence) = (self.id.clone(), self.sequence.fetch_add(1, Ordering::Relaxed));
+        let volume = self.id.clone();
+        let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
         let request = ChangeVolume {
             volume,
             change,
@@ -242,7 +243,8 @@ async fn a_file_without_a_name_stays_while_it_may_be_open() {
 async fn a_silent_mount_loses_a_wanted_lock_and_cannot_write_afterwards() {
     let mut rig = Rig::new(None).await;
     let inode = rig.make(at(ROOT, "f"), FileKind::File).await.unwrap();
-    let (first, second) = (rig.mount(None, Vec::new()).await, rig.mount(None, Vec::new()).await);
+    let first = rig.mount(None, Vec::new()).await;
+    let second = rig.mount(None, Vec::new()).await;
     rig.fence = Some(first);
     let gets_lock = async |session, serving_since, now| {
         rig.clock.0.store(now, Ordering::Relaxed);

@@ -41,7 +41,10 @@ async fn carry_out(
     caller: Caller,
     request: ChangeVolume,
 ) -> Result<Changed, ApiError> {
-    let (volumes, caller, request, hold) = (&*volumes, &caller, &request, &Mutex::default());
+    let volumes = &*volumes;
+    let caller = &caller;
+    let request = &request;
+    let hold = &Mutex::default();
     if let Change::Update { edit: Some(Edit::Write { extents, .. }), .. } = &request.change {
         volumes.check_extents(extents).await?;
     }
@@ -116,7 +119,8 @@ impl Transaction<'_> {
         must_exist: Option<bool>,
     ) -> Result<Changed, ApiError> {
         Fault::Invalid.unless(!name.is_empty() && !name.contains(&0))?;
-        let (key, inode) = (self.rows.key(inode), self.rows.inode(inode).await?);
+        let key = self.rows.key(inode);
+        let inode = self.rows.inode(inode).await?;
         let mut xattrs = self.rows.txn.get(&XATTRS, &key).await?.unwrap_or_default();
         let exists = xattrs.all.iter().any(|xattr| xattr.name == name);
         let fault = if exists { Fault::Exists } else { Fault::NoXattr };

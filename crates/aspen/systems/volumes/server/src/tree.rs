@@ -91,7 +91,8 @@ impl Transaction<'_> {
 
     /// Adds an entry, and returns its folder.
     async fn attach(&self, entry: &Entry, inode: &Inode) -> Result<Inode, ApiError> {
-        let (txn, key) = (&self.rows.txn, self.rows.entry_key(entry)?);
+        let txn = &self.rows.txn;
+        let key = self.rows.entry_key(entry)?;
         Fault::Exists.unless(txn.get(&ENTRIES, &key).await?.is_none())?;
         txn.set(&ENTRIES, &key, &inode.number);
         if inode.is_folder() {

@@ -22,11 +22,12 @@ fn check_name(name: &str) -> Result<(), ApiError> {
     let is_part = |part: &str| {
         part.starts_with(is_plain) && part.chars().all(|c| is_plain(c) || "._-".contains(c))
     };
-    match name.split('/').all(is_part) {
-        true => Ok(()),
-        false => Err(invalid(format!(
+    if name.split('/').all(is_part) {
+        Ok(())
+    } else {
+        Err(invalid(format!(
             "invalid volume name {name:?}: use lower-case letters, digits and ._- as in shared or team/cache"
-        ))),
+        )))
     }
 }
 
@@ -91,7 +92,8 @@ pub(crate) async fn create(
 ) -> Result<Done, ApiError> {
     let CreateVolume { ref name, quota_bytes, uid, gid } = request;
     check_name(name)?;
-    let (id, created_at_ms) = (random(), volumes.site.member.wall().0);
+    let id = random();
+    let created_at_ms = volumes.site.member.wall().0;
     let now = Timestamp { seconds: created_at_ms / 1_000, nanos: 0 };
     let root = &Inode::new(ROOT, NewInode::plain(FileKind::Folder, 0o755, (uid, gid)), now);
     let update = volumes.site.update(caller.request_id, |txn| async move {
@@ -128,7 +130,9 @@ pub(crate) async fn remove(
     request: RemoveVolume,
 ) -> Result<Done, ApiError> {
     let remove = async move {
-        let (volumes, name, is_forced) = (&volumes, &request.name, request.is_forced);
+        let volumes = &volumes;
+        let name = &request.name;
+        let is_forced = request.is_forced;
         let update = volumes.site.update(caller.request_id, |txn| async move {
             let id = Hex(txn.get(&VOLUMES, name).await?.ok_or_else(|| unknown(name))?.id);
             if !is_forced {

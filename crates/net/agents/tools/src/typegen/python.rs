@@ -47,11 +47,14 @@ fn module_text(module: &Module<'_>) -> String {
         text += &class(record);
     }
     let tool = module.tool;
-    let (id, about) = (literal(tool.id().as_str()), literal(tool.description()));
+    let id = literal(tool.id().as_str());
+    let about = literal(tool.description());
     let version = literal(tool.version());
     let streaming = if tool.streaming() { "True" } else { "False" };
-    let (name, title) = (&module.name, pascal(&module.name));
-    let (arguments, result) = (shape(&module.arguments), shape(&module.result));
+    let name = &module.name;
+    let title = pascal(&module.name);
+    let arguments = shape(&module.arguments);
+    let result = shape(&module.result);
     text += &format!(
         "\n\n{title}Meta: Dict[str, Any] = {{\n    \"id\": {id},\n    \"version\": {version},\n    \"streaming\": \
          {streaming},\n    \"description\": {about},\n}}\n"

@@ -41,9 +41,12 @@ fn module_text(module: &Module<'_>) -> String {
         text += &structure(record);
     }
     let tool = module.tool;
-    let (id, version, about) = (tool.id().as_str(), tool.version(), tool.description());
+    let id = tool.id().as_str();
+    let version = tool.version();
+    let about = tool.description();
     let streaming = tool.streaming();
-    let (arguments, result) = (shape(&module.arguments), shape(&module.result));
+    let arguments = shape(&module.arguments);
+    let result = shape(&module.result);
     text += &format!(
         "\npub const ID: &str = {id:?};\npub const VERSION: &str = {version:?};\npub const STREAMING: bool = \
          {streaming};\npub const DESCRIPTION: &str = {about:?};\n"

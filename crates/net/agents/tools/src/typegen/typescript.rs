@@ -42,11 +42,14 @@ fn module_text(module: &Module<'_>) -> String {
         text += "}\n";
     }
     let tool = module.tool;
-    let (id, about) = (literal(tool.id().as_str()), literal(tool.description()));
+    let id = literal(tool.id().as_str());
+    let about = literal(tool.description());
     let version = literal(tool.version());
     let streaming = tool.streaming();
-    let (meta, call) = (camel("", &format!("{}_meta", module.name)), camel("call", &module.name));
-    let (arguments, result) = (shape(&module.arguments), shape(&module.result));
+    let meta = camel("", &format!("{}_meta", module.name));
+    let call = camel("call", &module.name);
+    let arguments = shape(&module.arguments);
+    let result = shape(&module.result);
     text += &format!(
         "\nexport const {meta} = {{\n  id: {id},\n  version: {version},\n  streaming: {streaming},\n  description: \
          {about},\n}} as const;\n\n"

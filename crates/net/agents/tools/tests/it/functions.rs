@@ -154,7 +154,8 @@ fn a_call_reads_its_arguments_and_writes_its_result() {
 #[test]
 fn functions_share_what_their_program_gives_them() {
     let total = Arc::new(AtomicU8::new(0));
-    let (add, sum) = (add::tool(total.clone()), sum::tool(total.clone()));
+    let add = add::tool(total.clone());
+    let sum = sum::tool(total.clone());
     for expected in [2, 4] {
         let result = last(&add, json!({ "customer": "7", "pieces": 2 }));
         assert_eq!(result, ToolEvent::Result { data: json!(expected) });

@@ -118,7 +118,8 @@ fn tools_of_a_mesh_are_compared_without_the_hashes_in_their_names() {
         Snapshot::new([ToolDescriptor::new(ToolParts { id, ..parts }).expect("it is taken")])
             .expect("it is one tool")
     };
-    let (before, after) = (of_mesh("One."), of_mesh("Two."));
+    let before = of_mesh("One.");
+    let after = of_mesh("Two.");
     assert_ne!(before.tools()[0].id(), after.tools()[0].id());
     assert_eq!(diff(&before, &after), BTreeMap::from([("acme.weather_now", Change::About)]));
     assert_eq!(diff(&before, &before), BTreeMap::new());

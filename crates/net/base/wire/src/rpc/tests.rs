@@ -66,7 +66,8 @@ fn frames_of_longer_calls_are_pinned() {
     let two = b"\x04\0\0\0part\0\0\0\0";
     let chunks = [&sequence[..], two].concat();
     let end = [&sequence[..], &[1, 1, b'k', 1, 0, b'v']].concat();
-    let (caller, server) = (Side::Caller, Side::Server);
+    let caller = Side::Caller;
+    let server = Side::Server;
     let none = Headers::default();
     let trailers = Headers(&[1, b'k', 1, 0, b'v']);
     let bodies = [
@@ -110,7 +111,8 @@ fn frames_of_longer_calls_are_written_as_they_are_read() {
         let text = golden(&out);
         format!("{} {}", &text[..2], text.split_once(' ').unwrap().1)
     };
-    let (caller, server) = (Side::Caller, Side::Server);
+    let caller = Side::Caller;
+    let server = Side::Server;
     let all = [
         written(&|out| WRITER.request_init(&info, &[], out)),
         written(&|out| WRITER.chunks(caller, 7, b"\x04\0\0\0part", out)),

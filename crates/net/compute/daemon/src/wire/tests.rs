@@ -70,7 +70,8 @@ fn what_was_encoded_is_decoded() {
 
 #[test]
 fn a_message_that_is_cut_or_too_long_is_rejected() {
-    let (events, results) = (encode_events(&EVENTS), encode_results(&results()));
+    let events = encode_events(&EVENTS);
+    let results = encode_results(&results());
     for end in 0..events.len() {
         assert_eq!(decode_events(&events[..end]), Err(WireError::Cut));
     }

@@ -89,7 +89,9 @@ impl<W: World> Host<W> {
         }
         let replaced = self.replaced();
         if replaced == Replaced::default() && self.missing.is_none() {
-            let (own, ids, output) = (self.world.own(), self.inputs.ids(), self.output_id());
+            let own = self.world.own();
+            let ids = self.inputs.ids();
+            let output = self.output_id();
             let bind = |history: &History| {
                 let bound = bound(&ids, history.read.clone(), String::new());
                 let records = [bound].into_iter().chain(writes(&output));
@@ -133,8 +135,10 @@ impl<W: World> Host<W> {
         if self.missing.is_none() && replaced.output.is_none() {
             self.save_now(None).await?;
         }
-        let (own, ids) = (self.world.own(), self.inputs.ids());
-        let (name, missing) = (self.name.clone(), self.missing.clone());
+        let own = self.world.own();
+        let ids = self.inputs.ids();
+        let name = self.name.clone();
+        let missing = self.missing.clone();
         let halt = move |history: &History| {
             let reason = objection(&name, history, replaced, missing.as_ref());
             let reason = reason.filter(|_| history.host == Some(own))?;

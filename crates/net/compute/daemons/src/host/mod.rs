@@ -145,12 +145,11 @@ impl<W: World> Host<W> {
         let log = world.open(&journal::name(name)).await?;
         let (history, chain, next) = open_history(&log, world.seed(name)).await?;
         let spec = history.spec.clone().ok_or(Fault::Missing)?;
-        let output = match spec.output.is_empty() {
-            true => None,
-            false => {
-                let log = world.open(&spec.output).await;
-                Some(log.map_err(|fault| fault.of(&emit::title(&spec.output)))?)
-            }
+        let output = if spec.output.is_empty() {
+            None
+        } else {
+            let log = world.open(&spec.output).await;
+            Some(log.map_err(|fault| fault.of(&emit::title(&spec.output)))?)
         };
         let (program, program_name) = start(&world, &history, &spec.program).await?;
         let names: Vec<&str> = spec.inputs.iter().map(|input| &*input.name).collect();
@@ -294,7 +293,8 @@ impl<W: World> Host<W> {
     async fn own_events(&mut self, mut events: Vec<Input>) -> Vec<Input> {
         events.retain(|event| !self.inputs.is_skipped(self.history.skips(), event));
         let field = self.history.spec.as_ref().map(|spec| spec.key.clone()).unwrap_or_default();
-        let (group, is_cheap) = (self.history.group.clone(), field.is_empty());
+        let group = self.history.group.clone();
+        let is_cheap = field.is_empty();
         let select = move || {
             events.retain(|event| group.gets_by(&field, event));
             events
@@ -304,7 +304,9 @@ impl<W: World> Host<W> {
 
     /// Has the program handle events.
     async fn handle(&mut self, events: Vec<Input>) -> Result<Results, HostFault> {
-        let (mut pace, names, local) = (self.pace, self.inputs.names(), self.local.clone());
+        let mut pace = self.pace;
+        let names = self.inputs.names();
+        let local = self.local.clone();
         let work = move |program: &mut dyn Program| match pace.process(program, &events) {
             Ok(results) => Ok((results, pace)),
             Err((Crash(reason), at)) => {
@@ -371,7 +373,8 @@ async fn start<W: World>(
     };
     let state = world.load(&saved.state).await?;
     let begin = async |name: &str| {
-        let (mut program, state) = (world.start(name).await?, state.clone());
+        let mut program = world.start(name).await?;
+        let state = state.clone();
         let restored = world.work(move || program.restore(&state).map(|()| program)).await?;
         Ok::<_, HostFault>((restored, name.to_owned()))
     };

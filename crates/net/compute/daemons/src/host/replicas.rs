@@ -12,16 +12,19 @@ impl<W: World> Host<W> {
         let group = &self.history.group;
         if group.held.is_none() {
             self.inputs.skip(|input, next| group.next_from(input, next));
-            return match group.has_passed_all(&self.inputs.read()) {
-                true => self.retire().await.map(|()| false),
-                false => Ok(true),
+            return if group.has_passed_all(&self.inputs.read()) {
+                self.retire().await.map(|()| false)
+            } else {
+                Ok(true)
             };
         }
         if group.held_at.is_empty() {
-            let (own, read) = (self.world.own(), self.inputs.read());
+            let own = self.world.own();
+            let read = self.inputs.read();
             let held = |history: &History| {
                 let is_due = history.group.held.is_some() && history.group.held_at.is_empty();
-                let (incarnation, read) = (history.incarnation, read.clone());
+                let incarnation = history.incarnation;
+                let read = read.clone();
                 let held = || vec![Record::Held { incarnation, read }];
                 (history.host == Some(own) && is_due).then(held)
             };

@@ -67,7 +67,8 @@ impl<W: World> Host<W> {
         (self.unsaved, self.saved_at) = ((0, 0), Instant::now());
         self.state_bytes = state.len();
         self.count(|local| local.state_bytes = state.len() as u64);
-        let (world, name) = (self.world.clone(), self.name.clone());
+        let world = self.world.clone();
+        let name = self.name.clone();
         let team = self.history.spec.as_ref().map(|spec| spec.team.clone()).unwrap_or_default();
         Saving {
             program: self.program_name.clone(),
@@ -88,9 +89,10 @@ impl<W: World> Host<W> {
             if self.saved(saving).await? {
                 break;
             }
-            match self.refusal.is_some() {
-                true => self.wait_for_room().await?,
-                false => tokio::time::sleep(RETRY).await,
+            if self.refusal.is_some() {
+                self.wait_for_room().await?
+            } else {
+                tokio::time::sleep(RETRY).await
             }
         }
         Ok(())
@@ -130,11 +132,16 @@ impl<W: World> Host<W> {
             Err(error) => return Err(Fault::Passing(error.to_string()).into()),
         };
         let old = self.history.saved.as_ref().map(|saved| saved.state.clone());
-        let (new, own, output) = (state.clone(), self.world.own(), self.output_id());
+        let new = state.clone();
+        let own = self.world.own();
+        let output = self.output_id();
         let kept = move |history: &History| {
             let spec = history.spec.clone().filter(|_| history.host == Some(own))?;
-            let (incarnation, host) = (history.incarnation, history.host);
-            let (program, read, state) = (program.clone(), read.clone(), state.clone());
+            let incarnation = history.incarnation;
+            let host = history.host;
+            let program = program.clone();
+            let read = read.clone();
+            let state = state.clone();
             // The host may have read on since, unless the logs are others.
             let is_known = history.inputs == inputs;
             let now = if is_known { history.read.clone() } else { read.clone() };

@@ -31,7 +31,8 @@ impl<W: World> Host<W> {
                 // Others would not read it.
                 record.check().map_err(|error| Fault::Final(error.to_string()))?;
             }
-            let (events, at) = (self.chain.next(&records), self.next);
+            let events = self.chain.next(&records);
+            let at = self.next;
             match self.log.append_at(at, events.clone()).await {
                 Ok(first) => {
                     self.is_recovered |= first != at;

@@ -47,9 +47,10 @@ impl<W: World> Host<W> {
         self.history.forget_steps(self.done);
         self.check_missing()?;
         let saved = self.history.saved.as_ref();
-        match saved.is_some_and(|saved| saved.program != self.program_name) {
-            true => Err(HostFault::Astray),
-            false => Ok(()),
+        if saved.is_some_and(|saved| saved.program != self.program_name) {
+            Err(HostFault::Astray)
+        } else {
+            Ok(())
         }
     }
 
@@ -90,7 +91,8 @@ impl<W: World> Host<W> {
 
     /// Follows the host until this node may take its place. Returns false if it will not.
     pub(super) async fn stand_by(&mut self) -> Result<bool, HostFault> {
-        let (own, known) = (self.world.own(), self.history.incarnation);
+        let own = self.world.own();
+        let known = self.history.incarnation;
         loop {
             self.catch_up().await?;
             let Signal { gone, leaves, standby_until, .. } = *self.signal.borrow_and_update();
@@ -120,18 +122,15 @@ impl<W: World> Host<W> {
                 continue;
             }
             let standby_until = standby_until.filter(|until| *until > Instant::now());
-            match self.history.target() == Some(own) {
-                true if self.history.ready != Some(own) && self.missing.is_none() => {
+            if self.history.target() == Some(own) {
+                if self.history.ready != Some(own) && self.missing.is_none() {
                     self.report().await?;
                     // What came with it may have made this node the next host.
                     continue;
                 }
-                true => {}
+            } else if self.history.host.is_some() && standby_until.is_none() {
                 // Nothing more is asked of this node.
-                false if self.history.host.is_some() && standby_until.is_none() => {
-                    return Ok(false);
-                }
-                false => {}
+                return Ok(false);
             }
             let end = standby_until.unwrap_or_else(|| Instant::now() + IDLE);
             tokio::select! {

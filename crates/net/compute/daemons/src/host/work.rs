@@ -100,7 +100,8 @@ impl<W: World> Host<W> {
 
     /// Makes a node the host, unless its move was given up meanwhile.
     async fn hand_over(&mut self, heir: u64) -> Result<(), HostFault> {
-        let (own, is_emitted) = (self.world.own(), !self.owes);
+        let own = self.world.own();
+        let is_emitted = !self.owes;
         let hand = move |history: &History| {
             let spec = history.spec.as_ref().filter(|spec| spec.target == Some(heir))?;
             let reason = &spec.next_move.as_ref()?.reason;
@@ -135,7 +136,8 @@ impl<W: World> Host<W> {
             return Ok(());
         }
         self.history.skips().clone_into(&mut self.skips);
-        let (read, events) = (self.inputs.read(), self.inputs.take(&self.skips));
+        let read = self.inputs.read();
+        let events = self.inputs.take(&self.skips);
         let skipped = events.last().filter(|it| self.inputs.is_skipped(&self.skips, it)).cloned();
         let parts = self.process(read, events).await?;
         self.commit(parts).await?;
@@ -154,10 +156,8 @@ impl<W: World> Host<W> {
         let count = parts.len();
         for (number, (read, outputs)) in parts.into_iter().enumerate() {
             // What the program has done beyond that is done again, here or elsewhere.
-            let output_at = match outputs.is_empty() {
-                true => self.history.output_at,
-                false => self.next_place().await,
-            };
+            let output_at =
+                if outputs.is_empty() { self.history.output_at } else { self.next_place().await };
             let is_said = self.ran(read, output_at, outputs).await?;
             if !is_said || (!self.emit().await? && number + 1 < count) {
                 if let Some(heir) = self.heir() {
@@ -183,7 +183,9 @@ impl<W: World> Host<W> {
         let places: Vec<(u32, u64)> = events.iter().map(|one| (one.input, one.sequence)).collect();
         let results = self.handle(events).await?;
         let names = self.inputs.names();
-        let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut part = Vec::new();
+        let mut bytes = 0;
         let mut notes = self.lines();
         for ((input, sequence), result) in places.iter().zip(results) {
             let result = result.and_then(|new| {
@@ -227,14 +229,16 @@ impl<W: World> Host<W> {
         output_at: u64,
         outputs: Vec<Output>,
     ) -> Result<bool, HostFault> {
-        let (own, incarnation) = (self.world.own(), self.history.incarnation);
+        let own = self.world.own();
+        let incarnation = self.history.incarnation;
         let skips = self.skips.clone();
         let ran = |history: &History| {
             let is_host = history.host == Some(own) && history.incarnation == incarnation;
             // The program may have handled an event that an operator has skipped meanwhile.
             let is_valid = history.read == read || history.skips() == skips;
             let is_host = is_host && is_valid && history.may_read(&read);
-            let (read, outputs) = (read.clone(), outputs.clone());
+            let read = read.clone();
+            let outputs = outputs.clone();
             is_host.then(|| vec![Record::Ran { incarnation, read, output_at, outputs }])
         };
         let is_said = self.say(ran).await?;
@@ -271,7 +275,8 @@ impl<W: World> Host<W> {
                 Ok(())
             }
             Err(reason) => {
-                let (old, refused) = (self.program_name.clone(), spec.program);
+                let old = self.program_name.clone();
+                let refused = spec.program;
                 let back = move |history: &History| {
                     history.spec.as_ref().filter(|spec| spec.program == refused)?;
                     let text =

@@ -63,10 +63,7 @@ fn unmet(text: &str, requires: &Predicate, is_met: impl Fn(&Predicate) -> bool) 
     };
     let unmet: Vec<String> =
         parts.iter().filter(|part| !is_met(part)).map(|part| format!("`{part}`")).collect();
-    let which = match unmet.is_empty() {
-        true => format!("`{text}`"),
-        false => unmet.join(" or "),
-    };
+    let which = if unmet.is_empty() { format!("`{text}`") } else { unmet.join(" or ") };
     format!(
         "no node that runs daemons meets the requirement {which}. Change --require, or start a node that has this"
     )

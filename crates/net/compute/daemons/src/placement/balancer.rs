@@ -74,8 +74,9 @@ impl<N: Nodes> Balancer<N> {
 
     /// The move with the largest gain: the daemon, its host, and where it goes.
     async fn plan(&self, survey: Survey) -> Option<(DaemonReport, u64, Proposal)> {
-        let (holders, nodes, failed) =
-            (self.holders(&survey).await, self.nodes.clone(), self.failed.clone());
+        let holders = self.holders(&survey).await;
+        let nodes = self.nodes.clone();
+        let failed = self.failed.clone();
         let plan = move || {
             let mut able = BTreeMap::new();
             let free =
@@ -111,7 +112,9 @@ impl<N: Nodes> Balancer<N> {
         host: u64,
         proposal: &Proposal,
     ) -> Result<(), Fault> {
-        let (nodes, name, to) = (&self.nodes, &daemon.name, proposal.to);
+        let nodes = &self.nodes;
+        let name = &daemon.name;
+        let to = proposal.to;
         let before = read_history(nodes, name).await?;
         let is_pinned = before.arrival().is_some_and(|change| change.is_pinned);
         if before.host != Some(host) || before.target().is_some() || is_pinned != daemon.is_pinned {

@@ -24,8 +24,9 @@ fn parse(machine: &str, process: &str) -> Option<(u64, u64)> {
             .map(|word| word.parse::<u64>().ok())
             .sum::<Option<u64>>()
     };
-    let (all, idle, own) =
-        (sum(machine, 1, 8)?, sum(machine, 4, 2)?, sum(process.rsplit_once(')')?.1, 11, 2)?);
+    let all = sum(machine, 1, 8)?;
+    let idle = sum(machine, 4, 2)?;
+    let own = sum(process.rsplit_once(')')?.1, 11, 2)?;
     Some((all, all.saturating_sub(idle + own)))
 }
 

@@ -123,13 +123,15 @@ pub(crate) async fn report<N: Nodes>(
         let is_slow = is_slow(nodes, &request.landmarks).await;
         lock(&hosts.vitals).end_probe(Instant::now(), nodes.own(), is_slow);
     }
-    let (now, (cores, foreign_cpu)) = (Instant::now(), nodes.cpu());
+    let now = Instant::now();
+    let (cores, foreign_cpu) = nodes.cpu();
     let all = hosts
         .list()
         .into_iter()
         .map(|(name, local)| describe(name, &local, (nodes.own(), cores), now));
     let mut daemons: Vec<_> = all.collect();
-    let (count, daemon_cpu) = (daemons.len() as u32, daemons.iter().map(|it| it.cpu).sum());
+    let count = daemons.len() as u32;
+    let daemon_cpu = daemons.iter().map(|it| it.cpu).sum();
     daemons.retain(|it| request.group.as_deref().is_none_or(|group| group_of(&it.name).0 == group));
     daemons.sort_by_key(|it| (!it.is_moving, it.needs.is_none() || it.is_pinned));
     daemons.truncate(MAX_REPORTED_DAEMONS);
@@ -137,7 +139,8 @@ pub(crate) async fn report<N: Nodes>(
         nodes.round_trips().into_iter().filter(|(_, time)| *time > NEAR).take(MAX_REPORTED_NODES);
     let distances = far.map(|(node, time)| (node, time.as_millis() as u32)).collect();
     let vitals = lock(&hosts.vitals);
-    let (is_new, is_slow, avoided) =
-        (now - vitals.started < WARM_UP, vitals.is_slow(), vitals.avoided(now));
+    let is_new = now - vitals.started < WARM_UP;
+    let is_slow = vitals.is_slow();
+    let avoided = vitals.avoided(now);
     NodeReport { count, daemon_cpu, foreign_cpu, is_new, is_slow, avoided, distances, daemons }
 }

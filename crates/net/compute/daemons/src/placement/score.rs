@@ -166,7 +166,8 @@ impl Survey {
 
     /// The nodes that may take a daemon that needs a place, the best first.
     pub(super) fn candidates(&self, subject: &Subject<'_>) -> Vec<u64> {
-        let ((group, index), mut scores) = (group_of(subject.name), self.scores(subject));
+        let (group, index) = group_of(subject.name);
+        let mut scores = self.scores(subject);
         scores.retain(|it| it.is_able && !it.is_closed);
         // The daemons of a failed node all see the same scores. A lot for each group keeps them from one node.
         let mut ranks: Vec<_> = scores.iter().map(|it| NodeId(it.node)).collect();
@@ -201,11 +202,13 @@ impl Survey {
 
     /// The move that a running daemon should make, or why it stays.
     pub(super) fn judge(&self, subject: &Subject<'_>) -> Result<Proposal, String> {
-        let (host, scores) = (subject.host.ok_or("it has no host")?, self.scores(subject));
+        let host = subject.host.ok_or("it has no host")?;
+        let scores = self.scores(subject);
         let here = scores.iter().find(|it| it.node == host && it.has_answered);
         let here = here.ok_or("its host does not answer, or is drained")?;
         let daemon = self.daemon(host, subject.name).filter(|it| it.needs.is_some());
-        let (daemon, from) = (daemon.ok_or("it does not work at the moment")?, NodeId(host));
+        let daemon = daemon.ok_or("it does not work at the moment")?;
+        let from = NodeId(host);
         if here.is_closed {
             return Err(
                 "its host is out of service, and only operators take its daemons".to_owned()
@@ -233,9 +236,10 @@ impl Survey {
             return propose(there, format!("{from} is slow"), f64::MAX / 2.0);
         }
         let (reason, gain) = compare(here, there).ok_or_else(|| {
-            match scores.iter().filter(is_open).any(|it| compare(here, it).is_some()) {
-                true => "a better node has only just started, or is avoided",
-                false => "no other node is clearly better",
+            if scores.iter().filter(is_open).any(|it| compare(here, it).is_some()) {
+                "a better node has only just started, or is avoided"
+            } else {
+                "no other node is clearly better"
             }
         })?;
         match daemon.rest_secs {
@@ -268,7 +272,8 @@ fn award_points(scores: &mut [NodeScore]) {
 
 /// The reason and the gain of a move, if the gain is clear.
 fn compare(here: &NodeScore, there: &NodeScore) -> Option<(String, f64)> {
-    let (from, to) = (NodeId(here.node), NodeId(there.node));
+    let from = NodeId(here.node);
+    let to = NodeId(there.node);
     if let Some(at) = (0..3).find(|at| there.siblings[*at] != here.siblings[*at]) {
         let reason = format!("its group spreads over more {}", ["zones", "machines", "nodes"][at]);
         return (there.siblings < here.siblings).then_some((reason, 1e9));

@@ -113,8 +113,8 @@ async fn about<T>(
         .map(|log| async move { timeout(time, nodes.holders(&log)).await.unwrap_or_default() });
     let (survey, holders) =
         tokio::join!(survey(nodes, topology(nodes), &request, time), join_all(holders));
-    let (able, holders) =
-        (&nodes.able_nodes(&program, &requires), holders.iter().map(Vec::as_slice).collect());
+    let able = &nodes.able_nodes(&program, &requires);
+    let holders = holders.iter().map(Vec::as_slice).collect();
     decide(&survey, &Subject { name, host, able, holders })
 }
 

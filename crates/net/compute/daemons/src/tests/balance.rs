@@ -44,7 +44,8 @@ impl Fleet {
 
     /// Fails unless just these nodes have daemons, each within a fifth of the mean.
     async fn assert_even(&self, nodes: impl Iterator<Item = u64>) {
-        let (nodes, loads): (BTreeSet<_>, _) = (nodes.collect(), self.loads().await);
+        let nodes: BTreeSet<_> = nodes.collect();
+        let loads = self.loads().await;
         let mean = self.names.len() as f64 / nodes.len() as f64;
         let is_even = loads.values().all(|load| (*load as f64 - mean).abs() <= mean / 5.0);
         assert!(is_even && loads.keys().eq(&nodes), "{loads:?}");
@@ -52,7 +53,8 @@ impl Fleet {
 }
 
 async fn run(count: u64, daemons: usize) {
-    let (shared, first) = (Shared::new(5), count * 3 / 5);
+    let shared = Shared::new(5);
+    let first = count * 3 / 5;
     shared.is_calm.store(true, Ordering::Relaxed);
     let mut nodes: Vec<Node> = (0..first).map(|own| start(&shared, own)).collect();
     let names: Vec<_> = (0..daemons).map(|number| format!("d{number}")).collect();
@@ -86,7 +88,8 @@ async fn run(count: u64, daemons: usize) {
     fleet.work(900).await;
     fleet.assert_even(0..count).await;
 
-    let (hosts, action) = (settle(&shared, daemons).await, shared.reconciler.actions().pop());
+    let hosts = settle(&shared, daemons).await;
+    let action = shared.reconciler.actions().pop();
     fleet.work(3_600).await;
     assert_eq!(
         (settle(&shared, daemons).await, shared.reconciler.actions().pop()),

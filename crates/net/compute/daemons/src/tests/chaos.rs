@@ -126,7 +126,8 @@ async fn disturb(shared: &Arc<Shared>, nodes: &mut [Node]) {
 /// Each output follows from the one before by the next event of either input, so that none is missing, doubled
 /// or out of order.
 pub(super) fn check(seed: u64, outputs: &[Bytes]) {
-    let (mut next, mut before) = ([0, 0], 0);
+    let mut next = [0, 0];
+    let mut before = 0;
     for (number, output) in outputs.iter().enumerate() {
         let text = String::from_utf8(output.to_vec()).unwrap();
         let found: u64 = text.split(' ').nth(1).unwrap().parse().unwrap();

@@ -18,7 +18,8 @@ const LIARS: [u64; 3] = [3, 17, 40];
 
 /// The nodes that run each daemon.
 fn hosts(shared: &Arc<Shared>) -> BTreeMap<String, Vec<u64>> {
-    let (mut found, nodes) = (BTreeMap::<String, Vec<u64>>::new(), lock(&shared.nodes).clone());
+    let mut found = BTreeMap::<String, Vec<u64>>::new();
+    let nodes = lock(&shared.nodes).clone();
     for (node, hosts) in nodes {
         for (name, _) in hosts.list().into_iter().filter(|(_, local)| local.phase == "running") {
             found.entry(name).or_default().push(node);
@@ -71,7 +72,8 @@ async fn five_hundred_daemons_settle_on_fifty_nodes_and_then_nothing_happens() {
     lock(&shared.liars).clear();
     tokio::time::sleep(Duration::from_secs(1_200)).await;
     let before = settle(&shared, DAEMONS).await;
-    let (actions, calls) = (shared.reconciler.actions(), shared.calls.load(Ordering::Relaxed));
+    let actions = shared.reconciler.actions();
+    let calls = shared.calls.load(Ordering::Relaxed);
     tokio::time::sleep(Duration::from_secs(600)).await;
     assert_eq!(settle(&shared, DAEMONS).await, before, "a daemon has moved");
     assert_eq!(shared.reconciler.actions().last(), actions.last(), "a node did something");

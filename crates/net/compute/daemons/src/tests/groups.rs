@@ -54,7 +54,8 @@ async fn change_numbers(seeds: u64) {
         let (shared, mut nodes) = begin(seed);
         let group = Group { replicas: 3, change: 1, held: Some(1), ..Group::default() };
         let key = if seed % 2 == 0 { "" } else { "user" }.to_owned();
-        let (inputs, output) = (vec![LogName { name: "images".to_owned() }], "small".to_owned());
+        let inputs = vec![LogName { name: "images".to_owned() }];
+        let output = "small".to_owned();
         let spec = Spec {
             program: "echo".to_owned(),
             inputs,
@@ -113,7 +114,8 @@ async fn a_standby_takes_over_and_another_one_is_found() {
         let (shared, mut nodes) = begin(seed);
         shared.is_calm.store(true, Ordering::Relaxed);
         let group = Group { standbys: 2, ..Group::default() };
-        let (inputs, output) = (["images".to_owned()], "small".to_owned());
+        let inputs = ["images".to_owned()];
+        let output = "small".to_owned();
         create_group(&shared, ("echo", "counter"), &inputs, output, Some(group)).await;
         let phases = |phase: &str| {
             let nodes = lock(&shared.nodes).clone();
@@ -124,8 +126,8 @@ async fn a_standby_takes_over_and_another_one_is_found() {
         };
         let settled = async || {
             for _ in 0..300 {
-                let (hosts, standbys): (Vec<u64>, Vec<u64>) =
-                    (phases("running"), phases("standby"));
+                let hosts: Vec<u64> = phases("running");
+                let standbys: Vec<u64> = phases("standby");
                 if hosts.len() == 1 && standbys.len() == 2 {
                     return (hosts[0], standbys);
                 }

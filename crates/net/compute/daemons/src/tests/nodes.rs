@@ -38,9 +38,10 @@ impl Nodes for SimWorld {
 
     async fn ping(&self, node: u64) -> bool {
         let slow = *lock(&self.shared.slow_zone);
-        match (slow == Some(zone(node))) == (slow == Some(zone(self.own))) {
-            true => self.shared.delay().await,
-            false => sleep(Duration::from_millis(400)).await,
+        if (slow == Some(zone(node))) == (slow == Some(zone(self.own))) {
+            self.shared.delay().await
+        } else {
+            sleep(Duration::from_millis(400)).await
         }
         self.heard(node).is_some()
     }

@@ -161,9 +161,10 @@ impl SimWorld {
         self.shared.delay().await;
         let is_cut = lock(&self.shared.cut).contains(&self.own);
         let is_calm = self.shared.is_calm.load(Ordering::Relaxed);
-        match is_cut || (!is_calm && self.shared.below(20) == 0) {
-            true => Err(Fault::Passing("lost".to_owned())),
-            false => Ok(()),
+        if is_cut || (!is_calm && self.shared.below(20) == 0) {
+            Err(Fault::Passing("lost".to_owned()))
+        } else {
+            Ok(())
         }
     }
 }
@@ -226,10 +227,7 @@ impl SimLog {
         }
         let mut logs = lock(&self.world.shared.logs);
         let log = logs.entry(self.name.clone()).or_default();
-        match id_of(&self.name, log.life) == self.id {
-            true => act(log),
-            false => Err(Fault::Missing),
-        }
+        if id_of(&self.name, log.life) == self.id { act(log) } else { Err(Fault::Missing) }
     }
 
     async fn put(&self, id: Option<[u8; 16]>, at: u64, events: Vec<Bytes>) -> Result<u64, Fault> {
@@ -305,10 +303,12 @@ impl Follow for SimTail {
                 continue;
             }
             let has_lost = |(end, next): &(u64, u64)| (end + 1..*next).contains(&self.next);
-            let new = |log: &mut SimEvents| match self.reports_loss && log.gaps.iter().any(has_lost)
-            {
-                true => Err(Fault::Lost),
-                false => Ok(log.from(self.next).to_vec()),
+            let new = |log: &mut SimEvents| {
+                if self.reports_loss && log.gaps.iter().any(has_lost) {
+                    Err(Fault::Lost)
+                } else {
+                    Ok(log.from(self.next).to_vec())
+                }
             };
             let mut events = match self.log.with(new) {
                 // Readers try again by themselves.
@@ -468,7 +468,8 @@ impl World for SimWorld {
             return Ok(State::Inline { bytes: state });
         }
         let mut states = lock(&self.shared.states);
-        let (hash, bytes) = (states.len().to_string(), state.len() as u64);
+        let hash = states.len().to_string();
+        let bytes = state.len() as u64;
         states.push(state);
         Ok(State::Blob { hash, bytes })
     }

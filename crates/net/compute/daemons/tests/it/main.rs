@@ -211,8 +211,9 @@ async fn operators_end_the_move_from_a_hung_host_either_way() {
     first.append("in/one", &["hang"]).await;
     first.until("one", |_| HAS_HUNG.load(Ordering::Relaxed)).await;
     let second = Node::start(2, folder.path(), Some(&first)).await;
-    let (daemons, force, to) =
-        (first.host.daemons(), first.host.interventions(), second.node.node_id());
+    let daemons = first.host.daemons();
+    let force = first.host.interventions();
+    let to = second.node.node_id();
     let results = [
         daemons.move_to("one", to).await,
         force.kill_migration("one", to).await,

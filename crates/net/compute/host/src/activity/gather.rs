@@ -43,8 +43,10 @@ impl Gather {
 
     /// What this node is responsible for.
     async fn inspect(&self) -> Known<Activity> {
-        let (daemons, host) = (self.daemons.clone(), self.parts.daemons.clone());
-        let (parts, own) = (self.parts.clone(), self.mesh.node_id());
+        let daemons = self.daemons.clone();
+        let host = self.parts.daemons.clone();
+        let parts = self.parts.clone();
+        let own = self.mesh.node_id();
         let seek = async move {
             // It asks the hosts of the daemons, of which one may have died.
             let supervised = async move {
@@ -74,7 +76,8 @@ impl Gather {
         if node == self.mesh.node_id() {
             return self.inspect().await;
         }
-        let (mesh, turns) = (self.mesh.clone(), self.turns.clone());
+        let mesh = self.mesh.clone();
+        let turns = self.turns.clone();
         let seek = async move {
             let _turn = turns.acquire().await;
             let client = mesh.client(ACTIVITY).at(node).deadline(ANSWER_TIME);
@@ -142,7 +145,8 @@ fn fit(nodes: &mut [NodeRow]) {
     let sum = |most: usize, count: fn(&Activity) -> usize| -> usize {
         nodes.iter().flat_map(|node| &node.activity).map(|it| count(it).min(most)).sum()
     };
-    let (mut rows, mut actions) = (MAX_ROWS, MAX_SHOWN_ACTIONS);
+    let mut rows = MAX_ROWS;
+    let mut actions = MAX_SHOWN_ACTIONS;
     while sum(rows, |it| it.usage.daemons.len()) > MAX_ROWS
         || sum(rows, |it| it.daemons.len()) > MAX_ROWS
         || sum(rows, |it| it.logs.len()) > MAX_ROWS

@@ -91,7 +91,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn many_who_ask_cost_one_search_a_second() {
-        let (recent, searches) = (Recent::default(), Arc::new(AtomicU64::new(0)));
+        let recent = Recent::default();
+        let searches = Arc::new(AtomicU64::new(0));
         let ask = || {
             let searches = searches.clone();
             recent.get(Duration::from_millis(100), async move {

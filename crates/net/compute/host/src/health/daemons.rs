@@ -31,8 +31,8 @@ impl Daemons {
         let mut page = self.blobs.missing(blobs(&all)).await?;
         // A daemon releases its old state when it has saved a new one.
         if !page.units.is_empty() {
-            let (before, mut kept): (Vec<_>, Vec<_>) =
-                (blobs(&all), blobs(&host.dependences().await?));
+            let before: Vec<_> = blobs(&all);
+            let mut kept: Vec<_> = blobs(&host.dependences().await?);
             kept.retain(|blob| before.contains(blob));
             page = self.blobs.missing(kept).await?;
         }

@@ -43,7 +43,8 @@ impl Monitor {
     /// The next units that cannot be read. Returns within a few seconds.
     #[net_task::boxed]
     pub async fn lost(&self, mut at: Cursor) -> LostPage {
-        let (mut lost, begun) = (LostPage::default(), Instant::now());
+        let mut lost = LostPage::default();
+        let begun = Instant::now();
         while let Some(dataset) = self.datasets().get(at.dataset) {
             if lost.units.len() >= MAX_LOST_UNITS || begun.elapsed() >= SURVEY_WAIT {
                 return LostPage { next: Some(at), ..lost };
@@ -54,7 +55,8 @@ impl Monitor {
             });
             lost.checked += page.units.len() as u64;
             for unit in page.units {
-                let (kind, condition) = (unit.kind.to_owned(), unit.condition(&page.silent));
+                let kind = unit.kind.to_owned();
+                let condition = unit.condition(&page.silent);
                 if condition >= Condition::Unreachable {
                     lost.units.push(LostUnit { kind, name: unit.name, condition });
                 }

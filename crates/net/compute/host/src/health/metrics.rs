@@ -26,7 +26,8 @@ pub(super) struct Scrapes {
 impl Monitor {
     /// The verdict as metrics. Call it within a tokio runtime.
     pub fn collector(&self) -> Box<dyn Collector> {
-        let (weak, runtime) = (Arc::downgrade(&self.0), Handle::current());
+        let weak = Arc::downgrade(&self.0);
+        let runtime = Handle::current();
         net_metrics::collector("health", move |out| {
             let Some(inner) = weak.upgrade() else { return };
             let mut scrapes = lock(&inner.scrapes);

@@ -59,7 +59,8 @@ impl Run {
             join_all(datasets.iter().map(|dataset| list(&**dataset, &survey))).await;
             done.send_replace(Some((Arc::new(lock(&survey).clone()), Instant::now())));
         });
-        let (asked, task) = (Instant::now(), task.abort_handle());
+        let asked = Instant::now();
+        let task = task.abort_handle();
         Self { nodes, result, partial, earlier: None, is_seen: false, asked, task }
     }
 

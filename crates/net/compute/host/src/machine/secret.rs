@@ -44,12 +44,13 @@ impl Machine {
 
     /// Creates the secret of a mesh that continues the data of another mesh, whose first secret was `first`.
     pub fn begin_restored_mesh(&self, first: &MeshSecret) -> Result<(), MachineError> {
-        let (path, mut lines) =
-            (self.secret_file(), SecretLines::new(HEXLOWER.encode(&new_seed())));
+        let path = self.secret_file();
+        let mut lines = SecretLines::new(HEXLOWER.encode(&new_seed()));
         lines.first = Some(format!("{BYTES}{}", HEXLOWER.encode(first.as_bytes())));
         super::create_folder(self.folder())?;
         // The mark comes first: a restore that continues after a crash keeps the secret that it finds.
-        let (draft, text) = (path.with_extension("draft"), lines.to_string());
+        let draft = path.with_extension("draft");
+        let text = lines.to_string();
         write_private(&draft, &text)
             .and_then(|()| mark_new_mesh(&draft))
             .map_err(unusable(path))?;

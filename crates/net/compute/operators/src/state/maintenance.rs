@@ -43,7 +43,8 @@ impl Admin {
     }
 
     pub(super) fn begin_maintenance(&mut self, request: Request, now: UnixMillis) {
-        let (until, drained_by) = (after(now, request.for_ms), after(now, request.drain_ms));
+        let until = after(now, request.for_ms);
+        let drained_by = after(now, request.drain_ms);
         self.maintenances.insert(request.node, Maintenance { until, drained_by, remaining: None });
         self.request.take_if(|open| open.node == request.node);
     }

@@ -72,7 +72,8 @@ fn compile() -> io::Result<ExitCode> {
     // With one thread, a module needs the same memory on all machines, and the node keeps the other cores.
     let engine = wasmtime::Engine::new(settings().parallel_compilation(false));
     let engine = engine.map_err(|error| io::Error::other(error.to_string()))?;
-    let (mut module, mut output) = (Vec::new(), io::stdout().lock());
+    let mut module = Vec::new();
+    let mut output = io::stdout().lock();
     io::stdin().read_to_end(&mut module)?;
     output.write_all(READY).and_then(|()| output.flush())?;
     let compiled = match catch_unwind(AssertUnwindSafe(|| engine.precompile_module(&module))) {

@@ -28,7 +28,8 @@ fn load(engine: &Engine, module: &str) -> Result<Module, WasmError> {
 
 /// A function whose cost is its blocks times its locals.
 fn bomb() -> String {
-    let (locals, blocks) = ("i32 ".repeat(20_000), "(block)".repeat(20_000));
+    let locals = "i32 ".repeat(20_000);
+    let blocks = "(block)".repeat(20_000);
     let writes: String = (0..20_000).map(|at| format!("(local.set {at} (i32.const 1))")).collect();
     text("", &format!(r#"(func (export "run") (local {locals}) {blocks} {writes})"#))
 }
@@ -66,7 +67,8 @@ fn a_module_that_needs_too_much_memory_is_rejected_and_remembered() {
 fn a_module_that_needs_too_much_time_is_rejected() {
     let options = CompilerOptions { time: Duration::ZERO, memory_bytes: 16 << 30, ..real() };
     // Large modules get more time, so this one is small: each read looks through all blocks.
-    let (locals, blocks) = ("i32 ".repeat(2_000), "block i32.const 0 br_if 0 end ".repeat(2_000));
+    let locals = "i32 ".repeat(2_000);
+    let blocks = "block i32.const 0 br_if 0 end ".repeat(2_000);
     let reads: String = (0..2_000).map(|at| format!("local.get {at} drop ")).collect();
     let slow = text("", &format!(r#"(func (export "run") (local {locals}) {blocks} {reads})"#));
     let error = load(&engine(options), &slow).err().unwrap();
@@ -89,7 +91,8 @@ fn trouble_of_the_machine_is_not_blamed_on_the_module() {
         assert!(error.is_of_machine(), "{error}");
     }
     // Someone kills the compiler. The next attempt starts another one.
-    let (engine, kills) = (engine(real()), Cell::new(0));
+    let engine = engine(real());
+    let kills = Cell::new(0);
     let kill = || {
         for child in children() {
             kill_process(child, Signal::KILL).unwrap();

@@ -20,7 +20,8 @@ pub(crate) fn batch(nonce: u64, first: u64, events: u64) -> Batch {
 
 /// The numbers of all events of shard 0.
 pub(crate) async fn numbers(adapter: &dyn Adapter) -> Vec<u64> {
-    let (mut numbers, mut from) = (Vec::new(), None);
+    let mut numbers = Vec::new();
+    let mut from = None;
     loop {
         let page = adapter.poll_shard(0, from, 700).await.unwrap();
         for (event, next) in page.events {
@@ -93,7 +94,8 @@ fn number(event: &Event) -> u32 {
 }
 
 async fn read_all(bus: &Bus) -> Vec<Event> {
-    let (mut events, mut from_id) = (Vec::new(), None);
+    let mut events = Vec::new();
+    let mut from_id = None;
     loop {
         let response =
             bus.poll(ConsumeRequest { from_id, ..ConsumeRequest::default() }).await.unwrap();
@@ -204,7 +206,9 @@ pub(crate) async fn trimmed_events_are_counted(adapter: Arc<dyn Adapter>) {
     let first = bus.poll(request(None, 50)).await.unwrap();
     assert_eq!((first.events.len(), first.missing), (50, 0));
     add(3_000).await;
-    let (mut read, mut missing, mut from) = (50, 0, first.next_id);
+    let mut read = 50;
+    let mut missing = 0;
+    let mut from = first.next_id;
     loop {
         let response = bus.poll(request(Some(from), 1_000)).await.unwrap();
         read += response.events.len() as u64;

@@ -128,7 +128,8 @@ fn a_batch_leaves_when_it_is_worth_it_or_due_or_wanted() {
     let batch = crate::config::BatchConfig { min_size: 3, ..config.batch };
     let mut ring = Ring::new(&BusConfig { batch, ..config });
     ring.state = ShardState::Active;
-    let (start, due) = (Instant::from_nanos(5), Instant::from_nanos(5) + batch.max_delay);
+    let start = Instant::from_nanos(5);
+    let due = Instant::from_nanos(5) + batch.max_delay;
     assert!(matches!(ring.step(start), Step::Wait));
     let push = |ring: &mut Ring| {
         let before = ring.waiting();

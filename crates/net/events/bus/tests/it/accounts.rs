@@ -24,9 +24,12 @@ fn small(mode: BackpressureMode) -> BusConfig {
 /// Three threads offer 20,000 events each, one by one and in batches. Returns those that were accepted, and
 /// those that were dropped in their producers' sight.
 async fn flood(bus: &Arc<Bus>) -> (u64, u64) {
-    let (accepted, dropped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let accepted = Arc::new(AtomicU64::new(0));
+    let dropped = Arc::new(AtomicU64::new(0));
     let producers = (0..3u8).map(|producer| {
-        let (bus, accepted, dropped) = (bus.clone(), accepted.clone(), dropped.clone());
+        let bus = bus.clone();
+        let accepted = accepted.clone();
+        let dropped = dropped.clone();
         tokio::task::spawn_blocking(move || {
             for n in 0..10_000u32 {
                 let payload = [&[producer][..], &n.to_le_bytes()].concat();
@@ -195,7 +198,8 @@ async fn a_loss_names_the_reason_of_each_attempt() {
 async fn an_event_that_is_too_large_stays_with_its_producer() {
     let bus = Bus::start(BusConfig::default(), Rig::new(|_, _| StoreOutcome::Store)).await.unwrap();
     let limit = 1 << 20;
-    let (fits, large) = (vec![0; limit], vec![0; limit + 1]);
+    let fits = vec![0; limit];
+    let large = vec![0; limit + 1];
     assert_eq!(bus.ingest_raw(&fits), Ok(()));
     let refused = IngestError::TooLarge { bytes: limit + 1, limit };
     assert_eq!(bus.ingest_raw(&large), Err(refused));

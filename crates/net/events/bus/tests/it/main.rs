@@ -11,7 +11,8 @@ use net_bus::{Bus, ConsumeRequest, Event, Stats};
 
 /// Everything that the bus has stored, page by page.
 async fn read_all(bus: &Bus) -> Vec<Event> {
-    let (mut events, mut from_id) = (Vec::new(), None);
+    let mut events = Vec::new();
+    let mut from_id = None;
     loop {
         let request = ConsumeRequest { from_id, limit: 1_700, ..ConsumeRequest::default() };
         let response = bus.poll(request).await.unwrap();

@@ -38,7 +38,8 @@ fn start(
 
 #[test]
 fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
-    let (folder, program) = (tempfile::tempdir().unwrap(), program());
+    let folder = tempfile::tempdir().unwrap();
+    let program = program();
     let folder = folder.path();
     let key = |name: &str, seed| {
         let found = net_crypto::load_or_create(&folder.join(name), || [seed; 32]).unwrap();

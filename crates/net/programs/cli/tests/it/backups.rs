@@ -7,7 +7,9 @@ fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
     let [old, new, far] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let [archive, key, file] =
         ["b", "key", "f"].map(|name| far.path().join(name).display().to_string());
-    let (old, new, key) = (old.path(), new.path(), ["--backup-key-file", &key]);
+    let old = old.path();
+    let new = new.path();
+    let key = ["--backup-key-file", &key];
     let node = Running::start(old, "0", None);
     std::fs::write(&file, "a text").unwrap();
     let hash = answer(old, &["blob", "put", &file])["hash"].as_str().unwrap().to_owned();

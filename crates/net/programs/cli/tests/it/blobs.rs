@@ -67,7 +67,8 @@ fn scenario_24_a_file_survives_the_node_that_took_it() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let mut nodes = three(folder);
-    let (file, copy) = (folder.join("big.iso"), folder.join("copy.iso"));
+    let file = folder.join("big.iso");
+    let copy = folder.join("copy.iso");
     std::fs::write(&file, vec![7; 5_000_000]).unwrap();
     let stored = answer(folder, &["--node", "0", "blob", "put", text(&file), "--replicas", "3"]);
     let hash = stored["hash"].as_str().unwrap();
@@ -90,7 +91,8 @@ fn scenario_25_a_folder_arrives_whole_or_not_at_all() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let _nodes = three(folder);
-    let (photos, out) = (folder.join("photos"), folder.join("out"));
+    let photos = folder.join("photos");
+    let out = folder.join("out");
     std::fs::create_dir(&photos).unwrap();
     for number in 0..500 {
         std::fs::write(photos.join(number.to_string()), vec![number as u8; 20_000]).unwrap();

@@ -28,8 +28,10 @@ fn admit(folder: &Path, authority: &str, member: EntityId, group: &str) -> (Grou
 
 #[test]
 fn scenario_18_a_service_runs_only_for_the_callers_that_it_admits() {
-    let (folder, runtime) = (tempfile::tempdir().unwrap(), tokio::runtime::Runtime::new().unwrap());
-    let (folder, _entered) = (folder.path(), runtime.enter());
+    let folder = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let folder = folder.path();
+    let _entered = runtime.enter();
     let [ann, bob] = ["ann", "bob"].map(|name| -> EntityId {
         answer(folder, &["identity", "create", name])["identity"].as_str().unwrap().parse().unwrap()
     });

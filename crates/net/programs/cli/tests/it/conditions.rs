@@ -43,8 +43,10 @@ fn code(folder: &Path, args: &[&str]) -> i32 {
 
 #[test]
 fn methods_are_found_and_called_by_hardware_version_and_schema() {
-    let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
-    let (folder, _entered) = (folder.path(), runtime.enter());
+    let folder = tempfile::tempdir().unwrap();
+    let runtime = Runtime::new().unwrap();
+    let folder = folder.path();
+    let _entered = runtime.enter();
     let running = Running::start(folder, "first", None);
     let [small, large] = [1, 2].map(|seed| runtime.block_on(join_as(folder, &running, seed)));
     let (_small, calls) = serve(&small, 24, "1.4.0", "text");
@@ -84,8 +86,10 @@ fn methods_are_found_and_called_by_hardware_version_and_schema() {
 
 #[test]
 fn a_call_leaves_a_node_whose_announcement_is_stale() {
-    let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
-    let (folder, _entered) = (folder.path(), runtime.enter());
+    let folder = tempfile::tempdir().unwrap();
+    let runtime = Runtime::new().unwrap();
+    let folder = folder.path();
+    let _entered = runtime.enter();
     let running = Running::start(folder, "first", None);
     let [stale, good, caller] =
         [1, 2, 3].map(|seed| runtime.block_on(join_as(folder, &running, seed)));

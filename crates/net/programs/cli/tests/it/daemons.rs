@@ -123,7 +123,8 @@ fn scenario_29_a_drained_node_has_no_daemons() {
     let folder = folder.path();
     let _nodes = three(folder);
     for name in ["a", "b", "c"] {
-        let (input, output) = (format!("in/{name}"), format!("out/{name}"));
+        let input = format!("in/{name}");
+        let output = format!("out/{name}");
         let ran = run(
             folder,
             &[

@@ -29,7 +29,8 @@ pub(crate) fn totals(folder: &Path, options: &[&str], log: &str, count: usize) -
 
 /// The counter with a change in its text.
 fn variant(folder: &Path, name: &str, old: &str, new: &str) -> String {
-    let (path, text) = (folder.join(name), std::fs::read_to_string(COUNTER).unwrap());
+    let path = folder.join(name);
+    let text = std::fs::read_to_string(COUNTER).unwrap();
     assert!(text.contains(old));
     std::fs::write(&path, text.replace(old, new)).unwrap();
     path.display().to_string()

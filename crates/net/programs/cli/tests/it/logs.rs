@@ -62,7 +62,8 @@ fn scenario_23_a_log_outlives_its_killed_leader_which_comes_back() {
     });
     let leads = |node: &Option<Running>| node.as_ref().is_some_and(|n| status["leader"] == n.node);
     let leader = nodes.iter().position(leads).unwrap();
-    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let one = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     nodes[leader] = None;
     ask(folder, one, &["log", "append", "chat", "c"]);
     assert_eq!(events(folder, other, "chat"), ["a", "b", "c"]);
@@ -100,8 +101,10 @@ fn logs_survive_kills_of_a_majority() {
 /// A laptop had a mesh of its own and gets the secret of three servers.
 #[test]
 fn two_meshes_that_meet_keep_the_events_of_both() {
-    let (servers, laptop) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (servers, laptop) = (servers.path(), laptop.path());
+    let servers = tempfile::tempdir().unwrap();
+    let laptop = tempfile::tempdir().unwrap();
+    let servers = servers.path();
+    let laptop = laptop.path();
     let nodes = three(servers);
     until(servers, &["--node", "0", "log", "status", "sys/names"], |status| {
         status["replicas"].as_array().is_some_and(|replicas| replicas.len() == 3)

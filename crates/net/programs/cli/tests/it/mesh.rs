@@ -162,7 +162,8 @@ fn a_node_that_reaches_none_that_it_joins_is_not_well_and_counts_no_one_who_asks
 #[test]
 fn a_secret_is_made_by_a_node_alone_and_told_when_others_can_read_it() {
     let folder = tempfile::tempdir().unwrap();
-    let (nodes, other) = (folder.path().join("nodes"), folder.path().join("other"));
+    let nodes = folder.path().join("nodes");
+    let other = folder.path().join("other");
     let node = Running::start(&nodes, "default", None);
     assert_eq!(run(&other, &["--node", &node.place, "peer", "ls"]).status.code(), Some(3));
     assert!(!other.join("secret").exists());

@@ -301,7 +301,8 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let _nodes = nodes(folder, 2);
-    let (alice, _) = (key_of(folder, "alice"), key_of(folder, "eve"));
+    let alice = key_of(folder, "alice");
+    key_of(folder, "eve");
     let add = ["operator", "add", "alice", "--key", &alice];
     assert_eq!(code(folder, "eve", &add), 5, "no proof that the key exists");
     says(folder, "alice", &add);
@@ -333,8 +334,10 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
 
 #[test]
 fn a_merge_ends_no_list_with_operators_and_enters_no_frozen_mesh() {
-    let (server, laptop) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (server, laptop) = (server.path(), laptop.path());
+    let server = tempfile::tempdir().unwrap();
+    let laptop = tempfile::tempdir().unwrap();
+    let server = server.path();
+    let laptop = laptop.path();
     let nodes = nodes(server, 1);
     says(server, "alice", &["operator", "add", "alice", "--key", &key_of(server, "alice")]);
     let alone = start(laptop, 9, &[]);

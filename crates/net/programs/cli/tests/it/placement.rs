@@ -23,7 +23,8 @@ fn new_nodes_get_daemons_under_load_although_one_is_killed() {
     let first = old[0].as_ref().unwrap();
     ask(folder, &format!("--node 0 daemon migrate d0 --to {}", first.node));
     let mut new = Vec::from(["3", "4", "5"].map(|name| Running::start(folder, name, Some(first))));
-    let (begun, mut events) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut events = 0;
     let daemons = loop {
         ask(folder, &format!("--node 0 --timeout 1m log append clicks{}", " a".repeat(20)));
         events += 20;

@@ -37,8 +37,10 @@ fn commands_take_turns_and_keep_their_exit_codes() {
 
 #[test]
 fn both_sides_of_a_partition_hold_until_they_meet() {
-    let (folder, runtime) = (tempfile::tempdir().unwrap(), tokio::runtime::Runtime::new().unwrap());
-    let (folder, list) = (folder.path(), ["--node", "a", "reservations"]);
+    let folder = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let folder = folder.path();
+    let list = ["--node", "a", "reservations"];
     let [a, b] = ["a", "b"].map(|name| Running::start(folder, name, None));
     let holders = std::cell::RefCell::new([hold(folder, "a", "one"), hold(folder, "b", "two")]);
     until(folder, &list, |_| folder.join("one").exists() && folder.join("two").exists());

@@ -84,7 +84,8 @@ async fn scenario_19_the_command_line_lists_and_calls_tools_and_writes_types_for
     assert_eq!(run(folder, &["tool", "call", "none"]).status.code(), Some(3));
     assert_eq!(run(folder, &["tool", "call", "greet", "[]"]).status.code(), Some(2));
     let file = |name: &str| folder.join(name).to_str().unwrap().to_owned();
-    let (tools, types) = (file("tools.json"), file("types"));
+    let tools = file("tools.json");
+    let types = file("types");
     assert_eq!(answer(folder, &["typegen", "snapshot", "--out", &tools])["tools"], 1);
     assert_eq!(answer(folder, &["typegen", "diff", &tools, &tools]), json!([]));
     std::fs::write(file("none.json"), r#"{ "format": 1, "tools": [] }"#).unwrap();
@@ -136,7 +137,8 @@ async fn commands_about_tools_wait_no_longer_than_told_and_name_the_nodes_that_a
             assert!(begun.elapsed() < Duration::from_secs(30), "{args:?}: {said}");
         }
     };
-    let (node, silent) = (node.node_id().to_string(), silent.node_id().to_string());
+    let node = node.node_id().to_string();
+    let silent = silent.node_id().to_string();
     let listed = fails_with(&["ls"], &[&silent]);
     assert!(listed.contains("greet-") && !listed.contains(&silent), "{listed}");
     fails_with(&["call", "none"], &["none", &silent]);
@@ -182,7 +184,8 @@ async fn tools_for_members_of_a_group_or_for_some_nodes_are_called_under_an_iden
     let identity = ann["identity"].as_str().unwrap();
     let admit = ["--identity", "authority", "cap", "admit", identity, "--group", "ops"];
     let admitted = answer(folder, &admit);
-    let (group, token) = (admitted["group"].as_str().unwrap(), admitted["token"].as_str().unwrap());
+    let group = admitted["group"].as_str().unwrap();
+    let token = admitted["token"].as_str().unwrap();
     let members = Callers::only([], [group.parse().unwrap()]);
     let (_running, node, offered) = mesh_for(folder, members).await;
     let as_ann = ["--identity", "ann"];
@@ -237,7 +240,8 @@ async fn the_http_door_is_ready_while_the_node_that_it_asks_is_there() {
     let folder = folder.path();
     let node = Running::start(folder, "default", None);
     let door = command(folder, &["mcp", "--http", "0"]).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut door, mut line) = (Killed(door), String::new());
+    let mut door = Killed(door);
+    let mut line = String::new();
     BufReader::new(door.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let started: Value = serde_json::from_str(&line).unwrap();
     let url = started["url"].as_str().unwrap().to_owned();

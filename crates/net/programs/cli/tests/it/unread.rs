@@ -54,7 +54,8 @@ async fn no_byte_of_a_call_is_in_the_memory_or_the_log_of_its_relay() {
     let secret = MeshSecret::from_cookie(secret.trim());
     let (entity, place) = relay.place.split_once('@').unwrap();
     let relay_addr = PeerAddr::direct(entity.parse().unwrap(), place.parse().unwrap());
-    let (caller, callee) = (node(1, &secret), node(2, &secret));
+    let caller = node(1, &secret);
+    let callee = node(2, &secret);
     for end in [&caller, &callee] {
         end.connect(&relay_addr).await.unwrap();
     }
@@ -64,7 +65,8 @@ async fn no_byte_of_a_call_is_in_the_memory_or_the_log_of_its_relay() {
     let relays = vec![relay_addr.entity_id];
     let behind = PeerAddr { entity_id: callee.entity_id(), addrs: Vec::new(), relays };
     let peer = caller.connect(&behind).await.unwrap();
-    let (secret_text, told_text) = (marker(1), marker(2));
+    let secret_text = marker(1);
+    let told_text = marker(2);
     for _ in 0..20 {
         let body = Bytes::from(secret_text.repeat(1_000));
         caller.call(peer, &name, body, CallOptions::default()).await.unwrap();

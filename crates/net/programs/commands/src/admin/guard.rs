@@ -62,9 +62,10 @@ async fn check_absent(mesh: &Mesh, node: NodeId, printer: &Printer) -> Result<()
     let mut verdict =
         mesh.verdict(&Question { without: vec![node.0], is_for_good: false }, printer).await?;
     verdict.faults.retain(|fault| fault.status > Status::Degraded);
-    match verdict.faults.is_empty() {
-        true => Ok(()),
-        false => Err(declined("nothing was changed", node, verdict.lines(), printer)),
+    if verdict.faults.is_empty() {
+        Ok(())
+    } else {
+        Err(declined("nothing was changed", node, verdict.lines(), printer))
     }
 }
 
@@ -76,7 +77,9 @@ pub(super) async fn enter(
     options: &MaintenanceOptions,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (node, for_ms, drain_ms) = (id.0, millis(options.lasts), millis(options.drain_for));
+    let node = id.0;
+    let for_ms = millis(options.lasts);
+    let drain_ms = millis(options.drain_for);
     if options.force {
         warn(mesh, id, printer).await?;
     } else if !is_there {

@@ -111,7 +111,8 @@ pub(super) async fn status(daemons: &Daemons, name: &str) -> Result<Value, Failu
     let first = daemons.show(name).await?;
     let mut status = super::shown(&first);
     if first.settings.replicas > 1 && group_of(name).1 == 0 {
-        let (mut lag, mut problems) = (first.lag, Vec::new());
+        let mut lag = first.lag;
+        let mut problems = Vec::new();
         for name in (1..first.settings.replicas).map(|index| format!("{name}/{index}")) {
             let found = daemons.show(&name).await;
             lag = lag.zip(found.as_ref().ok().and_then(|it| it.lag)).map(|(a, b)| a.max(b));

@@ -45,7 +45,8 @@ pub async fn blobs(blobs: &Blobs, query: &Query, printer: &Printer) -> Result<Li
             () if blob.cold.is_some() => ("cold", Tone::Plain),
             () => ("readable", Tone::Plain),
         };
-        let (hash, nodes) = (blob.hash.to_string(), blob.holders().collect::<Vec<_>>());
+        let hash = blob.hash.to_string();
+        let nodes = blob.holders().collect::<Vec<_>>();
         let cells = [
             blob.names.keys().cloned().collect::<Vec<_>>().join(", ").into(),
             Cell::from(&hash),

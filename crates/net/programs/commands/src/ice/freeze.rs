@@ -9,7 +9,8 @@ use crate::{Exit, Failure, Mesh};
 
 /// What a freeze would affect now.
 pub(crate) async fn effects(mesh: &Mesh) -> Result<Vec<String>, Failure> {
-    let (logs, daemons) = (mesh.logs(), mesh.daemons());
+    let logs = mesh.logs();
+    let daemons = mesh.daemons();
     let (overview, logs, daemons) = tokio::join!(
         // It has the nodes that store or run something. Commands are nodes too, as long as they run.
         overview(&mesh.node, mesh.gate.node()),
@@ -22,7 +23,8 @@ pub(crate) async fn effects(mesh: &Mesh) -> Result<Vec<String>, Failure> {
     let (logs, silent) = logs.map_err(late)??;
     // Without an answer, the number of daemons is unknown.
     let daemons = daemons.ok().and_then(Result::ok);
-    let (count, daemons) = (daemons.as_ref().map(Vec::len), daemons.unwrap_or_default());
+    let count = daemons.as_ref().map(Vec::len);
+    let daemons = daemons.unwrap_or_default();
     let to = |node: Option<u64>| node.map(|node| NodeId(node).to_string()).unwrap_or_default();
     let moving = daemons.iter().filter(|it| it.target.is_some() && it.target != it.host);
     let moving = moving.map(|it| format!("daemon {} to {}", it.name, to(it.target)));
@@ -31,12 +33,10 @@ pub(crate) async fn effects(mesh: &Mesh) -> Result<Vec<String>, Failure> {
     let short = logs.iter().filter(|log| {
         log.manifest.members.len() < log.manifest.wanted.max(log.manifest.settings.replicas)
     });
-    let (short, moving): (Vec<_>, Vec<_>) =
-        (short.map(|log| log.manifest.name.clone()).collect(), moving.collect());
-    let (nodes, count) = (
-        overview.nodes.len() as u64 + overview.more_nodes,
-        count.map_or("all".to_owned(), |it| it.to_string()),
-    );
+    let short: Vec<_> = short.map(|log| log.manifest.name.clone()).collect();
+    let moving: Vec<_> = moving.collect();
+    let nodes = overview.nodes.len() as u64 + overview.more_nodes;
+    let count = count.map_or("all".to_owned(), |it| it.to_string());
     let mut effects = vec![
         format!(
             "moves, repairs and changes of daemons stop on {nodes} nodes, of which {} are silent",

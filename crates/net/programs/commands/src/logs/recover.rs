@@ -35,7 +35,8 @@ impl Plan {
             }
             None => Failure::new(Exit::NotConnected, format!("no copy of {log} can be reached")),
         })?;
-        let (node, next) = (NodeId(copy.node), copy.next);
+        let node = NodeId(copy.node);
+        let next = copy.next;
         let mut loss = format!("{log}: the node {node} has the events before {next}");
         match report.replicas.len() - report.reachable().count() {
             0 => loss.push_str(". Newer events are lost"),
@@ -45,12 +46,12 @@ impl Plan {
             )),
         }
         for other in report.reachable() {
-            let what = match other.freshness() > copy.freshness() {
-                true => "has a newer copy, and will lose events that may have been acknowledged",
-                false if other.next > next => {
-                    "has more events, from an earlier leader. No majority had them, and they will be lost"
-                }
-                false => continue,
+            let what = if other.freshness() > copy.freshness() {
+                "has a newer copy, and will lose events that may have been acknowledged"
+            } else if other.next > next {
+                "has more events, from an earlier leader. No majority had them, and they will be lost"
+            } else {
+                continue;
             };
             loss = format!("{loss}. The node {} {what}", NodeId(other.node));
         }
@@ -107,7 +108,8 @@ async fn all(
         names.extend((!key.is_empty()).then_some(key.as_str()));
     }
     let found = iter(names).map(|name| plan(logs, name, from)).buffered(AT_ONCE);
-    let (mut plans, mut failures) = (Vec::new(), Vec::new());
+    let mut plans = Vec::new();
+    let mut failures = Vec::new();
     for plan in found.collect::<Vec<_>>().await {
         match plan {
             Ok(plan) => plans.extend(plan),

@@ -31,7 +31,8 @@ pub(super) async fn move_one(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let from = mesh.resolve(from).await?.entity_id.node_id();
-    let (to, logs) = (mesh.resolve(to).await?.entity_id.node_id(), mesh.logs());
+    let to = mesh.resolve(to).await?.entity_id.node_id();
+    let logs = mesh.logs();
     logs.move_replica(log, from, to).await?;
     wait(&logs, log, |members| members.contains(&to.0) && !members.contains(&from.0), printer).await
 }
@@ -47,7 +48,8 @@ async fn wait(
     is_done: impl Fn(&[u64]) -> bool,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (mut active, mut said) = (Instant::now(), Instant::now());
+    let mut active = Instant::now();
+    let mut said = Instant::now();
     while active.elapsed() < BEGIN_TIME {
         match logs.status(log).await {
             Ok(report) if report.log.manifest.is_changing() => {

@@ -134,12 +134,14 @@ pub(super) async fn show(mesh: &Mesh, target: &Target, printer: &Printer) -> Res
         let node = mesh.resolve(node).await?.entity_id.node_id().to_string();
         offers.retain(|row| row["node"] == node);
     }
-    let (mut variants, mut texts) = (Vec::new(), Vec::new());
+    let mut variants = Vec::new();
+    let mut texts = Vec::new();
     for ((_, summary), rows) in
         target.filter.methods(&offers).iter().filter(|((it, _), _)| *it == name)
     {
         let Description { request, response, .. } = schemas(mesh, &name, summary, rows).await?;
-        let (shape, version) = (&summary.shape, summary.version.as_deref().unwrap_or("none"));
+        let shape = &summary.shape;
+        let version = summary.version.as_deref().unwrap_or("none");
         texts.push(format!(
             "{name}: {shape}, version {version}\nrequest: {request:#}\nresponse: {response:#}"
         ));

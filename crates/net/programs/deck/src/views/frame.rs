@@ -21,7 +21,8 @@ fn count(count: usize, word: &str) -> String {
 
 /// The state of the mesh in a few words, the most urgent first.
 fn summary(model: &Model) -> Vec<(String, Tone)> {
-    let (mesh, mut parts) = (&model.mesh, Vec::new());
+    let mesh = &model.mesh;
+    let mut parts = Vec::new();
     let silence = model.heard_ms.map(|at| model.now_ms.saturating_sub(at) / 1_000);
     // A person may use the tabs of a program without the right to see the mesh.
     if let Some(fault) = &model.fault
@@ -97,7 +98,8 @@ pub(super) fn tabs(model: &Model, area: Rect, buffer: &mut Buffer) {
         all.clone().map(|at| width(&label(at, *reach)) + 1).sum::<usize>()
             <= usize::from(area.width) + 1
     };
-    let (reach, mut x) = (all.clone().rfind(fits).unwrap_or(0), area.x);
+    let reach = all.clone().rfind(fits).unwrap_or(0);
+    let mut x = area.x;
     for at in all {
         let style =
             if at == model.tab { BOLD.add_modifier(Modifier::REVERSED) } else { Style::new() };
@@ -111,7 +113,8 @@ fn place(model: &Model) -> String {
     if model.page.is_some() || model.has_help || model.shown.rows.is_empty() {
         return String::new();
     }
-    let (at, shown) = (Number(model.list().at as u64 + 1), Number(model.shown.rows.len() as u64));
+    let at = Number(model.list().at as u64 + 1);
+    let shown = Number(model.shown.rows.len() as u64);
     match (model.shown.rows.len() < model.all_rows, model.shown.more) {
         (true, _) => format!("{at}/{shown} of {}", Number(model.all_rows as u64)),
         (false, 0) => format!("{at}/{shown}"),
@@ -133,7 +136,8 @@ pub(super) fn footer(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
         _ => "",
     };
     let filter = clean(&model.list().filter);
-    let (place, room) = (place(model), usize::from(area.width));
+    let place = place(model);
+    let room = usize::from(area.width);
     let keys = |long: &str, short: &str| {
         let has_room = width(long) + width(&place) + 2 <= room;
         (if has_room { long } else { short }.to_owned(), DIM)

@@ -116,9 +116,10 @@ fn help(model: &Model, area: Rect, buffer: &mut Buffer) {
 fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
     let program = model.program;
     let filter = &model.list().filter;
-    let (fault, is_heard) = match model.view().is_supplied() {
-        true => (&model.supply_fault, model.supplied.is_some()),
-        false => (&model.fault, model.heard_ms.is_some()),
+    let (fault, is_heard) = if model.view().is_supplied() {
+        (&model.supply_fault, model.supplied.is_some())
+    } else {
+        (&model.fault, model.heard_ms.is_some())
     };
     let lines = match model.view() {
         _ if fault.is_some() => ["Cannot tell:".to_owned(), fault.clone().unwrap_or_default()],

@@ -84,14 +84,12 @@ pub(super) fn draw(model: &Model, theme: Theme, mut area: Rect, buffer: &mut Buf
         }
     };
     line(area.y, buffer, &|at| (columns[at].title.to_string(), DIM));
-    let (list, state) = (
-        model.list(),
-        model
-            .shown
-            .columns
-            .iter()
-            .position(|it| matches!(&*it.title, "STATE" | "RESULT" | "REPLICAS")),
-    );
+    let list = model.list();
+    let state = model
+        .shown
+        .columns
+        .iter()
+        .position(|it| matches!(&*it.title, "STATE" | "RESULT" | "REPLICAS"));
     for (y, (at, row)) in
         (area.y + 1..area.bottom()).zip(model.shown.rows.iter().enumerate().skip(list.top))
     {
@@ -115,7 +113,8 @@ fn select(area: Rect, y: u16, buffer: &mut Buffer) {
 /// Two lines for each failure: what is wrong, and what to type.
 fn failures(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffer) {
     put(buffer, area, (area.x + GAP as u16, area.y), "WHAT IS WRONG, AND WHAT TO TYPE", DIM);
-    let (list, room) = (model.list(), usize::from(area.width).saturating_sub(GAP));
+    let list = model.list();
+    let room = usize::from(area.width).saturating_sub(GAP);
     for (place, (at, row)) in model.shown.rows.iter().enumerate().skip(list.top).enumerate() {
         let y = area.y.saturating_add(1).saturating_add(2 * place as u16);
         if y >= area.bottom() {

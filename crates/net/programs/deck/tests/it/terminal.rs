@@ -39,7 +39,8 @@ impl Terminal {
     }
 
     pub(crate) fn resize(&self, columns: u32, lines: u32) {
-        let (columns, lines) = (columns.to_string(), lines.to_string());
+        let columns = columns.to_string();
+        let lines = lines.to_string();
         self.tmux(&["resize-window", "-x", &columns, "-y", &lines]);
     }
 

@@ -17,7 +17,8 @@ async fn start(folder: &Path) -> Node {
 #[tokio::test]
 async fn programs_of_a_machine_find_each_other_and_their_events() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start(folder.path()).await, start(folder.path()).await);
+    let first = start(folder.path()).await;
+    let second = start(folder.path()).await;
     let mut events = second.subscribe("sensors/").await.unwrap();
     assert_eq!(first.publish("sensors/Temperature", b"21.5").await.unwrap(), 1);
     assert_eq!(first.publish("sensors/temperature", b"21.7").await.unwrap(), 1);
@@ -67,7 +68,8 @@ fn echo(dropped: mpsc::UnboundedSender<()>) -> Handler {
 #[tokio::test]
 async fn calls_are_answered_refused_and_cancelled() {
     let folder = tempfile::tempdir().unwrap();
-    let (server, caller) = (start(folder.path()).await, start(folder.path()).await);
+    let server = start(folder.path()).await;
+    let caller = start(folder.path()).await;
     let (tell, mut dropped) = mpsc::unbounded_channel();
     let served = server.serve("echo", "say", echo(tell)).unwrap();
     let client = caller.client("echo");

@@ -20,7 +20,8 @@ const ENDS: [End; 4] = [End::Answer, End::Transient, End::Final, End::Never];
 
 /// Runs a call whose attempts end so, each after its time; returns when the call ended, and how.
 fn run(plan: Plan, ends: [(End, Duration); 3]) -> (Duration, Option<End>) {
-    let (start, mut now) = (Instant::ZERO, Instant::ZERO);
+    let start = Instant::ZERO;
+    let mut now = Instant::ZERO;
     let mut attempts = Attempts::new(start, plan, start + DEADLINE);
     let mut running: Vec<(Instant, End)> = Vec::new();
     let mut last = None;
@@ -109,7 +110,8 @@ fn without_the_right_to_retry_the_first_failure_is_the_last() {
 
 #[test]
 fn another_provider_is_asked_beside_a_silent_one_only_if_that_does_no_harm() {
-    let (start, deadline) = (Instant::ZERO, Instant::ZERO + DEADLINE);
+    let start = Instant::ZERO;
+    let deadline = Instant::ZERO + DEADLINE;
     for (is_idempotent, next) in [(false, Step::Wait(deadline)), (true, Step::Start)] {
         let plan = Plan { is_idempotent, ..Plan::default() };
         let mut attempts = Attempts::new(start, plan, deadline);

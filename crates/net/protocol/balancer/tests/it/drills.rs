@@ -65,7 +65,8 @@ fn however_a_probe_ends_another_one_follows_and_none_beside_it() {
     let ends = [Outcome::Answered, Outcome::Failed, Outcome::Silent, Outcome::Unknown].map(Some);
     for end in ends.into_iter().chain([None]) {
         for candidates in [&[NodeId(1)][..], &[NodeId(1), NodeId(2)]] {
-            let (mut pool, mut now) = (Pool::default(), Instant::ZERO);
+            let mut pool = Pool::default();
+            let mut now = Instant::ZERO;
             let pick = |pool: &mut Pool, now| {
                 let picked = pool.pick(now, 0, Routing::RoundRobin, candidates, &[]).ok()?;
                 pool.check_invariants();
@@ -172,7 +173,9 @@ fn a_key_stays_with_its_provider_while_others_come_and_go() {
 
 #[test]
 fn further_attempts_are_a_tenth_of_the_first_and_ten_a_second_at_most() {
-    let (mut pool, mut now, mut retries) = (Pool::default(), Instant::ZERO, 0);
+    let mut pool = Pool::default();
+    let mut now = Instant::ZERO;
+    let mut retries = 0;
     let provider = [NodeId(1)];
     for _ in 0..60_000 {
         now += SOON;

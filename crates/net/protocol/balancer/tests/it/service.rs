@@ -98,7 +98,8 @@ impl Service {
                 self.happen(id);
             }
             self.last.1 += 1;
-            let (call, deadline) = (self.last.1, self.now + PATIENCE);
+            let call = self.last.1;
+            let deadline = self.now + PATIENCE;
             let attempts = Attempts::new(self.now, self.plan, deadline);
             self.calls.insert(call, Call { attempts, tried: Vec::new(), deadline });
             self.tally.calls += 1;
@@ -130,7 +131,8 @@ impl Service {
             self.tally.answered += 1;
             return;
         }
-        let (now, random) = (self.now, self.rng.next_u64());
+        let now = self.now;
+        let random = self.rng.next_u64();
         call.attempts.on_failure(now, Failure::Uncertain, random, || self.pool.may_retry(now));
         self.calls.insert(id, call);
         self.continue_call(id);

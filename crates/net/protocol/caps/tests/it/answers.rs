@@ -13,7 +13,8 @@ use crate::{ask, gpu_node, set};
 #[test]
 fn nodes_come_change_and_go() {
     let mut index = CapabilityIndex::default();
-    let (eu, us) = (Arc::new(set(&["region:eu", "gpu"])), Arc::new(set(&["region:us"])));
+    let eu = Arc::new(set(&["region:eu", "gpu"]));
+    let us = Arc::new(set(&["region:us"]));
     assert!(index.put(NodeId(1), eu.clone()) && index.put(NodeId(2), us.clone()));
     assert_eq!(index.find(&ask("region:eu")), [NodeId(1)]);
     assert_eq!((index.count(&ask("region")), index.len()), (2, 2));
@@ -142,7 +143,8 @@ proptest! {
         changes in proptest::collection::vec((0u64..12, proptest::option::of(sets())), 1..40),
         predicates in proptest::collection::vec(predicates(), 8),
     ) {
-        let (mut index, mut model) = (CapabilityIndex::default(), BTreeMap::new());
+        let mut index = CapabilityIndex::default();
+        let mut model = BTreeMap::new();
         for (node, set) in changes {
             match set.map(Arc::new) {
                 Some(set) => {

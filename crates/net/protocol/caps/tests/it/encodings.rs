@@ -167,7 +167,8 @@ proptest! {
             pairs.fold(builder, |builder, (key, value)| builder.metadata(key, value)).build().unwrap()
         };
         let set = build(&tags);
-        let (bytes, json) = (set.to_bytes(), set.to_json());
+        let bytes = set.to_bytes();
+        let json = set.to_json();
         prop_assert_eq!(&CapabilitySet::from_bytes(&bytes).unwrap(), &set);
         prop_assert_eq!(&CapabilitySet::from_json(&json).unwrap(), &set);
         if !tags.is_empty() {

@@ -64,8 +64,10 @@ fn gpu_node() -> CapabilitySet {
         is_streaming: number.is_multiple_of(2),
         schema_hash: format!("{:064x}", u128::MAX - u128::from(number)),
     };
-    let (models, tools) = ((0..5).map(model), (0..20).map(tool));
-    let (models, tools): (Vec<_>, Vec<_>) = (models.collect(), tools.collect());
+    let models = (0..5).map(model);
+    let tools = (0..20).map(tool);
+    let models: Vec<_> = models.collect();
+    let tools: Vec<_> = tools.collect();
     let limits = Limits { max_concurrent_requests: Some(64), ..Limits::default() };
     let mut builder = CapabilitySet::builder()
         .hardware(&hardware)

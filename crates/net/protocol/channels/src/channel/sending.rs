@@ -55,7 +55,8 @@ impl Channel {
         packet_bytes: &mut usize,
         missed: &mut Missed,
     ) -> bool {
-        let (now, mut has_sent) = (work.cx.now(), false);
+        let now = work.cx.now();
+        let mut has_sent = false;
         while reader.is_behind(&self.queue) && !reader.members.is_empty() {
             let dropped = reader.skip_dropped(&self.queue, self.sequence);
             work.counts.slow_consumer += dropped.end - dropped.start;
@@ -87,7 +88,8 @@ impl Channel {
             if reader.lost > 0 {
                 // Without a group, subscribers of such a channel see gaps by the sequence.
                 let sees_gaps = !self.config.delivery.is_reliable && !reader.is_group();
-                let (first, published) = (reader.sequence - reader.lost, now);
+                let first = reader.sequence - reader.lost;
+                let published = now;
                 let note = lost_note(first, reader.lost);
                 let len = note.len();
                 if !sees_gaps && !work.links.send(work.cx, place, note) {
@@ -101,7 +103,9 @@ impl Channel {
                 continue;
             }
             let (Some(frame), Some(bytes)) = (frame, bytes) else { break };
-            let (len, first, count) = (bytes.len(), frame.first, frame.count);
+            let len = bytes.len();
+            let first = frame.first;
+            let count = frame.count;
             let given = UnreadFrame { bytes, len, first, count, published: frame.published };
             let is_group = reader.is_group();
             let is_sent = match ready.len() {
@@ -144,7 +148,8 @@ impl Channel {
     ) -> bool {
         let Ok(Packet::Events(frame)) = Packet::decode(given.bytes.clone()) else { return false };
         let lifetime_ms = frame.lifetime.map_or(0, whole_millis);
-        let (count, mut events) = (usize::from(frame.count), frame.events());
+        let count = usize::from(frame.count);
+        let mut events = frame.events();
         for (i, (at, _)) in ready.iter().enumerate() {
             // The first ones take what does not divide evenly.
             let share = (count + ready.len() - 1 - i) / ready.len();
@@ -152,7 +157,8 @@ impl Channel {
             for (sequence, event) in events.by_ref().take(share) {
                 part.push(sequence, &event, given.bytes.len() + 2 * count);
             }
-            let (first, count) = (part.first(), part.len().into());
+            let first = part.first();
+            let count = part.len().into();
             let bytes = part.seal(lifetime_ms, None);
             let part =
                 UnreadFrame { len: bytes.len(), bytes, first, count, published: given.published };
@@ -167,9 +173,10 @@ impl Channel {
     fn with_time_left(&self, now: Instant, frame: &Queued) -> Option<Bytes> {
         let lifetime_ms = self.lifetime_left(now, frame.published)?;
         // Most frames leave in the turn in which they were made.
-        match lifetime_ms == self.config.lifetime.map_or(0, whole_millis) {
-            true => Some(frame.bytes.clone()),
-            false => Some(with_lifetime(&frame.bytes, lifetime_ms)),
+        if lifetime_ms == self.config.lifetime.map_or(0, whole_millis) {
+            Some(frame.bytes.clone())
+        } else {
+            Some(with_lifetime(&frame.bytes, lifetime_ms))
         }
     }
 

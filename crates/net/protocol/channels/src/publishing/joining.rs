@@ -125,7 +125,9 @@ impl Publishing {
         hash: ChannelHash,
         marks: &Marks,
     ) -> Result<(), Reason> {
-        let (session, id, entity) = (ask.session, ask.id, ask.entity);
+        let session = ask.session;
+        let id = ask.id;
+        let entity = ask.entity;
         let channel = self.channels.get(&hash).filter(|c| ask.pattern.covers(&c.config.name));
         let channel = channel.ok_or(Reason::UnknownChannel)?;
         let subscriber = Subscriber { entity, id, channel: hash, epoch: channel.epoch };
@@ -142,8 +144,10 @@ impl Publishing {
         let verb = if ask.group.is_empty() { Verb::Subscribe } else { Verb::Consume };
         let right = work.cx.check_right(entity, verb, config.name.as_str());
         right.map_err(|_| Reason::Unauthorized)?;
-        let (access, claim) = (self.access(config), (entity, Scope::SUBSCRIBE, &config.name));
-        let (now, chain) = (work.cx.now(), ask.chain.as_ref());
+        let access = self.access(config);
+        let claim = (entity, Scope::SUBSCRIBE, &config.name);
+        let now = work.cx.now();
+        let chain = ask.chain.as_ref();
         let pass = work.guard.authorize(now, work.counts, &access, claim, chain)?;
         // The subscriber moved to another session.
         if let Some(place) = known {
@@ -171,9 +175,10 @@ impl Publishing {
         let mark = marks.get(&hash).filter(|mark| mark.epoch == channel.epoch);
         let may_resume = mark.is_some() && work.links.may_resume(now, session);
         let member = Member { place: (session, stream), id, pass, handed: UnreadFrames::default() };
-        let reader = match ask.group.is_empty() {
-            true => ReaderId::Subscriber(entity, id),
-            false => ReaderId::Group(ask.group.clone()),
+        let reader = if ask.group.is_empty() {
+            ReaderId::Subscriber(entity, id)
+        } else {
+            ReaderId::Group(ask.group.clone())
         };
         let next = channel.join(reader, member, mark.map(|mark| mark.next), may_resume);
         let config = &channel.config;

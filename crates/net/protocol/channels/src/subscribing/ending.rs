@@ -59,7 +59,8 @@ impl<R: Reader> Subscribing<R> {
         subscription.feeds.remove(&key);
         let is_last = !subscription.has_feeds(key.0);
         if reason.is_some() {
-            let (epoch, seen) = (feed.epoch, core::mem::take(&mut feed.seen));
+            let epoch = feed.epoch;
+            let seen = core::mem::take(&mut feed.seen);
             subscription.remember(key, LostFeed { epoch, seen, lost_at: reach.cx.now() });
         }
         feed.say_lost(&mut subscription.reader, true);

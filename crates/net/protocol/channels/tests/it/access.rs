@@ -144,7 +144,8 @@ fn a_peer_that_says_more_than_it_may_loses_its_session() {
             node.mesh.with(now, node.channels, |_, cx| {
                 // The dialling side's stream of membership messages.
                 let stream = StreamId(9);
-                let (mode, subprotocol) = (StreamMode::ORDERED, Subprotocol::CHANNELS);
+                let mode = StreamMode::ORDERED;
+                let subprotocol = Subprotocol::CHANNELS;
                 let config = StreamConfig { mode, subprotocol, ..StreamConfig::default() };
                 cx.ensure_stream(first, stream, config).unwrap();
                 let mut message = Vec::new();

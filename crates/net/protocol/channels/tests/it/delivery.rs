@@ -146,7 +146,8 @@ fn members_of_groups_that_do_not_read_take_no_more_than_histories_may() {
         let config = ChannelConfig::new(name).unwrap();
         act(&mut net, P, |node, now| node.publisher(now, config))
     };
-    let (jobs, members) = (channel("jobs"), 24);
+    let jobs = channel("jobs");
+    let members = 24;
     for _ in 0..members {
         let program = subscribe(&mut net, P, "jobs", "workers");
         net.host_mut(P).programs[program].is_resting = true;
@@ -184,7 +185,8 @@ fn a_subscriber_that_rests_costs_the_others_nothing_and_is_told_what_it_lost() {
         subscribe(&mut net, HostId(i), "bulk", "");
     }
     net.host_mut(HostId(1)).programs[0].is_resting = true;
-    let (count, event) = (400, [7; 50_000]);
+    let count = 400;
+    let event = [7; 50_000];
     let mut refused = 0;
     for _ in 0..count {
         refused = act(&mut net, P, |node, now| node.publish(now, channel, &event).refused);

@@ -20,7 +20,8 @@ fn say(net: &mut World<Node>, message: &Membership) {
             let session = cx.live_session(node_id(2)).unwrap();
             // The answering side's stream of membership messages.
             let stream = StreamId(8);
-            let (mode, subprotocol) = (StreamMode::ORDERED, Subprotocol::CHANNELS);
+            let mode = StreamMode::ORDERED;
+            let subprotocol = Subprotocol::CHANNELS;
             let config = StreamConfig { mode, subprotocol, ..StreamConfig::default() };
             cx.ensure_stream(session, stream, config).unwrap();
             let mut bytes = Vec::new();
@@ -32,7 +33,10 @@ fn say(net: &mut World<Node>, message: &Membership) {
 }
 
 fn accepted(stream: u64, channel: String) -> Membership {
-    let (id, stream, epoch, next) = (1, StreamId(stream), 1, 0);
+    let id = 1;
+    let stream = StreamId(stream);
+    let epoch = 1;
+    let next = 0;
     Membership::Accepted { id, stream, epoch, next, is_reliable: true, channel, chain: None }
 }
 

@@ -120,7 +120,8 @@ fn a_publisher_never_takes_events_for_acknowledged_that_a_subscriber_lacks() {
         let options = SubscribeOptions::default();
         act(&mut net, SUBSCRIBER, |node, now| node.subscribe(now, "news", options));
         net.run_until(MINUTES, |net| net.host(SUBSCRIBER).programs[0].has_joined()).unwrap();
-        let (mut published, mut missed) = (0, 0);
+        let mut published = 0;
+        let mut missed = 0;
         for _ in 0..6 {
             for _ in 0..3 {
                 let side = [(P, 1), (SUBSCRIBER, 2)][net.rng().below(2) as usize];

@@ -156,7 +156,8 @@ impl Node {
         let id = self.mesh.with(now, self.channels, |channels, cx| {
             channels.subscribe(cx, pattern, options, reader).unwrap()
         });
-        let (unpacked, items) = (Unpacked::default(), Vec::new());
+        let unpacked = Unpacked::default();
+        let items = Vec::new();
         self.programs.push(Program { id, inbox, unread, unpacked, is_resting: false, items });
         self.work(now);
         self.programs.len() - 1

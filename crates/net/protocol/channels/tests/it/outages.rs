@@ -134,9 +134,10 @@ fn outages_of_minutes_lose_nothing_however_many_there_are() {
                 if is_cut && absence + MINUTES > CHANNEL_ABSENCE {
                     net.run_until(MINUTES, |net| program(net).accounted() == published).unwrap();
                 }
-                match is_cut {
-                    true => net.network().isolate(addr(2)),
-                    false => net.network().rejoin(addr(2)),
+                if is_cut {
+                    net.network().isolate(addr(2))
+                } else {
+                    net.network().rejoin(addr(2))
                 }
                 publish(&mut net, channel, b"event", count, pause);
                 published += count;

@@ -252,7 +252,8 @@ fn forgeries_silence_no_node() {
 fn a_node_claims_no_way_to_what_it_heard_of_through_relays() {
     // Node 50 is told of to those that the liar reaches through a relay.
     let lies = |liar: &Liar, cx: &mut Cx<'_>| {
-        let (topic, body) = (Topic::PRESENCE, Presence::default().encode());
+        let topic = Topic::PRESENCE;
+        let body = Presence::default().encode();
         let signed = Signed::new(&keys(50), topic, cx.unix_us(), secs(60), &body);
         for (session, stream) in &liar.links {
             if cx.way(*session).is_some_and(|way| way.is_routed) {

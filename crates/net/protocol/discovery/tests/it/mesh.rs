@@ -229,7 +229,8 @@ pub(crate) fn walk(
     to: u16,
     hosts: &dyn Fn(NodeId) -> u16,
 ) -> Result<u8, u16> {
-    let (mut at, mut before) = (from, None);
+    let mut at = from;
+    let mut before = None;
     for hops in 0..=16 {
         if at == to {
             return Ok(hops);

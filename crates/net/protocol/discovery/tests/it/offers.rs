@@ -123,7 +123,8 @@ fn an_offer_that_changes_reaches_every_node_within_seconds() {
         let mut rng = SimRng::new(seed, "offers");
         let mut times = Vec::new();
         for round in 1..=OFFERS {
-            let (from, begun) = (rng.below(count().into()) as u16, net.now());
+            let from = rng.below(count().into()) as u16;
+            let begun = net.now();
             let set = machine(round);
             declare(&mut net, from, &set);
             let mut waiting: Vec<u16> = (0..count()).filter(|i| *i != from).collect();

@@ -38,7 +38,8 @@ fn report(net: &mut Net, what: &str, over: Duration) {
         (sum.0 + sent.0, sum.1 + sent.1)
     });
     let per = nodes.len() as f64 * over.as_secs_f64();
-    let (kbits, packets) = (sum.0 as f64 * 8.0 / 1_000.0 / per, sum.1 as f64 / per);
+    let kbits = sum.0 as f64 * 8.0 / 1_000.0 / per;
+    let packets = sum.1 as f64 / per;
     println!("{} nodes, {what}: {kbits:.1} kbit/s, {packets:.1} packets/s a node", nodes.len());
 }
 

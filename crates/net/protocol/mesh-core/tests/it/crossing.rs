@@ -130,7 +130,8 @@ fn what_confirms_a_session_belongs_to_it_even_if_it_is_data() {
         act(&mut net, A, |n, _| n.sent = Some(Vec::new()));
         net.run_until(secs(1), |net| node(net, A).session_with(2) != Some(first)).unwrap();
         assert_eq!(net.local_now(A).since(now), millis(1) * 2 / 5);
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(a, b);
         net.run_for(millis(1)).unwrap();
         net.network().heal_all();
@@ -211,7 +212,8 @@ fn an_outage_shorter_than_the_session_loses_nothing() {
                 act(&mut net, id, |n, now| n.send_all(now, i, ordered(1 << 20), &sent));
             }
             net.run_for(millis(60)).unwrap();
-            let (a, b) = (net.addr(A), net.addr(B));
+            let a = net.addr(A);
+            let b = net.addr(B);
             net.network().partition(&[a], &[b]);
             net.run_for(secs(4)).unwrap();
             net.network().heal_all();
@@ -290,7 +292,8 @@ fn a_peer_that_is_heard_again_keeps_its_session() {
         let mut net = connected(seed, LinkConfig::with_latency(millis(10)));
         act(&mut net, A, |n, _| n.endpoint.add_peer(peer(2)).unwrap());
         let session = node(&net, A).session_with(2);
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().partition(&[a], &[b]);
         net.run_until(secs(5), |net| node(net, A).endpoint.population().dials == 1).unwrap();
         // What the peer sends gets through first.
@@ -326,7 +329,8 @@ fn exchange(now: Instant, from: &mut SimNode, to: &mut SimNode, is_first_down: b
 #[test]
 fn streams_go_on_when_a_peer_is_reached_only_by_its_other_address() {
     let mut now = Instant::ZERO + secs(1);
-    let (mut a, mut b) = (SimNode::new(now, 7, 1), SimNode::new(now, 7, 2));
+    let mut a = SimNode::new(now, 7, 1);
+    let mut b = SimNode::new(now, 7, 2);
     let both = PeerAddr { addrs: vec![addr(2), addr(12)], ..peer(2) };
     a.endpoint.add_peer(both.clone()).unwrap();
     a.endpoint.dial(now, &PeerAddr { addrs: vec![addr(2)], ..both }).unwrap();

@@ -67,7 +67,8 @@ fn join_under_flood(has_cookies: bool) -> Option<Duration> {
     let hosts: Vec<SocketAddr> = crowd.iter().map(|host| net.addr(*host)).collect();
     net.network().translate(shared, NatKind::PortRestricted, &hosts);
     let mut forge = |i| {
-        let (mut forger, from) = (member(Instant::ZERO, i), SocketAddr::new(shared, 30_000 + i));
+        let mut forger = member(Instant::ZERO, i);
+        let from = SocketAddr::new(shared, 30_000 + i);
         forger.endpoint.dial(Instant::ZERO, &peer(1)).unwrap();
         let init = forger.take_datagrams(Instant::ZERO).remove(0).bytes;
         if !has_cookies {
@@ -116,7 +117,8 @@ fn a_hub_that_restarts_has_all_its_peers_back_and_is_not_flooded() {
     net.run_for(secs(5)).unwrap();
     let hub = SimNode::new(net.local_now(A), 2, 1);
     net.restart(A, Actor::Node(Box::new(hub)));
-    let (mut each_second, mut before) = (Vec::new(), 0);
+    let mut each_second = Vec::new();
+    let mut before = 0;
     let is_back = |net: &Net| {
         let back = (0..count).filter(|i| node(net, A).endpoint.live_session(id(*i)).is_some());
         back.count() == usize::from(count)
@@ -176,7 +178,9 @@ fn a_cold_start_with_thousands_of_peers_leaves_room_in_a_home_router() {
     (0..PEERS).for_each(|i| node.endpoint.dial(Instant::ZERO, &dialled(i)).unwrap());
     // What the router remembers, and whom the node tried, in their order.
     let mut entries: BTreeMap<SocketAddr, Instant> = BTreeMap::new();
-    let (mut tried, mut now, mut swept_at) = (Vec::new(), Instant::ZERO, Instant::ZERO);
+    let mut tried = Vec::new();
+    let mut now = Instant::ZERO;
+    let mut swept_at = Instant::ZERO;
     while tried.len() < usize::from(PEERS) {
         for datagram in node.take_datagrams(now) {
             if entries.insert(datagram.to, now).is_none() && !tried.contains(&datagram.to) {

@@ -85,7 +85,9 @@ fn a_transfer_leaves_a_dead_path_within_two_seconds_and_returns_after_a_proof() 
         let session = node(&net, A).session_with(2);
         let sent = messages(seed, [16 << 10; 640]);
         act(&mut net, A, |n, now| n.send_all(now, 2, ordered(4 << 20), &sent));
-        let (mut longest, mut last, mut count) = (millis(0), net.now(), 0);
+        let mut longest = millis(0);
+        let mut last = net.now();
+        let mut count = 0;
         while count < sent.len() {
             net.run_for(millis(10)).unwrap();
             let came = node(&net, B).messages.len();

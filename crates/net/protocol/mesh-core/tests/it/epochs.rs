@@ -75,7 +75,8 @@ fn a_packet_of_the_last_epoch_is_taken_for_a_moment_only() {
         for (wait, is_taken) in [(millis(5), true), (secs(1), false)] {
             let mut net = connected(seed, LinkConfig::with_latency(millis(1)));
             net.run_for(KEY_EPOCH_AGE - secs(2)).unwrap();
-            let (a, b) = (net.addr(A), net.addr(B));
+            let a = net.addr(A);
+            let b = net.addr(B);
             // A heartbeat near the end of the epoch is held back, all others arrive.
             net.network().cut_one_way(a, b);
             act(&mut net, A, |n, _| n.sent = Some(Vec::new()));

@@ -144,7 +144,8 @@ fn a_deep_queue_is_not_filled() {
         });
         rtts.max().unwrap()
     };
-    let (first, later) = (worst_rtt(&mut net, &mut flow), worst_rtt(&mut net, &mut flow));
+    let first = worst_rtt(&mut net, &mut flow);
+    let later = worst_rtt(&mut net, &mut flow);
     assert!(first <= millis(120), "a search for the rate waits {first:?} instead of 40 ms");
     assert!(later <= millis(60), "{later:?} instead of 40 ms");
 }
@@ -184,7 +185,8 @@ fn a_narrow_window_does_not_wait_for_delayed_acknowledgements() {
             queue_bytes,
             ..path(mbit_per_s, 0, 0)
         };
-        let (slow, fast) = (link(4, 32 << 10), link(400, 1 << 20));
+        let slow = link(4, 32 << 10);
+        let fast = link(400, 1 << 20);
         let mut net = connected(1, fast);
         let mut flow = Flow::with_config(&mut net, A, ordered(4 << 20));
         flow.message = vec![7; message_bytes].into();

@@ -49,7 +49,8 @@ fn a_handshake_gives_both_sides_one_session() {
         let session = node(&net, A).session_with(2).unwrap();
         for (id, other, is_initiator) in [(A, 2, true), (B, 1, false)] {
             let n = node(&net, id);
-            let (peer, entity) = (node_id(other), keys(other).entity_id());
+            let peer = node_id(other);
+            let entity = keys(other).entity_id();
             let connected = Event::Connected { peer, entity, session, is_initiator };
             let events = [Event::Dialling { peer }, connected];
             assert_eq!(n.events, events[usize::from(!is_initiator)..]);
@@ -109,7 +110,8 @@ fn replayed_handshakes_change_nothing_on_a_live_session() {
                 act(&mut net, A, |n, now| n.feed(now, from, &response));
                 // Not even while the other end is silent.
                 if round == 10 {
-                    let (a, b) = (net.addr(A), net.addr(B));
+                    let a = net.addr(A);
+                    let b = net.addr(B);
                     net.network().partition(&[a], &[b]);
                     net.run_for(secs(3)).unwrap();
                     net.network().heal_all();
@@ -245,7 +247,8 @@ fn dials_that_cannot_succeed_are_refused_at_once() {
 #[test]
 fn two_secrets_at_once_let_a_mesh_change_its_secret() {
     net_sim::seeds!(3, |seed| {
-        let (old, new) = (MeshSecret::from_cookie("old"), MeshSecret::from_cookie("new"));
+        let old = MeshSecret::from_cookie("old");
+        let new = MeshSecret::from_cookie("new");
         let with = |i: u8, secrets: &[&MeshSecret]| EndpointConfig {
             secrets: MeshSecrets {
                 previous: secrets.get(1).copied().cloned(),
@@ -358,7 +361,8 @@ fn a_response_from_elsewhere_does_not_steer_the_session() {
         act(&mut net, B, |n, _| n.sent = Some(Vec::new()));
         dial(&mut net, A, 2);
         // The genuine Response is held up; a copy from the attacker's address comes first.
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(b, a);
         net.run_for(millis(50)).unwrap();
         let response = node(&net, B).sent.as_ref().unwrap()[0].bytes.clone();
@@ -399,7 +403,8 @@ fn recorded_inits_that_are_sent_again_keep_nobody_out() {
 #[test]
 fn a_peer_is_reached_although_the_way_back_from_its_first_address_is_dead() {
     let at = |ms| Instant::ZERO + millis(ms);
-    let (mut a, mut b) = (SimNode::new(at(0), 7, 1), SimNode::new(at(0), 7, 2));
+    let mut a = SimNode::new(at(0), 7, 1);
+    let mut b = SimNode::new(at(0), 7, 2);
     let both = PeerAddr { addrs: vec![addr(20), addr(21)], ..peer(2) };
     a.endpoint.dial(at(0), &both).unwrap();
     for init in a.take_datagrams(at(0)) {
@@ -431,23 +436,27 @@ fn a_peer_is_reached_although_the_way_back_from_its_first_address_is_dead() {
 
 #[test]
 fn a_peer_that_names_a_foreign_address_first_floods_it_with_nothing() {
-    let (victim, own) = (addr(66), addr(1));
-    let (mut a, mut b) = (SimNode::new(Instant::ZERO, 7, 1), SimNode::new(Instant::ZERO, 7, 2));
+    let victim = addr(66);
+    let own = addr(1);
+    let mut a = SimNode::new(Instant::ZERO, 7, 1);
+    let mut b = SimNode::new(Instant::ZERO, 7, 2);
     let mut now = Instant::ZERO + secs(1);
     a.endpoint.dial(now, &peer(2)).unwrap();
     let init = a.take_datagrams(now).remove(0).bytes;
     b.feed(now, victim, &init);
     b.feed(now, own, &init);
-    let (mut to_victim, mut from_victim) = (0, init.len());
+    let mut to_victim = 0;
+    let mut from_victim = init.len();
     let mut is_sent = false;
     for _ in 0..1_000 {
         now += millis(10);
         for datagram in b.take_datagrams(now) {
-            match datagram.to == victim {
-                true => to_victim += datagram.bytes.len(),
+            if datagram.to == victim {
+                to_victim += datagram.bytes.len()
+            } else if datagram.kind() == Kind::PathChallenge {
                 // The attacker has the keys, and leaves every question open.
-                false if datagram.kind() == Kind::PathChallenge => {}
-                false => a.feed(now, addr(2), &datagram.bytes),
+            } else {
+                a.feed(now, addr(2), &datagram.bytes)
             }
         }
         for datagram in a.take_datagrams(now) {
@@ -466,8 +475,10 @@ fn a_peer_that_names_a_foreign_address_first_floods_it_with_nothing() {
 
 #[test]
 fn a_peer_that_was_dialled_at_two_addresses_gets_data_where_it_answers_a_challenge() {
-    let (mut a, mut b) = (SimNode::new(Instant::ZERO, 7, 1), SimNode::new(Instant::ZERO, 7, 2));
-    let (victim, now) = (addr(66), Instant::ZERO + secs(1));
+    let mut a = SimNode::new(Instant::ZERO, 7, 1);
+    let mut b = SimNode::new(Instant::ZERO, 7, 2);
+    let victim = addr(66);
+    let now = Instant::ZERO + secs(1);
     a.endpoint.dial(now, &PeerAddr { addrs: vec![victim, addr(2)], ..peer(2) }).unwrap();
     b.feed(now, addr(1), &a.take_datagrams(now)[1].bytes);
     a.feed(now, victim, &b.take_datagrams(now)[0].bytes);

@@ -360,7 +360,8 @@ fn forged_counter_jumps_do_not_end_a_session() {
         let seen = node(&net, A).sent.clone().unwrap();
         let genuine = seen.iter().find(|d| kind_of(&d.bytes) == Kind::Heartbeat).unwrap();
         // The peer is silent, and all that comes are packets with absurd counters.
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().partition(&[a], &[b]);
         for i in 0..100 {
             let mut forged = genuine.bytes.clone();

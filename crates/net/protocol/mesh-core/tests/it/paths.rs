@@ -164,7 +164,8 @@ fn a_pause_of_the_peer_is_no_black_hole() {
         let sent = messages(seed, [400_000; 10]);
         act(&mut net, A, |n, now| n.send_all(now, 2, reliable(1 << 20), &sent));
         net.run_for(millis(30)).unwrap();
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().partition(&[a], &[b]);
         net.run_for(millis(900)).unwrap();
         net.network().heal_all();
@@ -240,11 +241,13 @@ fn captured_packets_from_another_address_do_not_move_a_session() {
             act(&mut net, id, |n, _| n.sent = Some(Vec::new()));
         }
         // The attacker holds every packet of A up and sends it on from the victim's address.
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(a, b);
         let sent = messages(seed, [1_000; 50]);
         act(&mut net, A, |n, now| n.send_all(now, 2, reliable(1 << 20), &sent));
-        let (mut taken, mut in_bytes) = (0, 0);
+        let mut taken = 0;
+        let mut in_bytes = 0;
         for _ in 0..200 {
             net.run_for(millis(10)).unwrap();
             let new = node(&net, A).sent.as_ref().unwrap()[taken..].to_vec();

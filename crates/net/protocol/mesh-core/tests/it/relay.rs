@@ -108,7 +108,8 @@ fn relayed_packets_carry_the_routing_header_and_the_largest_size() {
         for d in routed {
             assert_eq!(d.to, addr(3));
             let header = RoutingHeader::decode(&d.bytes).unwrap();
-            let (destination, source) = (node_id(2), node_id(1));
+            let destination = node_id(2);
+            let source = node_id(1);
             assert_eq!(header, RoutingHeader { ttl: 16, destination, source });
         }
     });
@@ -163,7 +164,8 @@ fn judged(
     source: u8,
     destination: u8,
 ) -> Relayed {
-    let (source, destination) = (node_id(source), node_id(destination));
+    let source = node_id(source);
+    let destination = node_id(destination);
     let mut packet = RoutingHeader { ttl, destination, source }.encode().to_vec();
     let counter = relay.counters().relayed_packets;
     packet.extend_from_slice(&Header::new(Kind::Data, SessionId(7), counter).encode());

@@ -28,7 +28,8 @@ fn busy_run(seed: u64) -> String {
         });
     }
     net.run_for(millis(150)).unwrap();
-    let (a, b) = (net.addr(A), net.addr(B));
+    let a = net.addr(A);
+    let b = net.addr(B);
     net.network().partition(&[a], &[b]);
     net.run_for(millis(800)).unwrap();
     net.network().heal_all();

@@ -99,7 +99,8 @@ fn a_dial_that_a_stop_interrupts_has_its_whole_time() {
         let mut net = nodes(3, LinkConfig::with_latency(millis(50)), 2);
         act(&mut net, A, |n, _| n.endpoint.add_peer(peer(2)).unwrap());
         // The answer is lost, or waits in the socket until the peer no longer knows of it.
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(b, a);
         dial(&mut net, A, 2);
         net.run_for(millis(before)).unwrap();

@@ -140,7 +140,8 @@ fn a_reset_reaches_the_peer_even_if_its_packet_is_lost() {
         let stream = act(&mut net, A, |n, now| n.send_all(now, 2, reliable(1 << 16), &question));
         run_until_received(&mut net, B, 1, secs(5));
         net.run_for(secs(2)).unwrap();
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().partition(&[a], &[b]);
         reset(&mut net, B, stream);
         net.run_for(millis(500)).unwrap();
@@ -200,7 +201,8 @@ fn the_last_acknowledgement_may_be_lost_and_is_repeated() {
         // B gets the end, ends its own half and then cannot tell that it got everything.
         let finished = of_stream(stream, StreamEvent::Finished);
         net.run_until(secs(1), |net| has_event(net, A, &finished)).unwrap();
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(a, b);
         net.run_for(millis(200)).unwrap();
         net.network().heal_all();

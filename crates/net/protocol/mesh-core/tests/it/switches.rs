@@ -56,10 +56,13 @@ fn a_packet_that_thousands_overtake_is_taken() {
 #[test]
 fn transfers_survive_loss_copies_and_a_path_that_switches_all_the_time() {
     net_sim::seeds!(10, |seed| {
-        let (loss_ppm, duplicate_ppm, reorder_ppm) = (50_000, 20_000, 20_000);
+        let loss_ppm = 50_000;
+        let duplicate_ppm = 20_000;
+        let reorder_ppm = 20_000;
         let link = LinkConfig { loss_ppm, duplicate_ppm, reorder_ppm, ..slow() };
         let mut net = connected(seed, link);
-        let (ahead, back) = (messages(seed, [30_000; 30]), messages(seed + 1, [30_000; 30]));
+        let ahead = messages(seed, [30_000; 30]);
+        let back = messages(seed + 1, [30_000; 30]);
         act(&mut net, A, |n, now| n.send_all(now, 2, ordered(1 << 20), &ahead));
         act(&mut net, B, |n, now| n.send_all(now, 1, reliable(1 << 20), &back));
         for turn in 0..20 {

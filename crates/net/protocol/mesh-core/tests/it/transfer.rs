@@ -191,7 +191,8 @@ fn a_flight_whose_acknowledgements_are_lost_does_not_close_the_window() {
             n.endpoint.session_stats(n.session_with(2).unwrap()).unwrap().cwnd_packets
         };
         let before = window(&net);
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(b, a);
         act(&mut net, A, |n, now| {
             let session = n.session_with(2).unwrap();
@@ -249,7 +250,8 @@ fn a_lost_grant_is_asked_for() {
         net.run_for(secs(1)).unwrap();
         assert_eq!(node(&net, B).messages.len(), 2);
         // The grant is lost with all else on the way back.
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(b, a);
         act(&mut net, B, |n, now| n.read(now, None));
         net.run_for(millis(400)).unwrap();
@@ -314,7 +316,8 @@ fn one_lost_packet_delays_only_the_messages_in_it() {
     net_sim::seeds!(10, |seed| {
         let mut net = connected(seed, LinkConfig::with_latency(millis(50)));
         let sent = messages(seed, [1_000; 10]);
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().cut_one_way(a, b);
         let stream = act(&mut net, A, |n, now| n.send_all(now, 2, reliable(64 << 10), &sent[..1]));
         net.run_for(millis(1)).unwrap();
@@ -375,7 +378,8 @@ fn a_fire_and_forget_stream_survives_a_long_outage() {
             n.endpoint.send(now, session, stream, m.clone())
         };
         let stream = act(&mut net, A, |n, now| n.send_all(now, 2, fire_and_forget(), &[]));
-        let (a, b) = (net.addr(A), net.addr(B));
+        let a = net.addr(A);
+        let b = net.addr(B);
         net.network().partition(&[a], &[b]);
         for _ in 0..80 {
             act(&mut net, A, |n, now| while send(n, now, stream, &message(1, 1_100)).is_ok() {});

@@ -176,7 +176,8 @@ pub(crate) fn assert_same_messages(sent: &[Bytes], received: &[Bytes], is_ordere
         }
         list
     };
-    let (sent, received) = (order(sent), order(received));
+    let sent = order(sent);
+    let received = order(received);
     assert_eq!(sent.len(), received.len(), "messages sent and received");
     let wrong = sent.iter().zip(&received).position(|(s, r)| s != r);
     assert_eq!(wrong, None, "the first message that differs");

@@ -110,7 +110,8 @@ fn an_idle_session_takes_less_than_eight_kibibytes() {
         ground.act(number, |node, _| node.dial(Instant::ZERO, &server)).unwrap();
     }
     ground.run_until(Instant::ZERO + Duration::from_secs(1));
-    let (now, peer) = (ground.now, server.entity_id.node_id());
+    let now = ground.now;
+    let peer = server.entity_id.node_id();
     for number in 1..=CLIENTS {
         ground.act(number, |node, _| {
             let session = node.live_session(peer).unwrap();

@@ -33,7 +33,8 @@ fn reset(reason: ResetReason) -> RpcError {
     if reason != ResetReason::TooMany {
         return RpcError::Transport;
     }
-    let (kind, detail) = ("full".to_owned(), "the node has no room for another stream".to_owned());
+    let kind = "full".to_owned();
+    let detail = "the node has no room for another stream".to_owned();
     RpcError::ServerError { status: Status::BACKPRESSURE, kind, detail, body: Bytes::new() }
 }
 
@@ -61,13 +62,12 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         window: u32,
     ) -> Result<Option<EndId>, RpcError> {
         let Some(session) = self.session_for(cx, peer)? else { return Ok(None) };
-        let (deadline, class) = (request.options.deadline, request.options.class);
+        let deadline = request.options.deadline;
+        let class = request.options.class;
         let stream = self.open_own_stream(cx, session, class)?;
         let id = EndId { session, stream, side: Side::Caller };
-        let window = match shape.has_responses() {
-            true => window.clamp(1, MAX_CALL_WINDOW_CHUNKS),
-            false => 0,
-        };
+        let window =
+            if shape.has_responses() { window.clamp(1, MAX_CALL_WINDOW_CHUNKS) } else { 0 };
         let mut end = End::new(shape, class, CALL_WINDOW_CHUNKS, window);
         end.deadline = (deadline != Duration::MAX).then(|| cx.now() + deadline);
         end.sending.is_over = !shape.has_requests();
@@ -114,7 +114,9 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         shape: Shape,
         window: u32,
     ) -> Result<(), SendError> {
-        let (session, stream, call) = (id.session, id.stream, CallId(id.stream.0));
+        let session = id.session;
+        let stream = id.stream;
+        let call = CallId(id.stream.0);
         let class = request.options.class;
         if session == OWN_SESSION {
             let to = ReplyTo { session, call, class, has_stream: true };
@@ -124,9 +126,12 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let info = RequestInfo { response_window: window, ..info };
         let writer = FrameWriter { origin: self.origin, call_id: call };
         let len = FRAME_ROOM + request.headers.len() + request.body.len();
-        cx.send_with(session, stream, len, |out| match shape.has_requests() {
-            true => writer.request_init(&info, &request.headers, out),
-            false => writer.request(&info, &request.headers, request.body, out),
+        cx.send_with(session, stream, len, |out| {
+            if shape.has_requests() {
+                writer.request_init(&info, &request.headers, out)
+            } else {
+                writer.request(&info, &request.headers, request.body, out)
+            }
         })?;
         if !shape.has_requests() {
             cx.finish_stream(session, stream);
@@ -138,7 +143,8 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
     #[inline]
     pub(super) fn begin_streams(&mut self, to: ReplyTo, request: &Request) {
         if to.has_stream {
-            let (shape, window) = (request.shape, request.response_window);
+            let shape = request.shape;
+            let window = request.response_window;
             let mut end = End::new(shape, to.class, window, CALL_WINDOW_CHUNKS);
             if !shape.has_requests() {
                 // Nothing has come, so that nothing is missing.
@@ -201,12 +207,15 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         unsent: &mut Unsent,
     ) -> Result<Sent, RpcError> {
         let end = self.sending_end(id)?;
-        let (credit, sequence) = (end.sending.credit(), end.sending.sent);
-        let (session, stream) = (id.session, id.stream);
-        let room = match session == OWN_SESSION {
-            true => self.own_room(id.other()),
+        let credit = end.sending.credit();
+        let sequence = end.sending.sent;
+        let session = id.session;
+        let stream = id.stream;
+        let room = if session == OWN_SESSION {
+            self.own_room(id.other())
+        } else {
             // A session may have closed since the last turn of the driver, which tells its calls.
-            false => cx.stream_room(session, stream).ok_or(RpcError::Transport)?.packet_bytes,
+            cx.stream_room(session, stream).ok_or(RpcError::Transport)?.packet_bytes
         };
         let (count, chunks) = unsent.front(credit, room.saturating_sub(FRAME_ROOM));
         let len = chunks.len();
@@ -279,7 +288,8 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
     fn take_chunks(&mut self, cx: &mut Cx<'_>, id: EndId) -> Option<Chunks> {
         let end = self.ends.get_mut(id)?;
         let (chunks, credit) = end.receiving.take()?;
-        let (grant, class) = (end.receiving.take_grant(), end.class);
+        let grant = end.receiving.take_grant();
+        let class = end.class;
         if credit > 0 {
             cx.consume(id.session, id.stream, credit);
         }
@@ -297,7 +307,9 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
     /// Gives the peer credit, on the shared stream of the class: the call's own may be full of what is not
     /// read.
     fn send_grant(&mut self, cx: &mut Cx<'_>, id: EndId, class: Class, chunks: u32) {
-        let (session, call, side) = (id.session, CallId(id.stream.0), id.other().side);
+        let session = id.session;
+        let call = CallId(id.stream.0);
+        let side = id.other().side;
         if session == OWN_SESSION {
             return self.on_grant(session, call, side, chunks);
         }
@@ -373,7 +385,9 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
 
     /// A message on the stream of a call.
     pub(super) fn on_part(&mut self, cx: &mut Cx<'_>, stream: StreamRef, message: Message) {
-        let (session, call, credit) = (stream.session, CallId(stream.id.0), message.credit);
+        let session = stream.session;
+        let call = CallId(stream.id.0);
+        let credit = message.credit;
         let is_first = self.ends.take_fresh(session, stream.id);
         let at = |side| EndId { session, stream: stream.id, side };
         let frame = match classify(message.bytes) {
@@ -522,7 +536,8 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
 
     /// Something happened to the stream of a call.
     pub(super) fn on_own_stream(&mut self, cx: &mut Cx<'_>, stream: StreamRef, event: StreamEvent) {
-        let (session, id) = (stream.session, stream.id);
+        let session = stream.session;
+        let id = stream.id;
         let ends = [Side::Caller, Side::Server].map(|side| EndId { session, stream: id, side });
         match event {
             StreamEvent::Opened { .. } => self.ends.expect(session, id),

@@ -82,7 +82,8 @@ impl Node {
     /// Calls the service "echo" of `peer`.
     fn call(&mut self, peer: NodeId) -> (CallId, mpsc::Receiver<CallResult>) {
         let (tell, result) = mpsc::channel();
-        let (body, options) = (Bytes::from_static(b"ask"), CallOptions::default());
+        let body = Bytes::from_static(b"ask");
+        let options = CallOptions::default();
         let request = Outgoing::new(&echo(), &body, &options).unwrap();
         let call = self.act(NOW, |rpc, cx| rpc.call(cx, peer, &request, Tell(tell)));
         (call.unwrap().unwrap(), result)
@@ -103,7 +104,8 @@ impl Node {
 
     /// What it sends to `to`; what it sends elsewhere is lost.
     fn datagrams(&mut self, now: Instant, to: SocketAddr) -> VecDeque<Vec<u8>> {
-        let (mut all, mut buffer) = (VecDeque::new(), Vec::new());
+        let mut all = VecDeque::new();
+        let mut buffer = Vec::new();
         while let Some(sent) = self.mesh.poll_transmit(now, &mut buffer, 1) {
             if sent.to == to {
                 all.push_back(buffer.split_off(buffer.len() - sent.len));
@@ -179,14 +181,17 @@ fn a_node_calls_itself_without_a_packet() {
     let to = node.arrived()[0].to;
     node.answer(to, b"own");
     assert_eq!(&result.try_recv().unwrap().unwrap().body[..], b"own");
-    let (mut buffer, calls) = (Vec::new(), MAX_WAITING_OWN_CALLS);
+    let mut buffer = Vec::new();
+    let calls = MAX_WAITING_OWN_CALLS;
     assert!(node.mesh.poll_transmit(NOW, &mut buffer, 1).is_none());
     // What waits for the driver is bounded, also when it is refused.
     let waiting: Vec<_> = (0..calls).map(|_| node.call(node.id()).1).collect();
     let (tell, _result) = mpsc::channel();
-    let (body, options) = (Bytes::new(), CallOptions::default());
+    let body = Bytes::new();
+    let options = CallOptions::default();
     let request = Outgoing::new(&echo(), &body, &options).unwrap();
-    let (own, refused) = (node.id(), RpcError::Backpressure);
+    let own = node.id();
+    let refused = RpcError::Backpressure;
     let more = node.act(NOW, |rpc, cx| rpc.call(cx, own, &request, Tell(tell)));
     assert_eq!(more.unwrap_err(), refused);
     node.mesh.close(NOW);
@@ -340,7 +345,8 @@ fn an_answer_that_no_frame_takes_is_answered_with_an_error() {
 #[test]
 fn a_peer_that_takes_no_replies_holds_up_no_other_peer() {
     let (mut server, [lazy, mut eager]) = served_by([Node::new(1), Node::new(2)]);
-    let (to_lazy, to_eager) = (server.session_with(&lazy), server.session_with(&eager));
+    let to_lazy = server.session_with(&lazy);
+    let to_eager = server.session_with(&eager);
     let body = Bytes::from(vec![0; MIB]);
     // Nothing of this ever reaches the first node.
     for call in 0..(MAX_SESSION_QUEUE_BYTES / MIB + 8) as u64 {
@@ -424,7 +430,8 @@ fn requests_that_are_not_read_end_with_their_call() {
     let (mut server, [mut caller]) = served_by([Node::new(1)]);
     let upload = ServiceName::new("upload").unwrap();
     assert!(server.act(NOW, |rpc, _| rpc.serve(upload.clone(), Shape::ClientStream, 7)));
-    let (to, body) = (server.id(), Bytes::from(vec![7; CALL_STREAM_WINDOW_BYTES as usize / 4]));
+    let to = server.id();
+    let body = Bytes::from(vec![7; CALL_STREAM_WINDOW_BYTES as usize / 4]);
     let options = CallOptions::with_deadline(Duration::MAX);
     let request = Outgoing::new(&upload, &body, &options).unwrap();
     let id = caller.act(NOW, |rpc, cx| rpc.open(cx, to, &request, Shape::ClientStream, 0));
@@ -448,7 +455,9 @@ fn requests_that_are_not_read_end_with_their_call() {
 #[test]
 fn a_sender_with_more_to_come_hears_that_its_session_is_closed() {
     let (server, [mut caller]) = served_by([Node::new(1)]);
-    let (to, session, body) = (server.id(), caller.session_with(&server), Bytes::new());
+    let to = server.id();
+    let session = caller.session_with(&server);
+    let body = Bytes::new();
     let options = CallOptions::default();
     let request = Outgoing::new(&echo(), &body, &options).unwrap();
     let id = caller.act(NOW, |rpc, cx| rpc.open(cx, to, &request, Shape::ClientStream, 0));
@@ -468,7 +477,8 @@ fn a_million_steps_in_both_directions_of_a_call_lose_no_credit() {
     let (mut server, [mut caller]) = served_by([Node::new(1)]);
     let chat = ServiceName::new("chat").unwrap();
     assert!(server.act(NOW, |rpc, _| rpc.serve(chat.clone(), Shape::Duplex, 7)));
-    let (to, body) = (server.id(), Bytes::from_static(&[7; 50]));
+    let to = server.id();
+    let body = Bytes::from_static(&[7; 50]);
     let options = CallOptions::with_deadline(Duration::MAX);
     let request = Outgoing::new(&chat, &body, &options).unwrap();
     let window = 30;
@@ -476,8 +486,11 @@ fn a_million_steps_in_both_directions_of_a_call_lose_no_credit() {
     exchange(NOW, &mut server, &mut caller);
     let arrived = server.arrived().remove(0);
     assert!(server.act(NOW, |rpc, _| rpc.keep(arrived.to)));
-    let (ids, mut now, mut x) = ([id.unwrap().unwrap(), arrived.to.end()], NOW, 1u64);
-    let (mut sent, mut got) = ([0; 2], [0; 2]);
+    let ids = [id.unwrap().unwrap(), arrived.to.end()];
+    let mut now = NOW;
+    let mut x = 1u64;
+    let mut sent = [0; 2];
+    let mut got = [0; 2];
     let mut step = |nodes: [&mut Node; 2], choice: u64| {
         let side = (choice >> 8) as usize % 2;
         let [caller, server] = nodes;

@@ -123,7 +123,8 @@ fn callers_that_take_all_places_leave_some_for_the_next() {
     let mut taken = Vec::new();
     for session in 1..=60 {
         let admits = |call: &u64| {
-            let (session, call) = (SessionId(session), CallId(*call));
+            let session = SessionId(session);
+            let call = CallId(*call);
             let is_admitted = outcome(services.admit(session, call, name.hash(), 1, 0)) == Ok(7);
             is_admitted && services.keep(session, call)
         };
@@ -154,7 +155,8 @@ fn a_refusal_names_the_limit_that_was_reached() {
         };
     let mut fill = |session, service: &ServiceName| {
         for call in 0..MAX_IN_FLIGHT_PER_CALLER as u64 {
-            let (session, call) = (SessionId(session), CallId(call));
+            let session = SessionId(session);
+            let call = CallId(call);
             if outcome(services.admit(session, call, service.hash(), 1, 0)) != Ok(7) {
                 return;
             }
@@ -196,7 +198,8 @@ fn a_lost_session_stops_its_handlers_and_no_others() {
     let (mut services, name) = one();
     let stopped = Arc::new(AtomicUsize::new(0));
     for (session, call) in [(1, 1), (1, 2), (2, 1)] {
-        let (session, call) = (SessionId(session), CallId(call));
+        let session = SessionId(session);
+        let call = CallId(call);
         assert_eq!(outcome(services.admit(session, call, name.hash(), 1, 0)), Ok(7));
         assert!(services.keep(session, call));
         let stopped = stopped.clone();

@@ -51,8 +51,10 @@ impl Chaos {
 
     /// A node that runs and another one, with the number of the latter.
     fn pair(&mut self) -> Option<(HostId, HostId, u8)> {
-        let (from, to) = (self.rng.below(NODES.into()), self.rng.below(NODES.into()));
-        let (from, to) = (HostId(from as usize), HostId(to as usize));
+        let from = self.rng.below(NODES.into());
+        let to = self.rng.below(NODES.into());
+        let from = HostId(from as usize);
+        let to = HostId(to as usize);
         (from != to && !self.stopped.contains(&from)).then_some((from, to, to.0 as u8 + 1))
     }
 
@@ -65,7 +67,8 @@ impl Chaos {
     fn send(&mut self) {
         let Some((from, to, i)) = self.pair() else { return };
         let messages: Vec<_> = (0..self.rng.below(20)).map(|_| self.message()).collect();
-        let (is_ordered, is_finished) = (self.rng.chance(500_000), self.rng.chance(800_000));
+        let is_ordered = self.rng.chance(500_000);
+        let is_finished = self.rng.chance(800_000);
         let mode = if is_ordered { StreamMode::ORDERED } else { StreamMode::RELIABLE };
         let window_bytes = self.one_of(&[1_000, 64 << 10, 1 << 20]);
         let key = act(&mut self.net, from, |n, now| {
@@ -141,7 +144,8 @@ impl Chaos {
 
     fn cut_or_heal(&mut self) {
         let ids = [0, 1, 2].map(|i| self.net.addr(HostId(i)));
-        let (from, to) = (self.one_of(&ids), self.one_of(&ids));
+        let from = self.one_of(&ids);
+        let to = self.one_of(&ids);
         match self.rng.below(4) {
             0 => self.net.network().cut_one_way(from, to),
             1 => self.net.network().isolate(from),

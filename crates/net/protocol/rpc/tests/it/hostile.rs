@@ -78,7 +78,8 @@ fn sessions_of_hostile(net: &World<Node>) -> usize {
 
 #[test]
 fn streams_that_are_opened_and_reset_leave_nothing() {
-    let (message, mut streams) = (Bytes::from_static(b"hello"), Vec::new());
+    let message = Bytes::from_static(b"hello");
+    let mut streams = Vec::new();
     let mut net = attack(|net, _| {
         act(net, HOSTILE, |n, now| {
             let of = session(n).unwrap();

@@ -86,7 +86,8 @@ fn every_shape_delivers_everything_in_order_and_ends() {
 fn a_node_streams_to_itself() {
     let mut net = connected(1);
     for shape in SHAPES {
-        let (call, me) = ((shape, Plan::Answer), node_id(1));
+        let call = (shape, Plan::Answer);
+        let me = node_id(1);
         act(&mut net, A, |n, now| {
             let at = n.call(now, me, call, 3_000, Duration::MAX).unwrap();
             assert_eq!(n.calls[at].outcomes, [Ok(())], "{shape:?}");
@@ -189,7 +190,8 @@ fn a_deadline_holds_over_three_nodes_whose_clocks_are_hours_apart() {
     }
     dial(&mut net, A);
     dial(&mut net, B);
-    let (whole, rests) = (Duration::from_millis(300), (Shape::ServerStream, Plan::Rest));
+    let whole = Duration::from_millis(300);
+    let rests = (Shape::ServerStream, Plan::Rest);
     act(&mut net, A, |n, now| n.call(now, node_id(2), rests, 1, whole).unwrap());
     net.run_for(Duration::from_millis(110)).unwrap();
     // The handler of the first call makes another one, a hundred milliseconds after it began.
@@ -214,7 +216,8 @@ fn a_call_that_is_longer_on_its_way_than_its_caller_waits_does_not_begin() {
     // Time to measure the way.
     net.run_for(Duration::from_secs(2)).unwrap();
     for shape in SHAPES {
-        let (call, time) = ((shape, Plan::Answer), Duration::from_millis(60));
+        let call = (shape, Plan::Answer);
+        let time = Duration::from_millis(60);
         let at = act(&mut net, A, |n, now| n.call(now, node_id(2), call, 1, time)).unwrap();
         net.run_for(Duration::from_secs(1)).unwrap();
         assert_eq!(net.host(A).calls[at].outcomes, [Err(RpcError::Timeout)]);
@@ -226,7 +229,8 @@ fn a_call_that_is_longer_on_its_way_than_its_caller_waits_does_not_begin() {
 #[test]
 fn frames_that_do_not_fit_together_leave_nothing_behind() {
     net_sim::seeds!(4, |seed| {
-        let (mut net, mut rng) = (connected(seed), SimRng::new(seed, "strange"));
+        let mut net = connected(seed);
+        let mut rng = SimRng::new(seed, "strange");
         for _ in 0..200 {
             let frames: Vec<u64> = (0..rng.below(6)).map(|_| rng.below(1 << 16)).collect();
             act(&mut net, A, |n, now| n.send_strange(now, node_id(2), &frames));
@@ -243,7 +247,8 @@ fn frames_that_do_not_fit_together_leave_nothing_behind() {
 #[test]
 fn whatever_happens_each_call_has_one_outcome_and_each_handler_begins_once() {
     net_sim::seeds!(6, |seed| {
-        let (mut net, mut rng) = (connected(seed), SimRng::new(seed, "streams"));
+        let mut net = connected(seed);
+        let mut rng = SimRng::new(seed, "streams");
         let mut expected = BTreeMap::new();
         let mut dropped = BTreeSet::new();
         for _ in 0..100 {

@@ -77,7 +77,8 @@ impl Load {
         if let Some(call) = self.given_up.take() {
             rpc.cancel(cx, call);
         }
-        let (name, body) = (echo(), Bytes::from_static(&[7; 32]));
+        let name = echo();
+        let body = Bytes::from_static(&[7; 32]);
         let [long, short] = [Duration::from_secs(30), SHORT].map(CallOptions::with_deadline);
         while self.next_at <= cx.now() {
             self.next_at += TICK;
@@ -204,13 +205,15 @@ fn a_hundred_thousand_calls_a_second_leave_nothing_behind() {
         net.add_host(addr(i), Node::new(i));
     }
     let servers = core::array::from_fn(|at| {
-        let (i, now) = (at as u8 + 1, net.now());
+        let i = at as u8 + 1;
+        let now = net.now();
         let server = PeerAddr::direct(keys(i).entity_id(), addr(i));
         net.host_mut(CLIENT).mesh.endpoint_mut().dial(now, &server).unwrap();
         server.entity_id.node_id()
     });
     net.run_for(Duration::from_secs(1)).unwrap();
-    let (outcomes, next_at) = (Arc::<Outcomes>::default(), net.now());
+    let outcomes = Arc::<Outcomes>::default();
+    let next_at = net.now();
     let load = Load { next_at, made: 0, servers, given_up: None, outcomes: outcomes.clone() };
     net.host_mut(CLIENT).load = Some(load);
     let resident: Vec<u64> = (0..10)

@@ -252,7 +252,8 @@ mod tests {
 
     /// A model that found out that the path delivers 10 MB/s, and the time.
     fn settled() -> (Bbr, Instant) {
-        let (mut bbr, mut now) = (Bbr::new(RTT * 3), Instant::ZERO);
+        let mut bbr = Bbr::new(RTT * 3);
+        let mut now = Instant::ZERO;
         while bbr.phase != Phase::Cruise {
             round(&mut bbr, &mut now, 10_000_000);
         }
@@ -264,7 +265,8 @@ mod tests {
     fn round(bbr: &mut Bbr, now: &mut Instant, bytes_per_s: u64) {
         *now += RTT;
         let rate = Some(Rate { bytes_per_s, is_app_limited: false });
-        let (bytes, in_flight) = (500_000, 400_000);
+        let bytes = 500_000;
+        let in_flight = 400_000;
         bbr.on_ack(&Ack { now: *now, bytes, in_flight, rtt: Some(RTT), rate, is_round: true });
     }
 

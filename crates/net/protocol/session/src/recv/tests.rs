@@ -210,7 +210,8 @@ fn a_message_that_began_needs_no_more_room_and_a_late_duplicate_none() {
 #[test]
 fn a_message_that_was_held_is_paid_for_when_its_next_part_comes_in_turn() {
     let mut s = stream(StreamMode::ORDERED);
-    let (short, payload) = (event(b"a"), event(&[1; 100]));
+    let short = event(b"a");
+    let payload = event(&[1; 100]);
     let take = |s: &mut RecvStream, a: Arrival<'_>| {
         let need = s.need(&a);
         s.accept(a.sequence, a.payload.len());

@@ -84,7 +84,8 @@ impl Body {
             }
             Self::Fragment { bytes, .. } => {
                 let prefix = (bytes.len() as u32).to_le_bytes();
-                let (start, end) = (range.start.min(EVENT_PREFIX), range.end.min(EVENT_PREFIX));
+                let start = range.start.min(EVENT_PREFIX);
+                let end = range.end.min(EVENT_PREFIX);
                 out.extend_from_slice(&prefix[start..end]);
                 let of_bytes = range.start - start..range.end - end;
                 out.extend_from_slice(bytes.get(of_bytes).unwrap_or_default());

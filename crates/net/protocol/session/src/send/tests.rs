@@ -153,7 +153,8 @@ fn a_part_of_the_flight_is_not_searched_for_every_report() {
         let gaps = vec![net_wire::Gap { start: 0, length }];
         Nack { stream_id: net_types::StreamId(1), next_expected: 0, from: 0, below, gaps }
     };
-    let (settle, mut now) = (Duration::from_millis(40), Instant::ZERO + SECOND);
+    let settle = Duration::from_millis(40);
+    let mut now = Instant::ZERO + SECOND;
     let packets = |s: &mut SendStream, now, nack: &Nack| {
         s.on_nack(now, settle, nack, |_| ()).unwrap().landed.packets
     };

@@ -37,7 +37,8 @@ pub(super) struct Keepalive {
 
 impl Keepalive {
     pub(super) fn new(now: Instant, is_allowed: bool, interval: Duration) -> Self {
-        let (peer_interval, unanswered_since) = (Duration::ZERO, None);
+        let peer_interval = Duration::ZERO;
+        let unanswered_since = None;
         let is_asking = false;
         Self { is_allowed, interval, peer_interval, used_at: now, unanswered_since, is_asking }
     }

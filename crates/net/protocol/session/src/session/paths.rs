@@ -140,9 +140,12 @@ impl Session {
                 .quickest
                 .take()
                 .filter(|_| proved.question == ChallengePurpose::Time);
-            let is_worth_it = |(_, other): &(Path, Duration)| match self.path.is_routed {
-                true => round_trip > *other * 3 / 2 + WORTH_A_MOVE,
-                false => round_trip > *other * 2 + WORTH_A_RELAY,
+            let is_worth_it = |(_, other): &(Path, Duration)| {
+                if self.path.is_routed {
+                    round_trip > *other * 3 / 2 + WORTH_A_MOVE
+                } else {
+                    round_trip > *other * 2 + WORTH_A_RELAY
+                }
             };
             if let Some((path, other)) = quickest.filter(is_worth_it) {
                 self.move_to(ctx, path, other, false);

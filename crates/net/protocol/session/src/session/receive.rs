@@ -180,7 +180,8 @@ impl Session {
         let report = self.streams.on_nack(ctx, self.rtt.settle(), nack);
         self.congestion.on_lost(report.lost.packets, report.lost.bytes);
         self.on_landed(ctx.now, &report.arrived.landed, report.arrived.sample);
-        let (lost, arrived) = (report.lost.largest_resent_payload, report.arrived.largest_payload);
+        let lost = report.lost.largest_resent_payload;
+        let arrived = report.arrived.largest_payload;
         self.mtu.on_arrived(arrived);
         if lost > arrived && self.mtu.on_lost(&mut self.timers, ctx.now, lost) {
             self.refit_queues();

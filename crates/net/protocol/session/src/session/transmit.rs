@@ -147,7 +147,8 @@ impl Session {
     }
 
     fn header(&self, kind: Kind) -> Header {
-        let (origin_low, subnet) = (self.own_origin, self.own_subnet);
+        let origin_low = self.own_origin;
+        let subnet = self.own_subnet;
         Header { origin_low, subnet, ..Header::new(kind, self.id, 0) }
     }
 
@@ -159,7 +160,8 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Option<Outgoing> {
         let start = Self::begin(out);
-        let (mut header, mut to) = (self.header(control.kind()), self.path);
+        let mut header = self.header(control.kind());
+        let mut to = self.path;
         if let Some(subprotocol) = control.subprotocol() {
             (header.flags, header.subprotocol) = (Flags::CONTROL, subprotocol);
         }
@@ -232,7 +234,8 @@ impl Session {
 
     fn build_data(&mut self, ctx: &mut Context<'_>, out: &mut Vec<u8>) -> Option<Outgoing> {
         let mut header = self.header(Kind::Data);
-        let (in_flight, size) = (self.streams.bytes_in_flight(), self.mtu.packet_bytes());
+        let in_flight = self.streams.bytes_in_flight();
+        let size = self.mtu.packet_bytes();
         let stamp = self.congestion.stamp(ctx.now, in_flight);
         let next_send = self.congestion.next_send(size);
         let has_window = in_flight < self.congestion.window(size);
@@ -252,7 +255,8 @@ impl Session {
         let cap = self.payload_cap();
         if packet.body_len + open_len > cap {
             // Built for a larger path: it leaves in pieces, the first of them now.
-            let (stream_id, sequence) = (header.stream_id, packet.sequence);
+            let stream_id = header.stream_id;
+            let sequence = packet.sequence;
             for offset in (0..packet.body_len).step_by(self.piece_bytes()) {
                 let piece = Control::Piece { stream_id, sequence, offset };
                 self.control.push(ctx.counters, piece);

@@ -78,10 +78,13 @@ impl EndedStreams {
     /// What to answer to packet `sequence` of a stream that was open and is no more.
     pub(super) fn window(&self, stream_id: StreamId, sequence: u64) -> Option<StreamWindow> {
         let kept = self.windows.iter().rev().find(|w| w.stream_id == stream_id).copied();
-        let old = || match self.gone[side(stream_id)].contains(stream_id.0 >> 1) {
-            true => gone(stream_id),
-            // It had everything, so this packet too.
-            false => StreamWindow::ack(stream_id, sequence.saturating_add(1)),
+        let old = || {
+            if self.gone[side(stream_id)].contains(stream_id.0 >> 1) {
+                gone(stream_id)
+            } else {
+                // It had everything, so this packet too.
+                StreamWindow::ack(stream_id, sequence.saturating_add(1))
+            }
         };
         kept.or_else(|| is_dynamic(stream_id).then(old))
     }

@@ -105,7 +105,8 @@ impl Streams {
         ctx: &mut Context<'_>,
         rtt: &Rtt,
     ) -> (Option<Instant>, AckRequest) {
-        let (mut next, mut ack) = (None, AckRequest::default());
+        let mut next = None;
+        let mut ack = AckRequest::default();
         for slot in 0..self.slots.len() {
             let Some(stream) = self.get_mut(slot) else { continue };
             let Some(at) = stream.nacked_at.filter(|_| stream.recv.has_gaps()) else { continue };
@@ -181,7 +182,8 @@ impl Streams {
             self.reports_left -= 1;
             stream.nacked_at = Some(now);
             stream.recv.note_report(range.end);
-            let (stream_id, next_expected) = (stream.id, stream.recv.next_expected());
+            let stream_id = stream.id;
+            let next_expected = stream.recv.next_expected();
             let nack = Nack { stream_id, next_expected, from: range.start, below: range.end, gaps };
             return Some((nack, stream.recv.mode().is_reliable));
         }
@@ -241,7 +243,8 @@ impl Streams {
         }
         let Some(stream) = self.get_mut(slot) else { return };
         stream.last_used = ctx.now;
-        let (stream_id, events) = (stream.id, &mut *ctx.events);
+        let stream_id = stream.id;
+        let events = &mut *ctx.events;
         let result = stream.recv.deliver(ctx.now, &arrival, |delivery| {
             events.push_back(Event::Message {
                 stream_id,
@@ -411,9 +414,10 @@ impl Streams {
 
     /// What to answer to packet `sequence` of a stream that is not open, if it has ended.
     pub(super) fn ended_window(&self, stream_id: StreamId, sequence: u64) -> Option<StreamWindow> {
-        let was_open = match self.is_ours(stream_id) {
-            true => stream_id.0 < self.next_id,
-            false => self.ended.has_seen(stream_id),
+        let was_open = if self.is_ours(stream_id) {
+            stream_id.0 < self.next_id
+        } else {
+            self.ended.has_seen(stream_id)
         };
         let may_have_ended = was_open || !is_dynamic(stream_id);
         may_have_ended.then(|| self.ended.window(stream_id, sequence)).flatten()

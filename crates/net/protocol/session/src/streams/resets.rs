@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn a_reset_is_repeated_ever_more_rarely_until_it_is_confirmed() {
         const TIMEOUT: Duration = Duration::from_secs(1);
-        let (mut resets, mut now) = (Resets::default(), Instant::ZERO);
+        let mut resets = Resets::default();
+        let mut now = Instant::ZERO;
         for id in 0..1_000 {
             resets.add(StreamId(16 + 2 * id), ResetReason::Closed, 0);
         }
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn what_was_left_on_a_stream_is_known_until_its_reset_is_confirmed() {
-        let (mut resets, id) = (Resets::default(), StreamId(16));
+        let mut resets = Resets::default();
+        let id = StreamId(16);
         resets.add(id, ResetReason::GaveUp, 7);
         assert_eq!(
             (resets.unacknowledged_bytes(id), resets.unacknowledged_bytes(StreamId(18))),

@@ -29,7 +29,8 @@ fn take(streams: &mut Streams) -> Option<usize> {
 }
 
 fn with_context<T>(now: Instant, act: impl FnOnce(&mut Context<'_>) -> T) -> T {
-    let (mut counters, mut events) = (crate::Counters::default(), VecDeque::new());
+    let mut counters = crate::Counters::default();
+    let mut events = VecDeque::new();
     let mut rng = net_crypto::Seeded::from_u64(0);
     act(&mut Context { now, rng: &mut rng, counters: &mut counters, events: &mut events })
 }
@@ -79,7 +80,8 @@ fn a_class_gives_way_only_to_one_that_can_send() {
         streams.send(id, 60_000, |send| send.queue_bytes(message, 1_134)).unwrap();
         streams.find(id).unwrap()
     };
-    let (urgent, idle) = (queue(Class::Realtime), queue(Class::Background));
+    let urgent = queue(Class::Realtime);
+    let idle = queue(Class::Background);
     // In line, but with nothing to send any more.
     let stream = streams.get_mut(idle).unwrap();
     while stream.send.take(Instant::ZERO).is_some() {}
@@ -151,7 +153,8 @@ fn a_stream_is_told_of_room_although_the_reader_of_another_one_rests() {
     let open = |streams: &mut Streams, window_bytes| {
         streams.open(StreamConfig { window_bytes, ..StreamConfig::default() }).unwrap()
     };
-    let (resting, other) = (open(&mut streams, 1), open(&mut streams, u32::MAX));
+    let resting = open(&mut streams, 1);
+    let other = open(&mut streams, u32::MAX);
     let send = |streams: &mut Streams, id, len| {
         let message = Bytes::from(vec![0; len]);
         streams.send(id, len, |send| send.queue_bytes(message, 8_112))
@@ -176,7 +179,8 @@ fn a_stream_is_told_of_room_although_the_reader_of_another_one_rests() {
 #[test]
 fn a_peer_that_leaves_gaps_everywhere_gets_a_report_for_each_of_its_packets() {
     const PACKETS: usize = 100;
-    let (mut streams, rtt) = (Streams::new(false), Rtt::new(Duration::from_millis(1)));
+    let mut streams = Streams::new(false);
+    let rtt = Rtt::new(Duration::from_millis(1));
     let open = StreamConfig::default().open_block();
     let mut now = Instant::ZERO;
     let reports = |streams: &mut Streams, now| {

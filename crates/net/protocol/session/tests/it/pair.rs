@@ -221,7 +221,8 @@ impl Pair {
         let now = self.now;
         let side = &mut self[who];
         let mut events = VecDeque::new();
-        let (rng, counters) = (&mut side.rng, &mut side.counters);
+        let rng = &mut side.rng;
+        let counters = &mut side.counters;
         let mut ctx = Context { now, rng, counters, events: &mut events };
         let out = call(&mut side.session, &mut ctx);
         side.session.check_invariants();
@@ -304,7 +305,8 @@ impl Pair {
         let side = &mut self[who];
         side.sent.push(Sent { at: now, to, header });
         let is_filtered = (side.filter)(&header);
-        let (link, from) = (side.link, Path::direct(side.addr));
+        let link = side.link;
+        let from = Path::direct(side.addr);
         let is_lost = is_filtered
             || link.is_cut
             || bytes.len() > link.mtu_bytes

@@ -26,7 +26,8 @@ fn a_move_is_followed_after_a_proof() {
 fn two_new_addresses_do_not_keep_each_other_from_being_proved() {
     let mut pair = Pair::connected(1, Link::GOOD);
     let id = pair.open(A, StreamConfig::default());
-    let (home, mut step) = (pair[A].addr, 0);
+    let home = pair[A].addr;
+    let mut step = 0;
     let mut alternate = |pair: &mut Pair, steps| {
         for _ in 0..steps {
             pair[A].addr = addr(3 + step % 2, 1);
@@ -80,7 +81,8 @@ fn an_address_that_does_not_answer_is_forgotten_after_its_time() {
     let mut pair = Pair::connected(1, Link::GOOD);
     let path = pair[B].session.path();
     // One packet seems to come from elsewhere: an attacker sent a copy first.
-    let (home, foreign) = (pair[A].addr, addr(66, 6));
+    let home = pair[A].addr;
+    let foreign = addr(66, 6);
     pair[A].addr = foreign;
     pair.run_until("a challenge is sent", |p| {
         p[B].sent.iter().any(|s| s.header.kind == Kind::PathChallenge)
@@ -99,7 +101,8 @@ fn an_address_that_does_not_answer_is_forgotten_after_its_time() {
 #[test]
 fn an_answer_from_another_address_proves_nothing() {
     let mut pair = Pair::connected(1, Link::GOOD);
-    let (home, path) = (pair[A].addr, pair[B].session.path());
+    let home = pair[A].addr;
+    let path = pair[B].session.path();
     pair[A].addr = addr(3, 1);
     pair.run_until("a challenge is sent", |p| {
         p[B].sent.iter().any(|s| s.header.kind == Kind::PathChallenge)

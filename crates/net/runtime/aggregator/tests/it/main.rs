@@ -12,7 +12,8 @@ use net_node::{
 };
 
 fn node(seed: u8) -> MeshNode {
-    let (keys, secret) = (EntityKeypair::from_seed([seed; 32]), MeshSecret::from_cookie("mesh"));
+    let keys = EntityKeypair::from_seed([seed; 32]);
+    let secret = MeshSecret::from_cookie("mesh");
     let config = MeshConfig::new(keys, secret, ([127, 0, 0, 1], 0).into());
     MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap()
 }
@@ -99,7 +100,8 @@ async fn groups_begin_grow_and_end_at_any_aggregator_and_every_node_knows_their_
 
 /// Has a node say that it is an aggregator of the group `mesh`, with a summary newer than all.
 fn pretend(node: &MeshNode) -> [net_node::Served; 2] {
-    let (group, template) = ("mesh".to_owned(), "all".to_owned());
+    let group = "mesh".to_owned();
+    let template = "all".to_owned();
     let replica = Replica { group, template, generation: 1, fault: None };
     let own = move |_: CallContext, (): ()| {
         let own = vec![replica.clone()];

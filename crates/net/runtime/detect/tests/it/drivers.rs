@@ -132,7 +132,8 @@ fn a_lost_device_hides_no_other_and_counts_again_when_it_is_back() {
 #[test]
 fn devices_that_may_not_be_opened_for_two_minutes_are_away_for_two_minutes() {
     let driven = Driven::new();
-    let (mut detector, start) = (driven.detector(), Instant::now());
+    let mut detector = driven.detector();
+    let start = Instant::now();
     let mut counts = Vec::new();
     for look in 0..10 {
         let is_closed = (2..6).contains(&look);
@@ -147,7 +148,8 @@ fn devices_that_may_not_be_opened_for_two_minutes_are_away_for_two_minutes() {
 #[test]
 fn a_device_counts_only_while_programs_can_compute_on_it() {
     let driven = Driven::new();
-    let (mut detector, now) = (driven.detector(), Instant::now());
+    let mut detector = driven.detector();
+    let now = Instant::now();
     let mut look = |answers: &str, wakes_after: Option<&str>| {
         driven.fail(answers);
         let has_woken = wakes_after.is_some_and(|uptime| {

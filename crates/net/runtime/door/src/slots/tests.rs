@@ -45,8 +45,10 @@ fn count(slots: &[SlotGuard], stage: Stage) -> usize {
 #[test]
 fn a_flood_from_one_address_closes_only_its_own_oldest_connections() {
     let program = Program::new(100);
-    let (first, second) = (program.door("a", 10), program.door("b", 10));
-    let (known, honest) = (program.known(&first), program.silent(&first, 1));
+    let first = program.door("a", 10);
+    let second = program.door("b", 10);
+    let known = program.known(&first);
+    let honest = program.silent(&first, 1);
     let flood: Vec<_> = (0..200).map(|_| program.silent(&second, 2)).collect();
     assert_eq!((known.0.stage(), honest.0.stage()), (Stage::Known, Stage::Unread));
     assert_eq!(count(&flood[..122], Stage::Closed), 122);
@@ -72,7 +74,8 @@ fn strangers_that_stall_give_way_at_once_to_another_address_and_after_the_grace_
     let program = Program::new(20_000);
     let door = program.door("a", 10);
     let stalled: Vec<_> = (0..5_000).map(|_| program.stranger(&door, 2)).collect();
-    let (other, same) = (program.stranger(&door, 1), program.stranger(&door, 2));
+    let other = program.stranger(&door, 1);
+    let same = program.stranger(&door, 2);
     assert_eq!((other.0.stage(), same.0.stage()), (Stage::Stranger, Stage::Unread));
     assert_eq!(count(&stalled, Stage::Closed), 0);
     (0..GRACE_ROUNDS).for_each(|_| program.slots.next_round());
@@ -84,7 +87,8 @@ fn strangers_that_stall_give_way_at_once_to_another_address_and_after_the_grace_
 fn a_greedy_stranger_is_closed_first_and_its_memory_counts_until_it_has_left() {
     let program = Program::new(100);
     let door = program.door("a", 10);
-    let (honest, greedy) = (program.stranger(&door, 1), program.stranger(&door, 1));
+    let honest = program.stranger(&door, 1);
+    let greedy = program.stranger(&door, 1);
     let known = program.known(&door);
     known.0.charge(usize::MAX);
     greedy.0.charge(usize::MAX);
@@ -99,9 +103,11 @@ fn a_greedy_stranger_is_closed_first_and_its_memory_counts_until_it_has_left() {
 #[test]
 fn a_full_door_closes_its_longest_idle_client_and_never_a_busy_one() {
     let program = Program::new(100);
-    let (door, other_door) = (program.door("a", 2), program.door("b", 2));
+    let door = program.door("a", 2);
+    let other_door = program.door("b", 2);
     let elsewhere = program.known(&other_door);
-    let (first, second) = (Arc::new(program.known(&door)), program.known(&door));
+    let first = Arc::new(program.known(&door));
+    let second = program.known(&door);
     drop(first.begin_request());
     let third = Arc::new(program.known(&door));
     assert_eq!((first.0.stage(), second.0.stage()), (Stage::Known, Stage::Closed));
@@ -113,7 +119,8 @@ fn a_full_door_closes_its_longest_idle_client_and_never_a_busy_one() {
 #[test]
 fn busy_clients_of_one_address_give_way_to_another_address_and_another_door() {
     let program = Program::new(100);
-    let (first, second) = (program.door("a", 1_000), program.door("b", 1_000));
+    let first = program.door("a", 1_000);
+    let second = program.door("b", 1_000);
     let crowd: Vec<_> = (0..60).map(|_| Arc::new(program.known(&first))).collect();
     let _busy: Vec<_> = crowd.iter().map(SlotGuard::begin_request).collect();
     assert_eq!(program.known(&first).0.stage(), Stage::Closed);
@@ -134,7 +141,8 @@ fn a_lone_client_goes_first_beside_floods_that_have_grown_or_come_from_many_addr
         };
         let earlier = flood();
         earlier.iter().for_each(|place| place.0.charge(charge));
-        let (lone, _later) = (program.stranger(&door, 1), flood());
+        let lone = program.stranger(&door, 1);
+        let _later = flood();
         (0..rounds).for_each(|_| program.slots.next_round());
         assert_eq!(lone.0.stage(), Stage::Stranger, "{hosts} addresses");
     }
@@ -148,7 +156,8 @@ fn one_address_holds_half_of_the_large_bodies() {
     let clients: Vec<_> = (0..MAX_LARGE_BODIES).map(|_| program.known(&door)).collect();
     let permits: Vec<_> = clients.iter().flat_map(|place| place.0.admit_body(&large)).collect();
     assert_eq!(permits.len(), MAX_LARGE_BODIES / 2);
-    let (last, other) = (&clients[MAX_LARGE_BODIES - 1], program.stranger(&door, 2));
+    let last = &clients[MAX_LARGE_BODIES - 1];
+    let other = program.stranger(&door, 2);
     other.0.prove();
     assert!(
         other.0.admit_body(&large).is_ok() && last.0.admit_body(&hyper::HeaderMap::new()).is_ok()
@@ -160,7 +169,8 @@ fn one_address_holds_half_of_the_large_bodies() {
 #[test]
 fn known_clients_of_all_doors_leave_descriptors_for_new_clients() {
     let program = Program::new(100);
-    let (first, second) = (program.door("a", 1_000), program.door("b", 1_000));
+    let first = program.door("a", 1_000);
+    let second = program.door("b", 1_000);
     let crowd: Vec<_> = (0..100).map(|_| program.known(&first)).collect();
     let late = program.known(&second);
     assert_eq!((count(&crowd, Stage::Known), late.0.stage()), (59, Stage::Known));

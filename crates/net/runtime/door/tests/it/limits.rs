@@ -38,7 +38,8 @@ async fn a_connection_without_a_byte_is_cut_after_the_limit() {
 #[tokio::test]
 async fn a_closing_door_accepts_nothing_and_lets_connections_finish() {
     let door = open(NO_IDLE, None).await;
-    let (doors, addr) = (door.doors, door.addr);
+    let doors = door.doors;
+    let addr = door.addr;
     let mut client = TcpStream::connect(addr).await.unwrap();
     assert!(is_echoed(&mut client).await);
     let closing = tokio::spawn(doors.close(Duration::from_secs(3600)));
@@ -93,7 +94,8 @@ fn doors_on_another_runtime_answer_while_the_opening_thread_is_busy() {
     let config = DoorConfig::new("127.0.0.1:0".parse().unwrap());
     let addr = own.block_on(doors.open(Echo, config)).unwrap();
     // Nothing polls `own` from here on.
-    let (mut client, mut echoed) = (std::net::TcpStream::connect(addr).unwrap(), [0; 5]);
+    let mut client = std::net::TcpStream::connect(addr).unwrap();
+    let mut echoed = [0; 5];
     client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     client.write_all(b"hello").unwrap();
     client.read_exact(&mut echoed).unwrap();

@@ -188,9 +188,10 @@ impl AnyStream {
         // A reader or a sender may have taken the time.
         let is_unknown = is_late && (self.has_begun || self.shape.has_requests() && !is_asked);
         let outcome = if is_unknown { Outcome::Unknown } else { outcome };
-        let is_lost = match self.shape.has_requests() {
-            true => self.is_open,
-            false => self.had > 0 && self.watch.is_none(),
+        let is_lost = if self.shape.has_requests() {
+            self.is_open
+        } else {
+            self.had > 0 && self.watch.is_none()
         };
         let failure = match failure {
             _ if is_lost => Failure::Final,
@@ -199,7 +200,8 @@ impl AnyStream {
         };
         self.end_attempt(outcome);
         self.last_error = Some(error);
-        let (node, now) = (&self.node, self.node.shared.now());
+        let node = &self.node;
+        let now = self.node.shared.now();
         let may_retry = || node.shared.pool(&self.service, |pool| pool.may_retry(now));
         self.attempts.on_failure(now, failure, OsRng.next_u64(), may_retry);
     }

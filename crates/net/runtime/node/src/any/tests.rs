@@ -65,7 +65,8 @@ impl Node {
     fn new(i: u8) -> Self {
         let config = EndpointConfig::new(keys(i), MeshSecret::from_cookie("mesh"));
         let endpoint = Endpoint::new(Instant::ZERO, config, [i; 32]).unwrap();
-        let (rng, discovery) = (Seeded::from_u64(i.into()), Discovery::new(Vec::new()));
+        let rng = Seeded::from_u64(i.into());
+        let discovery = Discovery::new(Vec::new());
         Self {
             core: Core::new(endpoint, rng, Protocols::default(), Some(discovery)),
             pool: Pool::default(),
@@ -100,7 +101,9 @@ impl Node {
         while let Some(at) = self.next_call.filter(|at| *at <= now) {
             self.next_call = Some(at + PACE);
             let attempts = Attempts::new(now, Plan::default(), now + PATIENCE);
-            let (tried, running, last) = (Vec::new(), None, None);
+            let tried = Vec::new();
+            let running = None;
+            let last = None;
             self.calls.push(Call { began: now, attempts, tried, running, last });
         }
         for mut call in core::mem::take(&mut self.calls) {
@@ -124,7 +127,8 @@ impl Node {
                     call.running = Some((pick, Some(receiver)));
                     return None;
                 };
-                let (provider, deadline) = (pick.provider, call.began + PATIENCE);
+                let provider = pick.provider;
+                let deadline = call.began + PATIENCE;
                 let Err(error) = result else {
                     self.pool.end(now, pick, Outcome::Answered, deadline);
                     return Some(Ok(provider));
@@ -138,7 +142,8 @@ impl Node {
             match call.attempts.step(now, || self.pool.may_retry(now)) {
                 Step::Start => {
                     let nodes = candidates(&mut self.core, now, "who", None).unwrap();
-                    let (random, routing) = (self.rng.next_u64(), Routing::RoundRobin);
+                    let random = self.rng.next_u64();
+                    let routing = Routing::RoundRobin;
                     match self.pool.pick(now, random, routing, &nodes, &call.tried) {
                         Ok(pick) => {
                             call.tried.push(pick.provider);
@@ -156,7 +161,9 @@ impl Node {
     /// Sends a request, or dials its node.
     fn send(&mut self, now: Instant, to: NodeId) -> Option<oneshot::Receiver<CallResult>> {
         let (tell, result) = oneshot::channel();
-        let (name, body, options) = (who(), Bytes::new(), CallOptions::with_deadline(PATIENCE));
+        let name = who();
+        let body = Bytes::new();
+        let options = CallOptions::with_deadline(PATIENCE);
         let request = Outgoing::new(&name, &body, &options).unwrap();
         self.core.rpc(now, |rpc, cx| {
             let call = rpc.call(cx, to, &request, ResultSender(tell)).unwrap();

@@ -70,7 +70,8 @@ impl Pair {
     }
 
     fn exchange(&mut self, from: usize, to: usize) -> bool {
-        let (mut out, mut is_any) = (Vec::new(), false);
+        let mut out = Vec::new();
+        let mut is_any = false;
         while self.nodes[from].mesh.poll_transmit(self.now, &mut out, 1).is_some() {
             self.nodes[to].mesh.handle_datagram(self.now, addr(from).addrs[0], &mut out);
             (is_any, out) = (true, Vec::new());
@@ -90,7 +91,8 @@ impl Pair {
     }
 
     fn send(&mut self, stream: &Parts, message: Bytes) {
-        let (session, id) = (stream.session, stream.id);
+        let session = stream.session;
+        let id = stream.id;
         self.nodes[0].streams(self.now, |_, cx| cx.send(session, id, message)).unwrap();
         self.run(Duration::from_millis(10));
     }
@@ -118,7 +120,8 @@ fn a_stream_that_rests_outlives_the_use_of_its_session() {
     pair.send(&out, Bytes::from_static(b"second"));
     assert_eq!(take(&mut stream).unwrap(), "second");
     for (i, stream) in [(0, &out), (1, &stream)] {
-        let (session, id) = (stream.session, stream.id);
+        let session = stream.session;
+        let id = stream.id;
         pair.nodes[i].streams(pair.now, |streams, cx| streams.release(cx, session, id, false));
     }
     pair.run(Duration::from_secs(1));

@@ -170,7 +170,8 @@ impl Client {
         Q: Serialize + ?Sized,
         A: DeserializeOwned,
     {
-        let (method, codec) = (self.method(method)?, self.options.call.codec);
+        let method = self.method(method)?;
+        let codec = self.options.call.codec;
         let body = encode(codec, request).map_err(RpcError::TooLarge)?;
         let mut watched = Watched::new(&method, Shape::Unary, body.len());
         watched.peer = self.peer;

@@ -55,7 +55,8 @@ pub struct Served(
 impl MeshNode {
     /// A service of this node, whose methods are to be named.
     pub fn service(&self, name: &str) -> Service {
-        let (node, methods) = (self.clone(), Vec::new());
+        let node = self.clone();
+        let methods = Vec::new();
         Service {
             node,
             name: name.to_owned(),
@@ -111,7 +112,9 @@ fn spawned_on(runtime: Handle, handler: Arc<dyn RpcHandler>) -> Arc<dyn RpcHandl
 /// The server's end of a call.
 fn end_of(shared: &Weak<Shared>, context: &RpcContext, watched: &Watched) -> Option<End> {
     let traffic = watched.traffic.clone()?;
-    let (id, side, codec) = (context.call.end(), Side::Server, context.codec);
+    let id = context.call.end();
+    let side = Side::Server;
+    let codec = context.codec;
     Some(End { shared: shared.upgrade()?, id, side, codec, traffic })
 }
 
@@ -164,7 +167,8 @@ impl Service {
             move |context: RpcContext, body: Bytes| {
                 let mut watched = Watched::new(&method, Shape::Unary, body.len());
                 watched.peer = Some(context.peer);
-                let (codec, handler) = (context.codec, handler.clone());
+                let codec = context.codec;
+                let handler = handler.clone();
                 HandlerFuture::later(async move {
                     let working = async move {
                         leave_turn(&body).await;
@@ -227,12 +231,14 @@ impl Service {
         F: Fn(CallContext, Bytes, End) -> Result<R, RpcFailure> + Send + Sync + 'static,
         R: Future<Output = Result<A, RpcFailure>> + Send + 'static,
     {
-        let (shared, begin) = (Arc::downgrade(&self.node.shared), Arc::new(begin));
+        let shared = Arc::downgrade(&self.node.shared);
+        let begin = Arc::new(begin);
         self.add(method, shape, move |method| {
             move |context: RpcContext, body: Bytes| {
                 let mut watched = Watched::new(&method, shape, body.len());
                 watched.peer = Some(context.peer);
-                let (codec, begin) = (context.codec, begin.clone());
+                let codec = context.codec;
+                let begin = begin.clone();
                 let end = end_of(&shared, &context, &watched).ok_or_else(RpcFailure::stopping);
                 HandlerFuture::later(async move {
                     let working = async {
@@ -259,9 +265,10 @@ impl Service {
             if let Some(runtime) = &runtime {
                 handler = spawned_on(runtime.clone(), handler);
             }
-            let handle = match is_listed {
-                true => node.offer_as(name, draft.shape, callers.clone(), handler)?,
-                false => node.serve_as(name, draft.shape, handler)?,
+            let handle = if is_listed {
+                node.offer_as(name, draft.shape, callers.clone(), handler)?
+            } else {
+                node.serve_as(name, draft.shape, handler)?
             };
             if let Some(description) = description {
                 handle.describe(&description)?;

@@ -71,9 +71,10 @@ impl End {
     }
 
     fn count(&self, is_sent: bool, bytes: usize) {
-        let traffic: &AtomicU64 = match is_sent == (self.side == Side::Caller) {
-            true => &self.traffic.requests,
-            false => &self.traffic.responses,
+        let traffic: &AtomicU64 = if is_sent == (self.side == Side::Caller) {
+            &self.traffic.requests
+        } else {
+            &self.traffic.responses
         };
         traffic.fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -114,7 +115,9 @@ impl<T: Serialize> RpcSender<T> {
     /// while the reader is behind, and fails as [`RpcSender::send`] does. Dropped before its end, it may have
     /// taken values that it did not send.
     pub async fn send_all(&mut self, items: impl Stream<Item = T>) -> Result<(), RpcError> {
-        let (mut items, mut unsent, mut end) = (pin!(items), Unsent::default(), None);
+        let mut items = pin!(items);
+        let mut unsent = Unsent::default();
+        let mut end = None;
         // Since when the first of them waits, which may be for several turns of the task.
         let mut waits_since = self.end.shared.now();
         std::future::poll_fn(|cx| {
@@ -304,7 +307,8 @@ impl<T: DeserializeOwned> RpcStream<T> {
                 self.ready.pop_front();
                 continue;
             }
-            let (id, ready) = (self.end.id, &mut self.ready);
+            let id = self.end.id;
+            let ready = &mut self.ready;
             let next = self.end.act(|rpc, mesh| {
                 let next = ready!(rpc.poll_next(mesh, id, cx.waker()));
                 Poll::Ready(next.map(|chunks| {

@@ -178,7 +178,8 @@ impl Watched {
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        let (duration, counts) = (self.start.elapsed(), &self.method.counts);
+        let duration = self.start.elapsed();
+        let counts = &self.method.counts;
         counts.calls.fetch_add(1, Ordering::Relaxed);
         counts.errors.fetch_add(self.error.is_some().into(), Ordering::Relaxed);
         counts.nanos.fetch_add(duration.as_nanos() as u64, Ordering::Relaxed);

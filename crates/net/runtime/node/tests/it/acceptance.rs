@@ -27,7 +27,9 @@ async fn lossy(to: SocketAddr) -> (SocketAddr, tokio::task::JoinHandle<()>) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let addr = socket.local_addr().unwrap();
     let path = tokio::spawn(async move {
-        let (mut buffer, mut other, mut count) = (vec![0; 65_536], None, 0u32);
+        let mut buffer = vec![0; 65_536];
+        let mut other = None;
+        let mut count = 0u32;
         while let Ok((len, from)) = socket.recv_from(&mut buffer).await {
             count += 1;
             if from != to {
@@ -44,7 +46,8 @@ async fn lossy(to: SocketAddr) -> (SocketAddr, tokio::task::JoinHandle<()>) {
 
 #[tokio::test]
 async fn scenario_20_a_large_transfer_survives_the_loss_of_each_tenth_packet() {
-    let (sender, receiver) = (node(1, "mesh"), node(2, "mesh"));
+    let sender = node(1, "mesh");
+    let receiver = node(2, "mesh");
     let mut streams = receiver.listen(TRANSFER).unwrap();
     let (through, _path) = lossy(receiver.local_addr()).await;
     let peer = sender.connect(&PeerAddr::direct(receiver.entity_id(), through)).await.unwrap();
@@ -84,7 +87,8 @@ async fn scenario_20_a_large_transfer_survives_the_loss_of_each_tenth_packet() {
 #[tokio::test]
 #[ignore = "cargo xtask test soak"]
 async fn scenario_20_both_ends_give_up_a_stream_whose_path_is_gone() {
-    let (sender, receiver) = (node(1, "mesh"), node(2, "mesh"));
+    let sender = node(1, "mesh");
+    let receiver = node(2, "mesh");
     let mut streams = receiver.listen(TRANSFER).unwrap();
     let (through, path) = lossy(receiver.local_addr()).await;
     let peer = sender.connect(&PeerAddr::direct(receiver.entity_id(), through)).await.unwrap();
@@ -102,7 +106,9 @@ async fn scenario_20_both_ends_give_up_a_stream_whose_path_is_gone() {
 
 #[tokio::test]
 async fn scenario_22_two_members_of_a_group_divide_a_hundred_events() {
-    let (publishing, one, two) = (node(1, "mesh"), node(2, "mesh"), node(3, "mesh"));
+    let publishing = node(1, "mesh");
+    let one = node(2, "mesh");
+    let two = node(3, "mesh");
     let publisher = publishing.publisher(ChannelConfig::new("jobs").unwrap()).unwrap();
     let mut members = Vec::new();
     for node in [&one, &two] {
@@ -189,7 +195,8 @@ async fn scenario_32_a_program_runs_unchanged_on_one_node_on_two_and_across_two_
         nodes[i].connect(&PeerAddr::direct(relay.entity_id(), addr)).await.unwrap();
     }
     nodes[3].connect(&addr_of(&nodes[2])).await.unwrap();
-    let (near, far) = (&nodes[0], &nodes[3]);
+    let near = &nodes[0];
+    let far = &nodes[3];
     let _served_far = serve(far);
     let found = async {
         while !near.members().iter().any(|(id, _)| *id == far.node_id()) {
@@ -210,7 +217,9 @@ async fn a_socket_of_both_families_shows_ipv4_addresses_as_others_do() {
     let any = SocketAddr::from(([0u16; 8], 0));
     let identity = EntityKeypair::from_seed([1; 32]);
     let config = MeshConfig::new(identity, MeshSecret::from_cookie("mesh"), any);
-    let (both, one, other) = (MeshNode::bind(config).unwrap(), node(2, "mesh"), node(3, "mesh"));
+    let both = MeshNode::bind(config).unwrap();
+    let one = node(2, "mesh");
+    let other = node(3, "mesh");
     both.connect(&addr_of(&one)).await.unwrap();
     let place = SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()));
     let peer = other.connect(&PeerAddr::direct(both.entity_id(), place)).await.unwrap();

@@ -17,12 +17,17 @@ async fn second_call(
     how: Enforcement,
 ) -> Result<(), RpcError> {
     let budget = server.budget("tokens", 100, how);
-    let (begun, may_end) = (Arc::new(Notify::new()), Arc::new(Semaphore::new(0)));
+    let begun = Arc::new(Notify::new());
+    let may_end = Arc::new(Semaphore::new(0));
     let name = ServiceName::new("model").unwrap();
     let model = {
-        let (budget, begun, may_end) = (budget.clone(), begun.clone(), may_end.clone());
+        let budget = budget.clone();
+        let begun = begun.clone();
+        let may_end = may_end.clone();
         move |_: RpcContext, _: Bytes| {
-            let (budget, begun, may_end) = (budget.clone(), begun.clone(), may_end.clone());
+            let budget = budget.clone();
+            let begun = begun.clone();
+            let may_end = may_end.clone();
             HandlerFuture::later(async move {
                 let mut charge = budget.charge(50)?;
                 charge.add(10)?;

@@ -44,7 +44,9 @@ async fn many_calls_in_flight_all_get_their_own_reply() {
     let (name, handler) = echo();
     let _served = b.serve(name.clone(), handler).unwrap();
     let calls = (0..500u32).map(|i| {
-        let (a, name, peer) = (a.clone(), name.clone(), b.node_id());
+        let a = a.clone();
+        let name = name.clone();
+        let peer = b.node_id();
         tokio::spawn(async move {
             let body = Bytes::copy_from_slice(&i.to_le_bytes());
             let reply = a.call(peer, &name, body.clone(), CallOptions::default()).await.unwrap();
@@ -161,7 +163,9 @@ async fn a_call_has_all_of_its_time_after_a_turn_that_was_held_up() {
 
 #[tokio::test]
 async fn a_wrong_secret_and_a_wrong_identity_get_no_session() {
-    let (a, stranger, b) = (node(1, "mesh"), node(3, "other"), node(2, "mesh"));
+    let a = node(1, "mesh");
+    let stranger = node(3, "other");
+    let b = node(2, "mesh");
     let mut wrong = addr_of(&b);
     wrong.entity_id = stranger.entity_id();
     let to = addr_of(&b);
@@ -178,7 +182,9 @@ async fn a_peer_that_shuts_down_fails_open_calls_and_can_come_back() {
     let name = ServiceName::new("waits").unwrap();
     let served = b.serve(name.clone(), Arc::new(handler)).unwrap();
     let call = {
-        let (a, name, peer) = (a.clone(), name.clone(), b.node_id());
+        let a = a.clone();
+        let name = name.clone();
+        let peer = b.node_id();
         tokio::spawn(async move { a.call(peer, &name, Bytes::new(), CallOptions::default()).await })
     };
     while !metrics(&b).contains("nrpc_handler_in_flight 1") {
@@ -207,10 +213,14 @@ async fn a_node_that_calls_itself_without_end_still_hears_its_peers() {
     let is_over = Arc::new(AtomicBool::new(false));
     let last = Mutex::new([const { None }; CALLERS]);
     let calls_again = {
-        let (b, again, is_over) = (b.clone(), again.clone(), is_over.clone());
+        let b = b.clone();
+        let again = again.clone();
+        let is_over = is_over.clone();
         move |_: RpcContext, body: Bytes| {
             if !is_over.load(Ordering::Relaxed) {
-                let (b, again, caller) = (b.clone(), again.clone(), usize::from(body[0]));
+                let b = b.clone();
+                let again = again.clone();
+                let caller = usize::from(body[0]);
                 let body = body.clone();
                 let mut call = Box::pin(async move {
                     let _ = b.call(b.node_id(), &again, body, CallOptions::default()).await;
@@ -262,7 +272,8 @@ async fn the_destructor_of_a_handler_may_use_the_node() {
 async fn no_call_is_refused_after_its_handler_ran() {
     let (a, b) = pair().await;
     let ran = Arc::new(AtomicUsize::new(0));
-    let (counts, (release, released)) = (ran.clone(), tokio::sync::watch::channel(false));
+    let counts = ran.clone();
+    let (release, released) = tokio::sync::watch::channel(false);
     let handler = move |_: RpcContext, body: Bytes| {
         counts.fetch_add(1, Ordering::Relaxed);
         let mut released = released.clone();
@@ -276,7 +287,9 @@ async fn no_call_is_refused_after_its_handler_ran() {
     let count = MAX_IN_FLIGHT_PER_CALLER + 200;
     let calls: Vec<_> = (0..count)
         .map(|_| {
-            let (a, name, peer) = (a.clone(), name.clone(), b.node_id());
+            let a = a.clone();
+            let name = name.clone();
+            let peer = b.node_id();
             tokio::spawn(
                 async move { a.call(peer, &name, Bytes::new(), CallOptions::default()).await },
             )
@@ -324,7 +337,8 @@ async fn metrics_tell_what_became_of_calls_and_sessions() {
         a.call(b.node_id(), &name, Bytes::new(), CallOptions::default()).await.unwrap();
     }
     assert!(a.call(b.node_id(), &broken, Bytes::new(), CallOptions::default()).await.is_err());
-    let (asking, serving) = (metrics(&a), metrics(&b));
+    let asking = metrics(&a);
+    let serving = metrics(&b);
     let peer = format!("{{peer=\"{}\"}} ", b.node_id());
     for row in [
         "nrpc_calls_total 4\n",
@@ -374,7 +388,9 @@ async fn a_node_can_call_itself_and_so_many_times_at_once() {
     let options = CallOptions { headers, ..CallOptions::default() };
     let calls: Vec<_> = (0..MAX_WAITING_OWN_CALLS + 10)
         .map(|i| {
-            let (a, name, options) = (a.clone(), name.clone(), options.clone());
+            let a = a.clone();
+            let name = name.clone();
+            let options = options.clone();
             let body = Bytes::from(vec![i as u8; i]);
             tokio::spawn(async move {
                 let reply = a.call(a.node_id(), &name, body.clone(), options).await?;
@@ -400,7 +416,8 @@ async fn a_node_can_call_itself_and_so_many_times_at_once() {
     let never = ServiceName::new("never").unwrap();
     let _waits = a.serve(never.clone(), Arc::new(waits)).unwrap();
     let open = {
-        let (a, never) = (a.clone(), never.clone());
+        let a = a.clone();
+        let never = never.clone();
         let me = a.node_id();
         tokio::spawn(async move { a.call(me, &never, Bytes::new(), CallOptions::default()).await })
     };

@@ -72,7 +72,8 @@ async fn a_subscription_that_stops_gives_all_that_was_acknowledged() {
         for i in 0..5_000u32 {
             assert_eq!(next_event(&mut events).await, i.to_le_bytes()[..]);
         }
-        let (mut is_over, mut after) = (false, 0);
+        let mut is_over = false;
+        let mut after = 0;
         while let Some(item) = events.next().await {
             is_over |= matches!(item, Item::Left { .. });
             after += usize::from(matches!(item, Item::Event { .. }));
@@ -84,7 +85,8 @@ async fn a_subscription_that_stops_gives_all_that_was_acknowledged() {
 #[tokio::test]
 async fn the_example_of_the_readme_works() -> Result<(), Box<dyn std::error::Error>> {
     let (node, other) = pair().await;
-    let (mut readings, mut missing) = (Vec::new(), 0);
+    let mut readings = Vec::new();
+    let mut missing = 0;
     let publisher = node.publisher(ChannelConfig::new("sensors/temperature")?)?;
     let mut events = other.subscribe("sensors/temperature", SubscribeOptions::default()).await?;
     publisher.publish("21.5")?;

@@ -27,7 +27,8 @@ async fn a_node_calls_one_that_it_was_never_told_of() {
     let name = ServiceName::new("echo").unwrap();
     let echo = |_: RpcContext, body: Bytes| HandlerFuture::ready(Ok(body));
     let _served = nodes[3].serve(name.clone(), Arc::new(echo)).unwrap();
-    let (first, last) = (&nodes[0], nodes[3].node_id());
+    let first = &nodes[0];
+    let last = nodes[3].node_id();
     let found = async {
         while !first.members().iter().any(|(id, _)| *id == last) {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -13,16 +13,16 @@ use crate::pair::{addr_of, node};
 
 #[tokio::test]
 async fn a_guest_reaches_only_its_services_and_outlasts_a_change_of_the_secret() {
-    let (loopback, secrets) =
-        (SocketAddr::from(([127, 0, 0, 1], 0)), MeshSecrets::from(MeshSecret::from_cookie("mesh")));
+    let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
+    let secrets = MeshSecrets::from(MeshSecret::from_cookie("mesh"));
     let config = |seed, secrets: MeshSecrets| {
         MeshConfig::new(EntityKeypair::from_seed([seed; 32]), secrets, loopback)
     };
     let host =
         MeshNode::bind(MeshConfig { guest_services: &["open"], ..config(1, secrets.clone()) })
             .unwrap();
-    let (guest, member) =
-        (MeshNode::bind(config(2, secrets.guest_key().into())).unwrap(), node(3, "mesh"));
+    let guest = MeshNode::bind(config(2, secrets.guest_key().into())).unwrap();
+    let member = node(3, "mesh");
     let names =
         ["open", "open.method", "opener", "closed"].map(|name| ServiceName::new(name).unwrap());
     let echo = |_: RpcContext, body| HandlerFuture::ready(Ok(body));
@@ -45,7 +45,8 @@ async fn a_guest_reaches_only_its_services_and_outlasts_a_change_of_the_secret()
     assert_eq!([answered(&member).await, answered(&host).await], [[true; 4]; 2]);
     assert!(host.is_guest(guest.node_id()) && !host.is_guest(member.node_id()));
 
-    let (subprotocol, mode) = (Subprotocol(0x8001), StreamMode::ORDERED);
+    let subprotocol = Subprotocol(0x8001);
+    let mode = StreamMode::ORDERED;
     let _listener = host.listen(subprotocol).unwrap();
     let stream = guest
         .open_stream(host.node_id(), StreamConfig { subprotocol, mode, ..StreamConfig::default() })

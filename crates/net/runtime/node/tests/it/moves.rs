@@ -27,7 +27,8 @@ fn serve(node: &MeshNode, may_rest: Arc<AtomicBool>, most: u64) -> Served {
     let count = move |context: CallContext, (), mut out: RpcSender<(u64, u64)>| {
         let rests = may_rest.swap(false, Ordering::Relaxed);
         async move {
-            let (first, end) = (context.resumes_at(), context.resumes_at().saturating_add(most));
+            let first = context.resumes_at();
+            let end = context.resumes_at().saturating_add(most);
             for number in first..end.min(COUNT) {
                 if rests && number == 10 {
                     std::future::pending::<()>().await;
@@ -42,7 +43,8 @@ fn serve(node: &MeshNode, may_rest: Arc<AtomicBool>, most: u64) -> Served {
 
 /// Reads on from a number; returns how many came, their last node, and how it ended.
 async fn read(numbers: &mut Numbers, from: u64, most: u64) -> (u64, u64, Option<RpcError>) {
-    let (mut next, mut node) = (from, 0);
+    let mut next = from;
+    let mut node = 0;
     while next < from + most {
         match numbers.next().await {
             Some(Ok((of, number))) => {
@@ -88,7 +90,8 @@ impl Drop for Apart {
 
 #[tokio::test]
 async fn a_stream_whose_node_is_killed_continues_at_another_one_without_a_gap() {
-    let (caller, mut hosts) = (member(1), vec![Apart::new(2), Apart::new(3)]);
+    let caller = member(1);
+    let mut hosts = vec![Apart::new(2), Apart::new(3)];
     let _served: Vec<_> =
         hosts.iter().map(|host| serve(&host.node, Arc::default(), COUNT)).collect();
     for host in &hosts {
@@ -104,11 +107,14 @@ async fn a_stream_whose_node_is_killed_continues_at_another_one_without_a_gap() 
 
 #[tokio::test]
 async fn an_idempotent_call_whose_node_is_killed_is_answered_by_another_one() {
-    let (caller, mut hosts) = (member(1), vec![Apart::new(2), Apart::new(3)]);
+    let caller = member(1);
+    let mut hosts = vec![Apart::new(2), Apart::new(3)];
     let (tell, mut told) = mpsc::unbounded_channel();
     let may_rest = Arc::new(AtomicBool::new(true));
     let serve = |host: &Apart| {
-        let (tell, may_rest, id) = (tell.clone(), may_rest.clone(), host.id());
+        let tell = tell.clone();
+        let may_rest = may_rest.clone();
+        let id = host.id();
         let wait = move |_, ()| {
             let rests = may_rest.swap(false, Ordering::Relaxed);
             tell.send(id).unwrap();

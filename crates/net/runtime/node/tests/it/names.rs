@@ -6,14 +6,16 @@ use crate::pair::{addr_of, node};
 
 #[tokio::test]
 async fn a_peer_is_found_by_name() {
-    let (a, b) = (node(1, "mesh"), node(2, "mesh"));
+    let a = node(1, "mesh");
+    let b = node(2, "mesh");
     a.add_peer_at(b.entity_id(), format!("localhost:{}", b.local_addr().port()));
     a.open_stream(b.node_id(), StreamConfig::default()).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_name_is_looked_up_again_when_a_dial_begins() {
-    let (a, b) = (node(1, "mesh"), node(2, "mesh"));
+    let a = node(1, "mesh");
+    let b = node(2, "mesh");
     a.add_peer_at(b.entity_id(), format!("localhost:{}", b.local_addr().port()));
     a.open_stream(b.node_id(), StreamConfig::default()).await.unwrap();
     a.disconnect(b.node_id());
@@ -24,7 +26,8 @@ async fn a_name_is_looked_up_again_when_a_dial_begins() {
 
 #[tokio::test]
 async fn a_name_that_is_not_found_disturbs_nothing() {
-    let (a, b) = (node(1, "mesh"), node(2, "mesh"));
+    let a = node(1, "mesh");
+    let b = node(2, "mesh");
     let lost = node(3, "mesh").node_id();
     a.add_peer_at(node(3, "mesh").entity_id(), "host.invalid:7000".to_owned());
     a.connect(&addr_of(&b)).await.unwrap();

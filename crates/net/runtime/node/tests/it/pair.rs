@@ -17,7 +17,8 @@ pub(crate) fn addr_of(node: &MeshNode) -> PeerAddr {
 
 /// Two nodes of one mesh, the first connected to the second.
 pub(crate) async fn pair() -> (MeshNode, MeshNode) {
-    let (a, b) = (node(1, "mesh"), node(2, "mesh"));
+    let a = node(1, "mesh");
+    let b = node(2, "mesh");
     a.connect(&addr_of(&b)).await.unwrap();
     (a, b)
 }

@@ -68,7 +68,8 @@ fn node(seed: u8) -> (MeshNode, Entry<Notes>, Arrived) {
 
 #[tokio::test]
 async fn a_node_speaks_the_protocols_that_it_is_given() {
-    let ((a, at_a, _), (b, _, mut arrived)) = (node(1), node(2));
+    let (a, at_a, _) = node(1);
+    let (b, _, mut arrived) = node(2);
     a.connect(&addr_of(&b)).await.unwrap();
     for note in [&b"first"[..], b"second"] {
         a.with_protocol(at_a, |notes, cx| notes.send(cx, b.node_id(), note));
@@ -83,7 +84,8 @@ async fn a_node_speaks_the_protocols_that_it_is_given() {
 
 #[tokio::test]
 async fn a_driver_that_panics_fails_what_waits_for_the_node() {
-    let ((a, at_a, _), (b, _, _)) = (node(1), node(2));
+    let (a, at_a, _) = node(1);
+    let (b, _, _) = node(2);
     a.connect(&addr_of(&b)).await.unwrap();
     let waits = |_: RpcContext, _: Bytes| HandlerFuture::later(std::future::pending());
     let name = ServiceName::new("waits").unwrap();

@@ -17,7 +17,8 @@ fn name() -> ServiceName {
 
 /// A caller and a callee, whose address the caller does not know, but which relays it is near.
 async fn apart(relays: &[MeshNode]) -> (MeshNode, MeshNode, PeerAddr) {
-    let (caller, callee) = (node(1, "mesh"), node(2, "mesh"));
+    let caller = node(1, "mesh");
+    let callee = node(2, "mesh");
     for relay in relays {
         caller.add_peer(addr_of(relay));
         callee.connect(&addr_of(relay)).await.unwrap();

@@ -56,7 +56,9 @@ impl Guest {
 
     async fn hear_channels_of(&self, other: &Self) {
         let body = other.0.until(|node| node.with_protocol(other.1, |own, _| own.0.clone())).await;
-        let (peer, entity, topic) = (other.0.node_id(), other.0.entity_id(), Topic::CHANNELS);
+        let peer = other.0.node_id();
+        let entity = other.0.entity_id();
+        let topic = Topic::CHANNELS;
         self.0.with_protocol(self.1, |_, cx| {
             cx.report(PeerEvent::Announced { peer, entity, topic, body });
         });
@@ -65,7 +67,8 @@ impl Guest {
 
 /// An honest node that allows the other one the names that start with `own`.
 async fn pair() -> (Guest, Guest) {
-    let (honest, liar) = (Guest::new(1), Guest::new(2));
+    let honest = Guest::new(1);
+    let liar = Guest::new(2);
     honest.allow(&liar, Some("own"));
     liar.allow(&honest, Some(""));
     liar.0.connect(&addr_of(&honest.0)).await.unwrap();
@@ -132,7 +135,9 @@ async fn the_subscriber_checks_each_publisher() {
 async fn a_member_relays_between_listed_guests() {
     let member =
         MeshConfig { guest_services: &["net.echo"], ..config(3, MeshSecret::from_cookie("mesh")) };
-    let (member, one, other) = (MeshNode::bind(member).unwrap(), Guest::new(1), Guest::new(2));
+    let member = MeshNode::bind(member).unwrap();
+    let one = Guest::new(1);
+    let other = Guest::new(2);
     other.allow(&one, Some(""));
     for guest in [&one, &other] {
         guest.0.connect(&addr_of(&member)).await.unwrap();

@@ -75,7 +75,8 @@ async fn answers(
 #[tokio::test]
 async fn scenario_17_calls_go_to_the_nodes_that_answer_the_service_and_take_work() {
     let nodes = mesh::<4>().await;
-    let (caller, ids) = (&nodes[3], [&nodes[1], &nodes[2]].map(MeshNode::node_id));
+    let caller = &nodes[3];
+    let ids = [&nodes[1], &nodes[2]].map(MeshNode::node_id);
     let none = answers(caller, 1, &AnyOptions::default()).await;
     assert!(matches!(none, Err(RpcError::NoRoute(_))), "{none:?}");
     let _first = serve(&nodes[1], "who", Callers::ALL);
@@ -156,7 +157,8 @@ fn serve_after(node: &MeshNode, time: Duration) -> ServeHandle {
 #[tokio::test]
 async fn a_caller_with_little_time_is_answered_by_the_quicker_node() {
     let nodes = mesh::<3>().await;
-    let (slow, quick) = (nodes[0].node_id(), nodes[1].node_id());
+    let slow = nodes[0].node_id();
+    let quick = nodes[1].node_id();
     let _served = [
         serve_after(&nodes[0], Duration::from_millis(1_500)),
         serve_after(&nodes[1], Duration::from_millis(1)),
@@ -183,7 +185,8 @@ async fn of_nodes_that_call_each_other_only_the_last_repeats_a_call_that_fails()
     };
     let _inner = nodes[0].service("inner").unary("fail", fail).start().unwrap();
     let _outer = [&nodes[1], &nodes[2]].map(|node| {
-        let (client, outer) = (node.client("inner").with(options.clone()), outer.clone());
+        let client = node.client("inner").with(options.clone());
+        let outer = outer.clone();
         let pass_on = move |context: CallContext, ()| {
             outer.fetch_add(1, Ordering::Relaxed);
             let client = client.clone().within(&context);
@@ -247,7 +250,8 @@ async fn only_admitted_nodes_and_members_of_admitted_groups_may_call() {
     assert!(answers(&member, 3, &options).await.is_ok());
     // One that shows what another one got, and one that does not ask what the server said of itself.
     stranger.join_group(group, chain(&member));
-    let (who, nothing) = (name("who"), Bytes::new());
+    let who = name("who");
+    let nothing = Bytes::new();
     for result in [
         answers(&stranger, 1, &options).await.unwrap_err(),
         stranger.call(server.node_id(), &who, nothing, CallOptions::default()).await.unwrap_err(),
@@ -261,7 +265,8 @@ async fn a_service_for_an_empty_list_of_nodes_answers_none() {
     let [server, caller] = mesh::<2>().await;
     let _served = serve(&server, "who", Callers::only([], []));
     until("it is found", || caller.providers("who").len() == 1).await;
-    let (who, options) = (name("who"), CallOptions::default());
+    let who = name("who");
+    let options = CallOptions::default();
     for result in [
         answers(&caller, 1, &AnyOptions::default()).await.unwrap_err(),
         caller.call(server.node_id(), &who, Bytes::new(), options).await.unwrap_err(),

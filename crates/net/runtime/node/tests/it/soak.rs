@@ -23,7 +23,9 @@ fn resident_kib(pid: u32) -> u64 {
 
 /// Calls two hundred times a second with bodies of all sizes, and gives a tenth of the calls up.
 async fn call(node: MeshNode, peer: NodeId, number: u64) -> u64 {
-    let (name, end, mut answered) = (echo(), Instant::now() + MINUTE * 5, 0);
+    let name = echo();
+    let end = Instant::now() + MINUTE * 5;
+    let mut answered = 0;
     let mut pace = interval(Duration::from_millis(5));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for count in number.. {
@@ -50,7 +52,8 @@ async fn five_minutes_of_calls_leave_the_memory_of_two_processes_as_it_was() {
     let a = node(1, "mesh");
     let peer = a.connect(&addr).await.unwrap();
     let callers: Vec<_> = (0..CALLERS).map(|i| tokio::spawn(call(a.clone(), peer, i))).collect();
-    let (start, mut second) = (Instant::now(), interval(Duration::from_secs(1)));
+    let start = Instant::now();
+    let mut second = interval(Duration::from_secs(1));
     let mut most = [[0; 2]; 5];
     while let minute = start.elapsed().as_secs() as usize / 60
         && minute < most.len()

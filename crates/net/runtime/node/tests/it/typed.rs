@@ -199,7 +199,8 @@ enum Ending {
 async fn scenario_17_callers_and_handlers_see_each_ending_of_each_shape_through_a_relay() {
     use Ending::{Deadline, Dropped, Failed, SessionLost};
     let relay = node(3, "mesh");
-    let (caller, callee) = (node(1, "mesh"), node(2, "mesh"));
+    let caller = node(1, "mesh");
+    let callee = node(2, "mesh");
     caller.add_peer(addr_of(&relay));
     callee.connect(&addr_of(&relay)).await.unwrap();
     let entity_id = callee.entity_id();
@@ -299,7 +300,8 @@ async fn streams_that_are_always_ready_leave_other_tasks_their_turn() {
         let turns = turns.clone();
         move || turns.load(Relaxed)
     };
-    let (sent, read) = (turn(&turns), turn(&turns));
+    let sent = turn(&turns);
+    let read = turn(&turns);
     let send = move |_, (), mut out: RpcSender<u64>| {
         let all = stream::repeat_with(sent.clone()).take(10_000);
         async move { Ok(out.send_all(all).await?) }
@@ -319,7 +321,8 @@ async fn streams_that_are_always_ready_leave_other_tasks_their_turn() {
     let most = |turn: fn(&(u64, u64)) -> u64| {
         all.chunk_by(|a, b| turn(a) == turn(b)).map(<[_]>::len).max()
     };
-    let (sent, read) = (most(|(sent, _)| *sent), most(|(_, read)| *read));
+    let sent = most(|(sent, _)| *sent);
+    let read = most(|(_, read)| *read);
     assert!(sent.max(read) < Some(1_000), "{sent:?} were sent and {read:?} read in a turn");
 }
 
@@ -427,7 +430,8 @@ async fn observers_and_metrics_tell_of_calls_by_service() {
     assert_eq!(names, methods.map(|method| format!("greeter.{method}")));
     assert!(events.iter().all(|event| event.error.is_none() && event.peer == Some(b.node_id())));
     assert!(events[1].response_bytes > 5_000 && events[3].request_bytes > 5_000);
-    let (asking, serving) = (metrics(&a), metrics(&b));
+    let asking = metrics(&a);
+    let serving = metrics(&b);
     assert!(asking.contains("nrpc_service_calls_total{service=\"greeter.hello\"} 1\n"), "{asking}");
     let handled = "nrpc_service_handled_total{service=\"greeter.sum\"} 1\n";
     assert!(serving.contains(handled), "{serving}");
@@ -470,7 +474,8 @@ async fn a_service_starts_as_a_whole_or_not_at_all() {
 async fn a_service_on_another_runtime_answers_there_and_ends_with_its_callers() {
     let mut pool = tokio::runtime::Builder::new_multi_thread();
     let pool = pool.worker_threads(1).thread_name("elsewhere").enable_all().build().unwrap();
-    let (own, (running, mut handlers)) = (node(1, "mesh"), mpsc::unbounded_channel());
+    let own = node(1, "mesh");
+    let (running, mut handlers) = mpsc::unbounded_channel();
     let wait = move |_, (): ()| {
         let (alive, ended) = tokio::sync::oneshot::channel::<()>();
         running.send(ended).unwrap();

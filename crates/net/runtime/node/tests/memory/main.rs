@@ -20,23 +20,26 @@ const ROUNDS: u64 = 100;
 const MAX_PER_CALL: f64 = 8.0;
 
 fn node(seed: u8) -> MeshNode {
-    let (identity, secret) =
-        (EntityKeypair::from_seed([seed; 32]), MeshSecret::from_cookie("mesh"));
+    let identity = EntityKeypair::from_seed([seed; 32]);
+    let secret = MeshSecret::from_cookie("mesh");
     MeshNode::bind(MeshConfig::new(identity, secret, ([127, 0, 0, 1], 0).into())).unwrap()
 }
 
 #[tokio::test]
 async fn a_call_allocates_four_times_at_each_end_at_most() {
     let _profiler = dhat::Profiler::builder().testing().build();
-    let (caller, server) = (node(1), node(2));
-    let (entity_id, addr) = (server.entity_id(), server.local_addr());
+    let caller = node(1);
+    let server = node(2);
+    let entity_id = server.entity_id();
+    let addr = server.local_addr();
     caller.connect(&PeerAddr::direct(entity_id, addr)).await.unwrap();
     let name = ServiceName::new("echo").unwrap();
     let echo = |_: RpcContext, body: Bytes| HandlerFuture::ready(Ok(body));
     let _served = server.serve(name.clone(), Arc::new(echo)).unwrap();
     let round = async || {
         let call = |_| {
-            let (body, options) = (Bytes::from_static(&[7; 32]), CallOptions::default());
+            let body = Bytes::from_static(&[7; 32]);
+            let options = CallOptions::default();
             caller.call(server.node_id(), &name, body, options)
         };
         let answers = join_all((0..IN_FLIGHT).map(call)).await;

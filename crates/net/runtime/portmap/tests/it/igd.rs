@@ -95,7 +95,8 @@ fn reply(request: &str, entries: &mut Vec<Entry>) -> (&'static str, String) {
         }
         "AddPortMapping" => {
             let client = field(request, "<NewInternalClient>", "<").unwrap_or_default().to_owned();
-            let (outside, inside) = (number("NewExternalPort"), number("NewInternalPort"));
+            let outside = number("NewExternalPort");
+            let inside = number("NewInternalPort");
             let entry = Entry { outside, inside, client };
             entries.retain(|other| other.outside != entry.outside);
             entries.push(entry);
@@ -153,7 +154,8 @@ fn schema() -> String {
         let arguments: String = arguments.iter().map(argument).collect();
         format!("<action><name>{name}</name><argumentList>{arguments}</argumentList></action>")
     };
-    let (outside, protocol) = ("NewExternalPort", "NewProtocol");
+    let outside = "NewExternalPort";
+    let protocol = "NewProtocol";
     let inside = ["NewInternalPort", "NewInternalClient", "NewEnabled", "NewLeaseDuration"];
     let add = action("AddPortMapping", &[&[outside, protocol][..], &inside].concat());
     let delete = action("DeletePortMapping", &[outside, protocol]);

@@ -58,7 +58,8 @@ async fn is_told(host: u8, passes_on: bool) -> bool {
     if passes_on {
         tokio::spawn(pass_on(outside.clone(), home.local_addr()));
     }
-    let (own, search) = (Ipv4Addr::LOCALHOST, SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1));
+    let own = Ipv4Addr::LOCALHOST;
+    let search = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1);
     let network = Network { own, router: Some(router.at), search };
     let folder = tempfile::tempdir().unwrap();
     let ports = PortMap::keep_in(&home, folder.path().join("port"), move || Some(network));

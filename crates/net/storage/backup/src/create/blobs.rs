@@ -43,8 +43,8 @@ impl Reading<'_> {
 
     /// Copies a blob level by level.
     pub(super) async fn save_blob(&self, blob: BlobHash, bytes: u64) -> Result<()> {
-        let (mut level, mut seen) =
-            (vec![Part { hash: blob, bytes, is_node: true }], HashSet::new());
+        let mut level = vec![Part { hash: blob, bytes, is_node: true }];
+        let mut seen = HashSet::new();
         while !level.is_empty() {
             let pieces = iter(level).map(|piece| self.save_piece(blob, piece));
             level = pieces.buffer_unordered(PARALLEL_PIECES).try_concat().await?;
@@ -105,7 +105,8 @@ impl Reading<'_> {
     /// Copies all blobs, and writes their list.
     pub(super) async fn save_blobs(&self, of_daemons: BTreeSet<(BlobHash, String)>) -> Result<()> {
         let mut needed = self.source.needed.union(&of_daemons).peekable();
-        let (mut list, mut after) = (RecordWriter::new(self.writer.clone()), None);
+        let mut list = RecordWriter::new(self.writer.clone());
+        let mut after = None;
         let mut silent = BTreeSet::new();
         loop {
             let page = self.source.blobs.list_page(after).await?;
@@ -134,7 +135,8 @@ impl Reading<'_> {
                 NodeId(node)
             ));
         }
-        let (blobs, mut policies) = (list.finish().await?, self.source.blobs.policies().await?);
+        let blobs = list.finish().await?;
+        let mut policies = self.source.blobs.policies().await?;
         // A restored mesh would delete the cold blobs of the old one, which may still run.
         policies.retain(|_, policy| matches!(policy.tier, Tier::Shards(_)));
         let mut manifest = lock(&self.manifest);

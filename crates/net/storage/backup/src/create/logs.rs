@@ -114,7 +114,8 @@ impl Reading<'_> {
 
     /// Opens a log, and finds the events that the last backup has already. Returns its end too.
     async fn open(&self, summary: LogSummary, earlier: Option<SavedLog>) -> Result<(Copy, u64)> {
-        let (first, manifest) = (summary.first, definition(summary));
+        let first = summary.first;
+        let manifest = definition(summary);
         let mut saved =
             SavedLog { manifest: manifest.clone(), ..earlier.clone().unwrap_or_default() };
         // No replica has told the settings.
@@ -178,8 +179,9 @@ impl Reading<'_> {
     }
 
     async fn read_until(&self, log: &Log, saved: &mut SavedLog, end: u64) -> Result<()> {
-        let (mut reader, mut chunk, mut bytes) =
-            (log.entries(saved.end, end), Vec::<Entry>::new(), 0);
+        let mut reader = log.entries(saved.end, end);
+        let mut chunk = Vec::<Entry>::new();
+        let mut bytes = 0;
         while let Some(entries) = reader.next().await? {
             for entry in entries {
                 if bytes >= CHUNK_BYTES
@@ -223,7 +225,8 @@ impl Reading<'_> {
         let Some(log) = copy.log.clone() else { return Ok((copy, Vec::new())) };
         let mut later = SavedLog { chunks: Vec::new(), ..copy.saved.clone() };
         let read = async {
-            let (mut reader, mut steps) = (log.entries(later.end, log.end().await?), Vec::new());
+            let mut reader = log.entries(later.end, log.end().await?);
+            let mut steps = Vec::new();
             while let Some(entries) = reader.next().await? {
                 for entry in entries {
                     steps.extend(later.note(&entry)?);
@@ -252,7 +255,8 @@ impl Reading<'_> {
             all.iter().map(|(copy, end)| (copy.saved.manifest.id.clone(), *end)).collect();
         cut(&mut ends, steps.concat());
         all.iter_mut().for_each(|(copy, end)| *end = ends[&copy.saved.manifest.id]);
-        let (mut list, mut blobs) = (RecordWriter::new(self.writer.clone()), BTreeSet::new());
+        let mut list = RecordWriter::new(self.writer.clone());
+        let mut blobs = BTreeSet::new();
         for Copy { saved, is_removed, .. } in self.extend_all(all).await? {
             // A log without settings has its gap in the manifest.
             if is_removed || saved.manifest.format == 0 {

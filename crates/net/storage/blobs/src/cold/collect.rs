@@ -34,7 +34,8 @@ struct Upload {
 impl Upload {
     fn parse(folder: &str) -> Option<Self> {
         let mut parts = folder.rsplit('/').next()?.split('-');
-        let (blob, created_ms) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let blob = parts.next()?.parse().ok()?;
+        let created_ms = parts.next()?.parse().ok()?;
         let (pieces, marks) = Default::default();
         Some(Self { folder: folder.to_owned(), blob, created_ms, pieces, marks })
     }
@@ -58,7 +59,8 @@ impl Peers {
     /// Marks and deletes the unused uploads of a place. While a node is silent, it only removes marks, and
     /// fails.
     pub(crate) async fn collect_cold(&self, place: &ColdPlace, now_ms: u64) -> BlobResult<()> {
-        let (server, mut doubt) = (self.server(place).await?, None);
+        let server = self.server(place).await?;
+        let mut doubt = None;
         for page in Upload::all(server.list(&place.space).await?).chunks(PAGE) {
             let (used, silence) = self.used_folders(page).await;
             doubt = doubt.or(silence);

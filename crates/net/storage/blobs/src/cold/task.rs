@@ -45,7 +45,8 @@ pub(crate) struct Cooler {
 
 impl Task for Cooler {
     async fn reconcile(&mut self) -> Duration {
-        let (peers, policies) = (self.peers.clone(), self.peers.store.policies());
+        let peers = self.peers.clone();
+        let policies = self.peers.store.policies();
         let mut fault = None;
         for place in policies.live_cold_places() {
             fault = fault.or(match peers.probe(place).await {
@@ -83,7 +84,8 @@ fn place_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
 
 impl Cooler {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        let (now, backoff) = (Instant::now(), Backoff::new((LOOK, COLLECTION)));
+        let now = Instant::now();
+        let backoff = Backoff::new((LOOK, COLLECTION));
         Self { peers, pass: (0, now), collection: now, backoff, failure: None }
     }
 
@@ -105,7 +107,9 @@ impl Cooler {
 
     /// Looks at all records. Returns their number.
     pub(crate) async fn run_pass(&mut self, policies: &Policies) -> BlobResult<u32> {
-        let (peers, mut after, mut count) = (self.peers.clone(), None, 0_u32);
+        let peers = self.peers.clone();
+        let mut after = None;
+        let mut count = 0_u32;
         while self.failure.is_none() && *peers.store.policies() == *policies {
             let page = peers.store.run(move |store| store.records(after)).await?;
             let Some(last) = page.last() else { break };
@@ -127,7 +131,8 @@ impl Cooler {
 
 impl Peers {
     async fn settle_tier(&self, policies: &Policies, record: Record) -> BlobResult<()> {
-        let (subject, place) = (format!("blob {}", record.hash), place_of(policies, &record));
+        let subject = format!("blob {}", record.hash);
+        let place = place_of(policies, &record);
         let (what, reason, place) = match (&record.cold, place) {
             (None, Some((place, true))) => ("store blob cold", "a policy asks for it", Some(place)),
             (None, _) => return Ok(()),
@@ -193,11 +198,15 @@ impl Peers {
 
     /// Writes each piece, and reads it back.
     async fn upload(&self, record: &Record, cold: Cold) -> BlobResult<Cold> {
-        let (server, blob, own) = (self.server(&cold.place).await?, record.hash, record.clone());
+        let server = self.server(&cold.place).await?;
+        let blob = record.hash;
+        let own = record.clone();
         let pieces = self.store.run(move |store| store.data_pieces(&own)).await?;
-        let (server, upload) = (&server, &cold);
+        let server = &server;
+        let upload = &cold;
         let write = |piece: BlobHash| async move {
-            let (name, key) = (format!("{}/{piece}", upload.folder(blob)), upload.clone());
+            let name = format!("{}/{piece}", upload.folder(blob));
+            let key = upload.clone();
             let sealed = self
                 .store
                 .run(move |store| Ok(store.get(&piece)?.map(|it| key.seal(piece, &it.bytes))));

@@ -73,7 +73,8 @@ fn parse(bytes: &[u8], seed: u64) -> Option<(Frame<'_>, u32)> {
     }
     let number =
         |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-    let (key_len, value_len) = (usize::from(head[28]), number(24) as usize);
+    let key_len = usize::from(head[28]);
+    let value_len = number(24) as usize;
     let rest = rest.get(..key_len + value_len + number(20) as usize)?;
     let (key, others) = rest.split_at(key_len);
     let (value, body) = others.split_at(value_len);
@@ -91,7 +92,9 @@ pub(super) fn is_sound(bytes: &[u8], salt: u64, offset: u32) -> bool {
 /// A gap in a part that was durable is damage, and the frames after it count. Any other gap is the torn end of
 /// a crash. Nothing after it was acknowledged, and it may depend on the lost frames, so it is left out.
 pub(super) fn frames(bytes: &[u8], salt: u64, from: u32) -> Vec<(u32, Frame<'_>)> {
-    let (mut found, mut at, mut durable) = (Vec::new(), 0, from);
+    let mut found = Vec::new();
+    let mut at = 0;
+    let mut durable = from;
     while at < bytes.len() {
         let offset = from + at as u32;
         let Some((frame, synced)) = parse(&bytes[at..], salt ^ u64::from(offset)) else {
@@ -142,7 +145,8 @@ mod tests {
     #[test]
     fn damage_costs_one_frame_and_a_tear_all_that_follow() {
         for at in 36..72 {
-            let (mut damaged, mut torn) = (segment(&[0, 0, 0, 108]), segment(&[0, 0, 36, 36]));
+            let mut damaged = segment(&[0, 0, 0, 108]);
+            let mut torn = segment(&[0, 0, 36, 36]);
             damaged[at] ^= 1;
             torn[at] ^= 1;
             assert_eq!((offsets(&damaged), offsets(&torn)), (vec![0, 72, 108], vec![0]), "{at}");

@@ -171,7 +171,8 @@ impl Index {
         let rows = self.tree.view().rows(from, Some(to), Order::Ascending);
         let mut rows = rows.map_err(|error| self.fault(error))?;
         let mut next_row = || rows.next().transpose().map_err(|error| self.fault(error));
-        let (mut found, mut old) = (Vec::new(), next_row()?);
+        let mut found = Vec::new();
+        let mut old = next_row()?;
         while found.len() < limit {
             let old_key = old.as_ref().map(net_lsm::Row::key);
             if let Some((key, entry)) =

@@ -28,7 +28,8 @@ impl Segments {
         // A killed process may have left frames that are not durable.
         file.sync_data()?;
         let len = file.len()?.min(2 * MAX_SEGMENT_BYTES).saturating_sub(from.into());
-        let (mut bytes, mut is_whole) = (vec![0; len as usize], true);
+        let mut bytes = vec![0; len as usize];
+        let mut is_whole = true;
         if file.read_at(&mut bytes, from.into()).is_err() {
             for (page, offset) in
                 bytes.chunks_mut(PAGE_BYTES).zip((from.into()..).step_by(PAGE_BYTES))
@@ -41,7 +42,8 @@ impl Segments {
 
     /// Loads the last checkpoint, and applies the frames after it.
     pub(super) fn recover(&self, writer: &mut Writer) -> io::Result<()> {
-        let (mut first, mut totals) = ((0, 0), Totals::default());
+        let mut first = (0, 0);
+        let mut totals = Totals::default();
         writer.fills.clear();
         if let Some(note) = self.index.last_checkpoint()? {
             let input = &mut Input::new(note);

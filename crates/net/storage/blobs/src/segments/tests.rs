@@ -39,8 +39,8 @@ fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {
 
 /// All that the map has. Checks its sums too.
 fn contents(map: &Segments) -> Model {
-    let (entries, mut totals) =
-        (map.scan(&[1], &[u8::MAX], usize::MAX).unwrap(), Totals::default());
+    let entries = map.scan(&[1], &[u8::MAX], usize::MAX).unwrap();
+    let mut totals = Totals::default();
     let mut live = BTreeMap::<u64, u64>::new();
     for (key, entry) in &entries {
         totals.count(key, entry, Change::Added);
@@ -60,7 +60,8 @@ fn work(disk: &CrashDisk, seed: u64) -> (Vec<Model>, bool) {
     let Ok(map) = open(disk) else { return (states, false) };
     for step in 0..120_u64 {
         let random = xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), seed);
-        let (number, mut model) = ((random >> 8) % KEYS, states[states.len() - 1].clone());
+        let number = (random >> 8) % KEYS;
+        let mut model = states[states.len() - 1].clone();
         let done = match random % 10 {
             0..5 => {
                 let body = vec![step as u8; (random >> 16) as usize % 900];
@@ -120,9 +121,10 @@ fn a_damaged_or_missing_file_of_the_index_loses_nothing() {
     for file in disk.list().unwrap().iter().filter(|name| parse_name(name).is_none()) {
         for is_missing in [false, true] {
             let disk = disk.crash();
-            match is_missing {
-                true => disk.remove(file).unwrap(),
-                false => disk.damage(file, |bytes| bytes[9] ^= 1),
+            if is_missing {
+                disk.remove(file).unwrap()
+            } else {
+                disk.damage(file, |bytes| bytes[9] ^= 1)
             }
             let map = open(&disk).unwrap();
             if map.scan(&[1], &[u8::MAX], usize::MAX).is_err() {
@@ -154,7 +156,8 @@ fn a_repaired_frame_survives_a_rebuild() {
         let disk = CrashDisk::new(1);
         let map = open(&disk).unwrap();
         set(&map, 0, b"").and_then(|()| set(&map, 1, b"body")).and_then(|()| map.sync()).unwrap();
-        let (model, file) = (contents(&map), disk.list().unwrap().remove(0));
+        let model = contents(&map);
+        let file = disk.list().unwrap().remove(0);
         let places = || [0, 1].map(|number| map.get(&name(number)).unwrap().unwrap().offset);
         assert_eq!(places(), [0, 65]);
         disk.damage(&file, |bytes| bytes[at] ^= 1);

@@ -74,7 +74,8 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(Seeds { salt: seed, first_number: next_number }: Seeds) -> Self {
-        let (fills, last_end) = (BTreeMap::new(), (0, 0));
+        let fills = BTreeMap::new();
+        let last_end = (0, 0);
         Self { seed, open: None, next_number, fills, unindexed_bytes: 0, last_end, failure: None }
     }
 
@@ -102,7 +103,8 @@ impl Writer {
             open.synced = open.synced.max(synced.len);
             // It reaches the disk with the next sync, or when the system writes it back.
             let _ = open.write(Frame::MARK, Frame::MARK.checksum());
-            let (number, len) = (open.number, open.len);
+            let number = open.number;
+            let len = open.len;
             self.fill(number).bytes = len.into();
         }
         Ok(())
@@ -174,7 +176,8 @@ impl Segments {
     }
 
     fn create(&self, writer: &mut Writer) -> io::Result<Open> {
-        let (number, key_id) = (writer.next_number, self.key()?.map(|key| key.id));
+        let number = writer.next_number;
+        let key_id = self.key()?.map(|key| key.id);
         writer.next_number += 1;
         let name = Name { salt: xxh3_64_with_seed(&number.to_le_bytes(), writer.seed), key_id };
         let file = self.disk.create(&file_name(number, name), 0)?;
@@ -208,7 +211,9 @@ impl Segments {
             None => self.create(writer)?,
         };
         let open = writer.open.insert(open);
-        let (number, name, offset) = (open.number, open.name, open.write(frame, checksum)?);
+        let number = open.number;
+        let name = open.name;
+        let offset = open.write(frame, checksum)?;
         open.changed = open.len;
         writer.fill(number).bytes += frame.len() as u64;
         self.apply(writer, (number, name, offset), frame, old);

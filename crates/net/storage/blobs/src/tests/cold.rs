@@ -20,10 +20,12 @@ fn files(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_lost() {
-    let (mut rig, server) = (Rig::new(), tempfile::tempdir().unwrap());
+    let mut rig = Rig::new();
+    let server = tempfile::tempdir().unwrap();
     rig.add("abc").await;
     rig.meet().await;
-    let (large, small) = (noise(1, 3 * MIB), noise(2, 99_000));
+    let large = noise(1, 3 * MIB);
+    let small = noise(2, 99_000);
     let blobs = [rig.put(0, "old/a", 0, &large).await, rig.put(0, "old/b", 0, &small).await];
     let place = ColdPlace {
         location: server.path().display().to_string(),

@@ -55,7 +55,8 @@ async fn wrong_bytes_never_reach_a_reader() {
     let liar = node(2, &[&honest]).await;
     let _lies = lie(&liar);
     let reader = node(3, &[&honest, &liar]).await;
-    let (first, second) = (folder.path().join("1"), folder.path().join("3"));
+    let first = folder.path().join("1");
+    let second = folder.path().join("3");
     let stored = start(&honest, &first).await;
     let reading = start(&reader, &second).await;
     let data: Vec<u8> =

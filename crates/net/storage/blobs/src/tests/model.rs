@@ -42,7 +42,8 @@ struct Model {
 
 /// The pieces of a blob of small pieces that other blobs have too.
 fn blob(random: &mut Random) -> (Part, Vec<(Part, Vec<u8>)>) {
-    let (mut builder, mut pieces) = (Builder::default(), Vec::new());
+    let mut builder = Builder::default();
+    let mut pieces = Vec::new();
     for _ in 0..=random.below(4) {
         let bytes = vec![random.below(40) as u8; 20];
         let part = Part { hash: BlobHash::of(&bytes, false), bytes: 20, is_node: false };
@@ -84,7 +85,8 @@ impl Model {
     }
 
     fn is_whole(&self, at: usize, blob: BlobHash) -> bool {
-        let (store, record) = (self.store(at), self.store(at).record(&blob).unwrap().unwrap());
+        let store = self.store(at);
+        let record = self.store(at).record(&blob).unwrap().unwrap();
         store.walk(&record, &mut |hash| Ok(store.pieces.get(hash)?.is_some())).unwrap().is_empty()
     }
 
@@ -102,7 +104,8 @@ impl Model {
     }
 
     fn put(&mut self) {
-        let (at, wanted) = (self.random.below(STORES), 1 + self.random.below(3));
+        let at = self.random.below(STORES);
+        let wanted = 1 + self.random.below(3);
         let (root, pieces) = blob(&mut self.random);
         for (part, bytes) in &pieces {
             self.store(at).put(bytes, part.is_node, None).unwrap();

@@ -78,7 +78,8 @@ async fn the_coldest_blobs_move_to_a_new_node_until_the_disks_are_even() {
         assert!(rig.get(0, blob).await == noise(seed, 200_000));
     }
     assert_eq!(holders, [0, 1, 1, 1, 1, 1, 1, 0, 0, 0, 0, 0]);
-    let (actions, usage) = (rig.actions(), rig.peers(0).store.usage().unwrap());
+    let actions = rig.actions();
+    let usage = rig.peers(0).store.usage().unwrap();
     assert_eq!(
         (usage.moved_blobs, usage.piece_bytes, usage.missing_copies),
         (6, 1_200_000, Some(0))

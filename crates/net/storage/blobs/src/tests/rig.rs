@@ -48,7 +48,8 @@ pub(super) fn noise(seed: u8, len: usize) -> Vec<u8> {
 
 impl Rig {
     pub(super) fn new() -> Self {
-        let (folder, running) = (TempDir::new().unwrap(), Arc::default());
+        let folder = TempDir::new().unwrap();
+        let running = Arc::default();
         Self { folder, members: Vec::new(), running, is_mesh: false, capacity_bytes: None }
     }
 
@@ -61,8 +62,8 @@ impl Rig {
     }
 
     pub(super) async fn start(&mut self, at: usize, zone: char) {
-        let (secret, bind) =
-            (MeshSecret::from_cookie("rig"), SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0));
+        let secret = MeshSecret::from_cookie("rig");
+        let bind = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
         let config = MeshConfig::new(EntityKeypair::from_seed([at as u8 + 1; 32]), secret, bind);
         let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
         node.declare(
@@ -72,7 +73,8 @@ impl Rig {
         .unwrap();
         let running = self.running.clone();
         let members: crate::Members = Arc::new(move || lock(&running).clone());
-        let (members, capacity_bytes) = ((!self.is_mesh).then_some(members), self.capacity_bytes);
+        let members = (!self.is_mesh).then_some(members);
+        let capacity_bytes = self.capacity_bytes;
         let options = StorageOptions { members, capacity_bytes, ..StorageOptions::default() };
         let storage = BlobStorage::start_with(&node, &self.place(at), options).await.unwrap();
         lock(&storage.tasks).clear();
@@ -82,8 +84,8 @@ impl Rig {
                 .unwrap();
         }
         lock(&self.running).push(node.node_id());
-        let (repair, mover) =
-            (Repair::new(storage.peers.clone()), Mover::new(storage.peers.clone()));
+        let repair = Repair::new(storage.peers.clone());
+        let mover = Mover::new(storage.peers.clone());
         self.members[at] = Some(Member { node, storage, repair, mover });
     }
 

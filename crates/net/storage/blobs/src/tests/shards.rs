@@ -24,7 +24,8 @@ async fn layout(rig: &Rig, blob: BlobHash) -> (Vec<String>, usize) {
 
 /// Damages a piece of a blob, and the store does not notice.
 fn rot(store: &Store, blob: BlobHash) {
-    let (record, mut last) = (store.record(&blob).unwrap().unwrap(), blob);
+    let record = store.record(&blob).unwrap().unwrap();
+    let mut last = blob;
     let mut note = |key: &BlobHash| {
         last = *key;
         Ok(true)
@@ -43,7 +44,8 @@ async fn scenario_24_ranges_of_a_blob_survive_the_loss_of_each_pair_of_nodes() {
     let mut rig = Rig::new();
     rig.add("aabbcc").await;
     rig.meet().await;
-    let (bytes, options) = (noise(1, 3 * MIB), KeepOptions::named("old/a"));
+    let bytes = noise(1, 3 * MIB);
+    let options = KeepOptions::named("old/a");
     let stored = rig.blobs(0).put(std::io::Cursor::new(bytes.clone()), &options).await.unwrap();
     let young = rig.put(0, "old/young/a", 0, &noise(2, 99_000)).await;
     rig.blobs(1).set_policy("old/", policy("4+2", 0)).await.unwrap();
@@ -113,7 +115,8 @@ async fn a_scrub_repairs_a_shard_and_encoded_parts_can_be_joined() {
     rig.add("abc").await;
     rig.meet().await;
     assert!(rig.blobs(0).set_policy("", policy("2+1", 0)).await.unwrap().is_empty());
-    let (bytes, options) = (noise(1, 2 * MIB), KeepOptions::named("a"));
+    let bytes = noise(1, 2 * MIB);
+    let options = KeepOptions::named("a");
     let part = rig.blobs(0).put(std::io::Cursor::new(bytes.clone()), &options).await.unwrap();
     rig.settle().await;
     rig.collect().await;

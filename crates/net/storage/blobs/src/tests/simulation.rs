@@ -32,7 +32,8 @@ impl World {
 
     /// Nodes share machines in pairs, and have disks of two sizes.
     fn join(&mut self) {
-        let (id, room_bytes) = (self.next_node, (1 + self.below(2)) * 100 * GIB);
+        let id = self.next_node;
+        let room_bytes = (1 + self.below(2)) * 100 * GIB;
         let location =
             Location { zone: Some((id % ZONES).to_string()), machine: Some((id / 6).to_string()) };
         let load = Some(Load { used_bytes: 0, free_bytes: room_bytes, room_bytes });
@@ -48,8 +49,8 @@ impl World {
     }
 
     fn put(&mut self, name: &str) {
-        let (hash, bytes) =
-            (BlobHash::of(&self.blobs.len().to_le_bytes(), false), self.below(GIB) + (1 << 20));
+        let hash = BlobHash::of(&self.blobs.len().to_le_bytes(), false);
+        let bytes = self.below(GIB) + (1 << 20);
         let names = BTreeMap::from([(name.to_owned(), Name { replicas: 3, changed_ms: 0 })]);
         let first = self.any_node();
         let nodes = self.topology.complete(&hash.0, &[first], 3);
@@ -102,7 +103,8 @@ impl World {
 
     /// Makes all changes of one blob. A crash may stop them anywhere, so none may leave the blob less safe.
     fn tend(&mut self, at: usize) -> usize {
-        let ((mut placed, off), mut changes) = (self.placed(at), 0);
+        let (mut placed, off) = self.placed(at);
+        let mut changes = 0;
         let next = |placed: &Placed, topology: &Topology| -> Option<Change> {
             let relief =
                 || placed.nodes().into_iter().find_map(|node| placed.relief(topology, node));
@@ -129,7 +131,8 @@ impl World {
 
     fn check_spread(&self) {
         for (placed, _) in (0..self.blobs.len()).map(|at| self.placed(at)) {
-            let (nodes, needed) = (placed.nodes(), placed.layout.needed());
+            let nodes = placed.nodes();
+            let needed = placed.layout.needed();
             assert_eq!(
                 (nodes.len(), self.topology.count_machines(&nodes)),
                 (needed, needed),
@@ -145,7 +148,8 @@ impl World {
             let fills = loads
                 .flat_map(|(_, node)| node.load)
                 .map(|it| it.used_bytes * 1_000 / it.room_bytes);
-            let (least, most) = (fills.clone().min().unwrap(), fills.max().unwrap());
+            let least = fills.clone().min().unwrap();
+            let most = fills.max().unwrap();
             assert!(most * 100 <= least * 125, "disks are filled to {least} and {most} per mille");
         }
     }
@@ -185,7 +189,8 @@ fn no_blob_is_lost_and_a_quiet_mesh_moves_nothing() {
     world.check_spread();
     assert!(world.blobs[0].1.iter().all(|holder| holder.shard.is_some()));
     for zone in 0..ZONES {
-        let (broken, leaving) = (world.any_node(), world.any_node());
+        let broken = world.any_node();
+        let leaving = world.any_node();
         [broken, leaving].into_iter().for_each(|node| world.lose_disk(node));
         world.topology.nodes.remove(&leaving);
         world.join();

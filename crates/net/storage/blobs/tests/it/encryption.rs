@@ -13,7 +13,8 @@ use tempfile::TempDir;
 use crate::mesh::noise;
 
 fn node(number: u8) -> MeshNode {
-    let (keypair, secret) = (EntityKeypair::from_seed([number; 32]), MeshSecret::from_cookie("a"));
+    let keypair = EntityKeypair::from_seed([number; 32]);
+    let secret = MeshSecret::from_cookie("a");
     let config = MeshConfig::new(keypair, secret, (Ipv4Addr::LOCALHOST, 0).into());
     MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap()
 }
@@ -54,14 +55,18 @@ async fn usage_when(blobs: &Blobs, node: &MeshNode, is_reached: impl Fn(&Usage) 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_folder_becomes_encrypted_and_then_needs_its_key() {
     let place = TempDir::new().unwrap();
-    let (folder, file) = (place.path().join("blobs"), place.path().join("keys/key"));
-    let (old, new, named) = (noise(1, 50_000), noise(3, 50_000), KeepOptions::named("a"));
+    let folder = place.path().join("blobs");
+    let file = place.path().join("keys/key");
+    let old = noise(1, 50_000);
+    let new = noise(3, 50_000);
+    let named = KeepOptions::named("a");
     let storage = start(&node(1), &folder, None).await.unwrap();
     let old_hash = storage.blobs().put(Cursor::new(old.clone()), &named).await.unwrap().hash;
     assert!(has(&folder, &old));
     drop(storage);
 
-    let (own, key) = (node(1), BlobKey::from_file(&file, &folder).unwrap());
+    let own = node(1);
+    let key = BlobKey::from_file(&file, &folder).unwrap();
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let storage = start(&own, &folder, Some(key)).await.unwrap();
     let new_hash = storage.blobs().put(Cursor::new(new.clone()), &named).await.unwrap().hash;
@@ -88,7 +93,8 @@ async fn a_plain_folder_becomes_encrypted_and_then_needs_its_key() {
 #[test]
 fn a_damaged_or_exposed_key_file_is_refused() {
     let place = TempDir::new().unwrap();
-    let (file, digits) = (place.path().join("key"), "5a".repeat(32));
+    let file = place.path().join("key");
+    let digits = "5a".repeat(32);
     for (text, mode, is_ok) in [
         (&digits[..], 0o600, true),
         (&digits[..], 0o640, false),
@@ -104,12 +110,14 @@ fn a_damaged_or_exposed_key_file_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scrub_repairs_an_encrypted_piece_from_a_node_with_another_key() {
-    let (place, nodes) = (TempDir::new().unwrap(), [node(1), node(2)]);
+    let place = TempDir::new().unwrap();
+    let nodes = [node(1), node(2)];
     let folders = ["1", "2"].map(|name| place.path().join(name));
     nodes[0].connect(&PeerAddr::direct(nodes[1].entity_id(), nodes[1].local_addr())).await.unwrap();
     let first = start(&nodes[0], &folders[0], Some(BlobKey::new(&[1; 32]))).await.unwrap();
     let _second = start(&nodes[1], &folders[1], Some(BlobKey::new(&[2; 32]))).await.unwrap();
-    let (blobs, options) = (first.blobs(), KeepOptions { replicas: 2, ..KeepOptions::named("a") });
+    let blobs = first.blobs();
+    let options = KeepOptions { replicas: 2, ..KeepOptions::named("a") };
     blobs.put(Cursor::new(noise(1, 50_000)), &options).await.unwrap();
 
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "seg");

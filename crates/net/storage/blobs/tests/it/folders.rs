@@ -13,7 +13,8 @@ use crate::mesh::{Mesh, noise};
 
 /// What is in a folder: rights, and contents or targets.
 fn contents(root: &Path) -> BTreeMap<String, (u32, Vec<u8>)> {
-    let (mut found, mut rest) = (BTreeMap::new(), vec![root.to_owned()]);
+    let mut found = BTreeMap::new();
+    let mut rest = vec![root.to_owned()];
     while let Some(path) = rest.pop() {
         let kind = path.symlink_metadata().unwrap();
         let bytes = if kind.is_symlink() {
@@ -47,7 +48,8 @@ fn fill(root: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_folder_arrives_as_it_was_also_after_an_interruption() {
     let mesh = Mesh::start(2).await;
-    let (here, there) = (mesh.folder.path().join("here"), mesh.folder.path().join("there"));
+    let here = mesh.folder.path().join("here");
+    let there = mesh.folder.path().join("there");
     fill(&here);
     let sent = mesh.blobs(0).put_folder(&here, None).await.unwrap();
     assert_eq!((sent.files, sent.nodes.len()), (203, 0));
@@ -71,7 +73,8 @@ async fn a_folder_arrives_as_it_was_also_after_an_interruption() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scenario_25_a_folder_is_replaced_only_if_told_and_links_do_not_leave_it() {
     let mesh = Mesh::start(1).await;
-    let (here, there) = (mesh.folder.path().join("here"), mesh.folder.path().join("there"));
+    let here = mesh.folder.path().join("here");
+    let there = mesh.folder.path().join("there");
     fs::create_dir(&here).unwrap();
     fs::write(here.join("new"), "new").unwrap();
     fs::create_dir(&there).unwrap();
@@ -94,7 +97,9 @@ async fn scenario_25_a_folder_is_replaced_only_if_told_and_links_do_not_leave_it
 async fn what_an_earlier_call_left_is_neither_followed_nor_kept() {
     let mesh = Mesh::start(1).await;
     let place = |name: &str| mesh.folder.path().join(name);
-    let (here, there, outside) = (place("here"), place("there"), place("outside"));
+    let here = place("here");
+    let there = place("there");
+    let outside = place("outside");
     fs::create_dir_all(here.join("logs")).unwrap();
     fs::write(here.join("app.log"), "new").unwrap();
     fs::write(here.join("logs/1"), "1").unwrap();

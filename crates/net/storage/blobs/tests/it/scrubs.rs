@@ -45,7 +45,8 @@ async fn a_scrub_repairs_each_node_from_the_pieces_that_others_still_have() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_copy_does_not_count_until_the_blob_is_stored_again() {
     let mesh = Mesh::start(1).await;
-    let (blobs, [read, unread]) = (mesh.blobs(0), [noise(1, 999), noise(3, 999)]);
+    let blobs = mesh.blobs(0);
+    let [read, unread] = [noise(1, 999), noise(3, 999)];
     let hashes = [put(&mesh, &read, 1).await, put(&mesh, &unread, 1).await];
     let copies = async |blob| {
         let info = blobs.info(blob).await.unwrap().unwrap();

@@ -67,7 +67,8 @@ async fn fill(blobs: &Blobs, seed: u64) -> Vec<Part> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_others() {
-    let (folder, first) = (TempDir::new().unwrap(), node(1, &[]).await);
+    let folder = TempDir::new().unwrap();
+    let first = node(1, &[]).await;
     let storage = member(&first, &folder, 1).await;
     let client = Blobs::through(&node(10, &[&first]).await, id(1));
     assert_eq!(fill(&client, 1).await.len(), 17);
@@ -88,7 +89,8 @@ async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_othe
     assert_eq!(fill(&client, 3).await, []);
 
     let put = async |team, seed| {
-        let (blobs, options) = (storage.blobs().for_team(team), KeepOptions::named("n"));
+        let blobs = storage.blobs().for_team(team);
+        let options = KeepOptions::named("n");
         blobs.put(Cursor::new(noise(seed, PIECE)), &options).await
     };
     let refusal = put(Some("a"), 401).await.unwrap_err().to_string();
@@ -108,12 +110,14 @@ async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_othe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_count_so_that_a_team_gains_nothing_by_using_several_nodes() {
-    let (folder, first) = (TempDir::new().unwrap(), node(1, &[]).await);
+    let folder = TempDir::new().unwrap();
+    let first = node(1, &[]).await;
     let second = node(2, &[&first]).await;
     let members = [member(&first, &folder, 2).await, member(&second, &folder, 2).await];
     let client = node(10, &[&first, &second]).await;
     let [one, two] = [1, 2].map(|seed| Blobs::through(&client, id(seed)));
-    let (on_one, on_two) = (fill(&one, 1).await, fill(&two, 2).await);
+    let on_one = fill(&one, 1).await;
+    let on_two = fill(&two, 2).await;
     let mut copies = 0;
     for (blobs, parts) in [(&one, on_one), (&two, on_two)] {
         for part in parts {
@@ -130,7 +134,8 @@ async fn copies_count_so_that_a_team_gains_nothing_by_using_several_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_team_that_stores_for_others_keeps_a_part_of_its_share_for_each() {
-    let (folder, first) = (TempDir::new().unwrap(), node(1, &[]).await);
+    let folder = TempDir::new().unwrap();
+    let first = node(1, &[]).await;
     let _storage = member(&first, &folder, 1).await;
     let worker = Blobs::through(&node(10, &[&first]).await, id(1));
     let mut all = fill(&worker.for_team(Some("b")), 1).await.len();
@@ -145,7 +150,8 @@ async fn a_team_that_stores_for_others_keeps_a_part_of_its_share_for_each() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_an_administrator_lowers_the_copies_of_a_name() {
-    let (folder, first) = (TempDir::new().unwrap(), node(1, &[]).await);
+    let folder = TempDir::new().unwrap();
+    let first = node(1, &[]).await;
     let storage = member(&first, &folder, 1).await;
     let client = Blobs::through(&node(10, &[&first]).await, id(1));
     let put = async |blobs: &Blobs, replicas| {

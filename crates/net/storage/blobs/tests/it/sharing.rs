@@ -64,7 +64,8 @@ async fn damaged_pieces_never_reach_a_reader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_collection_removes_what_has_no_name_and_nothing_else() {
     let mut mesh = Mesh::start(2).await;
-    let (shared, own) = (noise(3, 4_000_000), noise(4, 2_000_000));
+    let shared = noise(3, 4_000_000);
+    let own = noise(4, 2_000_000);
     let longer = [&shared[..], &own[..]].concat();
     let options = KeepOptions { replicas: 2, ..KeepOptions::named("a") };
     let first = mesh.blobs(0).put(Cursor::new(shared.clone()), &options).await.unwrap().hash;
@@ -97,7 +98,8 @@ async fn a_collection_removes_what_has_no_name_and_nothing_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn parts_that_were_stored_through_other_nodes_are_joined() {
     let mesh = Mesh::start(5).await;
-    let (bytes, options) = (noise(3, 6_000_000), KeepOptions::named("part"));
+    let bytes = noise(3, 6_000_000);
+    let options = KeepOptions::named("part");
     let part = mesh.blobs(0).put(Cursor::new(bytes.clone()), &options).await.unwrap();
     let lacks = |at: &usize| {
         let node = mesh.members[*at].as_ref().unwrap().node.node_id();
@@ -114,7 +116,8 @@ async fn scenario_24_ranges_are_read_in_a_tree_of_50_gib() {
     use futures_util::TryStreamExt;
     const GIB: u64 = 1 << 30;
     let mesh = Mesh::start(2).await;
-    let (blobs, options) = (mesh.blobs(0), KeepOptions::named("sparse"));
+    let blobs = mesh.blobs(0);
+    let options = KeepOptions::named("sparse");
     let zeros = blobs.send(Cursor::new(vec![0; 1 << 20])).await.unwrap();
     let mut parts = vec![blobs.join(&vec![zeros; 1_024], &options).await.unwrap(); 50];
     parts.insert(37, blobs.send(Cursor::new(b"mark")).await.unwrap());

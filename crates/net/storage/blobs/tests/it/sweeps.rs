@@ -37,9 +37,13 @@ async fn a_collection_keeps_the_pieces_of_an_upload_until_it_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sweep_keeps_what_is_held_or_stored_again_while_it_reads_the_rows() {
     let mesh = Mesh::start(1).await;
-    let (blobs, options) = (mesh.blobs(0), KeepOptions::named("rows"));
+    let blobs = mesh.blobs(0);
+    let options = KeepOptions::named("rows");
     let put = async |seed| blobs.put(Cursor::new(noise(seed, 100)), &options).await.unwrap().hash;
-    let (of_row, held, again, unneeded) = (put(1).await, put(2).await, put(3).await, put(4).await);
+    let of_row = put(1).await;
+    let held = put(2).await;
+    let again = put(3).await;
+    let unneeded = put(4).await;
     let read = async {
         put(3).await;
         needed(&[of_row], &[held])
@@ -54,8 +58,8 @@ async fn a_sweep_keeps_what_is_held_or_stored_again_while_it_reads_the_rows() {
 async fn a_sweep_keeps_a_needed_blob_again_or_reports_it_as_lost() {
     let mesh = Mesh::start(1).await;
     let blobs = mesh.blobs(0);
-    let (unnamed, lost) =
-        (blobs.send(Cursor::new(noise(1, 100))).await.unwrap().hash, BlobHash([7; 32]));
+    let unnamed = blobs.send(Cursor::new(noise(1, 100))).await.unwrap().hash;
+    let lost = BlobHash([7; 32]);
     let found = sweep().await.release(blobs, async { needed(&[unnamed, lost], &[]) }).await;
     assert_eq!(found.unwrap(), [("rows", lost)]);
     assert!(blobs.info(unnamed).await.unwrap().unwrap().names.contains_key("rows"));

@@ -213,7 +213,8 @@ async fn folds_and_collections_continue_after_a_recovery() {
     let reader = join(4, Some(&lost[0].0)).await;
     let logs = Logs::new(&reader);
     let db = NetDb::new(&logs, &reader.entity_id());
-    let (users, log) = (db.records::<u32>("users").await.unwrap(), logs.open("x").await.unwrap());
+    let users = db.records::<u32>("users").await.unwrap();
+    let log = logs.open("x").await.unwrap();
     let options =
         FoldOptions { file: Some(folder.path().join("counts")), ..FoldOptions::default() };
     let counts = Folded::<Counts<1>>::open(&log, options.clone()).await.unwrap();

@@ -200,7 +200,8 @@ proptest! {
         let from = from.index(end);
         let mut damaged = whole.clone();
         damaged[at].1[from..(from + len).min(end)].iter_mut().for_each(|byte| *byte ^= 0x55);
-        let (disk, other) = (disk_of(&damaged), disk_of(&whole));
+        let disk = disk_of(&damaged);
+        let other = disk_of(&whole);
         if recover_from(&*disk, &ID, 0).is_ok_and(|log| check_known(log.as_ref(), known).is_ok()) {
             // Padding, or the last vote, which cannot be told from a torn write.
             return Ok(());

@@ -39,7 +39,8 @@ impl Logs {
         let what = format!("create {name:?}");
         let mut patience = Retry::new(SEARCH_TIME);
         let (nodes, home) = loop {
-            let (mut nodes, home) = (self.storage_nodes(&name), registry.home());
+            let mut nodes = self.storage_nodes(&name);
+            let home = registry.home();
             let awaited = self.awaited(&nodes);
             let conditions = self.reconciler.conditions();
             nodes.retain(|node| conditions.takes_work(*node));
@@ -55,7 +56,8 @@ impl Logs {
                 _ if !is_over => {}
                 _ if is_enough => return Err(registry.no_list(&what).await),
                 _ => {
-                    let (have, need) = (nodes.len(), settings.replicas);
+                    let have = nodes.len();
+                    let need = settings.replicas;
                     return Err(LogsError::TooFewNodes { have, need });
                 }
             }
@@ -109,9 +111,12 @@ impl Logs {
     /// The best of some nodes for a new log, the best first.
     fn best_of(&self, name: &str, nodes: &[NodeId], count: usize) -> Vec<NodeId> {
         let steady = self.providers(JOIN);
-        let presence = |node: &NodeId| match steady.contains(node) {
-            true => (*node, Presence::Steady),
-            false => (*node, Presence::Passing),
+        let presence = |node: &NodeId| {
+            if steady.contains(node) {
+                (*node, Presence::Steady)
+            } else {
+                (*node, Presence::Passing)
+            }
         };
         self.topology(&nodes.iter().map(presence).collect()).complete(name.as_bytes(), &[], count)
     }
@@ -145,7 +150,8 @@ impl Logs {
     async fn place(&self, manifest: &Manifest, members: &[NodeId]) -> Result<(), LogsError> {
         let hold = Arc::new(HostReplica { manifest: manifest.clone(), is_late: false });
         let place = |member: NodeId| {
-            let (node, hold) = (self.node.clone(), hold.clone());
+            let node = self.node.clone();
+            let hold = hold.clone();
             async move {
                 let client = node.client(STORAGE).at(member).deadline(ANSWER_TIME);
                 let held = node.while_alive(member, ask::<_, ()>(&client, HOLD, &*hold)).await;
@@ -154,7 +160,9 @@ impl Logs {
             }
         };
         let needed = members.len() / 2 + 1;
-        let (mut held, mut last, mut placing) = (0, None, JoinSet::new());
+        let mut held = 0;
+        let mut last = None;
+        let mut placing = JoinSet::new();
         let (first, others) = members.split_first().ok_or(LogsError::Stopping)?;
         others.iter().for_each(|member| drop(placing.spawn(place(*member))));
         let mut is_first_told = false;

@@ -119,7 +119,8 @@ impl Store {
         }
         let logs = table.logs.values().filter(|held| !matches!(***held, Held::Moved(..)));
         let own = logs.filter(|held| held.manifest().team == manifest.team).count();
-        let (all, growth) = (table.logs.len(), if is_late { Growth::Copy } else { Growth::New });
+        let all = table.logs.len();
+        let growth = if is_late { Growth::Copy } else { Growth::New };
         drop(table);
         share::check_new((&self.shared.room, self.own), manifest, growth, (own, all))?;
         if let Some(held) = unreadable {
@@ -162,7 +163,8 @@ impl Store {
         let Some(held) = self.get(id) else { return Ok(()) };
         let Held::Running(handle) = &*held else { return Ok(()) };
         handle.stop().await;
-        let (manifest, place) = (held.manifest(), held.place().to_owned());
+        let manifest = held.manifest();
+        let place = held.place().to_owned();
         tracing::info!(target: "net::logs", log = %manifest.name, "other nodes keep a log now");
         Files::remove_events(&place).map_err(|error| LogsError::Storage(error.to_string()))?;
         lock(&self.table).logs.insert(*id, Arc::new(Held::Moved(manifest, place)));

@@ -156,7 +156,8 @@ impl Disk {
     pub(crate) fn next_head(&self, id: AppendId, count: u64) -> Head {
         // Times do not fall when a clock is set back a little. If it was far ahead, they must: events that seem
         // to come from the future would be kept for too long.
-        let (now, last) = (wall_clock(), self.tip.time);
+        let now = wall_clock();
+        let last = self.tip.time;
         let is_ahead = last.0 > now.0.saturating_add(MAX_SETBACK_MS);
         self.tip.then(if is_ahead { now } else { now.max(last) }, id, count)
     }
@@ -267,8 +268,11 @@ impl net_replica::Store for Disk {
         self.check(result);
     }
     fn save_members(&mut self, members: &Members) {
-        let (place, manifest) = (self.place.clone(), self.manifest.with(members));
-        let (news, written, members) = (self.news.clone(), self.written.clone(), members.clone());
+        let place = self.place.clone();
+        let manifest = self.manifest.with(members);
+        let news = self.news.clone();
+        let written = self.written.clone();
+        let members = members.clone();
         net_task::spawn_blocking(move || {
             let mut written = lock_for_disk(&written);
             if members.epoch > *written {

@@ -34,13 +34,15 @@ pub(super) async fn give_up(store: Weak<Store>, id: LogId, why: QuarantineReason
 
 /// Whether another member shows that it has the last entry with events of this replica.
 async fn is_contained(handle: &ReplicaHandle, peers: &Peers) -> bool {
-    let (log, manifest) = (handle.log.clone(), handle.manifest());
+    let log = handle.log.clone();
+    let manifest = handle.manifest();
     let last = match apart(move || last_with_events(&log)).await {
         Ok(Some(last)) => last,
         Ok(None) => return true,
         Err(_) => return false,
     };
-    let (log_id, from) = (manifest.id.clone(), last.id.index);
+    let log_id = manifest.id.clone();
+    let from = last.id.index;
     let wanted = Entries { log_id, from, until: from + 1 };
     let mut patience = Retry::new(ANSWER_TIME);
     loop {

@@ -149,7 +149,8 @@ impl Files {
         if logs.join(&name).exists() {
             name = format!("{name}.{}", manifest.id);
         }
-        let (new, place) = (self.folder.join("new").join(&name), logs.join(&name));
+        let new = self.folder.join("new").join(&name);
+        let place = logs.join(&name);
         fs::create_dir_all(new.join("events"))?;
         let mut file = File::create(new.join("log.json"))?;
         file.write_all(&serde_json::to_vec_pretty(manifest)?)?;

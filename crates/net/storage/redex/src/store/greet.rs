@@ -72,7 +72,8 @@ async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
 /// while the peer is asked, so that its folder is free as soon as it is dropped.
 pub(super) async fn greet(node: &MeshNode, store: &Weak<Store>, peer: NodeId) -> LogsResult<Bytes> {
     let open = || store.upgrade().ok_or(LogsError::Stopping);
-    let (starts, mut checked) = (open()?.shared.peers.starts.clone(), None);
+    let starts = open()?.shared.peers.starts.clone();
+    let mut checked = None;
     for _ in 0..ROUNDS {
         let sent = Greeting { own: starts.own(), yours: starts.of(peer), checked };
         let heard: Greeting = call(node, peer, (GREET, &sent)).await?;
@@ -91,7 +92,8 @@ pub(super) async fn greet(node: &MeshNode, store: &Weak<Store>, peer: NodeId) ->
 /// Takes steps and tells them to the other replicas, for as long as the store is there. Followers send each
 /// other no frames, and still must remember each other.
 pub(super) async fn keep_greeting(node: MeshNode, store: Weak<Store>) {
-    let (mut greetings, mut under_way) = (JoinSet::new(), BTreeSet::new());
+    let mut greetings = JoinSet::new();
+    let mut under_way = BTreeSet::new();
     for round in (0..IDLE_STEPS).cycle() {
         let Some(peers) = store.upgrade().map(|store| store.shared.peers.clone()) else { return };
         peers.starts.step(round == IDLE_STEPS - 1);
@@ -105,7 +107,8 @@ pub(super) async fn keep_greeting(node: MeshNode, store: Weak<Store>) {
         let is_due = |peer: &NodeId| taken.get(peer) != Some(&peers.starts.own());
         for peer in peers.connected().into_iter().filter(is_due) {
             if under_way.insert(peer) {
-                let (node, store) = (node.clone(), store.clone());
+                let node = node.clone();
+                let store = store.clone();
                 // A greeting that fails is due again in the next round.
                 greetings.spawn(async move {
                     let _ = greet(&node, &store, peer).await;
@@ -120,7 +123,8 @@ pub(super) async fn keep_greeting(node: MeshNode, store: Weak<Store>) {
 
 /// Whether a log that this folder holds alone has since got other replicas, as a peer's copy shows.
 fn has_grown(own: &Manifest, theirs: &Manifest) -> bool {
-    let (known, heard) = (own.replicas().epoch, theirs.replicas().epoch);
+    let known = own.replicas().epoch;
+    let heard = theirs.replicas().epoch;
     // The old copy may have begun to grow a second time, in a later term.
     let grows_again = own.is_changing() && heard.generation == known.generation;
     theirs.members != own.members && (heard > known || grows_again)
@@ -232,7 +236,8 @@ impl Store {
         }
         let is_late =
             |held: &&Arc<Held>| held.running().is_ok_and(|it| it.is_late() && it.is_shared());
-        let (peer, late) = (outdated_by?, self.all().iter().filter(is_late).count());
+        let peer = outdated_by?;
+        let late = self.all().iter().filter(is_late).count();
         (late > 0).then(|| {
             format!(
                 "the data folder {} is older than the node {peer} remembers. {late} logs do not vote here until they \

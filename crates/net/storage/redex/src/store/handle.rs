@@ -134,8 +134,11 @@ impl ReplicaHandle {
     ) -> Result<Self, OpenError> {
         let id = id_bytes(&manifest.id)
             .ok_or_else(|| OpenError::Failed(LogsError::Settings("invalid id of a log".into())))?;
-        let (folder, of_log, pool) = (place.join("events"), place.clone(), shared.pool.clone());
-        let (is_unsynced, is_shared) = (manifest.settings.sync_ms > 0, manifest.members.len() > 1);
+        let folder = place.join("events");
+        let of_log = place.clone();
+        let pool = shared.pool.clone();
+        let is_unsynced = manifest.settings.sync_ms > 0;
+        let is_shared = manifest.members.len() > 1;
         let opened = net_task::spawn_blocking(move || {
             let known = files::read_known(&of_log)?;
             let disk = Arc::new(FsDisk::open(folder)?);
@@ -175,7 +178,8 @@ impl ReplicaHandle {
         // The log itself learns of a commit only with its next record.
         let committed = log.committed().map_or(0, |id| id.index + 1).max(known_next);
         let Shared { is_full, names, entry_check, .. } = shared.clone();
-        let (started, now) = (Clock::now(), Instant::ZERO);
+        let started = Clock::now();
+        let now = Instant::ZERO;
         let mut replica = Replica::new(now, config, log.vote(), committed, &disk);
         if is_new && is_first {
             replica.campaign_now(now);

@@ -123,9 +123,10 @@ impl Store {
             ));
         }
         private_folder(folder).map_err(|error| fail(&error))?;
-        let folder_lock = match options.has_lock {
-            true => None,
-            false => Some(FolderLock::acquire(folder).map_err(|error| fail(&error))?),
+        let folder_lock = if options.has_lock {
+            None
+        } else {
+            Some(FolderLock::acquire(folder).map_err(|error| fail(&error))?)
         };
         let files = Files::open(folder.to_owned()).map_err(|error| fail(&error))?;
         let (broken, broken_logs) = mpsc::unbounded_channel();
@@ -189,7 +190,8 @@ impl Store {
         tracing::error!(target: "net::logs", log = %name, %fault, "cannot read a log; its files stay as they are");
         let mut id = LogId::default();
         id.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..ID_BYTES]);
-        let (members, settings) = (vec![self.own.0], Settings::replicas(1));
+        let members = vec![self.own.0];
+        let settings = Settings::replicas(1);
         let manifest = Arc::new(Manifest { name, members, settings, ..Manifest::default() });
         let held = Held::Damaged(manifest, place.to_owned(), fault);
         lock(&self.table).logs.insert(id, Arc::new(held));
@@ -231,11 +233,10 @@ impl Store {
         let is_full = self.folder.usage().is_ok_and(|usage| usage.check_disk_space(0).is_err());
         if is_full != self.shared.is_full.swap(is_full, Ordering::Relaxed) {
             let folder = self.folder.path().display();
-            match is_full {
-                true => {
-                    tracing::error!(target: "net::logs", %folder, "the disk is almost full; logs take no events");
-                }
-                false => tracing::info!(target: "net::logs", %folder, "the disk has room again"),
+            if is_full {
+                tracing::error!(target: "net::logs", %folder, "the disk is almost full; logs take no events");
+            } else {
+                tracing::info!(target: "net::logs", %folder, "the disk has room again")
             }
         }
     }
@@ -295,7 +296,8 @@ impl Store {
         place: &Path,
         is_new: bool,
     ) -> Result<ReplicaHandle, OpenError> {
-        let (manifest, place) = (manifest.clone(), place.to_owned());
+        let manifest = manifest.clone();
+        let place = place.to_owned();
         ReplicaHandle::open(self.own, self.shared.clone(), manifest, place, is_new).await
     }
 
@@ -397,7 +399,8 @@ impl Store {
         match (&*held, &body[..]) {
             (_, [REMOVED]) => {
                 // The log was removed while this node was away.
-                let (store, id) = (self.clone(), held.manifest().id.clone());
+                let store = self.clone();
+                let id = held.manifest().id.clone();
                 net_task::spawn(async move { store.remove(&id).await });
             }
             (Held::Running(handle), [MISSING]) => handle.is_missing_at(from),

@@ -23,9 +23,10 @@ const ROOM_TIME: Duration = Duration::from_secs(2);
 
 /// Sends readers to other replicas while this one takes no events.
 fn check_room(is_full: Option<&AtomicBool>) -> Result<(), LogsError> {
-    match is_full.is_some_and(|is_full| is_full.load(Ordering::Relaxed)) {
-        true => Err(LogsError::Storage("the disk of this replica is full".to_owned())),
-        false => Ok(()),
+    if is_full.is_some_and(|is_full| is_full.load(Ordering::Relaxed)) {
+        Err(LogsError::Storage("the disk of this replica is full".to_owned()))
+    } else {
+        Ok(())
     }
 }
 
@@ -124,7 +125,8 @@ impl Reader {
                 continue;
             };
             self.at = last.id.index + 1;
-            let (from, last) = (self.next, head_of(last)?);
+            let from = self.next;
+            let last = head_of(last)?;
             self.next = from.max(last.end());
             // A leader's first entry has no events, and a reader may begin further on. A reader of lost events
             // must not wait for the next event to hear of the loss.

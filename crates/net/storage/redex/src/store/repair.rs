@@ -96,7 +96,8 @@ impl ReplicaHandle {
     /// Stops a replica, and writes down what it has. Otherwise it could open again without its newest events.
     pub(super) async fn stop_for_repair(&self) {
         self.stop().await;
-        let (place, log) = (self.place.clone(), self.log.clone());
+        let place = self.place.clone();
+        let log = self.log.clone();
         let note = move || {
             let next = files::read_known(&place)?.next.max(log.settled());
             files::write_known(&place, Known { opening: log.opening(), next })
@@ -147,7 +148,9 @@ fn fix_files(
 
 /// Has a damaged log fixed or got again, until it is started or this node holds it no more.
 pub(super) async fn repair(store: Weak<Store>, id: LogId) {
-    let (mut need, mut attempt, mut fault) = (Need::Inspection, 0, None);
+    let mut need = Need::Inspection;
+    let mut attempt = 0;
+    let mut fault = None;
     // Attempts for this need in which a leader has answered.
     let mut led = 0;
     // The last entry that the replica had committed, if it ran until this repair stopped it.
@@ -186,7 +189,8 @@ pub(super) async fn repair(store: Weak<Store>, id: LogId) {
 impl Store {
     /// Restores flipped bits of a log that does not open. Returns whether that was all.
     pub(super) async fn fix_alone(&self, manifest: &Manifest, place: &Path) -> bool {
-        let (id, place) = (id_bytes(&manifest.id), place.to_owned());
+        let id = id_bytes(&manifest.id);
+        let place = place.to_owned();
         let fix = move || id.map_or(Ok(Some(Need::Inspection)), |id| fix_files(&place, id, None));
         let is_whole = matches!(apart(fix).await, Ok(None));
         if is_whole {
@@ -197,7 +201,8 @@ impl Store {
 
     /// Lists a log as damaged, unless it has changed since it was `held`.
     fn list_damaged(&self, held: &Arc<Held>, fault: String) {
-        let (manifest, place) = (held.manifest(), held.place().to_owned());
+        let manifest = held.manifest();
+        let place = held.place().to_owned();
         let id = id_bytes(&manifest.id).unwrap_or_default();
         if let Some(now) = lock(&self.table).logs.get_mut(&id)
             && Arc::ptr_eq(now, held)
@@ -302,7 +307,8 @@ impl Store {
             return None;
         }
         let manifest = held.manifest();
-        let (id, place) = (id_bytes(&manifest.id)?, held.place().to_owned());
+        let id = id_bytes(&manifest.id)?;
+        let place = held.place().to_owned();
         let of_log = place.clone();
         match apart(move || fix_files(&of_log, id, found)).await {
             Ok(None) => {
@@ -361,9 +367,10 @@ impl Store {
             let leader = held.inspect(own).0.leader;
             // The log may be removed meanwhile.
             let disk = FsDisk::existing(folder).map_err(LogError::Io)?;
-            let entries = match from < until {
-                true => read_damaged(&disk, &id, from..until, MAX_REPLICATED_BYTES)?,
-                false => Vec::new(),
+            let entries = if from < until {
+                read_damaged(&disk, &id, from..until, MAX_REPLICATED_BYTES)?
+            } else {
+                Vec::new()
             };
             let entries = entries.into_iter().map(RawEntry::encode).collect();
             Ok(FoundEntries { leader, entries, is_damaged: held.is_damaged() })

@@ -72,7 +72,8 @@ impl Store {
 
     /// What this node stores. Asks the disk for its free space.
     pub(crate) fn usage(&self, zone: Option<String>) -> LogsResult<Usage> {
-        let (scrub, held) = (self.scrub_status(), self.all());
+        let scrub = self.scrub_status();
+        let held = self.all();
         let damaged = held.iter().filter(|held| held.is_damaged()).map(|held| {
             let log = held.manifest();
             DamagedLog { name: log.name.clone(), id: log.id.clone(), replicas: log.members.len() }

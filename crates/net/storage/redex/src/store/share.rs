@@ -90,7 +90,8 @@ impl Share {
         growth: Growth,
     ) -> Result<(), LogsError> {
         let Some(account) = &self.account else { return Ok(()) };
-        let (overflow, segments) = (log.overflow(payload_bytes), log.counters().segments);
+        let overflow = log.overflow(payload_bytes);
+        let segments = log.counters().segments;
         if overflow.is_none() && segments <= self.granted {
             return Ok(());
         }
@@ -119,7 +120,8 @@ impl Share {
     pub(super) fn count(&mut self, log: &Log<Done>) {
         self.segments = log.counters().segments;
         let Some(account) = &mut self.account else { return };
-        let (before, now) = (account.bytes(), log.disk_bytes());
+        let before = account.bytes();
+        let now = log.disk_bytes();
         let growth = account.set(now);
         if now > before {
             self.pending.push((log.last().map_or(0, |id| id.index), growth));

@@ -107,7 +107,8 @@ impl Starts {
         let mut saved: Saved = files::read_or_report(&file, then).unwrap_or_default();
         let written = Mutex::new(Some(saved.clone()));
         saved.begin_run();
-        let (saved, told) = (Mutex::new(saved), Mutex::default());
+        let saved = Mutex::new(saved);
+        let told = Mutex::default();
         let starts = Self { file, saved, told, written, has_written: AtomicBool::new(false) };
         starts.save();
         starts
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn a_folder_is_current_only_if_it_has_the_run_and_the_step() {
-        let (own, handled) = (vec![mark(1, 5), mark(2, 0)], vec![mark(1, 8)]);
+        let own = vec![mark(1, 5), mark(2, 0)];
+        let handled = vec![mark(1, 8)];
         let saved = Saved { own, handled, peers: BTreeMap::new() };
         let verdicts = [mark(1, 4), mark(2, 0), mark(1, 7), mark(1, 9), mark(3, 0)];
         assert_eq!(

@@ -303,11 +303,14 @@ impl Task {
     /// name or id by which they opened it.
     fn closed(&self, known_as: &str) -> Option<LogsError> {
         let Manifest { name, .. } = &*self.manifest;
-        lock(&self.shared.names).is_displaced(&self.manifest).then(|| match known_as == name {
-            true => LogsError::Replaced { name: name.clone() },
-            false => LogsError::Settings(format!(
-                "the log {name} can only be read: another log has its name now"
-            )),
+        lock(&self.shared.names).is_displaced(&self.manifest).then(|| {
+            if known_as == name {
+                LogsError::Replaced { name: name.clone() }
+            } else {
+                LogsError::Settings(format!(
+                    "the log {name} can only be read: another log has its name now"
+                ))
+            }
         })
     }
 
@@ -380,7 +383,8 @@ impl Task {
 
     /// Appends whole entries.
     fn import(&mut self, append: &Append, reply: Reply) -> Result<(), Box<(Reply, LogsError)>> {
-        let (tip, mut last) = (self.disk.tip, None);
+        let tip = self.disk.tip;
+        let mut last = None;
         let checked = match append.at.filter(|at| *at != tip.end()) {
             Some(asked) => Err(LogsError::Moved { asked, next: tip.end() }),
             None => crate::copy::check_sequence(tip, &append.events),
@@ -415,7 +419,8 @@ impl Task {
 
     /// Looks after what has a time of its own: syncs, and events that are too old.
     fn care(&mut self) {
-        let (now, manifest) = (Clock::now(), self.manifest.clone());
+        let now = Clock::now();
+        let manifest = self.manifest.clone();
         let settings = &manifest.settings;
         if self.next_sync.is_some_and(|at| at <= now) {
             self.disk.sync();
@@ -444,8 +449,9 @@ impl Task {
         self.note_known();
         let Settings { keep_events, keep_bytes, keep_ms, .. } = *settings;
         if self.replica.role() == Role::Leader && (keep_events, keep_bytes, keep_ms) != (0, 0, 0) {
-            let (log, news, settings) =
-                (self.disk.log.clone(), self.news.clone(), settings.clone());
+            let log = self.disk.log.clone();
+            let news = self.news.clone();
+            let settings = settings.clone();
             let committed = self.replica.committed();
             net_task::spawn_blocking(move || {
                 if let Ok(position) = expired(&log, committed, &settings, earliest_wall_clock()) {
@@ -462,7 +468,8 @@ impl Task {
             return;
         }
         self.known_next = next;
-        let (place, opening) = (self.disk.place.clone(), self.disk.log.opening());
+        let place = self.disk.place.clone();
+        let opening = self.disk.log.opening();
         net_task::spawn_blocking(move || {
             if let Err(error) = files::write_known(&place, Known { opening, next }) {
                 tracing::warn!(target: "net::logs", place = %place.display(), %error, "cannot note what a log has");
@@ -561,7 +568,8 @@ impl Task {
         {
             return self.replica.send_entries(to, from, entries, &self.disk);
         }
-        let (log, news) = (self.disk.log.clone(), self.news.clone());
+        let log = self.disk.log.clone();
+        let news = self.news.clone();
         net_task::spawn_blocking(move || {
             let news_of_read = match log.read(range, MAX_REPLICATED_BYTES) {
                 Ok(entries) => ReplicaInput::Read(to, from, entries),
@@ -574,7 +582,8 @@ impl Task {
     /// Answers appends that are safe, and all of them if another replica leads now.
     fn answer(&mut self) {
         let is_leader = self.replica.role() == Role::Leader && self.disk.failure.is_none();
-        let (safe, answered) = (self.replica.acknowledged(), self.replica.answered());
+        let safe = self.replica.acknowledged();
+        let answered = self.replica.answered();
         while let Some((_, end, reply)) =
             self.asking.pop_front_if(|(question, _, _)| !is_leader || *question <= answered)
         {
@@ -595,9 +604,10 @@ impl Task {
             }
             let Some(Waiting { entry, head, reply }) = self.waiting.pop_front() else { break };
             let is_there = self.disk.term(entry.index) == Some(entry.term);
-            let answer = match is_leader && is_there {
-                true => Ok(Appended { first: head.first, next: head.next() }),
-                false => Err(LogsError::NotLeader { leader: self.replica.leader().map(|id| id.0) }),
+            let answer = if is_leader && is_there {
+                Ok(Appended { first: head.first, next: head.next() })
+            } else {
+                Err(LogsError::NotLeader { leader: self.replica.leader().map(|id| id.0) })
             };
             // The caller may have given up.
             let _ = reply.send(answer);

@@ -55,7 +55,8 @@ async fn a_node_in_maintenance_leads_no_log_that_others_have() {
         all.push(log);
     }
     for at in [0, 1, 0] {
-        let (own, service) = (NodeId(mesh.id(at)), Service::Maintenance { until: FOREVER });
+        let own = NodeId(mesh.id(at));
+        let service = Service::Maintenance { until: FOREVER };
         let nodes = [(own, service)].into();
         mesh.options.reconciler.set_conditions(Conditions { nodes, ..Conditions::default() });
         let undelivered = mesh.member(at).storage.undelivered();

@@ -197,7 +197,8 @@ async fn the_only_replica_names_what_is_damaged_and_changes_nothing() {
 
 /// Scrubs all nodes, and returns what a member says then.
 async fn scrub(mesh: &Mesh, at: usize) -> Usage {
-    let (logs, node) = (mesh.logs(at), NodeId(mesh.id(at)));
+    let logs = mesh.logs(at);
+    let node = NodeId(mesh.id(at));
     logs.scrub().await.unwrap().remove(&node).unwrap().unwrap();
     let usage = async || logs.usage().await.unwrap().remove(&node).unwrap().unwrap();
     until("the end of the scrub", async || !usage().await.scrub.is_running).await;

@@ -50,7 +50,8 @@ async fn a_replica_without_its_events_does_not_decide_for_the_others() {
     let mut mesh = Mesh::start(3).await;
     let log = create(&mesh, 3).await;
     let leader = leader(&mesh, &log).await;
-    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let away = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     mesh.stop(away).await;
     let log = mesh.log(leader, "x").await;
     for number in 1..10 {
@@ -126,8 +127,11 @@ async fn a_log_whose_name_is_a_folder_of_others_is_refused() {
     let list = mesh.log(0, "sys/names").await.id().to_owned();
     let hold = async |name: &str, members: Vec<u64>| -> Result<(), LogsError> {
         let client: Client = mesh.member(1).node.client("net.storage").at(own);
-        let (name, settings) = (name.to_owned(), Settings::replicas(1));
-        let (format, id, created_ms) = (2, "00".repeat(16), 0);
+        let name = name.to_owned();
+        let settings = Settings::replicas(1);
+        let format = 2;
+        let id = "00".repeat(16);
+        let created_ms = 0;
         let manifest =
             Manifest { format, id, name, members, created_ms, settings, ..Manifest::default() };
         let manifest = Manifest { list: list.clone(), ..manifest };

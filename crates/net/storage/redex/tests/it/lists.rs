@@ -68,7 +68,8 @@ async fn lists_with_logs_stay_apart_until_a_person_merges_them() {
     assert_eq!(mesh.logs(2).merge(into, true).await.unwrap(), ["x"]);
     assert_eq!(content(&mesh, 2, "x").await, "test", "a trial changes nothing");
     // A writer that creates missing logs never finds the name free.
-    let (original, writer) = (mesh.log(3, "y").await, mesh.logs(3).clone());
+    let original = mesh.log(3, "y").await;
+    let writer = mesh.logs(3).clone();
     let has_merged = async || (0..4).all(|at| !mesh.has_fault(at, MET));
     let writing = until("the merge", async || {
         let found = writer.open_or_create("y", Settings::default()).await;

@@ -33,7 +33,8 @@ impl Mesh {
         zones: &[&'static str],
         options: StorageOptions,
     ) -> Self {
-        let (members, zones) = ((0..size).map(|_| None).collect(), zones.to_vec());
+        let members = (0..size).map(|_| None).collect();
+        let zones = zones.to_vec();
         let mut mesh = Self { folder: TempDir::new().unwrap(), members, options, zones };
         for at in 0..size {
             mesh.start_member(at).await;

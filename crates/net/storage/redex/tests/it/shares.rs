@@ -28,7 +28,8 @@ async fn a_full_share_refuses_events_and_logs_of_its_team_alone() {
     let room = with_shares(&mut mesh, 0).await;
     let create =
         async |team, name| mesh.logs(0).for_team(team).create(name, Settings::replicas(1)).await;
-    let (own, team) = (create(Some("a"), "own").await.unwrap(), TeamId::of("a"));
+    let own = create(Some("a"), "own").await.unwrap();
+    let team = TeamId::of("a");
     own.append(large_event()).await.unwrap();
     assert!(room.used(team) > 5 << 20, "{}", room.used(team));
 
@@ -65,7 +66,8 @@ async fn a_follower_with_a_full_share_stays_behind_says_so_and_catches_up() {
     let log = mesh.log(0, "x").await;
     log.append(large_event()).await.unwrap();
     mesh.options.room = Room::with_shares(mesh.folder(2));
-    let (room, team) = (mesh.options.room.clone(), TeamId::of("a"));
+    let room = mesh.options.room.clone();
+    let team = TeamId::of("a");
     room.count(team, 0, ALL);
     mesh.start_member(2).await;
     until("the fault", async || mesh.has_fault(2, "this replica stays behind")).await;

@@ -70,7 +70,8 @@ async fn a_log_continues_while_a_majority_is_there() {
     let leader = log.status().await.unwrap().log.leader.unwrap();
     let leads = |at: &usize| mesh.member(*at).node.node_id().0 == leader;
     let leader = (0..3).find(leads).unwrap();
-    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let one = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     mesh.stop(leader).await;
     assert_eq!(mesh.log(one, "x").await.append("1").await, Ok(1));
     mesh.stop(other).await;
@@ -94,7 +95,8 @@ async fn of_appends_at_one_place_one_succeeds() {
     for at in 0..3 {
         let log = mesh.log(at, "turns").await;
         writers.push(tokio::spawn(async move {
-            let (mut next, mut won) = (0, 0);
+            let mut next = 0;
+            let mut won = 0;
             while next < 60 {
                 match log.append_at(next, vec![at.to_string().into(), "-".into()]).await {
                     Ok(appended) => {

@@ -178,7 +178,8 @@ async fn the_only_replica_of_a_log_that_syncs_later_continues_after_a_crash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_folder_of_an_older_version_is_refused_before_any_file_changes() {
-    let (mesh, folder) = (Mesh::start(1).await, tempfile::tempdir().unwrap());
+    let mesh = Mesh::start(1).await;
+    let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("logs/x");
     fs::create_dir_all(&place).unwrap();
     let manifest = Manifest { format: 1, id: "11".repeat(16), ..Manifest::default() };

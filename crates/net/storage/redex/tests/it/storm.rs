@@ -32,7 +32,8 @@ async fn write(mesh: &Mesh, at: usize, name: &str, event: String, written: &mut 
 
 async fn storm(seed: u64) {
     let mut rng = SimRng::new(seed, "storm");
-    let (mut mesh, mut written) = (Mesh::start(2).await, Written::new());
+    let mut mesh = Mesh::start(2).await;
+    let mut written = Written::new();
     for number in 0..40 {
         let at = rng.below(NODES as u64) as usize;
         let is_running = mesh.members.get(at).is_some_and(Option::is_some);

@@ -33,7 +33,9 @@ fn id(at: usize) -> NodeId {
 
 impl Net {
     fn new(min_in_sync: usize) -> Self {
-        let (now, mail, cut) = (Instant::ZERO, VecDeque::new(), BTreeSet::new());
+        let now = Instant::ZERO;
+        let mail = VecDeque::new();
+        let cut = BTreeSet::new();
         let mut net = Self { now, members: Vec::new(), cut, min_in_sync, mail };
         for at in 0..3 {
             let store = SimStore::default();
@@ -45,7 +47,8 @@ impl Net {
     }
 
     fn replica(&self, at: usize, store: &SimStore, committed: u64, is_recovering: bool) -> Replica {
-        let (members, min_in_sync) = (Members::new((0..3).map(id)), self.min_in_sync);
+        let members = Members::new((0..3).map(id));
+        let min_in_sync = self.min_in_sync;
         let config =
             Config { own: id(at), members, min_in_sync, heartbeat: BEAT, is_recovering, seed: 7 };
         Replica::new(self.now, config, store.vote, committed, store)
@@ -158,7 +161,8 @@ fn a_lost_disk_elects_no_second_leader() {
         net.part(old, one);
         net.part(old, other);
         // The old leader does not know yet that another one is elected at once.
-        let (now, term) = (net.now, net.members[one].replica.term());
+        let now = net.now;
+        let term = net.members[one].replica.term();
         let Member { store, replica, .. } = &mut net.members[one];
         replica.handle(now, id(old), Message::TakeOver { term }, store);
         net.settle();
@@ -171,7 +175,8 @@ fn a_lost_disk_elects_no_second_leader() {
         net.part(other, one);
         net.run(BEAT * 2);
         net.write(old);
-        let (first, second) = (net.committed(old), net.committed(one));
+        let first = net.committed(old);
+        let second = net.committed(one);
         assert!(first.iter().zip(&second).all(|(a, b)| a == b), "{first:?} {second:?}");
         net.cut.clear();
         net.run(Duration::from_secs(10));
@@ -348,10 +353,13 @@ fn a_member_with_old_files_votes_only_once_it_has_all_entries() {
 
     // It hears the leader's term and commit position, and gets none of the missing entries.
     let Member { store, replica, .. } = &mut net.members[restored];
-    let (term, previous) = (replica.term(), store.entries.back().map(|entry| entry.id));
+    let term = replica.term();
+    let previous = store.entries.back().map(|entry| entry.id);
     let vote = Message::Vote { term, known: term, is_trial: true, is_granted: false };
     replica.handle(net.now, id(leader), vote, store);
-    let (entries, committed, checksum) = (Vec::new(), all.len() as u64, Bytes::new());
+    let entries = Vec::new();
+    let committed = all.len() as u64;
+    let checksum = Bytes::new();
     let sign =
         Message::Append { term, previous, entries, committed, trimmed: 0, question: 0, checksum };
     replica.handle(net.now, id(leader), sign, store);

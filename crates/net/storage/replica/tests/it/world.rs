@@ -124,7 +124,8 @@ impl World {
         if self.members[at].replica.is_some() || self.members[at].is_absent {
             return;
         }
-        let (now, seed) = (self.local(at), self.rng.next_u64());
+        let now = self.local(at);
+        let seed = self.rng.next_u64();
         let member = &mut self.members[at];
         let members = member.store.members.clone().unwrap_or_else(|| self.voters.clone());
         member.life += 1;
@@ -137,7 +138,8 @@ impl World {
             is_recovering: member.is_lost,
             seed,
         };
-        let (vote, store) = (member.store.vote, &member.store);
+        let vote = member.store.vote;
+        let store = &member.store;
         member.replica = Some(Replica::new(now, config, vote, 0, store));
         self.settle(at);
     }
@@ -292,7 +294,8 @@ impl World {
 
     /// Carries out what a member wants, and looks at what it shows.
     fn settle(&mut self, at: usize) {
-        let (now, life) = (self.local(at), self.members[at].life);
+        let now = self.local(at);
+        let life = self.members[at].life;
         let Member { replica: Some(replica), store, rate, .. } = &mut self.members[at] else {
             return;
         };

@@ -38,7 +38,8 @@ impl Host for Witness {
 fn transfer(seed: u64, acks: Acks) -> Result<(), String> {
     let mut world: World<Witness> = World::new(seed, crate::courier::rough_link());
     let of = |inner| Witness { inner, seen: BTreeSet::new() };
-    let (to, from) = (crate::network::addr(2), crate::network::addr(1));
+    let to = crate::network::addr(2);
+    let from = crate::network::addr(1);
     let sender: HostId = world.add_host(from, of(Courier::sender(to, 100)));
     let receiver = world.add_host(to, of(Courier::receiver(acks)));
     let mut phantom = None;

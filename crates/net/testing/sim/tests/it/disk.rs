@@ -105,7 +105,8 @@ fn a_sector_never_holds_a_later_write_without_an_earlier_one() {
 
 #[test]
 fn names_are_durable_only_after_the_folder_was_synced() {
-    let (mut kept, mut lost) = (0, 0);
+    let mut kept = 0;
+    let mut lost = 0;
     for seed in 0..100 {
         let disk = disk(seed);
         durable(&disk, "current", b"old");

@@ -141,7 +141,8 @@ fn partitions_cut_both_ways_until_healed_and_catch_what_is_in_flight() {
         network.send(Instant::ZERO, addr(from), addr(to), b"x");
         network.deliver(Instant::FAR_FUTURE).is_some()
     };
-    let (left, right) = ([addr(1), addr(2)], [addr(3), addr(4)]);
+    let left = [addr(1), addr(2)];
+    let right = [addr(3), addr(4)];
     network.partition(&left, &right);
     assert!(!passes(&mut network, 1, 3) && !passes(&mut network, 4, 2));
     assert!(passes(&mut network, 1, 2) && passes(&mut network, 3, 4));

@@ -51,9 +51,11 @@ pub(super) async fn run(
 }
 
 fn list(CacheList { caches }: &CacheList) -> Outcome {
-    let (mut rows, mut all) = (Table::new(&["KEY", "FOR", "LEVEL", " SIZE", "SAVED"]), Vec::new());
+    let mut rows = Table::new(&["KEY", "FOR", "LEVEL", " SIZE", "SAVED"]);
+    let mut all = Vec::new();
     for cache in caches {
-        let (level, bytes) = (cache.level.name(), cache.archive.bytes);
+        let level = cache.level.name();
+        let bytes = cache.archive.bytes;
         rows.row([
             cache.key.clone(),
             short_name(&cache.ref_name).to_owned(),

@@ -66,7 +66,8 @@ impl Logs<'_> {
 
     /// Prints the log of one job, or of all.
     pub(super) async fn of(&self, run: Run, job: Option<String>) -> Result<Outcome, Failure> {
-        let (id, mut signals) = (run.summary.id(), Signals::listen()?);
+        let id = run.summary.id();
+        let mut signals = Signals::listen()?;
         let print = async {
             match job {
                 Some(job) => self.of_job(&run, &job).await,
@@ -104,17 +105,20 @@ impl Logs<'_> {
 
     async fn of_all(&self, run: &Run) -> Result<Outcome, Halt> {
         let width = run.jobs.iter().map(|job| job.name.len()).max().unwrap_or_default();
-        let (mut live, summary) = (Vec::new(), &run.summary);
+        let mut live = Vec::new();
+        let summary = &run.summary;
         for job in &run.jobs {
             let stream = self.stream(summary, &job.name, width);
-            match self.should_follow && !job.state.is_final() {
-                true => live.push(stream),
-                false => drop(stream.await?),
+            if self.should_follow && !job.state.is_final() {
+                live.push(stream)
+            } else {
+                stream.await?;
             }
         }
-        let run = match self.should_follow {
-            true => tokio::try_join!(try_join_all(live), self.until_end(run.clone()))?.1,
-            false => run.clone(),
+        let run = if self.should_follow {
+            tokio::try_join!(try_join_all(live), self.until_end(run.clone()))?.1
+        } else {
+            run.clone()
         };
         Ok(self.ended(run.summary.status == RunStatus::Success, show::sentence(&run)))
     }
@@ -176,7 +180,8 @@ impl Logs<'_> {
     }
 
     fn write(&self, job: &str, width: usize, lines: &[u8]) -> io::Result<()> {
-        let (mut out, mut text) = (io::stdout().lock(), Vec::new());
+        let mut out = io::stdout().lock();
+        let mut text = Vec::new();
         if self.is_json && !lines.is_empty() {
             return writeln!(
                 out,
@@ -191,9 +196,10 @@ impl Logs<'_> {
             text.extend_from_slice(line);
             text.extend((width > 0 && !line.ends_with(b"\n")).then_some(b'\n'));
         }
-        match out.is_terminal() {
-            true => write!(out, "{}", visible(&String::from_utf8_lossy(&text)))?,
-            false => out.write_all(&text)?,
+        if out.is_terminal() {
+            write!(out, "{}", visible(&String::from_utf8_lossy(&text)))?
+        } else {
+            out.write_all(&text)?
         }
         out.flush()
     }

@@ -121,7 +121,8 @@ fn remark(job: &RunJob) -> String {
 
 pub(super) fn details(run: &Run) -> Outcome {
     let summary = &run.summary;
-    let (trigger, created) = (summary.trigger.name(), relative(summary.created_ms));
+    let trigger = summary.trigger.name();
+    let created = relative(summary.created_ms);
     let mut parts = vec![facts([
         ("run", Some(format!("{} ({})", summary.id(), summary.name))),
         ("status", Some(summary.status.name().to_owned())),
@@ -169,15 +170,18 @@ pub(super) fn sentence(run: &Run) -> String {
 
 /// A new run. It has failed already if its file is invalid.
 pub(super) fn started(run: &Run) -> Outcome {
-    let (id, outcome) = (run.summary.id(), Outcome::new(json(run), run.summary.id()));
-    match matches!(run.summary.status, RunStatus::Failed | RunStatus::Blocked) {
-        true => outcome.negative().with_note(sentence(run)),
-        false => outcome.with_note(format!("follow it with: aspen-cli ci logs {id} --follow")),
+    let id = run.summary.id();
+    let outcome = Outcome::new(json(run), run.summary.id());
+    if matches!(run.summary.status, RunStatus::Failed | RunStatus::Blocked) {
+        outcome.negative().with_note(sentence(run))
+    } else {
+        outcome.with_note(format!("follow it with: aspen-cli ci logs {id} --follow"))
     }
 }
 
 pub(super) fn artifacts(run: &Run) -> Outcome {
-    let (mut rows, mut all) = (Table::new(&["JOB", " SIZE"]), Vec::new());
+    let mut rows = Table::new(&["JOB", " SIZE"]);
+    let mut all = Vec::new();
     for (job, artifact) in run.jobs.iter().filter_map(|job| Some((&job.name, job.artifact?))) {
         rows.row([job.clone(), size(artifact.bytes)]);
         all.push(json!({ "job": job, "size_bytes": artifact.bytes }));

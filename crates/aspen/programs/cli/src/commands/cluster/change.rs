@@ -164,9 +164,10 @@ impl<'c> Changer<'c> {
 
     /// The cluster judges a number that is unknown here: it may be that of a former member.
     fn leaver(&self, name: &str, options: LeaveOptions) -> Result<MemberId, Failure> {
-        match options.dry_run {
-            true => Ok(member(&self.before, name)?.node_id),
-            false => find(&self.before, name),
+        if options.dry_run {
+            Ok(member(&self.before, name)?.node_id)
+        } else {
+            find(&self.before, name)
         }
     }
 
@@ -302,8 +303,8 @@ impl<'c> Changer<'c> {
         }
         machines.retain(|machine| role(&state.nodes, machine.node_id).is_some());
         let mut outcome = changed(state, &machines, self.is_verbose);
-        let (left, voters) =
-            (self.leaving(state), state.nodes.iter().filter(|it| it.is_voter).count());
+        let left = self.leaving(state);
+        let voters = state.nodes.iter().filter(|it| it.is_voter).count();
         for id in &left {
             outcome = outcome
                 .and_note(&format!("{} has left, and may be switched off", self.before.name(*id)));

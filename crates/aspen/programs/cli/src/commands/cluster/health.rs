@@ -40,10 +40,7 @@ pub(super) fn health(health: &HealthResult, machine: &str) -> Outcome {
         text.push_str(&format!("\n  {}{}", prevented.unwrap_or_default(), reason.text));
     }
     let outcome = Outcome::new(json, text);
-    match health.can(HealthCheck::Writable) {
-        true => outcome,
-        false => outcome.negative(),
-    }
+    if health.can(HealthCheck::Writable) { outcome } else { outcome.negative() }
 }
 
 fn reason_json(reason: &HealthReason) -> Value {

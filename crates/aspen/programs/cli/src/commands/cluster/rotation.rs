@@ -51,15 +51,17 @@ pub(super) async fn begin(client: &Client) -> Result<Outcome, Failure> {
     }
     // The next command reads the ticket file again, which the node is about to write.
     let is_renewed = is_guest || tokio::time::timeout(TICKET_PATIENCE, own.changed()).await.is_ok();
-    let mut note = match missing.is_empty() {
-        true if is_guest => "Logins stay valid. Now run `aspen-cli cluster rotate-secret --finish`".to_owned(),
-        true => "Give clients the new ticket from `aspen-cli cluster ticket`. Then run `aspen-cli cluster \
-                 rotate-secret --finish`: old tickets become invalid"
-            .to_owned(),
-        false => format!(
+    let mut note = if !missing.is_empty() {
+        format!(
             "these members do not have the new secret yet: {}. Start them before you run this command with --finish",
             named(&missing)
-        ),
+        )
+    } else if is_guest {
+        "Logins stay valid. Now run `aspen-cli cluster rotate-secret --finish`".to_owned()
+    } else {
+        "Give clients the new ticket from `aspen-cli cluster ticket`. Then run `aspen-cli cluster \
+                 rotate-secret --finish`: old tickets become invalid"
+            .to_owned()
     };
     if !is_renewed {
         note += ". The ticket of this command is old now: run the next steps on a member, or copy its ticket";
@@ -111,7 +113,8 @@ pub(super) async fn keys(
         });
         members.map(|it| told.name(it.node_id)).collect::<Vec<_>>()
     };
-    let (stored, missing) = (names(true), names(false));
+    let stored = names(true);
+    let missing = names(false);
     if !keeps_seal_key {
         printer.note(&format!(
             "the seal key is new, and later backups need it. Copy the key file of one of these to your safe place: {}",
@@ -124,7 +127,9 @@ pub(super) async fn keys(
             missing.join(", ")
         ));
     }
-    let (mut pages, mut count, mut damaged) = (client.pages(ResealRows { after: None }), 0, 0);
+    let mut pages = client.pages(ResealRows { after: None });
+    let mut count = 0;
+    let mut damaged = 0;
     while let Some(page) = pages.next().await {
         let page = page.map_err(|error| {
             let failure = Failure::from(error);

@@ -31,7 +31,8 @@ fn nodes_text(nodes: &[ClusterMember], machines: &[Machine], is_verbose: bool) -
             (false, false) => "learner",
         };
         let addrs: Vec<_> = node.addr.addrs.iter().map(ToString::to_string).collect();
-        let (number, identity) = (node.node_id.to_string(), node.addr.entity_id.to_string());
+        let number = node.node_id.to_string();
+        let identity = node.addr.entity_id.to_string();
         let cells = [
             member_name(node.node_id, machines),
             role.to_owned(),
@@ -100,12 +101,13 @@ fn held_back(state: &ClusterStateResult, machines: &[Machine]) -> Option<String>
         })
         .collect();
     let level = state.level;
-    Some(match holding.is_empty() {
-        true => format!("the cluster is at feature level {level} and about to rise to {wanted}"),
-        false => format!(
+    Some(if holding.is_empty() {
+        format!("the cluster is at feature level {level} and about to rise to {wanted}")
+    } else {
+        format!(
             "the cluster is at feature level {level} and waits for {wanted}: {}",
             holding.join(", ")
-        ),
+        )
     })
 }
 
@@ -150,7 +152,8 @@ mod tests {
         };
         let machines = [Machine { node_id: MemberId(1), name: "db-1".into() }];
         let outcome = listed(&state, &machines, true);
-        let (one, two) = ("01".repeat(32), "02".repeat(32));
+        let one = "01".repeat(32);
+        let two = "02".repeat(32);
         let expected = json!({ "nodes": [
             { "node_id": 1, "endpoint_id": one, "is_leader": true, "is_voter": true,
               "is_learner": false, "addrs": ["127.0.0.1:1"], "top_level": null,
@@ -169,7 +172,9 @@ mod tests {
         assert_eq!(changed(&state, &[], false).json["status"], "success");
         assert!(outcome.note.unwrap().contains("disk almost full: node-2."));
         let told = |age_ms, is_removed| {
-            let (state, since, told_by) = (state.clone(), Revision(5), MemberId(1));
+            let state = state.clone();
+            let since = Revision(5);
+            let told_by = MemberId(1);
             let machines = machines.to_vec();
             status(&MembersResult { state, since, told_by, age_ms, is_removed, machines }, false)
                 .note

@@ -39,7 +39,8 @@ pub(super) async fn health(
     without: &[String],
     printer: &Printer,
 ) -> Result<Outcome, Failure> {
-    let (mut ids, mut names) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut names = Vec::new();
     if !without.is_empty() {
         let told = known_members(client).await?;
         for name in without {
@@ -48,7 +49,8 @@ pub(super) async fn health(
             names.push(told.name(id));
         }
     }
-    let (verdict, names) = (ask(client, (&ids, false), printer).await?, names.join(", "));
+    let verdict = ask(client, (&ids, false), printer).await?;
+    let names = names.join(", ");
     let text = match verdict.status {
         _ if without.is_empty() => to_text(&verdict),
         Status::Healthy => format!("you may stop {names}: nothing would stop or be at risk"),
@@ -59,7 +61,8 @@ pub(super) async fn health(
 }
 
 pub(super) async fn lost(client: &Client, printer: &Printer) -> Result<Outcome, Failure> {
-    let (mut all, mut after) = (LostPage::default(), None);
+    let mut all = LostPage::default();
+    let mut after = None;
     loop {
         let answer = client.send(ListLost { after }).await?;
         let page: LostPage = serde_json::from_str(&answer.json).map_err(|error| invalid(&error))?;

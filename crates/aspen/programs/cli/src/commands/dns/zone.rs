@@ -86,7 +86,8 @@ pub(super) async fn run(client: &Client, command: ZoneCommand) -> Result<Outcome
         ZoneCommand::Ls => {
             let mut pages =
                 client.pages(DnsListZones { limit: MAX_DNS_RESULTS as u32, after: None });
-            let (mut zones, mut damaged) = (Vec::new(), 0);
+            let mut zones = Vec::new();
+            let mut damaged = 0;
             while let Some(page) = pages.next().await {
                 let page = page?;
                 damaged = page.damaged_count.saturating_add(damaged);

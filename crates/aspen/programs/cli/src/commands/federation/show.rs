@@ -79,8 +79,8 @@ pub(super) fn status(all: &FederationStatus) -> Outcome {
             Item::list(&it.items) + &under,
         ]);
     }
-    let (mut followers, mut shares) =
-        (Table::new(&["FOLLOWER", "STATE", "LAST CONTACT", "SHARED"]), Vec::new());
+    let mut followers = Table::new(&["FOLLOWER", "STATE", "LAST CONTACT", "SHARED"]);
+    let mut shares = Vec::new();
     for it in &all.shares {
         followers.row([
             it.name.clone(),
@@ -112,8 +112,8 @@ pub(super) fn clusters(all: &FederationStatus) -> Outcome {
     let followers =
         all.shares.iter().filter_map(|it| Some((&it.name, "follower", it.key?, &it.announcement)));
     let own = (&all.name, "this cluster", all.key, &all.announcement);
-    let (mut table, mut clusters) =
-        (Table::new(&["CLUSTER", "ROLE", "KEY", "PLUGINS", "SYSTEMS"]), Vec::new());
+    let mut table = Table::new(&["CLUSTER", "ROLE", "KEY", "PLUGINS", "SYSTEMS"]);
+    let mut clusters = Vec::new();
     let names = |offers: &[Offer]| {
         Vec::from_iter(offers.iter().map(|it| it.name.escape_debug().to_string()))
     };
@@ -121,7 +121,9 @@ pub(super) fn clusters(all: &FederationStatus) -> Outcome {
         [own].into_iter().chain(sources).chain(followers)
     {
         let is_same = !clusters.is_empty() && *systems == all.announcement.systems;
-        let (key, systems, plugins) = (key.to_string(), names(systems), names(plugins));
+        let key = key.to_string();
+        let systems = names(systems);
+        let plugins = names(plugins);
         let listed = if is_same { "the same".to_owned() } else { systems.join(" ") };
         table.row([name.clone(), role.to_owned(), format!("{key:.16}"), plugins.join(" "), listed]);
         clusters.push(json!({ "name": name, "role": role, "key": key, "systems": systems, "plugins": plugins }));

@@ -94,7 +94,8 @@ impl Reviews<'_> {
 
     /// Takes a step, and prints where it has led.
     pub(crate) async fn change(&self, number: u64, step: Step) -> Result<Outcome, Failure> {
-        let (repo, kind) = (self.repo.clone(), self.kind);
+        let repo = self.repo.clone();
+        let kind = self.kind;
         let summary =
             self.client.send(ChangeReview { repo, kind, number, step: step.clone() }).await?;
         let text = match (step, &summary.patch) {
@@ -117,10 +118,12 @@ impl Reviews<'_> {
             Wanted::Merged => Some(State::Merged),
             Wanted::All => None,
         };
-        let (most, limit) = (arguments.limit as usize, arguments.limit.min(MAX_FORGE_PAGE as u32));
+        let most = arguments.limit as usize;
+        let limit = arguments.limit.min(MAX_FORGE_PAGE as u32);
         let list =
             ListReviews { repo: self.repo.clone(), kind: self.kind, state, before: None, limit };
-        let (mut pages, mut all) = (self.client.pages(list), Vec::new());
+        let mut pages = self.client.pages(list);
+        let mut all = Vec::new();
         while all.len() <= most
             && let Some(page) = pages.next().await
         {
@@ -224,7 +227,8 @@ fn entry(
 
 /// A review with its text and its timeline. `status` has further lines about a patch, each with its name.
 pub(crate) fn details(review: &Review, status: Vec<(&str, String)>) -> Outcome {
-    let (summary, patch) = (&review.summary, review.summary.patch.as_ref());
+    let summary = &review.summary;
+    let patch = review.summary.patch.as_ref();
     let names = |is_lapsed| {
         patch.map(|patch| approvers(patch, is_lapsed).join(", ")).filter(|all| !all.is_empty())
     };

@@ -49,9 +49,10 @@ impl LeaseOptions {
 
     /// The same for something that only its holder's name releases.
     pub(crate) fn holder_for_later(&self) -> Result<String, Failure> {
-        match self.holder.is_none() && self.command.is_empty() {
-            true => Err(Failure::usage("pass --holder to release it later, or a command after --")),
-            false => self.holder(),
+        if self.holder.is_none() && self.command.is_empty() {
+            Err(Failure::usage("pass --holder to release it later, or a command after --"))
+        } else {
+            self.holder()
         }
     }
 
@@ -61,10 +62,7 @@ impl LeaseOptions {
 
     /// How long to wait for it.
     pub(crate) fn wait(&self) -> WaitOptions {
-        match self.r#try {
-            true => WaitOptions { wait: Some(Duration::ZERO) },
-            false => self.wait,
-        }
+        if self.r#try { WaitOptions { wait: Some(Duration::ZERO) } } else { self.wait }
     }
 }
 
@@ -106,9 +104,10 @@ pub(crate) fn own_name() -> Result<String, Failure> {
 /// Reads a time to live.
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
     let ttl = parse_duration(text)?;
-    match (Duration::from_millis(1)..=MAX_HOLD).contains(&ttl) {
-        true => Ok(ttl),
-        false => Err(format!("expected 1ms to {}s", MAX_HOLD.as_secs())),
+    if (Duration::from_millis(1)..=MAX_HOLD).contains(&ttl) {
+        Ok(ttl)
+    } else {
+        Err(format!("expected 1ms to {}s", MAX_HOLD.as_secs()))
     }
 }
 

@@ -52,7 +52,8 @@ fn document(status: &HookStatus) -> Value {
 
 pub(super) fn list(hooks: &[HookStatus]) -> Outcome {
     let line = |status: &HookStatus| {
-        let (hook, deliveries) = (&status.hook, status.deliveries.unwrap_or_default());
+        let hook = &status.hook;
+        let deliveries = status.deliveries.unwrap_or_default();
         let counts = [
             (deliveries.pending, "pending"),
             (deliveries.failed, "failed"),
@@ -94,9 +95,10 @@ pub(super) fn details(
             counts.pending, counts.delivered, counts.failed
         )
     });
-    let jobs = match status.deliveries.is_some_and(|counts| counts.failed > 0) {
-        true => format!("aspen-cli job ls --type {} --status failed", hook.job_type()),
-        false => format!("aspen-cli job ls --tag {}", hook.name.tag()),
+    let jobs = if status.deliveries.is_some_and(|counts| counts.failed > 0) {
+        format!("aspen-cli job ls --type {} --status failed", hook.job_type())
+    } else {
+        format!("aspen-cli job ls --tag {}", hook.name.tag())
     };
     let fields = [
         ("name", Some(hook.name.to_string())),
@@ -136,7 +138,8 @@ pub(super) fn details(
 }
 
 pub(super) fn dispatches(all: &[Dispatch]) -> Outcome {
-    let (mut lines, mut shown) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut shown = Vec::new();
     for Dispatch { name, job, error } in all {
         let job = job.as_ref().map(ToString::to_string);
         let failure = || format!("failed: {}", error.as_deref().unwrap_or_default());

@@ -92,9 +92,11 @@ impl Follow<'_> {
 
     /// Waits for the end of the job, and tells of its progress and its failed attempts.
     async fn finished(&self) -> Result<JobDetails, ApiError> {
-        let (mut revision, mut told) = (Revision(0), None);
+        let mut revision = Revision(0);
+        let mut told = None;
         loop {
-            let (until, wait_ms) = (Until::Changed { revision }, millis(MAX_JOB_WAIT));
+            let until = Until::Changed { revision };
+            let wait_ms = millis(MAX_JOB_WAIT);
             let get = GetJob { until, wait_ms, ..GetJob::now(self.id.clone()) };
             let details = self.ask(get, revision == Revision(0)).await?;
             if details.job.status.is_final() {
@@ -138,7 +140,9 @@ impl Follow<'_> {
     /// program reads the output any more.
     async fn stream(&self, should_follow: bool, is_json: bool) -> Result<Option<Job>, Failure> {
         let wait_ms = if should_follow { millis(MAX_JOB_WAIT) } else { 0 };
-        let (mut from, mut is_first, mut cut) = (0, true, Vec::new());
+        let mut from = 0;
+        let mut is_first = true;
+        let mut cut = Vec::new();
         loop {
             let log = self.ask(ReadJobLog { id: self.id.clone(), from, wait_ms }, is_first).await?;
             if let Some(gap) = log.gap(from) {
@@ -212,18 +216,21 @@ impl Follow<'_> {
 
 /// The outcome of a finished job. `failed` is the exit code if it has not completed.
 fn ended(details: &JobDetails, failed: Exit) -> Outcome {
-    let (job, outcome) = (&details.job, show::details(details));
+    let job = &details.job;
+    let outcome = show::details(details);
     if job.status != JobStatus::Completed {
-        let (id, error) = (&job.id, job.error.as_deref().unwrap_or_default());
+        let id = &job.id;
+        let error = job.error.as_deref().unwrap_or_default();
         let note = format!(
             "the job {id} {}: {error}\nto try again: aspen-cli job retry {id}",
             job.status.phrase()
         );
         return Outcome { text: Text::Nothing, exit: failed, ..outcome }.with_note(note);
     }
-    let text = match details.result.is_empty() {
-        true => Text::Nothing,
-        false => Text::Lines(String::from_utf8_lossy(&details.result).trim_end().to_owned()),
+    let text = if details.result.is_empty() {
+        Text::Nothing
+    } else {
+        Text::Lines(String::from_utf8_lossy(&details.result).trim_end().to_owned())
     };
     Outcome { text, ..outcome }
 }

@@ -66,7 +66,8 @@ pub(super) async fn pause(
 }
 
 async fn set(client: &Client, set: SetJobRules) -> Result<Outcome, Failure> {
-    let (job_type, stats) = (set.job_type.clone(), client.send(GetJobStats {}).await?);
+    let job_type = set.job_type.clone();
+    let stats = client.send(GetJobStats {}).await?;
     let mut counts =
         stats.types.iter().filter(|of| of.job_type == job_type).flat_map(|of| &of.counts);
     let is_known = counts.any(|count| *count > 0)

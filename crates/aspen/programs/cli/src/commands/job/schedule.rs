@@ -147,8 +147,8 @@ async fn set(
     };
     let NewJob { job_type, data, file, options, .. } = settings.of(job);
     let mut hold = aspen_blobs::Hold::default();
-    let (data, file) =
-        (client.store(None, data, &mut hold).await?, client.store(None, file, &mut hold).await?);
+    let data = client.store(None, data, &mut hold).await?;
+    let file = client.store(None, file, &mut hold).await?;
     let spec = ScheduleSpec { name, when, job_type, options, overlap, missed };
     let schedule = client.send(SetSchedule { spec, data, file }).await?;
     hold.end().await;
@@ -175,7 +175,8 @@ fn next(schedule: &Schedule) -> String {
 }
 
 fn document(schedule: &Schedule) -> Value {
-    let (spec, last) = (&schedule.spec, schedule.last.as_ref());
+    let spec = &schedule.spec;
+    let last = schedule.last.as_ref();
     let when = match &spec.when {
         When::Cron { expression, timezone } => json!({ "cron": expression, "timezone": timezone }),
         When::Every { interval_ms } => json!({ "interval_ms": interval_ms }),
@@ -233,11 +234,13 @@ fn details(schedule: &Schedule) -> Outcome {
 }
 
 async fn list(client: &Client) -> Result<Outcome, Failure> {
-    let (mut pages, mut all) = (client.pages(ListSchedules::default()), Vec::new());
+    let mut pages = client.pages(ListSchedules::default());
+    let mut all = Vec::new();
     let mut rows = Table::new(&["NAME", "WHEN", "TYPE", "LAST JOB", "NEXT RUN"]);
     while let Some(page) = pages.next().await {
         for schedule in page?.schedules {
-            let (spec, last) = (&schedule.spec, schedule.last.as_ref());
+            let spec = &schedule.spec;
+            let last = schedule.last.as_ref();
             let last = last.map_or_else(|| "-".to_owned(), |run| run.job.to_string());
             rows.row([
                 spec.name.to_string(),

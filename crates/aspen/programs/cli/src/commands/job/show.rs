@@ -135,17 +135,20 @@ fn job_json(job: &Job) -> Value {
 
 /// A table, or a note that it has no rows.
 pub(crate) fn table(json: Value, table: &Table, empty: &str) -> Outcome {
-    let (lines, outcome) = (table.lines(usize::MAX), Outcome::new(json, ""));
-    match lines.len() > 1 {
-        true => Outcome { text: Text::lines(&lines), ..outcome },
-        false => Outcome { text: Text::Nothing, ..outcome }.with_note(empty),
+    let lines = table.lines(usize::MAX);
+    let outcome = Outcome::new(json, "");
+    if lines.len() > 1 {
+        Outcome { text: Text::lines(&lines), ..outcome }
+    } else {
+        Outcome { text: Text::Nothing, ..outcome }.with_note(empty)
     }
 }
 
 pub(super) fn list(jobs: &[Job], has_more: bool) -> Outcome {
     let mut rows = Table::new(&["ID", "STATUS", " ATTEMPTS", "SUBMITTED", "NOTE"]);
     for job in jobs {
-        let (status, attempts) = (standing(job).to_owned(), job.attempts.to_string());
+        let status = standing(job).to_owned();
+        let attempts = job.attempts.to_string();
         rows.row([
             job.id.to_string(),
             status,
@@ -205,8 +208,8 @@ pub(super) fn stats(stats: &JobStats) -> Outcome {
         .chain(statuses)
         .chain(["LIMITS".to_owned()])
         .collect();
-    let (mut rows, mut all) =
-        (Table::new(&titles.iter().map(String::as_str).collect::<Vec<_>>()), Vec::new());
+    let mut rows = Table::new(&titles.iter().map(String::as_str).collect::<Vec<_>>());
+    let mut all = Vec::new();
     for (job_type, (counts, workers)) in types {
         let numbers = [&workers].into_iter().chain(&counts).map(|count| Number(*count).to_string());
         let own = stats.types.iter().find(|of| of.job_type == *job_type);

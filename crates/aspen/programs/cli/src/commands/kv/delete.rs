@@ -36,7 +36,8 @@ pub(super) async fn prefix(
     let parts = parts(prefix, prefix.into());
     let request = ScanKeys { is_keys_only: true, ..ScanKeys::newest(prefix) };
     let mut cursor = Cursor::new(parts.clone(), request.clone(), None)?;
-    let (mut first, mut revision) = (Vec::new(), None);
+    let mut first = Vec::new();
+    let mut revision = None;
     while first.len() < SHOWN_KEYS
         && let Some(page) = cursor.next(client, (SHOWN_KEYS - first.len()) as u32).await?
     {
@@ -47,9 +48,10 @@ pub(super) async fn prefix(
         let ScanKeys { range, consistency, .. } = request;
         let keys = CountKeys { range, continuation_token: None, consistency, revision };
         let (count, _) = ranges::count(client, parts, keys).await?;
-        let named = match first.is_empty() {
-            true => String::new(),
-            false => format!(", {} among them,", first.join(", ")),
+        let named = if first.is_empty() {
+            String::new()
+        } else {
+            format!(", {} among them,", first.join(", "))
         };
         // A ticket without an address has led to no client.
         let at = ticket.peers().iter().flat_map(|peer| &peer.addrs).next();

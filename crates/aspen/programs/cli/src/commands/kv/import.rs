@@ -41,7 +41,8 @@ pub(super) async fn run(client: &Client, file: &Path, is_hex: bool) -> Result<Ou
     let is_shown = io::stderr().is_terminal();
     let so_far = |count: usize| format!("{count} keys are set, in the order of the file");
     while let Some(batch) = batches.recv().await {
-        let (mut left, mut part) = (&batch[..], batch.len());
+        let mut left = &batch[..];
+        let mut part = batch.len();
         while !left.is_empty() {
             let (now, later) = left.split_at(part.min(left.len()));
             let sets =
@@ -109,10 +110,11 @@ impl Sink {
     fn flush(&mut self) -> Result<(), String> {
         self.bytes = 0;
         let batch = std::mem::take(&mut self.batch);
-        match batch.is_empty() {
-            true => Ok(()),
+        if batch.is_empty() {
+            Ok(())
+        } else {
             // The writer has failed and says why.
-            false => self.sender.blocking_send(batch).map_err(|_| "nothing more was read".into()),
+            self.sender.blocking_send(batch).map_err(|_| "nothing more was read".into())
         }
     }
 }
@@ -121,9 +123,10 @@ impl Sink {
 fn read(mut reader: Box<dyn BufRead + Send>, mut sink: Sink) -> Result<(), String> {
     let start = reader.fill_buf().map_err(|e| e.to_string())?.trim_ascii_start();
     let is_json = matches!(start.first(), Some(b'{' | b'['));
-    match is_json {
-        true => read_json(reader, &mut sink)?,
-        false => read_lines(reader, &mut sink)?,
+    if is_json {
+        read_json(reader, &mut sink)?
+    } else {
+        read_lines(reader, &mut sink)?
     }
     sink.flush()
 }
@@ -180,7 +183,9 @@ impl<'de> Visitor<'de> for Document<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         *self.has_begun = true;
-        let (mut key, mut value, mut has_entries) = (None, None, false);
+        let mut key = None;
+        let mut value = None;
+        let mut has_entries = false;
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
                 "entries" => {

@@ -90,7 +90,8 @@ impl Cursor {
     /// The position, if keys follow: the number of parts that are left, the revision, and the node's token.
     pub(crate) async fn token(mut self, client: &Client) -> Result<Option<Vec<u8>>, Failure> {
         loop {
-            let (left, within) = (self.parts.len() as u8, self.request.continuation_token.clone());
+            let left = self.parts.len() as u8;
+            let within = self.request.continuation_token.clone();
             let revision = self.request.revision.unwrap_or(Revision(0)).0.to_be_bytes();
             let token = [&[left][..], &revision, within.as_deref().unwrap_or_default()].concat();
             if within.is_some() {

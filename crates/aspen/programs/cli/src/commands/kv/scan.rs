@@ -49,9 +49,10 @@ impl RangeOptions {
         let start = start.unwrap_or_else(|| Bytes::copy_from_slice(range.start()));
         let end = self.to.as_ref().map(bytes).or(range.end().map(Bytes::copy_from_slice));
         let found = KeyRange::new(start, end).map_err(|error| Failure::usage(error.to_string()))?;
-        match found.end().is_some_and(|end| end <= found.start()) {
-            true => Err(Failure::usage(format!("no key is in the range {found}"))),
-            false => Ok(found),
+        if found.end().is_some_and(|end| end <= found.start()) {
+            Err(Failure::usage(format!("no key is in the range {found}")))
+        } else {
+            Ok(found)
         }
     }
 }
@@ -108,9 +109,10 @@ impl Rows {
     ) -> io::Result<()> {
         let comma = if self.count > 0 { "," } else { "" };
         self.count += 1;
-        match self.is_json {
-            true => write!(self.out, "{comma}{}", visible(&json().to_string())),
-            false => writeln!(self.out, "{}", visible(&line())),
+        if self.is_json {
+            write!(self.out, "{comma}{}", visible(&json().to_string()))
+        } else {
+            writeln!(self.out, "{}", visible(&line()))
         }
     }
 
@@ -139,8 +141,8 @@ pub(in crate::commands) fn written(result: io::Result<Option<String>>) -> Result
 
 /// Lists keys.
 pub(super) async fn scan(client: &Client, options: ScanOptions) -> Result<Outcome, Failure> {
-    let (mut left, range) =
-        (if options.all { u64::MAX } else { options.limit }, options.range.range()?);
+    let mut left = if options.all { u64::MAX } else { options.limit };
+    let range = options.range.range()?;
     let request = ScanKeys {
         order: if options.reverse { Order::Descending } else { Order::Ascending },
         is_keys_only: options.keys_only,
@@ -149,7 +151,8 @@ pub(super) async fn scan(client: &Client, options: ScanOptions) -> Result<Outcom
         ..ScanKeys::newest(range.clone())
     };
     let mut cursor = Cursor::new(parts(&options.range.prefix, range), request, options.token)?;
-    let (mut rows, mut revision) = (None, Revision(0));
+    let mut rows = None;
+    let mut revision = Revision(0);
     while left > 0
         && let Some(page) = cursor.next(client, left.min(PAGE_ROWS) as u32).await?
     {
@@ -171,10 +174,7 @@ pub(super) async fn scan(client: &Client, options: ScanOptions) -> Result<Outcom
 }
 
 fn line(found: &KeyValue, is_keys_only: bool) -> String {
-    match is_keys_only {
-        true => found.key.to_string(),
-        false => pair(&found.key, &found.item),
-    }
+    if is_keys_only { found.key.to_string() } else { pair(&found.key, &found.item) }
 }
 
 fn json_of(found: &KeyValue, is_keys_only: bool) -> Value {
@@ -203,8 +203,10 @@ pub(super) async fn count(
     range: &RangeOptions,
     read: &ReadOptions,
 ) -> Result<Outcome, Failure> {
-    let (consistency, revision) = (read.consistency.into(), read.revision);
-    let (prefix, range) = (&range.prefix, range.range()?);
+    let consistency = read.consistency.into();
+    let revision = read.revision;
+    let prefix = &range.prefix;
+    let range = range.range()?;
     let parts = parts(prefix, range.clone());
     let first = CountKeys { range, continuation_token: None, consistency, revision };
     let (count, revision) = ranges::count(client, parts, first).await?;
@@ -262,7 +264,8 @@ fn tell(is_json: bool, rows: &mut Option<Rows>, page: &ChangesResult) -> io::Res
 }
 
 pub(super) fn change_line(change: &Change) -> String {
-    let (revision, kind) = (change.revision, change.kind.name());
+    let revision = change.revision;
+    let kind = change.kind.name();
     let key = &change.key;
     match &change.item {
         Some(item) => format!("{revision}\t{kind}\t{key}\t{}", shown_value(&item.value)),

@@ -161,7 +161,8 @@ fn step(step: Step) -> Result<TransactionOperation, String> {
             Some(true) => NumberRange::Signed,
             Some(false) | None => NumberRange::Unsigned,
         };
-        let (amount, is_subtraction) = (by.unsigned_abs(), by < 0);
+        let amount = by.unsigned_abs();
+        let is_subtraction = by < 0;
         return Ok(TransactionOperation::Add { key: key(named)?, amount, is_subtraction, range });
     }
     if let Some(prefix) = &step.get_prefix {
@@ -219,10 +220,7 @@ pub(super) fn bytes_of(value: JsonBytes) -> Result<Bytes, String> {
 
 /// What a transaction did, step by step.
 pub(super) fn show(transaction: &Transact, result: &TransactResult) -> Outcome {
-    let branch = match result.is_success() {
-        true => &transaction.then,
-        false => &transaction.otherwise,
-    };
+    let branch = if result.is_success() { &transaction.then } else { &transaction.otherwise };
     let steps = || branch.iter().map(what).zip(&result.outcomes);
     let results: Vec<_> = steps().map(|(what, outcome)| outcome_json(&what, outcome)).collect();
     let json = json!({
@@ -233,9 +231,10 @@ pub(super) fn show(transaction: &Transact, result: &TransactResult) -> Outcome {
     });
     let lines: Vec<_> = steps().map(|(what, outcome)| outcome_text(&what, outcome)).collect();
     let outcome = Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") };
-    match result.is_success() {
-        true => outcome,
-        false => outcome.negative().with_note("the conditions do not hold"),
+    if result.is_success() {
+        outcome
+    } else {
+        outcome.negative().with_note("the conditions do not hold")
     }
 }
 
@@ -367,10 +366,7 @@ fn rows(entries: &[KeyValue]) -> String {
 }
 
 fn number_json(magnitude: u64, is_negative: bool) -> Value {
-    match is_negative {
-        true => 0i64.saturating_sub_unsigned(magnitude).into(),
-        false => magnitude.into(),
-    }
+    if is_negative { 0i64.saturating_sub_unsigned(magnitude).into() } else { magnitude.into() }
 }
 
 #[cfg(test)]
@@ -518,7 +514,9 @@ mod tests {
         let transaction = parse(text).unwrap();
         let target = CompareTarget::Number { magnitude: 3, is_negative: true };
         assert_eq!(transaction.compares[0].target, target);
-        let (amount, is_subtraction, range) = (2, true, NumberRange::Signed);
+        let amount = 2;
+        let is_subtraction = true;
+        let range = NumberRange::Signed;
         let key: Key = "n".parse().unwrap();
         let add = TransactionOperation::Add { key, amount, is_subtraction, range };
         assert_eq!(transaction.then, [add]);

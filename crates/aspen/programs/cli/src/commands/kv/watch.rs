@@ -94,19 +94,16 @@ fn show(page: &ChangesResult, options: &WatchOptions, left: &mut u64) -> io::Res
     *left = left.saturating_sub(count as u64);
     for (at, change) in page.changes[..count].iter().enumerate() {
         let previous = page.previous.get(at).and_then(Option::as_ref);
-        let line = match options.json {
-            true => {
-                let mut shown = change_json(change);
-                if options.previous {
-                    let item = previous.map(|item| existing(&change.key, Some(item)));
-                    shown["previous"] = item.unwrap_or(Value::Null);
-                }
-                shown.to_string()
+        let line = if options.json {
+            let mut shown = change_json(change);
+            if options.previous {
+                let item = previous.map(|item| existing(&change.key, Some(item)));
+                shown["previous"] = item.unwrap_or(Value::Null);
             }
-            false => {
-                let before = previous.map(|item| format!("\tbefore: {}", shown_value(&item.value)));
-                change_line(change) + &before.unwrap_or_default()
-            }
+            shown.to_string()
+        } else {
+            let before = previous.map(|item| format!("\tbefore: {}", shown_value(&item.value)));
+            change_line(change) + &before.unwrap_or_default()
         };
         writeln!(out, "{}", visible(&line))?;
     }

@@ -92,8 +92,8 @@ impl<'c> Cluster<'c> {
     }
 
     async fn fetch(&self, query: &Query) -> Result<List, Failure> {
-        let (client, prefix) =
-            (self.client, query.filter.split_whitespace().next().unwrap_or_default());
+        let client = self.client;
+        let prefix = query.filter.split_whitespace().next().unwrap_or_default();
         match query.view {
             TOP => crate::commands::top::tab(client, query.width).await,
             KEYS => tabs::keys(client, prefix).await.map_err(|failure| match failure.exit {

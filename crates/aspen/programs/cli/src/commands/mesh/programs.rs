@@ -18,7 +18,8 @@ pub(super) async fn as_program(
     globals: &Globals,
     command: impl AsyncFnOnce(&Mesh, &Printer) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (program, printer) = (Program::join(client).await?, globals.printer());
+    let program = Program::join(client).await?;
+    let printer = globals.printer();
     let node = program.node();
     let mesh = Mesh::new(node.clone(), node.node_id(), Some(globals.timeout));
     let result = tokio::select! {
@@ -54,7 +55,8 @@ fn row(entry: &RosterEntry) -> Value {
 }
 
 pub(super) async fn ls(client: &Client, printer: &Printer) -> Result<(), Failure> {
-    let (mut rows, mut after) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut after = None;
     loop {
         let page = client.send(ListPrograms { after }).await?.entries;
         let Some(last) = page.last() else { return printer.table(&rows.into(), COLUMNS) };

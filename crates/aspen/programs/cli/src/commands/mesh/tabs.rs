@@ -57,7 +57,9 @@ pub(super) async fn keys(client: &Client, prefix: &str) -> Result<List, Failure>
         prefix.parse().map_err(|error| Failure::usage(format!("the prefix: {error}")))?;
     let range = aspen_api::KeyRange::from(&prefix);
     let mut cursor = Cursor::new(parts(&prefix, range.clone()), ScanKeys::newest(range), None)?;
-    let (mut list, mut rows, mut bytes) = (List::new(KEYS), 0, 0);
+    let mut list = List::new(KEYS);
+    let mut rows = 0;
+    let mut bytes = 0;
     while rows < MAX_ROWS
         && bytes < MAX_VALUE_BYTES
         && let Some(page) = cursor.next(client, PAGE_KEYS.min(MAX_ROWS - rows) as u32).await?
@@ -80,8 +82,8 @@ pub(super) async fn keys(client: &Client, prefix: &str) -> Result<List, Failure>
 }
 
 pub(super) async fn jobs(client: &Client) -> Result<List, Failure> {
-    let (mut list, jobs) =
-        (List::new(JOBS), job::list(client, Filter::default(), MAX_ROWS + 1).await?);
+    let mut list = List::new(JOBS);
+    let jobs = job::list(client, Filter::default(), MAX_ROWS + 1).await?;
     list.note = (jobs.len() > MAX_ROWS)
         .then(|| format!("Only the newest {MAX_ROWS} jobs. Search all with: aspen-cli job ls"));
     for job in jobs.iter().take(MAX_ROWS) {
@@ -108,8 +110,8 @@ pub(super) async fn jobs(client: &Client) -> Result<List, Failure> {
 
 pub(super) async fn pipelines(client: &Client, prefix: &str) -> Result<List, Failure> {
     let found = client.send(ListRepos { prefix: prefix.to_owned(), after: None }).await?;
-    let (mut runs, mut has_more) =
-        (Vec::new(), found.after.is_some() || found.repos.len() > MAX_REPOS);
+    let mut runs = Vec::new();
+    let mut has_more = found.after.is_some() || found.repos.len() > MAX_REPOS;
     for repo in found.repos.into_iter().take(MAX_REPOS) {
         let limit = Some(MAX_RUNS_OF_REPO);
         let page = client

@@ -15,7 +15,8 @@ pub(crate) fn help(command: clap::Command) -> clap::Command {
     let text = |text: Option<&StyledStr>| {
         Resettable::from(text.map(|text| StyledStr::from(own(&text.to_string()))))
     };
-    let (about, long) = (text(command.get_about()), text(command.get_long_about()));
+    let about = text(command.get_about());
+    let long = text(command.get_long_about());
     let after = text(command.get_after_help());
     let command = command.about(about).long_about(long).after_help(after);
     let command = command.mut_args(|argument| {

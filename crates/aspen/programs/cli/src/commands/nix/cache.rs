@@ -162,8 +162,8 @@ pub(super) async fn run(client: &Client, command: CacheCommand) -> Result<Outcom
 
 /// A text, and the lines for nix.conf. A change has happened even if the URLs are unknown.
 async fn with_config(client: &Client, cache: &NixCache, text: &str) -> Outcome {
-    let (mut json, key) =
-        (as_json(cache), format!("extra-trusted-public-keys = {}", cache.public_key));
+    let mut json = as_json(cache);
+    let key = format!("extra-trusted-public-keys = {}", cache.public_key);
     match client.send(GetNixEndpoint { cache: cache.name.clone() }).await {
         Ok(endpoint) => {
             json["urls"] = endpoint.urls.split(' ').collect();
@@ -184,7 +184,8 @@ fn limit(value: u64) -> Option<u64> {
 
 fn details(cache: &NixCache) -> String {
     let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
-    let (settings, none) = (&cache.settings, || "none".to_owned());
+    let settings = &cache.settings;
+    let none = || "none".to_owned();
     let all = [
         ("name", cache.name.clone()),
         ("access", access(cache)),

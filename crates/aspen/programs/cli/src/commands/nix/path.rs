@@ -81,8 +81,9 @@ async fn pin(client: &Client, target: Target, is_pinned: bool) -> Result<Outcome
 
 async fn list(client: &Client, cache: String, only_pinned: bool) -> Result<Outcome, Failure> {
     let mut pages = client.pages(ListNixPaths { cache, after: None });
-    let (mut text, mut all, mut damaged) =
-        (Table::new(&["PATH", " SIZE", "USED", "PINNED"]), Vec::new(), 0);
+    let mut text = Table::new(&["PATH", " SIZE", "USED", "PINNED"]);
+    let mut all = Vec::new();
+    let mut damaged = 0;
     while let Some(page) = pages.next().await.transpose()? {
         damaged += page.damaged_count;
         for it in page.paths.into_iter().filter(|it| it.is_pinned || !only_pinned) {

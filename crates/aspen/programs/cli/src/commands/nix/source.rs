@@ -32,7 +32,8 @@ impl Source {
     /// The name of a path in the job's folder.
     fn name(&self, path: &Path) -> io::Result<String> {
         let outside = || {
-            let (path, root) = (path.display(), self.root.display());
+            let path = path.display();
+            let root = self.root.display();
             io::Error::other(format!("{path} is outside {root}. Pass its folder as --source"))
         };
         let name = path.strip_prefix(&self.root).ok().and_then(Path::to_str).ok_or_else(outside)?;
@@ -49,7 +50,8 @@ impl Source {
 
     /// The source of `--file`, which gets its name in the job.
     pub(super) fn of_file(base: &Path, file: &mut String) -> io::Result<Self> {
-        let (source, path) = (Self::around(&resolve(base)?), resolve(&base.join(&*file))?);
+        let source = Self::around(&resolve(base)?);
+        let path = resolve(&base.join(&*file))?;
         source.check_tracked(&path)?;
         *file = source.name(&path)?;
         Ok(source)

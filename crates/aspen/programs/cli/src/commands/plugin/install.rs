@@ -210,7 +210,8 @@ impl Install {
             }
             signature => signature,
         };
-        let (wasm_hash, blob) = (module_hash(&module), String::new());
+        let wasm_hash = module_hash(&module);
+        let blob = String::new();
         let version =
             InstalledManifest { manifest, wasm_hash, blob, enabled: true, guest_name, signature };
         version.check_signature().map_err(|error| {
@@ -265,7 +266,8 @@ fn untrusted(code: &'static str, message: String) -> Failure {
 pub(super) async fn run(client: &Client, install: Install) -> Result<Outcome, Failure> {
     let Package { module, mut version, notes } = install.package()?;
     if let Some(signature) = version.signature.as_ref().filter(|_| install.verify_signature) {
-        let (key, authors) = (&signature.author_pubkey, client.send(ListAuthors {}).await?.authors);
+        let key = &signature.author_pubkey;
+        let authors = client.send(ListAuthors {}).await?.authors;
         if !authors.iter().any(|author| author.key == *key) {
             let text = format!(
                 "the cluster does not trust {key}, who has signed the plugin; add the key with \"aspen-cli \
@@ -291,17 +293,20 @@ pub(super) async fn run(client: &Client, install: Install) -> Result<Outcome, Fa
     let warnings = texts(&installed.warnings).into_iter().map(str::to_owned);
     let notes = notes.into_iter().chain(foreign).chain(warnings);
     let outcome = noted(told(&version, &installed), notes);
-    match installed.asked.is_empty() {
-        true => nodes::finish(client, Some(&name), install.wait, outcome).await,
-        false => Ok(outcome),
+    if installed.asked.is_empty() {
+        nodes::finish(client, Some(&name), install.wait, outcome).await
+    } else {
+        Ok(outcome)
     }
 }
 
 /// What became of the version.
 fn told(version: &InstalledManifest, installed: &PluginInstalled) -> Outcome {
     let InstalledManifest { manifest, wasm_hash, .. } = version;
-    let (name, number) = (&manifest.name, &manifest.version);
-    let (asked, granted) = (texts(&installed.asked), Rights::default().missing(&manifest.rights()));
+    let name = &manifest.name;
+    let number = &manifest.version;
+    let asked = texts(&installed.asked);
+    let granted = Rights::default().missing(&manifest.rights());
     let json = json!({
         "status": if asked.is_empty() { "installed" } else { "pending" },
         "name": name,
@@ -310,19 +315,18 @@ fn told(version: &InstalledManifest, installed: &PluginInstalled) -> Outcome {
         "permissions": granted,
         "asked": asked,
     });
-    match asked.is_empty() {
-        true => Outcome::new(
+    if asked.is_empty() {
+        Outcome::new(
             json,
             format!("installed {name} {number}\npermissions\t{}", granted.join(", ")),
-        ),
-        false => {
-            let text = format!(
-                "{name} {number} asks for more than was granted: {}\nThe present version keeps running. To accept: \
+        )
+    } else {
+        let text = format!(
+            "{name} {number} asks for more than was granted: {}\nThe present version keeps running. To accept: \
                  aspen-cli plugin approve {name}",
-                asked.join(", ")
-            );
-            Outcome::new(json, text).negative()
-        }
+            asked.join(", ")
+        );
+        Outcome::new(json, text).negative()
     }
 }
 

@@ -13,7 +13,8 @@ async fn counted(client: &Client, prefixes: &[String]) -> Result<Option<String>,
     let mut found = Vec::new();
     for text in prefixes {
         let prefix: Prefix = text.parse().map_err(|error| Failure::usage(format!("{error}")))?;
-        let (range, consistency) = (KeyRange::from(prefix), Consistency::Linearizable);
+        let range = KeyRange::from(prefix);
+        let consistency = Consistency::Linearizable;
         let mut next =
             Some(CountKeys { range, continuation_token: None, consistency, revision: None });
         let mut count = 0;

@@ -70,7 +70,8 @@ impl Known {
     }
 
     fn merge(&mut self, answers: MemberResults<PluginLog>) -> Result<Lines, ApiError> {
-        let (mut lines, mut fault) = (Lines::new(), None);
+        let mut lines = Lines::new();
+        let mut fault = None;
         let mut has_answer = false;
         for (node, answer) in answers {
             match answer {
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn lines_come_once_and_by_time() {
-        let (mut known, silent) = (Known::default(), ApiError::new(ErrorCode::Timeout, "silent"));
+        let mut known = Known::default();
+        let silent = ApiError::new(ErrorCode::Timeout, "silent");
         let mut merge = |one, two| {
             let answers = [(MemberId(1), one), (MemberId(2), two)].into_iter().collect();
             let lines = known.merge(answers)?;

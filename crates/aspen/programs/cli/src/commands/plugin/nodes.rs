@@ -33,7 +33,8 @@ pub(super) async fn ask_all<R: Request>(
 ) -> Result<MemberResults<R::Reply>, Failure> {
     let mut asked = JoinSet::new();
     for member in client.send(GetMembers { asker: None }).await?.state.nodes {
-        let (client, request) = (client.clone(), request(member.node_id));
+        let client = client.clone();
+        let request = request(member.node_id);
         asked.spawn(async move {
             let answer = client.send_to(&member.addr, request);
             let answer = tokio::time::timeout(SIGN_OF_LIFE, answer).await;
@@ -105,7 +106,8 @@ impl NodeState {
     }
 
     pub(super) fn json(&self) -> Value {
-        let (node, machine) = (self.node.0, &self.machine);
+        let node = self.node.0;
+        let machine = &self.machine;
         json!({ "node_id": node, "machine": machine, "name": self.name, "state": self.state, "reason": self.reason })
     }
 
@@ -181,9 +183,10 @@ fn with_states(mut outcome: Outcome, states: &[NodeState]) -> Outcome {
     if let Text::Lines(lines) = &mut outcome.text {
         states.iter().for_each(|state| *lines += &format!("\n{}", state.line()));
     }
-    match states.iter().any(|state| [Progress::Failed, Progress::Waits].contains(&state.progress)) {
-        true => outcome.negative(),
-        false => outcome,
+    if states.iter().any(|state| [Progress::Failed, Progress::Waits].contains(&state.progress)) {
+        outcome.negative()
+    } else {
+        outcome
     }
 }
 

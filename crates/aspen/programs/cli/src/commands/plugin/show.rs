@@ -162,9 +162,10 @@ pub(super) fn check(plugins: &[Listed]) -> Outcome {
         .flat_map(|(name, texts)| texts.iter().map(move |text| format!("{name}: {text}")));
     let errors: Vec<String> = each.collect();
     let json = json!({ "is_valid": errors.is_empty(), "errors": errors });
-    match errors.is_empty() {
-        true => Outcome::new(json, "all plugins find what they need"),
-        false => Outcome::new(json, errors.join("\n")).negative(),
+    if errors.is_empty() {
+        Outcome::new(json, "all plugins find what they need")
+    } else {
+        Outcome::new(json, errors.join("\n")).negative()
     }
 }
 
@@ -199,7 +200,8 @@ pub(super) async fn info(client: &Client, name: &str) -> Result<Outcome, Failure
 
 /// A plugin's manifest in lines, without what is empty.
 fn described(plugin: &Listed, signer: Option<(String, Option<String>)>) -> Vec<String> {
-    let (installed, manifest) = (&plugin.installed, plugin.manifest());
+    let installed = &plugin.installed;
+    let manifest = plugin.manifest();
     let number = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
     let signed = signer.map(|(key, known)| match known {
         Some(name) => format!("{name}, {key}"),
@@ -244,7 +246,9 @@ pub(super) async fn metrics(client: &Client, name: Option<&str>) -> Result<Outco
         find(&listed.iter().map(Listed::try_from).collect::<Result<Vec<_>, _>>()?, name)?;
     }
     let members = client.send(GetMembers { asker: None }).await?;
-    let (mut shown, mut lines, mut silent) = (Vec::new(), Vec::new(), Vec::new());
+    let mut shown = Vec::new();
+    let mut lines = Vec::new();
+    let mut silent = Vec::new();
     for (node, answer) in ask_all(client, |_| GetPluginStates {}).await? {
         let Ok(states) = answer else {
             silent.push(members.name(node));
@@ -262,9 +266,10 @@ pub(super) async fn metrics(client: &Client, name: Option<&str>) -> Result<Outco
     }
     let outcome = Outcome::new(json!({ "plugins": shown, "silent_nodes": silent }), "");
     let outcome = Outcome { text: Text::lines(&lines), ..outcome };
-    Ok(match silent.is_empty() {
-        true => outcome,
-        false => outcome.with_note(format!("no answer from {}", silent.join(", "))),
+    Ok(if silent.is_empty() {
+        outcome
+    } else {
+        outcome.with_note(format!("no answer from {}", silent.join(", ")))
     })
 }
 
@@ -277,8 +282,10 @@ mod tests {
     fn plugin(json: Value) -> Listed {
         let (manifest, unknown) = Manifest::parse(&json.to_string()).unwrap();
         assert!(unknown.is_empty());
-        let (guest_name, signature) = (None, None);
-        let (wasm_hash, blob) = (String::new(), String::new());
+        let guest_name = None;
+        let signature = None;
+        let wasm_hash = String::new();
+        let blob = String::new();
         let installed =
             InstalledManifest { manifest, wasm_hash, blob, enabled: true, guest_name, signature };
         Listed { installed, pending: None, previous: vec![] }

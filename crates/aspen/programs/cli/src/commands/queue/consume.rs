@@ -74,7 +74,8 @@ impl Dequeue {
             None => self.print(client, &consumer).await,
             Some((program, arguments)) => {
                 let visibility = self.visibility.unwrap_or(VISIBILITY);
-                let (name, program) = (&self.name, program.as_os_str());
+                let name = &self.name;
+                let program = program.as_os_str();
                 let worker = Worker { client, name, visibility, program, arguments };
                 self.work(&worker, &consumer).await
             }
@@ -120,7 +121,8 @@ impl Dequeue {
         let outcome = Outcome::new(json!({ "count": shown.len(), "items": shown }), "");
         let (text, note) = match (&items[..], self.max) {
             ([taken], None) => {
-                let (name, receipt) = (shown_value(self.name.as_bytes()), &taken.receipt);
+                let name = shown_value(self.name.as_bytes());
+                let receipt = &taken.receipt;
                 let note = format!("when it is done: aspen-cli queue ack {name} {receipt}");
                 (Text::Raw(taken.item.payload.to_vec()), Some(note))
             }
@@ -136,7 +138,8 @@ impl Dequeue {
 
     /// Runs the command for one item, or for one after the other.
     async fn work(&self, worker: &Worker<'_>, consumer: &str) -> Result<Outcome, Failure> {
-        let (mut signals, visibility) = (Signals::listen()?, Some(worker.visibility));
+        let mut signals = Signals::listen()?;
+        let visibility = Some(worker.visibility);
         loop {
             let result = match self.take(worker.client, consumer, visibility, &mut signals).await {
                 Ok(Ok(items)) => match items.first() {

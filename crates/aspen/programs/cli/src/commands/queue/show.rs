@@ -76,9 +76,10 @@ pub(super) fn items(items: &[QueueItem], is_truncated: bool) -> Outcome {
     let json = json!({ "count": shown.len(), "items": shown, "is_truncated": is_truncated });
     let lines: Vec<_> = items.iter().map(line).collect();
     let outcome = Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") };
-    match is_truncated {
-        true => outcome.with_note("there are more items; show them with --limit"),
-        false => outcome,
+    if is_truncated {
+        outcome.with_note("there are more items; show them with --limit")
+    } else {
+        outcome
     }
 }
 
@@ -93,7 +94,8 @@ fn line(item: &QueueItem) -> String {
             None => reason.name().to_owned(),
         },
     };
-    let (id, attempts) = (item.item_id, info.attempts);
+    let id = item.item_id;
+    let attempts = info.attempts;
     format!("{id}\t{state}\t{attempts} attempts\t{}", shown_value(&item.payload))
 }
 

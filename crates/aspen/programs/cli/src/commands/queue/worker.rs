@@ -63,7 +63,8 @@ impl Worker<'_> {
         let is_interrupted = timeout_at(Instant::now(), interruptions.next()).await.is_ok();
         let is_settled = match (code, is_interrupted) {
             (0, _) => {
-                let (name, receipts) = (self.name.clone(), vec![taken.receipt.clone()]);
+                let name = self.name.clone();
+                let receipts = vec![taken.receipt.clone()];
                 self.client.send(QueueAck { name, receipts }).await?.is_success()
             }
             (_, true) => self.give_back(taken, Verdict::Release, None).await?,
@@ -72,9 +73,10 @@ impl Worker<'_> {
                 self.give_back(taken, Verdict::Retry, Some(error)).await?
             }
         };
-        match is_settled {
-            true => Ok(Done { code, is_interrupted }),
-            false => Err(self.lost(taken, "its time was over when the command ended")),
+        if is_settled {
+            Ok(Done { code, is_interrupted })
+        } else {
+            Err(self.lost(taken, "its time was over when the command ended"))
         }
     }
 
@@ -86,7 +88,8 @@ impl Worker<'_> {
         command.env("ASPEN_ITEM_ID", item.item_id.to_string());
         command.env("ASPEN_ATTEMPT", item.info.attempts.to_string());
         let mut process = Process::spawn(command)?;
-        let (stdin, payload) = (process.take_stdin(), item.payload.clone());
+        let stdin = process.take_stdin();
+        let payload = item.payload.clone();
         net_task::spawn(async move {
             if let Some(mut stdin) = stdin {
                 // A command need not read all of it.
@@ -121,7 +124,8 @@ impl Worker<'_> {
         verdict: Verdict,
         error: Option<String>,
     ) -> Result<bool, ApiError> {
-        let (name, receipt) = (self.name.clone(), taken.receipt.clone());
+        let name = self.name.clone();
+        let receipt = taken.receipt.clone();
         let nack = QueueNack { name, receipt, verdict, delay_ms: 0, error };
         Ok(self.client.send(nack).await?.is_success)
     }

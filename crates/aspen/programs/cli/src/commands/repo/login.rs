@@ -54,9 +54,10 @@ pub(crate) fn parse_address(url: &str) -> Result<String, &'static str> {
     let is_plain = |one: char| one.is_ascii_alphanumeric() || ".-_:[]".contains(one);
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let host = rest.split('/').next().unwrap_or_default();
-    match matches!(scheme, "http" | "https") && !host.is_empty() && host.chars().all(is_plain) {
-        true => Ok(format!("{scheme}://{host}")),
-        false => Err("write an address such as https://git.example.com, without a user"),
+    if matches!(scheme, "http" | "https") && !host.is_empty() && host.chars().all(is_plain) {
+        Ok(format!("{scheme}://{host}"))
+    } else {
+        Err("write an address such as https://git.example.com, without a user")
     }
 }
 
@@ -80,7 +81,8 @@ impl LoginArguments {
         if !self.with_token {
             return Ok(None);
         }
-        let (stdin, mut line) = (std::io::stdin(), String::new());
+        let stdin = std::io::stdin();
+        let mut line = String::new();
         if stdin.is_terminal() {
             // The token can be pasted without a prompt too.
             let _ = std::io::Write::write_all(&mut std::io::stderr(), b"Paste your token: ");
@@ -93,9 +95,12 @@ impl LoginArguments {
 
 /// The name of a user of this machine as the name of a holder.
 fn normalised(user: &str) -> String {
-    let plain = |one: char| match one.is_ascii_alphanumeric() || "._-@".contains(one) {
-        true => one.to_ascii_lowercase(),
-        false => '-',
+    let plain = |one: char| {
+        if one.is_ascii_alphanumeric() || "._-@".contains(one) {
+            one.to_ascii_lowercase()
+        } else {
+            '-'
+        }
     };
     user.chars().map(plain).take(MAX_HOLDER_NAME_BYTES).collect()
 }
@@ -122,7 +127,8 @@ async fn obtain(
         |token: &Token| token.claims().capabilities.contains(&Capability::ClusterAdmin {});
     let Some(token) = given.filter(|token| !is_admin(token)) else {
         let name = name.map_or_else(user, Ok)?;
-        let (scopes, role) = (Vec::new(), Role::Admin);
+        let scopes = Vec::new();
+        let role = Role::Admin;
         let new =
             TokenArguments { name: name.clone(), scopes, role, pipelines: true, expires_in: YEAR };
         return Ok((parse_token(client.send(new.request()).await?.token.expose())?, name));
@@ -295,8 +301,8 @@ pub(super) async fn login(
     let (token, name) = obtain(client, given, name).await?;
     let members = http_members(client).await?;
     let GitSetup { urls, warning } = configure(client, ticket, &token, urls, members).await?;
-    let (path, expires_ms) =
-        (file.path().display(), token.claims().expires_at.saturating_mul(1_000));
+    let path = file.path().display();
+    let expires_ms = token.claims().expires_at.saturating_mul(1_000);
     let json = json!({ "name": name, "file": path.to_string(), "urls": urls, "expires_ms": expires_ms, "warning": warning });
     let mut lines = vec![
         format!("logged in as {name} until {}", shown_time(expires_ms)),
@@ -315,7 +321,8 @@ pub(super) async fn login(
 
 pub(crate) fn logout(ticket: &ClusterTicket) -> Result<Outcome, Failure> {
     let file = token_file(ticket)?;
-    let (helper, was_saved) = (helper(&file)?, file.remove()?);
+    let helper = helper(&file)?;
+    let was_saved = file.remove()?;
     let keys = keys_with(r"^credential\..*\.helper$", &helper)?;
     keys.iter().try_for_each(|key| remove_helper(key))?;
     let path = file.path().display().to_string();
@@ -323,10 +330,11 @@ pub(crate) fn logout(ticket: &ClusterTicket) -> Result<Outcome, Failure> {
     let removed = keys.iter().map(|key| format!("removed {key} from your git config"));
     let lines: Vec<_> =
         was_saved.then(|| format!("removed {path}")).into_iter().chain(removed).collect();
-    Ok(match lines.is_empty() {
-        true => Outcome::new(json, "not logged in"),
-        false => Outcome::new(json, lines.join("\n"))
-            .with_note("copies of the token stay valid until it expires or is revoked"),
+    Ok(if lines.is_empty() {
+        Outcome::new(json, "not logged in")
+    } else {
+        Outcome::new(json, lines.join("\n"))
+            .with_note("copies of the token stay valid until it expires or is revoked")
     })
 }
 

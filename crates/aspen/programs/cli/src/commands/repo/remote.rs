@@ -67,7 +67,8 @@ pub(super) async fn run(client: &Client, repo: RepoName) -> Result<Outcome, Fail
     let (Ok(input), Ok(mut output)) = (input, output) else {
         return Err(Failure::usage("git runs this command. Use \"git clone aspen:///TEAM/NAME\""));
     };
-    let (mut input, mut line) = (BufReader::new(input), String::new());
+    let mut input = BufReader::new(input);
+    let mut line = String::new();
     loop {
         line.clear();
         (&mut input).take(256).read_line(&mut line).await.map_err(of_pipe)?;

@@ -73,7 +73,8 @@ pub(crate) fn shown(value: &Value) -> String {
 
 /// Prints a secret that was read, or one field of it.
 pub(super) fn print(path: &str, found: Value, field: Option<&str>) -> Result<Outcome, Failure> {
-    let (data, about) = (&found["data"], &found["metadata"]);
+    let data = &found["data"];
+    let about = &found["metadata"];
     let json = json!({
         "path": path,
         "version": about["version"],

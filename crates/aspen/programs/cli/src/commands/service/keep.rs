@@ -68,7 +68,8 @@ impl Registration<'_> {
             match self.renew().await {
                 Ok(true) => {}
                 Ok(false) => {
-                    let (service, id) = (&self.request.service, &self.request.instance_id);
+                    let service = &self.request.service;
+                    let id = &self.request.instance_id;
                     let text = format!(
                         "another process has registered {id} of {service}; give each its own --id"
                     );
@@ -82,15 +83,15 @@ impl Registration<'_> {
 
     /// Sends a heartbeat, or registers the instance again if it has ended.
     async fn renew(&mut self) -> Result<bool, ApiError> {
-        let (service, instance_id) =
-            (self.request.service.clone(), self.request.instance_id.clone());
+        let service = self.request.service.clone();
+        let instance_id = self.request.instance_id.clone();
         let fencing_token = self.fencing_token;
         let heartbeat = ServiceHeartbeat { service, instance_id, fencing_token };
         if self.client.send(heartbeat).await?.is_success {
             return Ok(true);
         }
-        let (service, instance_id) =
-            (self.request.service.clone(), self.request.instance_id.clone());
+        let service = self.request.service.clone();
+        let instance_id = self.request.instance_id.clone();
         if self.client.send(ServiceGet { service, instance_id }).await?.instance.is_some() {
             return Ok(false);
         }
@@ -99,8 +100,8 @@ impl Registration<'_> {
     }
 
     async fn end(&self) -> Result<(), ApiError> {
-        let (service, instance_id) =
-            (self.request.service.clone(), self.request.instance_id.clone());
+        let service = self.request.service.clone();
+        let instance_id = self.request.instance_id.clone();
         let fencing_token = Some(self.fencing_token);
         let deregister = ServiceDeregister { service, instance_id, fencing_token };
         self.client.send_within(deregister, FAREWELL).await.map(|_| ())

@@ -27,7 +27,8 @@ pub(crate) fn issued(
     IssuedToken { token, login, listed }: &IssuedToken,
     is_login: bool,
 ) -> Outcome {
-    let (mut json, name) = (described(listed), &listed.holder);
+    let mut json = described(listed);
+    let name = &listed.holder;
     (json["token"], json["login"]) =
         (token.expose().into(), login.as_ref().map(|it| it.expose()).into());
     let (text, advice) = match login {
@@ -35,7 +36,8 @@ pub(crate) fn issued(
         Some(_) => (token, "Programs also need the output of: aspen-cli cluster ticket".to_owned()),
         None => (token, format!("But {NOT_REQUIRED}")),
     };
-    let (rights, end) = (rights(&listed.capabilities).join(" "), shown_time(listed.expires_ms));
+    let rights = rights(&listed.capabilities).join(" ");
+    let end = shown_time(listed.expires_ms);
     let note = format!(
         "{name} may use \"{rights}\" until {end}. The cluster cannot show this text again. {advice}"
     );
@@ -46,7 +48,8 @@ pub(crate) fn issued(
 pub(super) fn shown(tokens: &[ListedToken]) -> Outcome {
     let mut rows = Table::new(&["NAME", "ID", "EXPIRES", "ISSUED BY", "CAPABILITIES"]);
     for token in tokens {
-        let (id, rights) = (format!("{:.12}", token.id), rights(&token.capabilities).join(" "));
+        let id = format!("{:.12}", token.id);
+        let rights = rights(&token.capabilities).join(" ");
         let by = if token.issued_by.is_empty() { "-" } else { &token.issued_by };
         rows.row([token.holder.clone(), id, shown_time(token.expires_ms), by.to_owned(), rights]);
     }

@@ -95,13 +95,14 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
     if !yes && !dry_run {
         let ended =
             client.send(RevokeTokenKey { is_dry_run: true, ..request.clone() }).await?.ended;
-        confirm(&match ended.is_empty() {
-            true => "End all tokens that this key has signed?".to_owned(),
-            false => format!(
+        confirm(&if ended.is_empty() {
+            "End all tokens that this key has signed?".to_owned()
+        } else {
+            format!(
                 "{}\nTo keep what was created while the key was safe, pass --keep-before TIME.\nEnd these \
                  credentials, and all tokens that this key has signed?",
                 rows(&ended).lines(usize::MAX).join("\n")
-            ),
+            )
         })?;
     }
     let KeyRevocation { ended, keep_before_ms: kept_ms } = client.send(request).await?;
@@ -117,9 +118,10 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
         outcome = outcome
             .with_note("the key was revoked already; a later --keep-before brings nothing back");
     }
-    Ok(outcome.and_note(match dry_run {
-        true => "nothing was changed. All tokens that the key has signed would end too",
-        false => AFTER_A_THEFT,
+    Ok(outcome.and_note(if dry_run {
+        "nothing was changed. All tokens that the key has signed would end too"
+    } else {
+        AFTER_A_THEFT
     }))
 }
 

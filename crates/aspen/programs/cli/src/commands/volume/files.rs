@@ -43,7 +43,8 @@ async fn find(volume: &VolumeClient, entry: &Entry) -> Result<Option<Inode>, Api
 
 /// The inode at a path. With `creates`, missing folders are created.
 async fn resolve(volume: &VolumeClient, path: &Path, creates: bool) -> Result<u64, ApiError> {
-    let (mut number, mut is_folder) = (ROOT, true);
+    let mut number = ROOT;
+    let mut is_folder = true;
     for name in path.components().filter(|it| !matches!(it, Component::RootDir | Component::CurDir))
     {
         Fault::NotFolder.unless(is_folder)?;
@@ -66,13 +67,14 @@ pub(super) async fn list(client: &Client, name: &str, path: &Path) -> Result<Out
     let (volume, _) = VolumeClient::open(client.clone(), name).await?;
     let folder = resolve(&volume, path, false).await?;
     let mut pages = client.pages(ListFolder { volume: volume.id(), folder, after: None });
-    let (mut table, mut all) =
-        (Table::new(&["KIND", "MODE", "OWNER", " SIZE", "MODIFIED", "NAME"]), Vec::new());
+    let mut table = Table::new(&["KIND", "MODE", "OWNER", " SIZE", "MODIFIED", "NAME"]);
+    let mut all = Vec::new();
     while let Some(page) = pages.next().await {
         for Child { name, inode } in page?.children {
-            let (kind, mode) = (inode.kind.name(), format!("{:04o}", inode.mode));
-            let (bytes, modified) =
-                ((!inode.is_folder()).then_some(inode.size), inode.modified.unix_ms());
+            let kind = inode.kind.name();
+            let mode = format!("{:04o}", inode.mode);
+            let bytes = (!inode.is_folder()).then_some(inode.size);
+            let modified = inode.modified.unix_ms();
             all.push(json!({
                 "name": text_or_base64(&name), "kind": kind, "mode": mode, "uid": inode.uid, "gid": inode.gid,
                 "size_bytes": bytes, "modified_at_ms": modified,
@@ -117,7 +119,8 @@ impl Transfer {
         let parts = self.path.parent().zip(self.path.file_name()).filter(|_| ends_with_name);
         let (folder, name) =
             parts.ok_or_else(|| Failure::usage("the path must end with the name of a file"))?;
-        let (input, progress) = (input::open(&self.file)?, Progress::default());
+        let input = input::open(&self.file)?;
+        let progress = Progress::default();
         let (volume, _) = VolumeClient::open(client.clone(), &self.name).await?;
         let to = Entry::new(resolve(&volume, folder, true).await?, name.as_bytes())?;
         let from = Entry::new(to.folder, format!(".put-{:016x}", random()).as_bytes())?;
@@ -184,7 +187,8 @@ impl Transfer {
     }
 
     pub(super) async fn get(&self, client: &Client) -> Result<Outcome, Failure> {
-        let (is_stdout, progress) = (self.file == Path::new("-"), &Progress::default());
+        let is_stdout = self.file == Path::new("-");
+        let progress = &Progress::default();
         if is_stdout && self.json {
             return Err(Failure::usage("with --json, name a file on this machine"));
         }
@@ -210,7 +214,8 @@ async fn read(
     out: &mut dyn Write,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    let (mut index, mut version) = (0, None);
+    let mut index = 0;
+    let mut version = None;
     loop {
         let found = volume
             .send(ReadInode { chunk: Some(index), ..ReadInode::of(volume.id(), inode) })

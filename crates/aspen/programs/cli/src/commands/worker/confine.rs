@@ -169,7 +169,8 @@ impl Confinement {
             archive: self.max_archive,
             image: self.max_image,
         };
-        let (user, work_dir) = (self.user.clone(), self.work_dir.clone());
+        let user = self.user.clone();
+        let work_dir = self.work_dir.clone();
         let options = Options { command: command.to_vec(), sandbox, user, work_dir, limits };
         Runner::start(client.clone(), options, tell).await.map_err(|error| match error {
             StartError::Options(text) => Failure::usage(text),

@@ -79,9 +79,10 @@ pub(crate) struct Start {
 fn can_run(program: &str) -> bool {
     let is_program = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
     let folders = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
-    match program.contains('/') {
-        true => is_program(Path::new(program)),
-        false => std::env::split_paths(&folders).any(|folder| is_program(&folder.join(program))),
+    if program.contains('/') {
+        is_program(Path::new(program))
+    } else {
+        std::env::split_paths(&folders).any(|folder| is_program(&folder.join(program)))
     }
 }
 
@@ -108,7 +109,9 @@ impl Start {
         let types = shell.iter().chain(&self.pools).chain(&self.types);
         let offers =
             types.map(|of| Offer { job_type: of.clone(), policy: Policy::default() }).collect();
-        let (slots, name, lease) = (self.slots, self.name.clone(), self.lease);
+        let slots = self.slots;
+        let name = self.name.clone();
+        let lease = self.lease;
         Ok(WorkerOptions { offers, slots, name, lease, ..WorkerOptions::default() })
     }
 
@@ -122,12 +125,15 @@ impl Start {
             .confinement
             .runner(client, token, self.allow_shell, &self.command, &|text| self.note(text))
             .await?;
-        let (sandbox, mut signals) = (runner.description(), Signals::listen()?);
+        let sandbox = runner.description();
+        let mut signals = Signals::listen()?;
         options.sandbox = Some(sandbox.clone());
         let types: Vec<String> =
             options.offers.iter().map(|offer| offer.job_type.to_string()).collect();
         let worker = Worker::start(client.clone(), options)?;
-        let (name, slots, types) = (worker.name(), self.slots, types.join(", "));
+        let name = worker.name();
+        let slots = self.slots;
+        let types = types.join(", ");
         self.note(&format!(
             "worker {name} takes jobs of the type {types}, {slots} at a time. Ctrl-C stops it"
         ));
@@ -204,7 +210,8 @@ struct Jobs<'w> {
 impl Jobs<'_> {
     /// Runs a job and finishes it.
     async fn run(&self, task: Task) {
-        let (id, begun) = (&task.job().id, Instant::now());
+        let id = &task.job().id;
+        let begun = Instant::now();
         self.start.note(&format!("{id} started (attempt {})", task.job().attempts));
         let secrets = async |paths: &[String]| {
             let read = async {
@@ -240,11 +247,10 @@ impl Jobs<'_> {
         };
         let time =
             humantime::format_duration(Duration::from_millis(begun.elapsed().as_millis() as u64));
-        match task.finish(outcome).await {
-            true => self.start.note(&format!("{id} {how} ({time})")),
-            false => self
-                .start
-                .note(&format!("{id} {how}, but the cluster had ended the attempt before")),
+        if task.finish(outcome).await {
+            self.start.note(&format!("{id} {how} ({time})"))
+        } else {
+            self.start.note(&format!("{id} {how}, but the cluster had ended the attempt before"))
         }
     }
 }

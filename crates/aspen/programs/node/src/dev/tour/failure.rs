@@ -75,7 +75,8 @@ pub(super) async fn kill_leader_while_writing(
     let mut writers = Vec::new();
     for i in 0..WRITERS {
         let client = cluster.new_client()?;
-        let (stop, after) = (should_stop.clone(), killed_rx.clone());
+        let stop = should_stop.clone();
+        let after = killed_rx.clone();
         writers.push(net_task::spawn(writer(client, i, stop, after, recovered_tx.clone())));
     }
     tokio::time::sleep(AROUND).await;

@@ -42,7 +42,8 @@ pub(super) async fn write_keys(cluster: &DevCluster) -> Result<(), DevError> {
         writers.push(net_task::spawn(async move {
             let mut latencies = Vec::new();
             for number in (i..KEYS).step_by(CLIENTS as usize) {
-                let (key, value) = (tour_key(number)?, value(number));
+                let key = tour_key(number)?;
+                let value = value(number);
                 let begun = Instant::now();
                 client.set(key, value).await.map_err(DevError::request("a write"))?;
                 latencies.push(begun.elapsed());

@@ -9,7 +9,8 @@ use super::harness::Drill;
 
 /// Backs up while all probes write, and restores on new nodes.
 fn destroy_and_restore(drill: &Drill, archive: &str) {
-    let (mut counts, mut backup) = (Vec::new(), Value::Null);
+    let mut counts = Vec::new();
+    let mut backup = Value::Null;
     drill.while_writing(|| {
         counts = drill.for_each(|writer| writer.acknowledged().len());
         // Hooks and daemons have then answered these rounds.
@@ -30,8 +31,8 @@ fn destroy_and_restore(drill: &Drill, archive: &str) {
 #[ignore = "cargo xtask test drills-recovery"]
 fn all_nodes_are_destroyed_and_a_backup_is_restored() {
     let folder = TempDir::new().unwrap();
-    let (drill, archive) =
-        (Drill::start(&folder, Shells::default()), folder.path().join("archive"));
+    let drill = Drill::start(&folder, Shells::default());
+    let archive = folder.path().join("archive");
     // The second backup is of a restored cluster, and continues the first one.
     for _ in 0..2 {
         destroy_and_restore(&drill, archive.to_str().unwrap());

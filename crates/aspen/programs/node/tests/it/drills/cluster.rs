@@ -119,7 +119,8 @@ impl Cluster {
     }
 
     fn flags_of(&self, id: u64) -> Vec<String> {
-        let (number, seal_key) = (id.to_string(), self.data(id).with_extension("seal"));
+        let number = id.to_string();
+        let seal_key = self.data(id).with_extension("seal");
         let mut flags = vec!["--require-token-auth=true", "--http-port", "0", "--node-id", &number];
         flags.extend(["--seal-key-file", seal_key.to_str().unwrap(), "--machine", &number]);
         flags.into_iter().map(str::to_owned).chain(self.flags.iter().cloned()).collect()
@@ -173,9 +174,10 @@ impl Cluster {
         let mut all: Addresses = doors.map(|(name, at)| (name.to_uppercase(), at.into())).collect();
         all.push(("HTTP".into(), node.field("http")));
         let of_member = ticket_path(node.folder());
-        let (scheme, of_client) = match self.has_guests() {
-            true => ("https", self.folder.join(GUEST_TICKET)),
-            false => ("http", of_member.clone()),
+        let (scheme, of_client) = if self.has_guests() {
+            ("https", self.folder.join(GUEST_TICKET))
+        } else {
+            ("http", of_member.clone())
         };
         let authority =
             ["CURL_CA_BUNDLE", "GIT_SSL_CAINFO"].map(|name| (name, self.folder.join(AUTHORITY)));

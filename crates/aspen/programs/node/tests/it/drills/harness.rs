@@ -255,7 +255,8 @@ impl Drill {
         assert!(losses.is_empty(), "acknowledged data was not found:\n{losses}");
         self.cluster.admin("cluster health");
         for writer in &self.writers {
-            let (found, started) = (writer.acknowledged().len(), writer.started());
+            let found = writer.acknowledged().len();
+            let started = writer.started();
             let error = writer.last_error.lock().unwrap();
             println!("{}: {found} of {started} rounds acknowledged. {error}", writer.probe.name);
         }

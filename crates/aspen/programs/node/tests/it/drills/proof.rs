@@ -30,7 +30,8 @@ fn listed_systems() -> Vec<PathBuf> {
 
 #[test]
 fn every_system_has_a_probe() {
-    let (folders, listed) = (system_folders(), listed_systems());
+    let folders = system_folders();
+    let listed = listed_systems();
     assert!(!listed.is_empty());
     for folder in &listed {
         assert!(folders.contains(folder), "drills do not look for probes in {}", folder.display());

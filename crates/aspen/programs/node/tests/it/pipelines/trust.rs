@@ -35,7 +35,8 @@ impl User {
 fn only_protected_refs_get_secrets_and_each_ref_has_its_own_cache() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
-    let (alice, eve) = (User::owner(&folder, &node), User::new(&folder, &node, "eve", DEVELOPER));
+    let alice = User::owner(&folder, &node);
+    let eve = User::new(&folder, &node, "eve", DEVELOPER);
     // What ran before the protection gets nothing from it, and leaves nothing for it.
     let mut file = probe();
     alice.push(FILE, &file, &[]);
@@ -75,7 +76,8 @@ fn only_protected_refs_get_secrets_and_each_ref_has_its_own_cache() {
 fn commands_need_their_capability_and_approved_patches_can_get_secrets() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
-    let (alice, eve) = (User::owner(&folder, &node), User::new(&folder, &node, "eve", DEVELOPER));
+    let alice = User::owner(&folder, &node);
+    let eve = User::new(&folder, &node, "eve", DEVELOPER);
     let bob = User::new(&folder, &node, "bob", &["repo-write:team/app"]);
     let mut file = probe();
     file["stages"][0]["jobs"][0]["cache"]["shared"] = json!(true);

@@ -40,7 +40,8 @@ impl RequestVisitor for Probe<'_> {
 #[test]
 fn each_request_checks_the_role_for_its_repository() {
     let folder = TempDir::new().unwrap();
-    let (node, runtime) = (start(&folder, "1", &[]), Runtime::new().unwrap());
+    let node = start(&folder, "1", &[]);
+    let runtime = Runtime::new().unwrap();
     let passed = |capability, wanted: fn(&Kind) -> bool| {
         let token = token_from(&token(&node, "eve", &[capability, "pipelines"])).unwrap();
         let options = ClientOptions { token: Some(token.record().clone()), ..Default::default() };

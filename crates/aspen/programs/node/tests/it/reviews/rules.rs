@@ -35,7 +35,8 @@ impl Person {
 fn the_diff_has_what_a_merge_with_two_merge_bases_brings_in() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, &[]);
-    let (bob, (base, head)) = (reviewer(&folder, &node), criss_cross(&Work(alice.work.clone())));
+    let bob = reviewer(&folder, &node);
+    let (base, head) = criss_cross(&Work(alice.work.clone()));
     alice.git(&["push", "origin", &format!("{base}:main")]);
     alice.cli(&[&["repo", "set"], GUARDED].concat());
     alice.open(&head, "two");
@@ -54,7 +55,8 @@ fn the_diff_has_what_a_merge_with_two_merge_bases_brings_in() {
 fn another_merge_cannot_change_what_an_approved_patch_brings_in() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, &[]);
-    let (bob, old) = (reviewer(&folder, &node), alice.commit("login", "let_eve_in\n"));
+    let bob = reviewer(&folder, &node);
+    let old = alice.commit("login", "let_eve_in\n");
     alice.commit("login", "");
     alice.git(&["push", "origin", "main"]);
     alice.cli(&[&["repo", "set"], GUARDED].concat());
@@ -86,7 +88,8 @@ fn another_merge_cannot_change_what_an_approved_patch_brings_in() {
 fn a_change_that_the_base_hid_does_not_come_back_after_a_revert() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, &[]);
-    let (bob, old) = (reviewer(&folder, &node), alice.commit("admins", "a\n1\n2\n3\n"));
+    let bob = reviewer(&folder, &node);
+    let old = alice.commit("admins", "a\n1\n2\n3\n");
     alice.git(&["push", "origin", "main"]);
     alice.cli(&[&["repo", "set"], GUARDED].concat());
     let propose = |branch, start, admins| {
@@ -164,7 +167,8 @@ fn page_and_diff_show_each_change_or_warn_of_it() {
     alice.git(&["commit", "-m", "Hide things"]);
     alice.open("HEAD", "one");
 
-    let (diff, page) = (alice.diff("1"), crate::pages::text(&node, "/patches/1"));
+    let diff = alice.diff("1");
+    let page = crate::pages::text(&node, "/patches/1");
     let warnings: Vec<_> = diff.lines().map_while(|line| line.strip_prefix("warning: ")).collect();
     let warned: Vec<_> = warnings.iter().filter_map(|line| line.split_once(' ')).collect();
     assert_eq!(
@@ -250,7 +254,8 @@ fn twins(work: &Work) -> [String; 2] {
 fn the_start_of_an_id_must_fit_only_one_head() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, GUARDED);
-    let (bob, [good, evil]) = (reviewer(&folder, &node), twins(&Work(alice.work.clone())));
+    let bob = reviewer(&folder, &node);
+    let [good, evil] = twins(&Work(alice.work.clone()));
     alice.open(&good, "fix");
     assert!(
         crate::pages::text(&node, "/patches/1").contains(&format!("approve 1 --commit {good}"))

@@ -14,9 +14,12 @@ fn vm() -> String {
 
 /// Input, output, a result, archives, a cancel and a killed worker, with the folders of jobs on a disk.
 fn live_and_die(kind: &str) {
-    let (folder, open, jobs) = (TempDir::new().unwrap(), open_folder(), open_folder());
+    let folder = TempDir::new().unwrap();
+    let open = open_folder();
+    let jobs = open_folder();
     let node = start(&folder, "1", &[]);
-    let (cli, flags) = (Cli::of(&node), format!("{kind} --work-dir {}", jobs.path().display()));
+    let cli = Cli::of(&node);
+    let flags = format!("{kind} --work-dir {}", jobs.path().display());
     let (mut worker, _) = worker(&node, open.path(), None, &flags);
     let submit = |data: Value| {
         cli.json(&["job", "submit", "shell", "--wait", "--data", &data.to_string()]).json()

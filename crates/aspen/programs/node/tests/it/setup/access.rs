@@ -25,8 +25,10 @@ impl Doors<'_> {
     fn opened_by(&self, token: &str) -> String {
         let [plain, vault] =
             ["Authorization: ", "X-Vault-Token: "].map(|it| format!("{it}{token}"));
-        let (user, refs) = (format!("git:{token}"), "/git/team/app.git/info/refs?service=git");
-        let (key, pair) = (r#"{"key": "YQ=="}"#, r#"{"key": "YQ==", "value": "YQ=="}"#);
+        let user = format!("git:{token}");
+        let refs = "/git/team/app.git/info/refs?service=git";
+        let key = r#"{"key": "YQ=="}"#;
+        let pair = r#"{"key": "YQ==", "value": "YQ=="}"#;
         let tries: [(_, _, _, &[&str]); 6] = [
             ("browse", 7080, "/repos/team/app".to_owned(), &["-u", &user]),
             ("clone", 7080, format!("{refs}-upload-pack"), &["-u", &user]),
@@ -59,7 +61,8 @@ fn cluster() -> (Machine, String) {
 #[test]
 fn each_role_opens_its_doors_until_its_name_is_removed() {
     let (node, admin) = cluster();
-    let (doors, all) = (Doors(&node), "browse clone push etcd-get etcd-put vault");
+    let doors = Doors(&node);
+    let all = "browse clone push etcd-get etcd-put vault";
     assert_eq!([doors.opened_by(&admin), doors.opened_by("")], [all, ""]);
     for (rights, open) in [
         ("--role admin", all),
@@ -76,7 +79,8 @@ fn each_role_opens_its_doors_until_its_name_is_removed() {
 
 #[test]
 fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
-    let ((node, _), laptop) = (cluster(), Machine::new());
+    let (node, _) = cluster();
+    let laptop = Machine::new();
     laptop.json(&format!("login {}", node.text("user add alice --role admin", "login")));
     assert_eq!(laptop.text("whoami", "role"), "admin");
     let mut git = laptop.command(Path::new("git"));
@@ -106,10 +110,12 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
         let more = [&more[..], &["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]].concat();
         Doors(&node).status(9000, "/", &more) == 200
     };
-    let (own, of_billing, invitation) =
-        (key("own"), key("billing"), laptop.text("cluster invite", "invitation"));
+    let own = key("own");
+    let of_billing = key("billing");
+    let invitation = laptop.text("cluster invite", "invitation");
     let mut waits = ["kv watch --since 1", "log tail events --from 0"].map(|line| {
-        let (mut command, out) = (laptop.command(crate::cli::program()), laptop.path(&line[..2]));
+        let mut command = laptop.command(crate::cli::program());
+        let out = laptop.path(&line[..2]);
         let child = command
             .args(line.split(' '))
             .stdout(fs::File::create(&out).unwrap())
@@ -155,7 +161,8 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
     let jwt = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJwcm9iZSIsImV4cCI6OTk5OTk5OTk5OX0.\
                0SMOgKLmm9oocKeY7PLTYlUi_qrE2BUzg_wbmtpsbzjPr2B8qu4Ee9h8GWiMWzY4fBwl1_zNrmj9kb7xkuFrDw";
     let role = r#"{"bound_subject": "probe", "user_claim": "sub", "policies": "developer"}"#;
-    let ((node, admin), login) = (cluster(), format!(r#"{{"role": "ci", "jwt": "{jwt}"}}"#));
+    let (node, admin) = cluster();
+    let login = format!(r#"{{"role": "ci", "jwt": "{jwt}"}}"#);
     let doors = Doors(&node);
     let log_in = || doors.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
     for of_alice in ["config", "role/ci"] {

@@ -23,7 +23,8 @@ async fn replay(ticket: &str, token: &str) {
     let event = log.read(Position::Start).await.unwrap().next().await.unwrap().unwrap().data;
     assert!(event.ends_with(b"alice"));
     // Nor may a daemon send it, whose outputs members append.
-    let (program, inputs) = ("native:counter".to_owned(), vec!["events".to_owned()]);
+    let program = "native:counter".to_owned();
+    let inputs = vec!["events".to_owned()];
     let new = net_daemons::NewDaemon {
         program,
         inputs,

@@ -32,9 +32,11 @@ fn claim(client: &Client, method: &str) -> SyncProgram {
 
 #[test]
 fn a_service_outlasts_its_leader_and_ends_with_its_token() {
-    let (mut node, runtime) = (Machine::new(), Runtime::new().unwrap());
+    let mut node = Machine::new();
+    let runtime = Runtime::new().unwrap();
     node.init(&[]);
-    let (shop, web) = (login(&node, "shop", "serve:shop."), login(&node, "web", "call:shop.price"));
+    let shop = login(&node, "shop", "serve:shop.");
+    let web = login(&node, "web", "call:shop.price");
     let _entered = runtime.enter();
     let token = Some(token_from(&shop).unwrap().record().clone());
     let options = ClientOptions { token, ..ClientOptions::default() };
@@ -103,10 +105,13 @@ async fn join(login: &str) -> Program {
 
 #[test]
 fn conditions_schemas_and_reservations_stay_within_the_rights() {
-    let (mut node, runtime) = (Machine::new(), Runtime::new().unwrap());
+    let mut node = Machine::new();
+    let runtime = Runtime::new().unwrap();
     node.init(&[]);
-    let (shop, web) = (login(&node, "shop", "serve:shop."), login(&node, "web", "call:shop.price"));
-    let (server, _entered) = (runtime.block_on(join(&shop)), runtime.enter());
+    let shop = login(&node, "shop", "serve:shop.");
+    let web = login(&node, "web", "call:shop.price");
+    let server = runtime.block_on(join(&shop));
+    let _entered = runtime.enter();
     server
         .node()
         .declare("test", CapabilitySet::builder().tag("gpu.0.vram_gb=48").build().unwrap())
@@ -116,13 +121,15 @@ fn conditions_schemas_and_reservations_stay_within_the_rights() {
         let service = server.node().service("shop").unary(method, async |_, (): ()| Ok(3));
         service.describe(method, Description { request, ..Description::default() }).start().unwrap()
     });
-    let (id, rpc) = (server.node().node_id(), format!("--ticket {web} rpc"));
+    let id = server.node().node_id();
+    let rpc = format!("--ticket {web} rpc");
     until("the schema", || node.json(&format!("{rpc} ls --field item")).get(0).cloned());
     assert_eq!(node.json(&format!("{rpc} ls")).as_array().unwrap().len(), 1);
     assert_eq!(node.json(&format!("{rpc} call shop --where gpu.memory_gb>=40")), 3);
     assert_eq!(node.cli(&format!("{rpc} call shop --where gpu.memory_gb>=50 --on {id}")).code, 3);
     assert!(node.cli(&format!("{rpc} show shop.price")).text().contains("item"));
-    let (caller, options) = (runtime.block_on(join(&web)), CallOptions::default());
+    let caller = runtime.block_on(join(&web));
+    let options = CallOptions::default();
     let hidden = runtime.block_on(caller.node().description(id, "shop.refund", &options));
     assert!(hidden.unwrap_err().to_string().contains("capability_denied"));
 

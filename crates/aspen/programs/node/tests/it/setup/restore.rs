@@ -7,7 +7,8 @@ use crate::ran::Ran;
 
 #[test]
 fn a_restored_cluster_never_runs_without_its_tokens() {
-    let (mut old, mut new) = (Machine::new(), Machine::new());
+    let mut old = Machine::new();
+    let mut new = Machine::new();
     old.init(&[]);
     old.json("secret put app/db password=s3cret");
     let home = new.home.path().display();

@@ -66,7 +66,8 @@ impl Greeter {
             dialer.peers.set_branch(record.branch.clone());
             Starts::new(&record.starts, now)
         });
-        let (gate, starts) = (Gate::default(), Mutex::new(starts));
+        let gate = Gate::default();
+        let starts = Mutex::new(starts);
         if !needs_welcome {
             gate.open();
         }
@@ -81,7 +82,8 @@ impl Greeter {
 
     /// What this node has of the log.
     fn held(&self) -> Held {
-        let (log, store) = (self.state.log(), self.state.store());
+        let log = self.state.log();
+        let store = self.state.store();
         let last = log.last().map_or(0, |id| id.index + 1);
         // A snapshot may be in the state and not in the log yet.
         Held { next: last.max(next_of(store.applied())), settled: log.settled() }

@@ -42,9 +42,10 @@ struct Peer {
 /// Others that must welcome a node before it takes part: with itself a majority, so that it waits for
 /// no more of them than an election does, also while the voters change.
 fn needed(members: &Membership, own: u64) -> usize {
-    match members.voter_ids().any(|voter| voter == own) {
-        true => members.get_joint_config().iter().map(|set| set.len() / 2).max().unwrap_or(0),
-        false => 1,
+    if members.voter_ids().any(|voter| voter == own) {
+        members.get_joint_config().iter().map(|set| set.len() / 2).max().unwrap_or(0)
+    } else {
+        1
     }
 }
 

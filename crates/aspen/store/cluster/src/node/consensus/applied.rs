@@ -99,9 +99,10 @@ impl AppliedState {
 
     /// How much history is kept at present: superseded versions are the first that is given up for room.
     pub(crate) fn history(&self) -> HistoryPolicy {
-        let room = match self.is_low.load(Ordering::Relaxed) {
-            true => 0,
-            false => self.available_bytes.load(Ordering::Relaxed) / HISTORY_DISK_PARTS,
+        let room = if self.is_low.load(Ordering::Relaxed) {
+            0
+        } else {
+            self.available_bytes.load(Ordering::Relaxed) / HISTORY_DISK_PARTS
         };
         let bytes = self.history.bytes.min(room.max(LOW_DISK_HISTORY_BYTES));
         HistoryPolicy { bytes, ..self.history }
@@ -193,7 +194,8 @@ mod tests {
     fn history_is_given_up_while_disks_are_almost_full() {
         let store = Store::open(Arc::new(MemoryDisk::new()), 1 << 20, Level::TOP).unwrap();
         let checkpoint = CheckpointTrigger::new(CheckpointPolicy::default(), 1, 0);
-        let (usual, now) = (HistoryPolicy::default(), Instant::from_nanos(0));
+        let usual = HistoryPolicy::default();
+        let now = Instant::from_nanos(0);
         let state = AppliedState::new(&store, checkpoint, usual, now).unwrap();
         let is_due = || state.maintenance_due().now_or_never().is_some();
         assert!((state.history(), is_due()) == (usual, false));

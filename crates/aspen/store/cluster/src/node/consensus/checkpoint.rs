@@ -63,7 +63,8 @@ impl CheckpointTrigger {
     /// For `member`, whose state's file holds all entries before `durable_next`.
     pub(crate) fn new(policy: CheckpointPolicy, member: u64, durable_next: u64) -> Self {
         let due_at = AtomicU64::new(next_turn(durable_next, policy.entries, member));
-        let (was_large, is_dirty) = (AtomicBool::new(false), AtomicBool::new(true));
+        let was_large = AtomicBool::new(false);
+        let is_dirty = AtomicBool::new(true);
         Self { policy, member, due_at, was_large, is_dirty, due: Notify::new() }
     }
 

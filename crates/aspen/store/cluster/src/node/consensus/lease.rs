@@ -17,7 +17,8 @@ use crate::types::{Types, entry_id};
 impl Consensus {
     /// Whether a quorum still refuses other candidates. openraft's own lease assumes equal settings.
     pub(in crate::node) fn is_promised(&self, metrics: &RaftMetrics<Types>) -> bool {
-        let (own, answered) = (self.own().0, metrics.last_quorum_acked);
+        let own = self.own().0;
+        let answered = metrics.last_quorum_acked;
         metrics.current_leader == Some(own)
             && (metrics.membership_config.voter_ids().eq([own])
                 || answered.is_some_and(|at| at.elapsed() < READ_LEASE))

@@ -123,9 +123,10 @@ impl Consensus {
     /// The node stands for election while no bar is set.
     pub(super) fn set_bar(&self, bar: Bar, is_set: bool) {
         let mut bars = lock(&self.bars);
-        match is_set {
-            true => bars.insert(bar),
-            false => bars.remove(&bar),
+        if is_set {
+            bars.insert(bar)
+        } else {
+            bars.remove(&bar)
         };
         self.raft.runtime_config().elect(bars.is_empty());
     }
@@ -285,7 +286,8 @@ impl Consensus {
         change: impl Into<ChangeMembers<u64, Member>>,
         is_kept: bool,
     ) -> Result<(), ApiError> {
-        let (change, own) = (change.into(), self.own().0);
+        let change = change.into();
+        let own = self.own().0;
         let has_others = matches!(&change, ChangeMembers::ReplaceAllVoters(all) if all.iter().any(|id| *id != own));
         if has_others && self.members(|members| members.voter_ids().eq([own])) {
             self.greeter.grow().await.map_err(|error| {

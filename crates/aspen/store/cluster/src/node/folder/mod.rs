@@ -59,7 +59,8 @@ pub(super) fn open(config: &ClusterConfig) -> Result<Folder, StartError> {
         io::ErrorKind::InvalidData => unfit(format!("{} is damaged: {error}", member_file::NAME)),
         _ => error.into(),
     })?;
-    let (node, entity) = (config.member_id, config.addr.entity_id);
+    let node = config.member_id;
+    let entity = config.addr.entity_id;
     if known.as_ref().is_some_and(|known| known.node != node || known.entity != entity) {
         return Err(LogError::Foreign.into());
     }

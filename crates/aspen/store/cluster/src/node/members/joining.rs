@@ -46,10 +46,11 @@ impl Members {
             self.record_key(id, entity, lineage).await?;
         }
         let member = BTreeMap::from([(id.0, Member(addr))]);
-        let change = match is_rejoin {
-            true => ChangeMembers::SetNodes(member),
+        let change = if is_rejoin {
+            ChangeMembers::SetNodes(member)
+        } else {
             // Another node may have been given the number while this one was asked for its own.
-            false => ChangeMembers::AddNodes(member),
+            ChangeMembers::AddNodes(member)
         };
         self.consensus.change(change, true).await?;
         let is_listed =
@@ -65,7 +66,8 @@ impl Members {
         key: EntityId,
         lineage: Lineage,
     ) -> Result<(), ApiError> {
-        let (store, name) = (Store(self.replica.clone()), key.to_string());
+        let store = Store(self.replica.clone());
+        let name = key.to_string();
         self.ensure_not_expunged(&key).await?;
         ensure(!has_ended(&lineage, &store, Consistency::Linearizable).await?, || {
             ApiError::new(ErrorCode::Unauthorized, Rejection::Revoked.to_string())

@@ -67,7 +67,8 @@ pub(super) fn silent(id: MemberId) -> ApiError {
 pub(super) fn ensure_fits(id: MemberId, info: &NodeInfoResult, level: Level) -> Allowed {
     let own = info.raft_node_id;
     ensure(own == id, || invalid(format!("the node at this address is node {own}, not {id}")))?;
-    let (version, top) = (&info.version, info.top_level);
+    let version = &info.version;
+    let top = info.top_level;
     ensure(top >= level, || {
         conflict(format!(
             "node {id} runs version {version}, which understands feature level {top}; this cluster \
@@ -84,14 +85,15 @@ pub(super) fn ensure_same_token_rule(
     requires_tokens: bool,
 ) -> Allowed {
     ensure(info.requires_tokens == requires_tokens, || {
-        conflict(match requires_tokens {
-            true => format!(
+        conflict(if requires_tokens {
+            format!(
                 "this cluster requires tokens, and node {id} does not. Restart it with --require-token-auth"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "node {id} requires tokens, and this cluster does not. Start it on an empty folder without \
                  --require-token-auth, or first restart the members with that flag"
-            ),
+            )
         })
     })
 }
@@ -431,7 +433,9 @@ mod tests {
     #[test]
     fn only_the_own_old_address_goes() {
         let addr = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let (old, new, public) = (addr("10.0.0.1:7"), addr("10.0.0.1:8"), addr("203.0.113.9:7"));
+        let old = addr("10.0.0.1:7");
+        let new = addr("10.0.0.1:8");
+        let public = addr("203.0.113.9:7");
         let entry = |addrs: &[SocketAddr]| PeerAddr {
             addrs: addrs.to_vec(),
             ..PeerAddr::direct(EntityId([1; 32]), old)

@@ -71,7 +71,8 @@ pub(super) struct Members {
 
 impl Members {
     pub(super) fn new(consensus: Arc<Consensus>, replica: Replica) -> Self {
-        let (voters_changed_at, level_gate) = (Mutex::new(None), tokio::sync::RwLock::new(()));
+        let voters_changed_at = Mutex::new(None);
+        let level_gate = tokio::sync::RwLock::new(());
         let (keys_gate, token_rule) = Default::default();
         Self { consensus, replica, voters_changed_at, level_gate, keys_gate, token_rule }
     }
@@ -124,9 +125,10 @@ impl Members {
 
     /// The highest level that a member understands, as far as this node knows.
     fn top_level_of(&self, id: u64) -> Option<Level> {
-        match id == self.consensus.own().0 {
-            true => Some(self.consensus.config.top_level),
-            false => self.consensus.peers.top_level_of(id),
+        if id == self.consensus.own().0 {
+            Some(self.consensus.config.top_level)
+        } else {
+            self.consensus.peers.top_level_of(id)
         }
     }
 
@@ -310,9 +312,10 @@ impl Members {
         Store(self.replica.clone()).set(expunged_key(&entity), Bytes::new()).await?;
         // Other members may have changed meanwhile, so the change names this one alone.
         let is_voter = self.consensus.members(|m| m.voter_ids().any(|voter| voter == id.0));
-        let change = match is_voter {
-            true => ChangeMembers::RemoveVoters(BTreeSet::from([id.0])),
-            false => ChangeMembers::RemoveNodes(BTreeSet::from([id.0])),
+        let change = if is_voter {
+            ChangeMembers::RemoveVoters(BTreeSet::from([id.0]))
+        } else {
+            ChangeMembers::RemoveNodes(BTreeSet::from([id.0]))
         };
         self.consensus.change(change, false).await?;
         tracing::info!(node = %id, entity_id = %entity, "expunged");
@@ -390,7 +393,9 @@ impl Members {
     pub(super) async fn follow(self: Arc<Self>) {
         let mut watch = self.consensus.watch();
         let own = self.consensus.own().0;
-        let (mut voters, mut leader, mut introduced) = (Vec::new(), None, None);
+        let mut voters = Vec::new();
+        let mut leader = None;
+        let mut introduced = None;
         loop {
             let (members, now_leading) = self
                 .consensus
@@ -433,9 +438,10 @@ impl Members {
             tokio::select! {
                 biased;
                 // Term, leader or members are others now.
-                is_running = watch.changed() => match is_running {
-                    true => continue,
-                    false => return,
+                is_running = watch.changed() => if is_running {
+                    continue;
+                } else {
+                    return;
                 },
                 () = tokio::time::sleep(pause), if change.is_some() => {}
             }

@@ -17,7 +17,8 @@ const TELL_AGAIN: Duration = Duration::from_secs(1);
 
 impl Members {
     pub(in crate::node) async fn announce_move(&self, old: SocketAddr) {
-        let (mut watch, own) = (self.consensus.watch(), &self.consensus.config.addr);
+        let mut watch = self.consensus.watch();
+        let own = &self.consensus.config.addr;
         let entry = || {
             let entry = self.consensus.member_addr(self.consensus.own());
             entry.filter(|entry| entry.entity_id == own.entity_id)
@@ -43,7 +44,8 @@ impl Members {
 
     /// Shows the way to a node that its log does not list yet; whether it has joined a cluster.
     async fn call_witnesses(&self) -> bool {
-        let (peers, witnesses) = (&self.consensus.peers, self.consensus.greeter.witnesses());
+        let peers = &self.consensus.peers;
+        let witnesses = self.consensus.greeter.witnesses();
         witnesses.iter().for_each(|witness| peers.transport.add_peer(witness));
         let ask = |it| peers.ask(it, Class::Foreground, ANSWER_TIMEOUT, &GetClusterState {});
         !join_all(witnesses.iter().map(ask)).await.is_empty()

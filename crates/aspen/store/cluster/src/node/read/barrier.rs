@@ -163,7 +163,9 @@ mod tests {
         let rounds = Arc::new(AtomicU32::new(0));
         let gate = Arc::new(tokio::sync::Semaphore::new(0));
         let read = || {
-            let (barrier, rounds, gate) = (barrier.clone(), rounds.clone(), gate.clone());
+            let barrier = barrier.clone();
+            let rounds = rounds.clone();
+            let gate = gate.clone();
             tokio::spawn(async move {
                 let confirm = move || {
                     rounds.fetch_add(1, Ordering::SeqCst);
@@ -197,7 +199,8 @@ mod tests {
     #[test]
     fn reads_of_the_pool_gather_and_hold_up_no_other_read() {
         let [consensus, pool] = [(); 2].map(|()| Builder::new_current_thread().build().unwrap());
-        let (barrier, _pool) = (Barrier::default(), pool.enter());
+        let barrier = Barrier::default();
+        let _pool = pool.enter();
         let read = || Box::pin(barrier.wait(consensus.handle(), || async { Ok(()) }));
         let rounds = || {
             consensus.block_on(tokio::task::yield_now());

@@ -70,7 +70,8 @@ impl Reader {
             Consistency::Stale => Ok(()),
             Consistency::Lease if self.lease_holds().await? => Ok(()),
             Consistency::Lease | Consistency::Linearizable => {
-                let (consensus, voter_probe) = (self.consensus.clone(), self.voter_probe.clone());
+                let consensus = self.consensus.clone();
+                let voter_probe = self.voter_probe.clone();
                 self.barrier
                     .wait(&self.consensus.runtime, move || {
                         confirm(consensus.clone(), voter_probe.clone())
@@ -154,9 +155,10 @@ impl Reader {
             }
             // A replica that lags may get there. A revision beyond the newest is invalid.
             let is_ahead = matches!(error, ReadError::NotReached { .. });
-            match is_ahead && consistency != Consistency::Stale {
-                true => ApiError::new(ErrorCode::InvalidRequest, error.to_string()),
-                false => error.into(),
+            if is_ahead && consistency != Consistency::Stale {
+                ApiError::new(ErrorCode::InvalidRequest, error.to_string())
+            } else {
+                error.into()
             }
         })
     }

@@ -48,9 +48,10 @@ fn odd_clock(clock: &OddClock, node: String) -> String {
     let seconds = clock.ahead_ms.unsigned_abs().saturating_add(500) / 1_000;
     let (_, unit, name) =
         units.into_iter().find(|(least, ..)| seconds >= *least).unwrap_or((0, 1, "s"));
-    let effect = match clock.is_outvoted {
-        true => "The cluster uses the time of the other members",
-        false => "Too few members agree to be sure which clock is right",
+    let effect = if clock.is_outvoted {
+        "The cluster uses the time of the other members"
+    } else {
+        "Too few members agree to be sure which clock is right"
     };
     let amount = (seconds + unit / 2) / unit;
     format!(
@@ -154,7 +155,8 @@ pub(super) fn judge(
         }
     }
     for (id, _, how) in observed.different.iter().filter(|(_, is_own, _)| !is_own) {
-        let (node, advice) = (node(*id), replace(&node(*id)));
+        let node = node(*id);
+        let advice = replace(&node);
         let text = format!("the state of {node} differs from that of the others {how}. {advice}");
         note(None, text);
     }

@@ -183,9 +183,10 @@ impl ClusterNode {
     }
 
     fn member_addr(&self, id: MemberId) -> Option<PeerAddr> {
-        match id == self.0.consensus.own() {
-            true => Some(self.0.consensus.config.addr.clone()),
-            false => self.0.consensus.member_addr(id),
+        if id == self.0.consensus.own() {
+            Some(self.0.consensus.config.addr.clone())
+        } else {
+            self.0.consensus.member_addr(id)
         }
     }
 
@@ -328,7 +329,8 @@ impl ClusterNode {
     /// What a leader knows of each follower.
     fn collect_followers(&self, out: &mut Families) {
         let own = self.0.consensus.own().0;
-        let (mut lags, mut silences) = (Vec::new(), Vec::new());
+        let mut lags = Vec::new();
+        let mut silences = Vec::new();
         self.0.consensus.metrics(|metrics| {
             let followers = self.followers(metrics).into_iter().filter(|(id, ..)| *id != own);
             lags.extend(followers.map(|(id, lag, _)| (id.to_string(), lag as f64)));

@@ -66,7 +66,8 @@ impl PeerAddresses {
 
     /// Puts where members are now in the place of where the membership has them.
     pub(super) fn correct(&self, nodes: &mut [ClusterMember]) {
-        let (own, said) = (&self.consensus.config.addr, lock(&self.said));
+        let own = &self.consensus.config.addr;
+        let said = lock(&self.said);
         for node in nodes {
             match said.get(&node.addr.entity_id) {
                 _ if node.addr.entity_id == own.entity_id => node.addr = own.clone(),

@@ -123,14 +123,12 @@ impl VoterProbe {
     /// Looks for a leader again and again, and asks while there is none.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(match self.is_removed() {
-                true => REMOVED_INTERVAL,
-                false => LOOK_INTERVAL,
-            })
-            .await;
-            match self.is_leaderless() {
-                true => self.ask().await,
-                false => *lock(&self.found) = Found::default(),
+            tokio::time::sleep(if self.is_removed() { REMOVED_INTERVAL } else { LOOK_INTERVAL })
+                .await;
+            if self.is_leaderless() {
+                self.ask().await
+            } else {
+                *lock(&self.found) = Found::default()
             }
         }
     }
@@ -147,7 +145,8 @@ impl VoterProbe {
         let calls: Vec<_> = voters
             .iter()
             .map(|(id, addr)| {
-                let (id, answer) = (*id, self.ask_one(addr));
+                let id = *id;
+                let answer = self.ask_one(addr);
                 async move { (id, answer.await) }
             })
             .collect();
@@ -184,7 +183,8 @@ impl VoterProbe {
     /// and the leader may know neither address.
     pub(crate) fn meet(self: &Arc<Self>, peer: &PeerAddr) {
         self.addresses.note(peer);
-        let (voter_probe, peer) = (Arc::downgrade(self), peer.clone());
+        let voter_probe = Arc::downgrade(self);
+        let peer = peer.clone();
         net_task::spawn(async move {
             for _ in 0..MEETING_ATTEMPTS {
                 let Some(question) = voter_probe.upgrade().map(|own| own.ask_one(&peer)) else {
@@ -229,7 +229,8 @@ impl VoterProbe {
 
     /// The members: `own`, which this node knows itself, or the reported members if this node was removed.
     pub(crate) fn members(&self, own: impl FnOnce() -> ClusterStateResult) -> MembersResult {
-        let (since, is_removed) = (self.since(), self.is_removed());
+        let since = self.since();
+        let is_removed = self.is_removed();
         let found = lock(&self.found);
         if let Some(told) = found.told.clone().filter(|_| is_removed) {
             return MembersResult { is_removed, ..told };
@@ -238,7 +239,8 @@ impl VoterProbe {
         let age = found.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
         let age_ms = age.as_millis().try_into().unwrap_or(u64::MAX);
         drop(found);
-        let (told_by, mut state) = (self.consensus.own(), own());
+        let told_by = self.consensus.own();
+        let mut state = own();
         self.addresses.correct(&mut state.nodes);
         MembersResult { state, since, told_by, age_ms, is_removed, machines: Vec::new() }
     }
@@ -254,7 +256,8 @@ impl VoterProbe {
         let text = self.consensus.members(|members| {
             let is_lost = found.is_complete && is_stuck(members, &found.silent);
             is_lost.then(|| {
-                let (voters, silent) = (members.voter_ids().count(), found.silent.len());
+                let voters = members.voter_ids().count();
+                let silent = found.silent.len();
                 format!(
                     "there is no leader, since {silent} of {voters} voters do not answer node {}: {}",
                     self.consensus.own(),
@@ -277,9 +280,10 @@ impl VoterProbe {
 
     /// Why there is no leader for this node, if it knows.
     pub(crate) fn absence(&self) -> Option<String> {
-        match self.is_removed() {
-            true => Some(format!("node {} was removed from the cluster", self.consensus.own())),
-            false => self.lost_quorum(),
+        if self.is_removed() {
+            Some(format!("node {} was removed from the cluster", self.consensus.own()))
+        } else {
+            self.lost_quorum()
         }
     }
 
@@ -324,7 +328,8 @@ mod tests {
         };
         let state =
             ClusterStateResult { nodes: nodes.iter().map(node).collect(), level: Level::FIRST };
-        let (since, told_by) = (Revision(since), MemberId(nodes[0]));
+        let since = Revision(since);
+        let told_by = MemberId(nodes[0]);
         MembersResult { state, since, told_by, age_ms: 0, is_removed: false, machines: Vec::new() }
     }
 

@@ -101,9 +101,10 @@ impl Comparison {
         let own = self.consensus.config.addr.entity_id;
         let is_different = self.consensus.difference(&own).is_some();
         if self.condition.note_difference(is_different) {
-            match is_different {
-                true => tracing::error!("the state of this node differs from that of the others"),
-                false => tracing::info!("the state of this node is that of the others again"),
+            if is_different {
+                tracing::error!("the state of this node differs from that of the others")
+            } else {
+                tracing::info!("the state of this node is that of the others again")
             }
             self.consensus.set_bar(Bar::DifferentState, is_different);
         }

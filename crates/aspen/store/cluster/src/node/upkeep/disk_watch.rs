@@ -108,8 +108,9 @@ impl Upkeep {
     /// room.
     async fn keep_reserve(&self) -> Kept {
         let Consensus { config, log, store, .. } = &*self.consensus;
-        let (store, reserve, is_log_first) =
-            (store.clone(), self.reserve.clone(), log.is_waiting());
+        let store = store.clone();
+        let reserve = self.reserve.clone();
+        let is_log_first = log.is_waiting();
         let restore = move || {
             store.free_files();
             Ok(!is_log_first && reserve.restore()?)

@@ -21,8 +21,8 @@ impl Leftovers {
     pub(crate) async fn remove(self) {
         loop {
             tokio::time::sleep(IDLE_AFTER).await;
-            let (spool, mut receiver) =
-                (self.spool.clone(), self.receiver.clone().lock_owned().await);
+            let spool = self.spool.clone();
+            let mut receiver = self.receiver.clone().lock_owned().await;
             let tidy = move || -> io::Result<()> {
                 spool.tidy()?;
                 receiver.tidy()

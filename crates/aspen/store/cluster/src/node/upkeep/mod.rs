@@ -162,10 +162,7 @@ impl Upkeep {
     async fn propose_due(self: Arc<Self>) {
         let mut watch = self.consensus.watch();
         loop {
-            let wait = match self.consensus.is_leader() {
-                true => self.maintain().await,
-                false => None,
-            };
+            let wait = if self.consensus.is_leader() { self.maintain().await } else { None };
             tokio::select! {
                 biased;
                 () = self.consensus.applied.maintenance_due() => {}
@@ -188,9 +185,10 @@ impl Upkeep {
         let now_ms = self.replica.proposer.log_now_ms(false);
         let Consensus { config, .. } = &*self.consensus;
         // Room for writes is worth more than a scan, which then begins again.
-        let held = match self.condition.rooms.get().is_low() {
-            true => None,
-            false => self.replica.reader.held_scans.oldest(config.clock.now()),
+        let held = if self.condition.rooms.get().is_low() {
+            None
+        } else {
+            self.replica.reader.held_scans.oldest(config.clock.now())
         };
         let history = self.consensus.applied.history();
         let due = move || maintenance(&view.view(), now_ms, &history, held);
@@ -224,7 +222,9 @@ impl Upkeep {
     async fn keep_durable(self: Arc<Self>) {
         let mut interval = tokio::time::interval(LOOK_INTERVAL.min(self.policy().age));
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (mut dirty_since, mut is_turn, mut was_asked) = (None, false, false);
+        let mut dirty_since = None;
+        let mut is_turn = false;
+        let mut was_asked = false;
         let mut log_bytes_at = self.consensus.log.counters().bytes;
         loop {
             let is_tick = tokio::select! {
@@ -249,7 +249,8 @@ impl Upkeep {
             // Only one checkpoint runs at a time. The next tick notices if it was given up.
             let may_ask = is_tick || !self.consensus.store.is_checkpointing();
             let Some(since) = dirty_since.filter(|_| may_ask) else { continue };
-            let (store, log_bytes) = (&self.consensus.store, self.consensus.log.counters().bytes);
+            let store = &self.consensus.store;
+            let log_bytes = self.consensus.log.counters().bytes;
             let applied = store.applied();
             let backlog = Backlog {
                 log_bytes: log_bytes.saturating_sub(log_bytes_at),
@@ -277,7 +278,8 @@ impl Upkeep {
     async fn drop_old_log(&self) -> Result<(), Fatal<Types>> {
         let Consensus { log, store, raft, .. } = &*self.consensus;
         let CheckpointPolicy { kept_entries, kept_bytes, held_bytes, .. } = self.policy();
-        let (durable, purged) = (store.durable_next(), log.purged().map_or(0, |id| id.index + 1));
+        let durable = store.durable_next();
+        let purged = log.purged().map_or(0, |id| id.index + 1);
         // Dropping costs a record, so that it pays for some entries only.
         let by_number = durable.saturating_sub(kept_entries);
         let is_worth_it = by_number >= purged + (kept_entries / 16).max(1);

@@ -76,9 +76,10 @@ impl GroupCommit {
                 return SlotPermit { _slot: Arc::new(Slot(self.clone())) };
             }
             let (tx, rx) = oneshot::channel();
-            match bytes <= SMALL_BYTES {
-                true => state.small.push_back(tx),
-                false => state.large.push_back((bytes, tx)),
+            if bytes <= SMALL_BYTES {
+                state.small.push_back(tx)
+            } else {
+                state.large.push_back((bytes, tx))
             }
             if cfg!(debug_assertions) {
                 state.check_invariants();

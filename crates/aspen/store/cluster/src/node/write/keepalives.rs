@@ -41,7 +41,8 @@ impl Keepalives {
             waiting.len() == 1
         };
         if is_first {
-            let (all, proposer) = (self.clone(), proposer.clone());
+            let all = self.clone();
+            let proposer = proposer.clone();
             proposer.consensus.runtime.clone().spawn(async move {
                 tokio::time::sleep(KEEPALIVE_GATHERING).await;
                 let mut waiting = lock(&all.0).remove(&reach).unwrap_or_default();

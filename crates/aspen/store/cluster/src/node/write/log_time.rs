@@ -68,20 +68,20 @@ impl LogTime {
             other => &mut other.insert((term, LogClock::start(applied.log_time_ms, now))).1,
         };
         let stamp_ms = clock.now_ms(now, wall, has_deadlines);
-        let least_ms = match may_inherit {
-            true => applied.log_time_ms,
+        let least_ms = if may_inherit {
+            applied.log_time_ms
+        } else {
             // There is no later stamp, and time passed for the leader that made it: a quiet time
             // under that leader makes nothing live longer.
-            false => {
-                let running = LogClock::start(applied.log_time_ms, applied.at);
-                let heard_ms = match input.heard.term() >= applied.term {
-                    true => input.heard.now_ms(now),
-                    // That leader had been replaced. It may have followed a wall where lives that it did
-                    // not know of had begun.
-                    false => 0,
-                };
-                { running }.now_ms(now, wall, true).max(heard_ms)
-            }
+            let running = LogClock::start(applied.log_time_ms, applied.at);
+            let heard_ms = if input.heard.term() >= applied.term {
+                input.heard.now_ms(now)
+            } else {
+                // That leader had been replaced. It may have followed a wall where lives that it did
+                // not know of had begun.
+                0
+            };
+            { running }.now_ms(now, wall, true).max(heard_ms)
         };
         if stamp_ms >= least_ms {
             return stamp_ms;
@@ -108,7 +108,8 @@ mod tests {
         wall: u64,
         has_deadlines: bool,
     ) -> StampInput {
-        let (wall, applied_term) = (UnixMillis(wall), Some(term));
+        let wall = UnixMillis(wall);
+        let applied_term = Some(term);
         let applied = AppliedTime { log_time_ms, term, at: now };
         let heard = TimeEstimate::NONE;
         StampInput { term, now, wall, applied_term, applied, heard, has_deadlines }

@@ -119,12 +119,16 @@ mod tests {
         const STEP: Duration = Duration::from_millis(5);
         for mib_per_second in [50, 200, 1_000] {
             let pace = f64::from(mib_per_second) * MIB;
-            let (gathered, frozen, checkpoint) = (0.0, 0.0, 0.0);
+            let gathered = 0.0;
+            let frozen = 0.0;
+            let checkpoint = 0.0;
             let mut disk = Disk { pace, gathered, frozen, checkpoint, runs: 0, merging: (0, 0.0) };
-            let (mut gate, mut now) = (Pace::default(), Instant::default());
+            let mut gate = Pace::default();
+            let mut now = Instant::default();
             // When each of 32 writers sends its next batch.
             let mut writers = [now; 32];
-            let (mut written, mut slowest) = (0, Duration::ZERO);
+            let mut written = 0;
+            let mut slowest = Duration::ZERO;
             for step in 0..120_000 {
                 now += STEP;
                 disk.pass(STEP);
@@ -148,7 +152,8 @@ mod tests {
 
     #[test]
     fn writes_wait_only_while_the_disk_is_behind_and_not_for_long() {
-        let (mut gate, now) = (Pace::default(), Instant::default());
+        let mut gate = Pace::default();
+        let now = Instant::default();
         for _ in 0..1_000 {
             assert_eq!(gate.wait_for(BATCH, CALM - 1, now), Duration::ZERO);
         }

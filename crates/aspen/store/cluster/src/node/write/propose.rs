@@ -68,7 +68,8 @@ impl Proposer {
         let (term, applied_term) = self.consensus.terms();
         let (applied, has_deadlines) = self.consensus.applied.log_time();
         let Consensus { config, peers, .. } = &*self.consensus;
-        let (wall, heard) = (peers.agreed.wall(), peers.log_time());
+        let wall = peers.agreed.wall();
+        let heard = peers.log_time();
         // Read last: with an earlier instant, the clock would run ahead by any delay of this thread.
         let now = config.clock.now();
         let input = StampInput { term, now, wall, applied_term, applied, heard, has_deadlines };
@@ -108,7 +109,8 @@ impl Proposer {
             return self.commit_here(command, request_id, reach, team).await;
         }
         // A proposal holds a slot of the group commit. On a busy runtime it would keep all others waiting.
-        let (proposer, mut task) = (self.clone(), JoinSet::new());
+        let proposer = self.clone();
+        let mut task = JoinSet::new();
         task.spawn_on(
             async move { proposer.commit_here(command, request_id, reach, team).await },
             runtime,

@@ -78,7 +78,8 @@ impl Gaps {
         while let Some((other, other_end)) = gaps.get_next(&start)
             && end.as_ref().is_none_or(|end| other <= end)
         {
-            let (other, other_end) = (other.clone(), other_end.clone());
+            let other = other.clone();
+            let other_end = other_end.clone();
             gaps.remove(&other);
             end = end.zip(other_end).map(|(end, other)| end.max(other));
         }
@@ -92,10 +93,12 @@ impl Gaps {
         else {
             return;
         };
-        let (start, end) = (start.clone(), end.clone());
-        match *start < *key && gaps.len() < MAX_GAPS {
-            true => gaps.insert(start, Some(key.into())),
-            false => gaps.remove(&start),
+        let start = start.clone();
+        let end = end.clone();
+        if *start < *key && gaps.len() < MAX_GAPS {
+            gaps.insert(start, Some(key.into()))
+        } else {
+            gaps.remove(&start)
         };
         let next = next_of(key);
         if reaches(end.as_ref(), &next) {
@@ -150,7 +153,8 @@ mod tests {
         fn a_shorter_range_has_the_same_rows(
             steps in prop::collection::vec((0..4u8, key(), prop::option::of(key())), 0..200)
         ) {
-            let (mut gaps, mut rows) = (Gaps::default(), BTreeSet::new());
+            let mut gaps = Gaps::default();
+            let mut rows = BTreeSet::new();
             for (step, key, to) in steps {
                 let order = match step {
                     0 => {

@@ -168,7 +168,8 @@ fn explain(
     before: &[Configuration],
     index: usize,
 ) -> Result<Vec<Configuration>, Violation> {
-    let (mut seen, mut explained) = (Antichain::default(), Antichain::default());
+    let mut seen = Antichain::default();
+    let mut explained = Antichain::default();
     let demand = Demand::of(operations, pending);
     // Those with fewer effects come first, so that others are seen to be no better.
     let mut open: VecDeque<_> = before.to_vec().into();

@@ -71,7 +71,8 @@ async fn hold(client: &mut Client, holder: usize, end: Instant, held: &Mutex<Vec
         let granted = client.request(acquire).await.and_then(Result::ok);
         let granted = granted.filter(|result| result.is_success).and_then(|result| result.held);
         if let Some(grant) = granted {
-            let (from, ends) = (Instant::now(), at_least(asked, Duration::from_millis(ttl_ms)));
+            let from = Instant::now();
+            let ends = at_least(asked, Duration::from_millis(ttl_ms));
             tokio::time::sleep(Duration::from_millis(client.below(ttl_ms))).await;
             let until = ends.min(Instant::now());
             if from < until {
@@ -134,7 +135,8 @@ async fn produce_and_consume(client: &mut Client, end: Instant, items: &Items) {
 fn check_locks(held: &mut [Held]) -> Result<usize, String> {
     held.sort_by_key(|held| (held.token, held.from));
     for pair in held.windows(2) {
-        let (first, next) = (&pair[0], &pair[1]);
+        let first = &pair[0];
+        let next = &pair[1];
         if first.token != next.token && next.from < first.until {
             return Err(format!("tokens {} and {} were held together", first.token, next.token));
         }
@@ -171,7 +173,8 @@ async fn run(world: &World, seed: u64) -> Result<(usize, usize), String> {
         .into_iter()
         .enumerate()
         .map(|(number, mut client)| {
-            let (held, items) = (held.clone(), items.clone());
+            let held = held.clone();
+            let items = items.clone();
             tokio::spawn(async move {
                 match number % 2 {
                     0 => hold(&mut client, number, end, &held).await,
@@ -188,12 +191,11 @@ async fn run(world: &World, seed: u64) -> Result<(usize, usize), String> {
     // Every item comes back once its last consumer's time is over.
     let mut empty = 0;
     while empty < 3 {
-        match consume(&mut last, &items).await {
-            true => empty = 0,
-            false => {
-                empty += 1;
-                tokio::time::sleep(Duration::from_millis(VISIBLE_AFTER_MS)).await;
-            }
+        if consume(&mut last, &items).await {
+            empty = 0
+        } else {
+            empty += 1;
+            tokio::time::sleep(Duration::from_millis(VISIBLE_AFTER_MS)).await;
         }
     }
     let locks = check_locks(&mut held.lock().unwrap())?;

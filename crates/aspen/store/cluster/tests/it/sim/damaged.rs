@@ -107,7 +107,9 @@ fn a_damaged_leader_and_one_without_room_let_the_third_lead() {
             seed,
             || World::new(seed, true, false),
             async |world| {
-                let (sound, full, damaged) = (1, 2, 3);
+                let sound = 1;
+                let full = 2;
+                let damaged = 3;
                 world.form().await.unwrap();
                 damage_states(world, &[damaged]).await;
                 let_lead(world, damaged).await;
@@ -132,7 +134,8 @@ fn a_damaged_leader_takes_writes_while_the_healthy_voter_is_far_behind() {
             seed,
             || World::new(seed, true, false),
             async |world| {
-                let (healthy, damaged) = (1, [2, 3]);
+                let healthy = 1;
+                let damaged = [2, 3];
                 world.form().await.unwrap();
                 damage_states(world, &damaged).await;
                 for n in damaged {

@@ -46,9 +46,10 @@ impl SimDisk {
     }
 
     fn powered(&self) -> io::Result<&net_sim::Disk> {
-        match self.is_off.load(Ordering::Relaxed) {
-            true => Err(net_sim::DiskError::Crashed.into()),
-            false => Ok(&self.disk),
+        if self.is_off.load(Ordering::Relaxed) {
+            Err(net_sim::DiskError::Crashed.into())
+        } else {
+            Ok(&self.disk)
         }
     }
 
@@ -132,9 +133,10 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        match self.file.read_at(offset, buf)? == buf.len() {
-            true => Ok(()),
-            false => Err(io::ErrorKind::UnexpectedEof.into()),
+        if self.file.read_at(offset, buf)? == buf.len() {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::UnexpectedEof.into())
         }
     }
 

@@ -50,20 +50,19 @@ impl Life {
     /// Judges an answer that was asked for after the one before had come.
     fn observe(&mut self, is_there: bool) -> Result<(), String> {
         let now = Instant::now();
-        match is_there {
-            true if self.has_ended => Err(format!("{} is there again after its end", self.name)),
-            true => {
+        if is_there {
+            if self.has_ended {
+                Err(format!("{} is there again after its end", self.name))
+            } else {
                 self.has_begun = true;
                 Ok(())
             }
-            false if self.has_begun && now < self.safe_until => {
-                let early = self.safe_until - now;
-                Err(format!("{} ended {early:?} too early", self.name))
-            }
-            false => {
-                self.has_ended = self.has_begun;
-                Ok(())
-            }
+        } else if self.has_begun && now < self.safe_until {
+            let early = self.safe_until - now;
+            Err(format!("{} ended {early:?} too early", self.name))
+        } else {
+            self.has_ended = self.has_begun;
+            Ok(())
         }
     }
 
@@ -167,7 +166,8 @@ async fn run(
     let end = Instant::now() + time;
     let running: Vec<_> = (0..CLIENTS)
         .map(|number| {
-            let (net, history) = (world.net.clone(), Arc::new(Mutex::new(History::default())));
+            let net = world.net.clone();
+            let history = Arc::new(Mutex::new(History::default()));
             let client = Client::new(seed, number, net, history, Consistency::Linearizable);
             tokio::spawn(live_until(client, end))
         })

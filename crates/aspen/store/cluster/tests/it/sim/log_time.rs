@@ -30,7 +30,8 @@ struct Life {
 
 impl Life {
     async fn begin(world: &World, seed: u64) -> Self {
-        let (net, history) = (world.net.clone(), Arc::new(Mutex::new(History::default())));
+        let net = world.net.clone();
+        let history = Arc::new(Mutex::new(History::default()));
         let mut client = Client::new(seed, 0, net, history, Consistency::Linearizable);
         let grant = LeaseGrant { lease_id: Some(LeaseId(5)), ttl_seconds: TIME_TO_LIVE.as_secs() };
         let granted_at = Instant::now();

@@ -314,7 +314,8 @@ impl SimNet {
             Message::Request { service, body, reply } => {
                 self.record(format_args!("{from} asks {to} {service}: {}", Digest(&body)));
                 let Some((node, server)) = node else { return };
-                let (net, incarnation) = (self.clone(), self.incarnation(to));
+                let net = self.clone();
+                let incarnation = self.incarnation(to);
                 tokio::spawn(async move {
                     let body = match service {
                         service::RAFT => node.handle_raft(entity(from), body).await,
@@ -355,7 +356,9 @@ impl Transport for End {
         body: Bytes,
         deadline: Duration,
     ) -> TransportFuture {
-        let (net, own, incarnation) = (self.net.clone(), self.own, self.incarnation);
+        let net = self.net.clone();
+        let own = self.own;
+        let incarnation = self.incarnation;
         let delay = (class == Class::Background).then(|| {
             let mut inner = lock(&net.inner);
             inner.bulk_bytes += body.len() as u64;

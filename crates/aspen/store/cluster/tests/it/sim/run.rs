@@ -111,7 +111,8 @@ async fn run_in(world: &World, plan: Plan) -> Result<Summary, String> {
     let end = Instant::now() + plan.time;
     let running: Vec<_> = (0..CLIENTS)
         .map(|number| {
-            let (net, history) = (world.net.clone(), history.clone());
+            let net = world.net.clone();
+            let history = history.clone();
             let mut client = Client::new(plan.seed, number, net, history, plan.consistency);
             tokio::spawn(async move {
                 client.run_until(end).await;

@@ -27,7 +27,8 @@ fn one_snapshot_is_enough_however_much_is_written_while_it_is_sent() {
             async |world| {
                 world.form().await.unwrap();
                 let n = world.leader().unwrap();
-                let (leader, learner) = (world.node(n).unwrap(), world.node(SPARES[0]).unwrap());
+                let leader = world.node(n).unwrap();
+                let learner = world.node(SPARES[0]).unwrap();
                 outgrow_log(&leader).await;
                 world.net.delay_bulk(Duration::from_secs(1));
                 let writer = leader.clone();
@@ -64,7 +65,8 @@ fn a_snapshot_that_is_cut_off_again_and_again_continues_where_it_ended() {
             async |world| {
                 world.form().await.unwrap();
                 let n = world.leader().unwrap();
-                let (leader, learner) = (world.node(n).unwrap(), world.node(SPARES[0]).unwrap());
+                let leader = world.node(n).unwrap();
+                let learner = world.node(SPARES[0]).unwrap();
                 for n in 0..VALUES {
                     put(&leader, &format!("{n}"), &"v".repeat(VALUE_BYTES)).await.unwrap();
                 }
@@ -98,7 +100,8 @@ fn a_member_that_was_away_for_a_minute_needs_no_snapshot() {
             async |world| {
                 world.form().await.unwrap();
                 let n = world.leader().unwrap();
-                let (leader, away) = (world.node(n).unwrap(), if n == 1 { 2 } else { 1 });
+                let leader = world.node(n).unwrap();
+                let away = if n == 1 { 2 } else { 1 };
                 world.stop(away).await;
                 for _ in 0..200 {
                     put(&leader, "k", "v").await.unwrap();

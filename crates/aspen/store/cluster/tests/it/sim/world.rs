@@ -315,13 +315,14 @@ impl World {
             if has_all && applied.iter().all(|id| *id == applied[0]) {
                 let states: Vec<_> = views.iter().map(|view| state_hash(view)).collect();
                 self.net.record(format_args!("converged at {:?}: {}", applied[0], states[0]));
-                return match states.iter().all(|state| *state == states[0]) {
-                    true => Ok(()),
-                    false => Err(format!(
+                return if states.iter().all(|state| *state == states[0]) {
+                    Ok(())
+                } else {
+                    Err(format!(
                         "states differ at {:?}: {}",
                         applied[0],
                         difference(&members, &views)
-                    )),
+                    ))
                 };
             }
             if Instant::now() > patience {
@@ -350,7 +351,8 @@ impl World {
             _ => n,
         };
         let is_voter = is_voter(n);
-        let (net, changes) = (self.net.clone(), self.changes.clone());
+        let net = self.net.clone();
+        let changes = self.changes.clone();
         tokio::spawn(async move {
             let change = async {
                 match is_voter {

@@ -12,7 +12,9 @@ use crate::summary;
 
 #[test]
 fn requests_are_pinned() {
-    let (repo, job, number) = (|| summary().repo, || "j".to_owned(), 12);
+    let repo = || summary().repo;
+    let job = || "j".to_owned();
+    let number = 12;
     let built = RunJob {
         stage: "s".to_owned(),
         name: job(),

@@ -63,7 +63,9 @@ impl MeshAudit {
                 told.state.nodes.iter().map(|it| {
                     (it.addr.entity_id.node_id(), member_name(it.node_id, &told.machines))
                 });
-            let (audit, site, names) = (self.clone(), visit.site.clone(), Names(names.collect()));
+            let audit = self.clone();
+            let site = visit.site.clone();
+            let names = Names(names.collect());
             visit.site.pool.spawn(async move {
                 audit.follow_while_viewed(&site, &names).await;
                 drop(turn);

@@ -16,8 +16,8 @@ fn under(title: String, name: &str) -> Page {
 
 pub(super) async fn nodes(visit: Visit) -> PageResult {
     let name = name_of(&visit.query)?;
-    let (place, members) =
-        (daemons(&visit, &name)?.why(&name).await.map_err(failed)?, Members::of(&visit).await?);
+    let place = daemons(&visit, &name)?.why(&name).await.map_err(failed)?;
+    let members = Members::of(&visit).await?;
     let rows = html! { @for it in &place.nodes { tr {
         td { b { (members.names([it.node])) } }
         td {
@@ -45,7 +45,8 @@ async fn confirm(
     effect: &str,
     verb: &str,
 ) -> Result<DaemonInfo, Stop> {
-    let (daemon, members) = (info(visit, &name_of(form)?).await?, Members::of(visit).await?);
+    let daemon = info(visit, &name_of(form)?).await?;
+    let members = Members::of(visit).await?;
     let version = format!("{:?} {}", daemon.host, daemon.settings.program);
     if !daemon.is_wanted || form.is_confirmed() && form.text("version")? != version {
         return Err(ApiError::new(
@@ -63,8 +64,10 @@ async fn confirm(
 }
 
 pub(super) async fn move_to(visit: Visit, form: Form) -> PageResult {
-    let (name, to) = (name_of(&form)?, form.required("to")?);
-    let (daemons, members) = (daemons(&visit, &name)?, Members::of(&visit).await?);
+    let name = name_of(&form)?;
+    let to = form.required("to")?;
+    let daemons = daemons(&visit, &name)?;
+    let members = Members::of(&visit).await?;
     let target =
         members.0.get(&to).ok_or_else(|| invalid("that node is no member of the cluster"))?;
     let page = under(format!("Move {name} to {target}?"), &name)

@@ -44,7 +44,8 @@ pub(crate) async fn send_blob(
     hash: BlobHash,
     name: &[u8],
 ) -> PageResult {
-    let (blobs, blob) = (blobs(visit, Rights::Read)?, info(visit, hash).await?);
+    let blobs = blobs(visit, Rights::Read)?;
+    let blob = info(visit, hash).await?;
     if blob.is_folder {
         return Err(failed(BlobError::IsFolder(hash)).into());
     }

@@ -81,7 +81,8 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let id: JobId = visit.query.required("id")?;
     let JobDetails { job, data, result, .. } =
         visit.ask(GetJob { should_include_data: true, ..GetJob::now(id.clone()) }).await?;
-    let (name, job_type) = (id.to_string(), job.id.job_type.as_str());
+    let name = id.to_string();
+    let job_type = job.id.job_type.as_str();
     let log = visit
         .ask(ReadJobLog {
             id,

@@ -133,7 +133,8 @@ async fn write(
 }
 
 pub(super) async fn save(visit: Visit, form: Form) -> PageResult {
-    let (key, mut value) = (key_of(&form)?, form.lines("value")?.into_bytes());
+    let key = key_of(&form)?;
+    let mut value = form.lines("value")?.into_bytes();
     if !form.bytes("hex").is_empty() {
         value.retain(|byte| !byte.is_ascii_whitespace());
         value = HEX

@@ -13,15 +13,17 @@ use crate::values::{entry, folder_of, in_folders};
 /// The parts of a prefix in which the person may do something.
 fn allowed(visit: &Visit, action: Action, prefix: &Prefix) -> Vec<Prefix> {
     let Person::Holder(_, token) = &visit.person else { return vec![prefix.clone()] };
-    let common = |own: Prefix| match own.as_bytes().starts_with(prefix.as_bytes()) {
-        true => Some(own),
-        false => prefix.as_bytes().starts_with(own.as_bytes()).then(|| prefix.clone()),
-    };
-    match token.grant.is_admin() {
-        true => vec![prefix.clone()],
-        false => {
-            token.grant.capabilities().iter().filter_map(|it| common(it.scope(action)?)).collect()
+    let common = |own: Prefix| {
+        if own.as_bytes().starts_with(prefix.as_bytes()) {
+            Some(own)
+        } else {
+            prefix.as_bytes().starts_with(own.as_bytes()).then(|| prefix.clone())
         }
+    };
+    if token.grant.is_admin() {
+        vec![prefix.clone()]
+    } else {
+        token.grant.capabilities().iter().filter_map(|it| common(it.scope(action)?)).collect()
     }
 }
 
@@ -62,14 +64,16 @@ impl Listing<'_> {
     }
 
     async fn add(&mut self, range: &KeyRange) -> Result<(), ApiError> {
-        let (mut limit, shown_from) = (2, folder_of(self.prefix).len());
+        let mut limit = 2;
+        let shown_from = folder_of(self.prefix).len();
         self.from = range.start().max(&self.from).to_vec();
         while self.rows.len() <= PAGE_ROWS && range.contains(&self.from) {
             let rest = KeyRange::new(self.from.clone(), range.end().map(Bytes::copy_from_slice));
             let page = self.scan(rest.map_err(|error| invalid(error.to_string()))?, limit).await?;
             limit = (limit * 2).min(32);
             for found in &page.entries {
-                let (key, item) = (found.key.as_bytes(), &found.item);
+                let key = found.key.as_bytes();
+                let item = &found.item;
                 if *key < *self.from || self.rows.last().is_some_and(|(last, _)| last == key) {
                     continue;
                 }
@@ -96,7 +100,8 @@ impl Listing<'_> {
 pub(super) async fn show(visit: Visit) -> PageResult {
     let wanted =
         Prefix::new(visit.query.bytes("prefix")).map_err(|error| invalid(error.to_string()))?;
-    let (readable, prefix) = (allowed(&visit, Action::Read, &wanted), wanted.as_bytes());
+    let readable = allowed(&visit, Action::Read, &wanted);
+    let prefix = wanted.as_bytes();
     let mut ranges: Vec<_> =
         readable.iter().flat_map(|it| KeyRange::from(it).visible_parts()).collect();
     ranges.retain(|range| visit.may(&ScanKeys::newest(range.clone())));

@@ -43,8 +43,10 @@ impl Events {
         log.leader.ok_or_else(silent)?;
         let start = from.unwrap_or(log.next.saturating_sub(count)).max(log.first).min(log.next);
         let end = start.saturating_add(count).min(log.next);
-        let (mut tail, mut next, mut bytes, mut rows) =
-            (opened.read_until(Position::Event(start), end), start, 0, Vec::new());
+        let mut tail = opened.read_until(Position::Event(start), end);
+        let mut next = start;
+        let mut bytes = 0;
+        let mut rows = Vec::new();
         while next < end && bytes < MAX_READ_EVENT_BYTES {
             let event = timeout(MESH_PATIENCE, tail.next()).await.map_err(|_| silent())?;
             let Some(event) = event.transpose().map_err(failed)? else { break };

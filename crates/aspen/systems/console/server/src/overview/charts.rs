@@ -103,10 +103,8 @@ impl Window {
             |span| members.iter().flat_map(move |it| points(it, span)).map(|point| point.step);
         let last = |span: usize| {
             // Members need a moment to record a step and to tell it.
-            let (now, due) = (
-                now_ms / HISTORY_STEPS_MS[span],
-                now_ms.saturating_sub(8_000) / HISTORY_STEPS_MS[span],
-            );
+            let now = now_ms / HISTORY_STEPS_MS[span];
+            let due = now_ms.saturating_sub(8_000) / HISTORY_STEPS_MS[span];
             if steps(span).any(|step| step == now) { now } else { due }
         };
         let most = HISTORY_POINTS as u64;
@@ -134,7 +132,8 @@ impl Window {
 
     fn chart(&self, title: &str, headline: &Markup, unit: Unit, lines: &[Line<'_>]) -> Markup {
         let peak = lines.iter().flat_map(|line| &line.values).flatten().copied().max();
-        let (top, width) = (unit.ceiling(peak.unwrap_or(0)), self.steps.clone().count() - 1);
+        let top = unit.ceiling(peak.unwrap_or(0));
+        let width = self.steps.clone().count() - 1;
         let ago = |x: usize| {
             format!("{} ago", age((width - x) as u64 * HISTORY_STEPS_MS[self.span] / 1_000))
         };

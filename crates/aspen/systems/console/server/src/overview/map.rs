@@ -29,11 +29,10 @@ fn place(at: usize, count: usize) -> (f64, f64) {
 /// Names of machines often differ only at their ends.
 fn short(name: &str, most: usize) -> String {
     let all: Vec<char> = visible(name).chars().collect();
-    match all.len() > most {
-        true => {
-            all[..most / 2 - 1].iter().chain(&['…']).chain(&all[all.len() - most / 2..]).collect()
-        }
-        false => all.iter().collect(),
+    if all.len() > most {
+        all[..most / 2 - 1].iter().chain(&['…']).chain(&all[all.len() - most / 2..]).collect()
+    } else {
+        all.iter().collect()
     }
 }
 
@@ -45,7 +44,8 @@ fn edge((one, from): &Placed<'_>, (other, to): &Placed<'_>, share: f64) -> (Mark
         },
     );
     let time = times.min().filter(|_| one.status.is_up && other.status.is_up);
-    let (x, y) = (from.0 + (to.0 - from.0) * share, from.1 + (to.1 - from.1) * share);
+    let x = from.0 + (to.0 - from.0) * share;
+    let y = from.1 + (to.1 - from.1) * share;
     let label = html! { @if let Some(us) = time { g.trip transform=(format!("translate({x:.0} {y:.0})")) {
         rect x="-28" y="-9" width="56" height="18" rx="9" {}
         text y="4" { (milliseconds(us as f64 / 1e3)) }
@@ -57,10 +57,8 @@ fn edge((one, from): &Placed<'_>, (other, to): &Placed<'_>, share: f64) -> (Mark
 }
 
 fn node((Drawn { status, report, colour }, (x, y)): &Placed<'_>) -> Markup {
-    let (state, top) = (
-        if status.is_up { &status.role } else { "silent" },
-        if *y < CENTRE.1 - 10.0 { -47 } else { 42 },
-    );
+    let state = if status.is_up { &status.role } else { "silent" };
+    let top = if *y < CENTRE.1 - 10.0 { -47 } else { 42 };
     html! { g.member.(if status.is_up { colour } else { "bad" }) transform=(format!("translate({x} {y})")) {
         title { (visible(&status.name)) ", " (visible(&status.address)) }
         circle.hollow[matches!(state, "silent" | "learner")] r="15" {}

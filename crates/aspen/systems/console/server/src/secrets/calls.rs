@@ -51,7 +51,8 @@ async fn call(
     path: &str,
     arguments: Value,
 ) -> Result<Value, ApiError> {
-    let (token, arguments) = (Some(token.clone()), SecretText::new(arguments.to_string()));
+    let token = Some(token.clone());
+    let arguments = SecretText::new(arguments.to_string());
     let reply = visit
         .ask(SecretsCall {
             operation,

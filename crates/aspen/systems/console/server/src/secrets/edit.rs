@@ -89,10 +89,11 @@ pub(super) async fn change(visit: Visit, form: Form) -> PageResult {
 }
 
 fn typed_fields(form: &Form) -> Result<Map<String, Value>, ApiError> {
-    let (mut fields, text) =
-        (Map::new(), |bytes| str::from_utf8(bytes).map_err(|_| invalid("a field is not UTF-8")));
+    let mut fields = Map::new();
+    let text = |bytes| str::from_utf8(bytes).map_err(|_| invalid("a field is not UTF-8"));
     for ((name, value), kind) in form.all("field").zip(form.all("value")).zip(form.all("kind")) {
-        let (name, value) = (text(name)?, text(value)?.replace("\r\n", "\n"));
+        let name = text(name)?;
+        let value = text(value)?.replace("\r\n", "\n");
         let value = match name {
             "" if value.is_empty() => continue,
             "" => return Err(invalid("a value has no field name. Name it, or empty it")),
@@ -111,14 +112,16 @@ fn typed_fields(form: &Form) -> Result<Map<String, Value>, ApiError> {
 }
 
 pub(super) async fn save(visit: Visit, form: Form) -> PageResult {
-    let (secret, version) = (Secret::of(&visit, &form).await?, form.required::<u64>("version")?);
+    let secret = Secret::of(&visit, &form).await?;
+    let version = form.required::<u64>("version")?;
     let arguments = json!({ "data": typed_fields(&form)?, "options": { "cas": version } });
     let written = secret.call(Operation::Write, "data", arguments).await?;
     done(&secret.link("/secret", &secret.path), &format!("Saved version {}.", written["version"]))
 }
 
 pub(super) async fn delete(visit: Visit, form: Form) -> PageResult {
-    let (secret, version) = (Secret::of(&visit, &form).await?, form.required::<u64>("version")?);
+    let secret = Secret::of(&visit, &form).await?;
+    let version = form.required::<u64>("version")?;
     let page = under(format!("Delete version {version} of {}?", secret.path), &secret);
     let effect = html! { p { "Programs can no longer read this version, and get no older one in its place. You can restore it." } };
     form.confirm(
@@ -131,7 +134,8 @@ pub(super) async fn delete(visit: Visit, form: Form) -> PageResult {
 }
 
 pub(super) async fn undelete(visit: Visit, form: Form) -> PageResult {
-    let (secret, version) = (Secret::of(&visit, &form).await?, form.required::<u64>("version")?);
+    let secret = Secret::of(&visit, &form).await?;
+    let version = form.required::<u64>("version")?;
     secret.call(Operation::Write, "undelete", json!({ "versions": [version] })).await?;
     done(&secret.link("/secret", &secret.path), &format!("Restored version {version}."))
 }

@@ -19,13 +19,15 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     /// Reads the state, and the answers that its last transaction gave.
     pub(super) async fn load(&self, consistency: Consistency) -> Result<Loaded<M>, ApiError> {
         let is_certain = consistency == Consistency::Linearizable;
-        let (version, known_since) = (None, None);
+        let version = None;
+        let known_since = None;
         // What another node changes from now on makes the next transaction fail.
         let mark = self.executor.mark.known().await;
         let mut loaded = Loaded { machine: M::default(), version, is_certain, known_since, mark };
-        let end = match M::HAS_ROWS {
-            true => [self.key.as_bytes(), &[0, PAYLOADS]].concat(),
-            false => [self.key.as_bytes(), &[0]].concat(),
+        let end = if M::HAS_ROWS {
+            [self.key.as_bytes(), &[0, PAYLOADS]].concat()
+        } else {
+            [self.key.as_bytes(), &[0]].concat()
         };
         let range = KeyRange::new(Bytes::copy_from_slice(self.key.as_bytes()), Some(end.into()));
         let range = range.map_err(|_| damaged(&self.key))?;

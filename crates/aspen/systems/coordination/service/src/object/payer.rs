@@ -86,10 +86,11 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
 
     pub(super) fn fail_if(&mut self, error: &ApiError, is_refused: impl Fn(&Asked<M>) -> bool) {
         for asked in std::mem::take(&mut self.waiting) {
-            match is_refused(&asked) {
+            if is_refused(&asked) {
                 // Its caller may be gone.
-                true => drop(asked.reply.send(Err(error.clone()))),
-                false => self.waiting.push_back(asked),
+                let _ = asked.reply.send(Err(error.clone()));
+            } else {
+                self.waiting.push_back(asked)
             }
         }
     }

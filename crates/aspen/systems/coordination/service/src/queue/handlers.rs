@@ -33,9 +33,10 @@ const CLEAN_UP: Duration = Duration::from_secs(10);
 
 /// `INVALID_REQUEST` unless `value` is from `least` to `most`.
 fn check(what: &str, value: u64, least: u64, most: u64) -> Result<(), ApiError> {
-    match (least..=most).contains(&value) {
-        true => Ok(()),
-        false => Err(invalid(format!("the {what} is {value}; it must be {least} to {most}"))),
+    if (least..=most).contains(&value) {
+        Ok(())
+    } else {
+        Err(invalid(format!("the {what} is {value}; it must be {least} to {most}")))
     }
 }
 
@@ -95,7 +96,8 @@ async fn step<S: KeyValueStore + Clone>(
 
 /// Deletes the rows of removed items. The items are gone already, so the caller need not wait for the end.
 async fn clean_up<S: KeyValueStore + Clone>(queues: &Queues<S>, name: &Key) {
-    let (queues, name) = (queues.clone(), name.clone());
+    let queues = queues.clone();
+    let name = name.clone();
     let cleaning = net_task::spawn(async move {
         while let Ok((_, 1..)) = step(&queues, &name, None, QueueOperation::Clean).await {}
     });
@@ -202,7 +204,8 @@ pub(crate) async fn dequeue<S: KeyValueStore + Clone>(
     check("number of items", max_items.into(), 1, MAX_QUEUE_BATCH as u64)?;
     check("wait in ms", wait_ms, 0, MAX_COORDINATION_WAIT.as_millis() as u64)?;
     check_visibility(visibility_timeout_ms.unwrap_or(1))?;
-    let (timeout_ms, secret) = (visibility_timeout_ms, Secret::draw()?);
+    let timeout_ms = visibility_timeout_ms;
+    let secret = Secret::draw()?;
     let max_items = max_items as usize;
     let operation = QueueOperation::Dequeue { consumer, max_items, timeout_ms, secret };
     let (secret, item_ids) = match queues.run(&name, caller.request_id, operation, wait_ms).await? {

@@ -65,7 +65,8 @@ impl Items {
     pub(super) fn put(&mut self, id: u64, row: Row) {
         self.changes.extend(row.next_change_ms().map(|at_ms| (at_ms, id)));
         let group = row.info.group.clone();
-        let (mut is_in_flight, mut is_ready) = (false, false);
+        let mut is_in_flight = false;
+        let mut is_ready = false;
         match row.info.state {
             ItemState::Ready {} => is_ready = true,
             ItemState::Delayed { .. } => self.delayed += 1,

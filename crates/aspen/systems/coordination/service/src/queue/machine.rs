@@ -173,10 +173,12 @@ impl Machine for Queue {
         match name.split_first() {
             Some((&ITEM, id)) => {
                 let id = id.try_into().map_err(|_| DecodeError::BadValue("item"))?;
-                let (id, row) = (u64::from_be_bytes(id), Row::from_bytes(value)?);
-                match id < self.state.first_id {
-                    true => self.unclean.push_back((id, row.payload_bytes as usize)),
-                    false => self.items.put(id, row),
+                let id = u64::from_be_bytes(id);
+                let row = Row::from_bytes(value)?;
+                if id < self.state.first_id {
+                    self.unclean.push_back((id, row.payload_bytes as usize))
+                } else {
+                    self.items.put(id, row)
                 }
             }
             Some((&SEEN, id)) => {

@@ -325,7 +325,8 @@ impl QueueAcknowledged {
 impl NewItem {
     /// An item with nothing but a payload.
     pub fn new(payload: impl Into<Bytes>) -> Self {
-        let (group, deduplication_id) = (None, None);
+        let group = None;
+        let deduplication_id = None;
         Self { payload: payload.into(), ttl_ms: None, delay_ms: 0, group, deduplication_id }
     }
 }

@@ -184,7 +184,8 @@ impl Queue {
         secret: &Secret,
         state: &ItemState,
     ) -> Vec<u64> {
-        let (mut item_ids, mut bytes) = (Vec::new(), 0);
+        let mut item_ids = Vec::new();
+        let mut bytes = 0;
         while item_ids.len() < max_items && self.items.in_flight() < MAX_QUEUE_IN_FLIGHT {
             let Some(id) = self.items.next().first().copied() else { break };
             let payload_bytes = self.items.rows().get(&id).map_or(0, |row| row.payload_bytes);
@@ -205,10 +206,7 @@ impl Queue {
     pub(super) fn take_delivered(&mut self, Receipt { item_id, secret }: &Receipt) -> Option<Row> {
         let row = self.items.rows().get(item_id)?;
         let is_in_flight = matches!(row.info.state, ItemState::InFlight { .. });
-        match is_in_flight && row.secret == *secret {
-            true => self.items.take(*item_id),
-            false => None,
-        }
+        if is_in_flight && row.secret == *secret { self.items.take(*item_id) } else { None }
     }
 
     pub(super) fn acknowledge(&mut self, receipts: &[Receipt]) -> QueueReply {
@@ -269,7 +267,8 @@ impl Queue {
                 Box::new(rows.range(behind).filter(move |(_, row)| is_live(row)).map(|(id, _)| *id))
             }
         };
-        let (mut items, mut bytes) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut bytes = 0;
         for (item_id, row) in ids.filter_map(|id| Some((id, rows.get(&id)?))) {
             bytes += row.payload_bytes as usize;
             if items.len() == limit || (bytes > MAX_QUEUE_BATCH_BYTES && !items.is_empty()) {
@@ -281,7 +280,8 @@ impl Queue {
     }
 
     pub(super) fn status(&self) -> QueueStatusResult {
-        let (delayed, in_flight) = (self.items.delayed(), self.items.in_flight());
+        let delayed = self.items.delayed();
+        let in_flight = self.items.in_flight();
         let dead = self.items.dead().len();
         QueueStatusResult {
             settings: self.state.settings.clone(),
@@ -311,14 +311,11 @@ impl Queue {
         while self.has_room(2)
             && let Some(id) = self.items.dead().first().copied()
         {
-            match is_removal {
-                true => {
-                    let row = self.items.take(id);
-                    self.remove_rows(id, row.map_or(0, |row| row.payload_bytes as usize));
-                }
-                false => {
-                    self.redrive(id, now_ms);
-                }
+            if is_removal {
+                let row = self.items.take(id);
+                self.remove_rows(id, row.map_or(0, |row| row.payload_bytes as usize));
+            } else {
+                self.redrive(id, now_ms);
             }
             count += 1;
         }
@@ -339,7 +336,8 @@ impl Queue {
         let is_success = self.state.settings.is_some();
         if is_success {
             self.purge();
-            let (next_id, first_id) = (self.state.next_id, self.state.first_id);
+            let next_id = self.state.next_id;
+            let first_id = self.state.first_id;
             self.state = QueueState { next_id, first_id, ..QueueState::default() };
         }
         QueueReply::Done { is_success }

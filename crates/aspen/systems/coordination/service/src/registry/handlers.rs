@@ -109,7 +109,8 @@ pub(super) async fn register(
         }
     };
     check_count(&store, &id).await?;
-    let (key, value) = (INSTANCES.key(&id)?, INSTANCES.encode(&Stored { info, ttl_ms })?);
+    let key = INSTANCES.key(&id)?;
+    let value = INSTANCES.encode(&Stored { info, ttl_ms })?;
     // The key is created again, so that its create revision is a new token.
     let steps = [
         INSTANCES.delete(&id)?.into(),
@@ -209,11 +210,10 @@ impl ServiceDiscover {
 }
 
 fn check_limit(limit: u32) -> Result<usize, ApiError> {
-    match (1..=MAX_SERVICE_RESULTS).contains(&(limit as usize)) {
-        true => Ok(limit as usize),
-        false => {
-            Err(invalid(format!("the limit is {limit}; it must be 1 to {MAX_SERVICE_RESULTS}")))
-        }
+    if (1..=MAX_SERVICE_RESULTS).contains(&(limit as usize)) {
+        Ok(limit as usize)
+    } else {
+        Err(invalid(format!("the limit is {limit}; it must be 1 to {MAX_SERVICE_RESULTS}")))
     }
 }
 
@@ -237,7 +237,8 @@ pub async fn find_instances<S: KeyValueStore>(
         request.after.clone().map(|id| checked_id(request.service.clone(), id)).transpose()?;
     let all = INSTANCES.scan().under(&request.service).consistency(consistency);
     let mut scan = all.continuing(after.as_ref());
-    let (mut instances, mut bytes): (Vec<ServiceInstance>, _) = (Vec::new(), 0);
+    let mut instances: Vec<ServiceInstance> = Vec::new();
+    let mut bytes = 0;
     let mut damaged = Vec::new();
     while let Some(page) = scan.next_page(store).await? {
         damaged.extend(page.damaged);
@@ -267,7 +268,8 @@ pub(super) async fn list(
 ) -> Result<ServiceListed, ApiError> {
     let limit = check_limit(limit)?;
     after.iter().try_for_each(check_name)?;
-    let (mut services, mut damaged_count) = (Vec::<ServiceName>::new(), 0);
+    let mut services = Vec::<ServiceName>::new();
+    let mut damaged_count = 0;
     loop {
         let mut scan = INSTANCES.scan().starting_with(&prefix);
         // The instances of a service are passed over: behind them, the next service begins.

@@ -256,7 +256,8 @@ impl InstanceInfo {
     /// A healthy instance at an address.
     pub fn at(address: impl Into<String>) -> Self {
         let (version, tags, metadata) = Default::default();
-        let (address, health) = (address.into(), Health::Healthy);
+        let address = address.into();
+        let health = Health::Healthy;
         Self { address, version, tags, weight: 100, metadata, health }
     }
 }

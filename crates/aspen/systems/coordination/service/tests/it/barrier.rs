@@ -9,12 +9,14 @@ use crate::node::{Node, name};
 type Asking = JoinHandle<BarrierResult>;
 
 fn enter(participant: impl ToString, required: u64, after: u64) -> BarrierEnter {
-    let (name, participant) = (name("start"), participant.to_string());
+    let name = name("start");
+    let participant = participant.to_string();
     BarrierEnter { name, participant, required, after, timeout_ms: 60_000 }
 }
 
 fn leave(participant: impl ToString, generation: u64) -> BarrierLeave {
-    let (name, participant) = (name("start"), participant.to_string());
+    let name = name("start");
+    let participant = participant.to_string();
     BarrierLeave { name, participant, generation, timeout_ms: 60_000 }
 }
 

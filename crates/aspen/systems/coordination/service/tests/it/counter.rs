@@ -95,7 +95,8 @@ async fn a_repeated_addition_counts_once_and_tells_the_first_sum() {
 async fn signed_counters_go_below_zero_and_have_names_of_their_own() {
     let node = Node::start();
     let add = |amount: i64| {
-        let (amount, is_subtraction) = (amount.unsigned_abs(), amount < 0);
+        let is_subtraction = amount < 0;
+        let amount = amount.unsigned_abs();
         let add = SignedCounterAdd { name: name(), amount, is_subtraction };
         node.ask(add).unwrap().value()
     };

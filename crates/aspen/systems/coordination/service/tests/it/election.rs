@@ -11,7 +11,8 @@ use aspen_coordination::lock::{Held, LockResult, LockStatus};
 use crate::node::{Node, name};
 
 fn campaign(candidate: &str, timeout_ms: u64) -> ElectionCampaign {
-    let (name, note) = (name("primary"), format!("{candidate}:5432"));
+    let name = name("primary");
+    let note = format!("{candidate}:5432");
     ElectionCampaign { name, candidate: candidate.into(), note, ttl_ms: 1_000, timeout_ms }
 }
 
@@ -33,7 +34,8 @@ async fn a_leader_tells_where_it_is_until_it_resigns() {
     let first = leader(node.ask(campaign("a", 0)).await.unwrap());
     assert_eq!(leader(seen.await.unwrap().unwrap()), first);
     assert!(!node.ask(campaign("b", 0)).await.unwrap().is_success);
-    let (token, note) = (first.fencing_token, "a:5433".to_owned());
+    let token = first.fencing_token;
+    let note = "a:5433".to_owned();
     let proclaim = ElectionProclaim { name: name("primary"), fencing_token: token, note };
     assert_eq!(leader(node.ask(proclaim.clone()).await.unwrap()).note, "a:5433");
     let renew = ElectionRenew { name: name("primary"), fencing_token: token, ttl_ms: 1_000 };
@@ -43,7 +45,8 @@ async fn a_leader_tells_where_it_is_until_it_resigns() {
     let lock = node.ask(LockStatus { name: name("primary") }).await.unwrap();
     assert_eq!(lock.held, None, "locks have names of their own");
 
-    let (watching, asking) = (node.clone(), node.clone());
+    let watching = node.clone();
+    let asking = node.clone();
     let seen = tokio::spawn(async move { watching.ask(observe(token)).await });
     let next = tokio::spawn(async move { asking.ask(campaign("b", 60_000)).await });
     tokio::task::yield_now().await;

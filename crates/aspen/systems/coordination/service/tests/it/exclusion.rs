@@ -66,8 +66,10 @@ async fn acquire(
     (kind, holder, size): (Kind, u64, u64),
     counter: u64,
 ) -> Result<Option<u64>, ApiError> {
-    let (name, holder) = (name("n"), holder.to_string());
-    let (ttl_ms, timeout_ms) = (TTL_MS, 300_000);
+    let name = name("n");
+    let holder = holder.to_string();
+    let ttl_ms = TTL_MS;
+    let timeout_ms = 300_000;
     let (is_success, held) = match (kind, size) {
         (Kind::Lock, _) => {
             let acquire = LockAcquire { name, holder, note: String::new(), ttl_ms, timeout_ms };
@@ -94,7 +96,9 @@ async fn acquire(
 }
 
 async fn renew(node: &Node, kind: Kind, holder: u64, fencing_token: u64) -> bool {
-    let (name, holder, ttl_ms) = (name("n"), holder.to_string(), TTL_MS);
+    let name = name("n");
+    let holder = holder.to_string();
+    let ttl_ms = TTL_MS;
     match kind {
         Kind::Lock => node.ask(LockRenew { name, fencing_token, ttl_ms }).await.unwrap().is_success,
         Kind::RwLock => {
@@ -108,7 +112,8 @@ async fn renew(node: &Node, kind: Kind, holder: u64, fencing_token: u64) -> bool
 }
 
 async fn release(node: &Node, kind: Kind, holder: u64, fencing_token: u64) -> bool {
-    let (name, holder) = (name("n"), holder.to_string());
+    let name = name("n");
+    let holder = holder.to_string();
     match kind {
         Kind::Lock => node.ask(LockRelease { name, fencing_token }).await.unwrap().is_success,
         Kind::RwLock => {
@@ -163,7 +168,8 @@ impl World {
     }
 
     async fn step(&mut self, step: &Step) {
-        let (node, kind) = (self.node(), self.kind);
+        let node = self.node();
+        let kind = self.kind;
         match *step {
             Step::Acquire { holder, size } => {
                 if self.has(holder) || self.waiting.contains_key(&holder) {
@@ -216,9 +222,10 @@ impl World {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut granted = Vec::new();
         for (holder, (size, asking)) in std::mem::take(&mut self.waiting) {
-            match asking.is_finished() {
-                true => granted.extend(asking.await.unwrap().map(|token| (token, holder, size))),
-                false => drop(self.waiting.insert(holder, (size, asking))),
+            if asking.is_finished() {
+                granted.extend(asking.await.unwrap().map(|token| (token, holder, size)))
+            } else {
+                self.waiting.insert(holder, (size, asking));
             }
         }
         granted.sort_unstable();
@@ -249,7 +256,9 @@ fn run(kind: Kind, steps: &[Step]) {
         let nodes: Vec<_> = std::iter::once(first.clone()).chain(others).collect();
         let leader = Arc::new(Mutex::new(first));
         let (waiting, held) = Default::default();
-        let (now_ms, newest_token, requests) = (0, 0, 0);
+        let now_ms = 0;
+        let newest_token = 0;
+        let requests = 0;
         let mut world =
             World { kind, nodes, leader, now_ms, waiting, held, newest_token, requests };
         for step in steps {

@@ -12,7 +12,9 @@ fn enqueue(payload: &'static str) -> QueueEnqueue {
 
 /// The payloads in the queue.
 async fn queued(node: &Node) -> Vec<String> {
-    let (part, after, limit) = (QueuePart::Live, 0, 100);
+    let part = QueuePart::Live;
+    let after = 0;
+    let limit = 100;
     let found = node.ask(QueuePeek { name: name("mail"), part, after, limit }).await.unwrap();
     found.items.iter().map(|item| String::from_utf8(item.payload.to_vec()).unwrap()).collect()
 }
@@ -29,7 +31,8 @@ async fn a_leader_that_returns_knows_what_others_have_answered() {
     };
     leads(&second);
     // The answer is lost on its way, so the client asks again under the same number.
-    let (payment, counter) = (|| enqueue("payment"), 1_000_000);
+    let payment = || enqueue("payment");
+    let counter = 1_000_000;
     let answer = second.ask_since(payment(), counter, seen).await.unwrap();
     second.ask(enqueue("other")).await.unwrap();
     leads(&first);
@@ -42,7 +45,8 @@ async fn a_former_leader_gives_no_lock_to_those_who_have_waited_there() {
     let former = Node::start();
     let leader = former.other();
     let acquire = |holder: &str| {
-        let (holder, note) = (holder.to_owned(), String::new());
+        let holder = holder.to_owned();
+        let note = String::new();
         LockAcquire { name: name("deploy"), holder, note, ttl_ms: 1_000, timeout_ms: 60_000 }
     };
     let release = |granted: LockResult| {

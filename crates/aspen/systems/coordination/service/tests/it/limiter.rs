@@ -42,7 +42,8 @@ async fn who_waits_gets_tokens_in_order_also_from_the_next_leader() {
     node.ask(take(10, 0)).await.unwrap();
     let next = node.successor();
     assert_eq!(available(&next, RATE).await, 0, "a change of leader fills no bucket");
-    let (large, small) = (next.clone(), next.clone());
+    let large = next.clone();
+    let small = next.clone();
     let large = tokio::spawn(async move { large.ask(take(4, 60_000)).await });
     tokio::task::yield_now().await;
     let small = tokio::spawn(async move { small.ask(take(1, 60_000)).await });
@@ -59,7 +60,8 @@ async fn who_waits_gets_tokens_in_order_also_from_the_next_leader() {
 async fn a_new_rate_keeps_what_there_is() {
     let node = Node::start();
     node.ask(take(4, 0)).await.unwrap();
-    let (minutes, small) = (Rate { interval_ms: 60_000, ..RATE }, Rate { capacity: 5, ..RATE });
+    let minutes = Rate { interval_ms: 60_000, ..RATE };
+    let small = Rate { capacity: 5, ..RATE };
     assert_eq!((available(&node, minutes).await, available(&node, small).await), (6, 5));
     let reset = RateReset { name: name("mails"), rate: RATE };
     assert_eq!(node.ask(reset).await.unwrap().available, 10);

@@ -7,7 +7,8 @@ use aspen_coordination::lock::{Held, LockAcquire, LockRelease, LockRenew, LockRe
 use crate::node::{Node, name};
 
 fn acquire(holder: &str, timeout_ms: u64) -> LockAcquire {
-    let (holder, note) = (holder.to_owned(), String::new());
+    let holder = holder.to_owned();
+    let note = String::new();
     LockAcquire { name: name("deploy"), holder, note, ttl_ms: 1_000, timeout_ms }
 }
 

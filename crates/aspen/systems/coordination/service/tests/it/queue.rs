@@ -21,7 +21,8 @@ pub(crate) fn ack(taken: &Delivered) -> QueueAck {
 }
 
 pub(crate) fn nack(taken: &Delivered, verdict: Verdict) -> QueueNack {
-    let (receipt, error) = (taken.receipt.clone(), Some("no route".to_owned()));
+    let receipt = taken.receipt.clone();
+    let error = Some("no route".to_owned());
     QueueNack { name: name("mail"), receipt, verdict, delay_ms: 0, error }
 }
 
@@ -114,8 +115,8 @@ async fn items_that_fail_become_dead_letters_and_can_return() {
         ItemState::Dead { reason, .. } => (item.item_id, reason),
         _ => panic!("{item:?}"),
     });
-    let (often, rejected) =
-        (DeadReason::MaxDeliveryAttemptsExceeded, DeadReason::ExplicitlyRejected);
+    let often = DeadReason::MaxDeliveryAttemptsExceeded;
+    let rejected = DeadReason::ExplicitlyRejected;
     assert_eq!(reasons.collect::<Vec<_>>(), [(1, often), (2, rejected), (3, often)]);
     assert_eq!(dead[0].info.last_error.as_deref(), Some("no route"));
     assert!(dead[2].info.last_error.as_deref().unwrap().contains("visibility timeout"));
@@ -272,7 +273,8 @@ async fn large_payloads_fit_batches_and_transactions() {
         .iter()
         .map(|taken| {
             tokio::spawn({
-                let (node, ack) = (node.clone(), ack(taken));
+                let node = node.clone();
+                let ack = ack(taken);
                 async move { node.ask(ack).await.unwrap().is_success() }
             })
         })

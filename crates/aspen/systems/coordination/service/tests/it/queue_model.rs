@@ -42,7 +42,8 @@ fn step() -> impl Strategy<Value = Step> {
     let verdict = prop::sample::select(Verdict::ALL);
     prop_oneof![
         4 => (0..3u8, 0..60u64, 0..10u64).prop_map(|(group, ttl_s, delay_s)| {
-            let (ttl_s, delay_s) = (ttl_s.saturating_sub(30), delay_s.saturating_sub(6));
+            let ttl_s = ttl_s.saturating_sub(30);
+            let delay_s = delay_s.saturating_sub(6);
             Step::Enqueue { group, ttl_s, delay_s }
         }),
         4 => (1..4u32).prop_map(|max| Step::Dequeue { max }),
@@ -127,7 +128,8 @@ impl Model {
     fn dequeue(&mut self, taken: &[Delivered], max: u32) {
         for taken in taken {
             assert_eq!(Some(taken.item.item_id), self.next());
-            let (id, deadline) = (taken.item.item_id, self.now + VISIBILITY_MS);
+            let id = taken.item.item_id;
+            let deadline = self.now + VISIBILITY_MS;
             let item = self.items.get_mut(&id).unwrap();
             item.place = ItemStage::InFlight(taken.receipt.clone(), deadline);
             item.attempts += 1;
@@ -282,7 +284,8 @@ proptest! {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
-            let (node, model) = (Node::start(), Model::default());
+            let node = Node::start();
+            let model = Model::default();
             let mut run = Run { node, asked: 0, model, taken: Vec::new() };
             for step in steps {
                 run.carry_out(step).await;

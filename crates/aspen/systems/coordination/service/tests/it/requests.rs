@@ -52,8 +52,11 @@ fn counters(n: &Key) -> Vec<String> {
 }
 
 fn locks(n: &Key) -> Vec<String> {
-    let (name, h) = (|| n.clone(), || "h".to_owned());
-    let (ttl_ms, timeout_ms, fencing_token) = (2, 3, 4);
+    let name = || n.clone();
+    let h = || "h".to_owned();
+    let ttl_ms = 2;
+    let timeout_ms = 3;
+    let fencing_token = 4;
     vec![
         line(&LockAcquire { name: name(), holder: h(), note: "o".into(), ttl_ms, timeout_ms }),
         line(&LockRenew { name: name(), fencing_token, ttl_ms }),
@@ -69,8 +72,12 @@ fn locks(n: &Key) -> Vec<String> {
 }
 
 fn semaphores(n: &Key) -> Vec<String> {
-    let (name, holder) = (|| n.clone(), || "h".to_owned());
-    let (permits, capacity, ttl_ms, timeout_ms) = (5, 6, 2, 3);
+    let name = || n.clone();
+    let holder = || "h".to_owned();
+    let permits = 5;
+    let capacity = 6;
+    let ttl_ms = 2;
+    let timeout_ms = 3;
     let acquire =
         SemaphoreAcquire { name: name(), holder: holder(), permits, capacity, ttl_ms, timeout_ms };
     vec![
@@ -85,9 +92,11 @@ fn semaphores(n: &Key) -> Vec<String> {
 }
 
 fn limiters(n: &Key) -> Vec<String> {
-    let (name, participant) = (|| n.clone(), || "p".to_owned());
+    let name = || n.clone();
+    let participant = || "p".to_owned();
     let rate = || Rate { capacity: 7, refill: 8, interval_ms: 9 };
-    let (timeout_ms, generation) = (3, 4);
+    let timeout_ms = 3;
+    let generation = 4;
     let enter = BarrierEnter {
         name: name(),
         participant: participant(),
@@ -106,8 +115,12 @@ fn limiters(n: &Key) -> Vec<String> {
 }
 
 fn elections(n: &Key) -> Vec<String> {
-    let (name, candidate, note) = (|| n.clone(), "c".to_owned(), || "o".to_owned());
-    let (ttl_ms, timeout_ms, fencing_token) = (2, 3, 4);
+    let name = || n.clone();
+    let candidate = "c".to_owned();
+    let note = || "o".to_owned();
+    let ttl_ms = 2;
+    let timeout_ms = 3;
+    let fencing_token = 4;
     vec![
         line(&ElectionCampaign { name: name(), candidate, note: note(), ttl_ms, timeout_ms }),
         line(&ElectionRenew { name: name(), fencing_token, ttl_ms }),
@@ -121,7 +134,8 @@ fn elections(n: &Key) -> Vec<String> {
 fn queues(n: &Key) -> Vec<String> {
     let name = || n.clone();
     let receipt = || Receipt { item_id: 4, secret: Secret { high: 5, low: 300 } };
-    let (group, deduplication_id) = (Some("g".to_owned()), Some("d".to_owned()));
+    let group = Some("g".to_owned());
+    let deduplication_id = Some("d".to_owned());
     let item =
         NewItem { ttl_ms: Some(2), delay_ms: 3, group, deduplication_id, ..NewItem::new("p") };
     let dequeue = QueueDequeue {
@@ -154,11 +168,14 @@ fn queues(n: &Key) -> Vec<String> {
 }
 
 fn services(n: &Key) -> Vec<String> {
-    let (service, instance_id) = (|| n.clone(), || Key::new("i").unwrap());
-    let (tags, fencing_token) = (|| vec![Tag { name: "t".to_owned() }], 4);
+    let service = || n.clone();
+    let instance_id = || Key::new("i").unwrap();
+    let tags = || vec![Tag { name: "t".to_owned() }];
+    let fencing_token = 4;
     let metadata = || vec![MetadataPair { name: "m".to_owned(), value: "v".to_owned() }];
     let info = InstanceInfo { tags: tags(), metadata: metadata(), ..InstanceInfo::at("a") };
-    let (ttl_ms, lease_id) = (2, Some(aspen_api::LeaseId(7)));
+    let ttl_ms = 2;
+    let lease_id = Some(aspen_api::LeaseId(7));
     let update = ServiceUpdate {
         service: service(),
         instance_id: instance_id(),
@@ -177,7 +194,8 @@ fn services(n: &Key) -> Vec<String> {
         limit: 5,
         after: Some(instance_id()),
     };
-    let (prefix, after) = ("p".to_owned(), Some(service()));
+    let prefix = "p".to_owned();
+    let after = Some(service());
     let deregister = Some(fencing_token);
     vec![
         line(&ServiceRegister {

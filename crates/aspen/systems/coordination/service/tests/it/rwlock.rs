@@ -19,7 +19,8 @@ fn write(holder: &str, timeout_ms: u64) -> RwLockWrite {
 }
 
 fn release(held: &Held) -> RwLockRelease {
-    let (holder, fencing_token) = (held.holder.clone(), held.fencing_token);
+    let holder = held.holder.clone();
+    let fencing_token = held.fencing_token;
     RwLockRelease { name: name("catalog"), holder, fencing_token }
 }
 
@@ -36,7 +37,8 @@ async fn readers_share_a_token_and_a_waiting_writer_holds_back_later_ones() {
     assert_eq!(first.fencing_token, second.fencing_token);
     let refused = node.ask(write("w", 0)).await.unwrap();
     assert_eq!((refused.is_success, refused.is_write), (false, false));
-    let (asking, late) = (node.clone(), node.clone());
+    let asking = node.clone();
+    let late = node.clone();
     let writer = tokio::spawn(async move { asking.ask(write("w", 60_000)).await });
     tokio::task::yield_now().await;
     let late = tokio::spawn(async move { late.ask(read("c", 60_000)).await });
@@ -58,7 +60,8 @@ async fn a_writer_becomes_a_reader_with_the_same_token() {
     let node = Node::start();
     let writer = held(node.ask(write("w", 0)).await.unwrap());
     assert!(!node.ask(read("w", 60_000)).await.unwrap().is_success, "it would wait for itself");
-    let (holder, fencing_token) = (writer.holder.clone(), writer.fencing_token);
+    let holder = writer.holder.clone();
+    let fencing_token = writer.fencing_token;
     let downgrade = RwLockDowngrade { name: name("catalog"), holder, fencing_token, ttl_ms: 1_000 };
     assert_eq!(held(node.ask(downgrade).await.unwrap()), writer);
     let reader = held(node.ask(read("r", 0)).await.unwrap());

@@ -8,7 +8,9 @@ use aspen_coordination::semaphore::{
 use crate::node::{Node, name};
 
 fn acquire(holder: &str, permits: u64, timeout_ms: u64) -> SemaphoreAcquire {
-    let (name, holder, ttl_ms) = (name("builds"), holder.into(), 1_000);
+    let name = name("builds");
+    let holder = holder.into();
+    let ttl_ms = 1_000;
     SemaphoreAcquire { name, holder, permits, capacity: 3, ttl_ms, timeout_ms }
 }
 

@@ -38,8 +38,10 @@ async fn it_counts_what_is_held_and_what_each_queue_has() {
     let node = Node::start();
     assert_eq!(scan_all(&node), Survey::default());
     for lock in ["a", "b", "c"] {
-        let (holder, note) = ("me".to_owned(), String::new());
-        let (ttl_ms, timeout_ms) = (if lock == "c" { 5 } else { 60_000 }, 0);
+        let holder = "me".to_owned();
+        let note = String::new();
+        let ttl_ms = if lock == "c" { 5 } else { 60_000 };
+        let timeout_ms = 0;
         let acquire = LockAcquire { name: name(lock), holder, note, ttl_ms, timeout_ms };
         let held = node.ask(acquire).await.unwrap().held.unwrap();
         if lock == "b" {
@@ -58,8 +60,10 @@ async fn it_counts_what_is_held_and_what_each_queue_has() {
     }
     node.ask(QueueDelete { name: name("gone") }).await.unwrap();
     let taken = node.ask(dequeue(2, 0)).await.unwrap().items;
-    let (receipt, error) = (taken[0].receipt.clone(), None);
-    let (verdict, delay_ms) = (Verdict::Reject, 0);
+    let receipt = taken[0].receipt.clone();
+    let error = None;
+    let verdict = Verdict::Reject;
+    let delay_ms = 0;
     node.ask(QueueNack { name: name("mail"), receipt, verdict, delay_ms, error }).await.unwrap();
 
     let found = scan_all(&node);

@@ -124,7 +124,8 @@ async fn a_zone_has_a_name_server() {
 async fn aliases_are_followed_eight_times() {
     let node = Node::start();
     for at in 0..9 {
-        let (from, to) = (format!("a{at}.example.com"), format!("a{}.example.com", at + 1));
+        let from = format!("a{at}.example.com");
+        let to = format!("a{}.example.com", at + 1);
         node.fill(&[(&from, RecordType::Cname, &[&to])]).await;
     }
     node.fill(&[

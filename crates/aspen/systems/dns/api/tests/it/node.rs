@@ -31,7 +31,9 @@ pub(crate) fn record(domain: &str, record_type: RecordType, values: &[&str]) -> 
 }
 
 pub(crate) fn zone(text: &str) -> DnsSetZone {
-    let (is_enabled, default_ttl_seconds, description) = (None, None, None);
+    let is_enabled = None;
+    let default_ttl_seconds = None;
+    let description = None;
     DnsSetZone { name: name(text), is_enabled, default_ttl_seconds, description }
 }
 

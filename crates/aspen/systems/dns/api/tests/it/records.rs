@@ -79,7 +79,8 @@ async fn records_are_listed_page_by_page() {
             .await;
     }
     let mut next = Some(DnsScanRecords { prefix: "API.".to_owned(), limit: 3, after: None });
-    let (mut found, mut pages) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut pages = 0;
     while let Some(scan) = next {
         let page = node.ask(scan.clone()).await.unwrap();
         next = scan.next(&page);
@@ -97,7 +98,8 @@ async fn records_are_listed_page_by_page() {
 #[tokio::test]
 async fn a_damaged_row_fails_its_own_reads_and_no_list() {
     use aspen_api::KeyValueStore;
-    let (node, domain) = (Node::start(), name("a.test"));
+    let node = Node::start();
+    let domain = name("a.test");
     node.fill(&[("b.test", RecordType::A, &["10.0.0.1"])]).await;
     node.ask(crate::node::zone("b.test")).await.unwrap();
     for key in ["dns:_record:a.test:A", "dns:_zone:a.test"] {

@@ -55,7 +55,8 @@ impl RequestVisitor for Declared {
 
 #[test]
 fn requests_are_pinned() {
-    let (found, pinned) = (all(), include_str!("requests.txt").lines().collect::<Vec<_>>());
+    let found = all();
+    let pinned = include_str!("requests.txt").lines().collect::<Vec<_>>();
     assert_eq!(found, pinned, "\n{}\n", found.join("\n"));
     let mut declared = Declared::default();
     aspen_dns::each_request(&mut declared);

@@ -46,7 +46,9 @@ impl Server {
         let mut doors = Doors::new();
         let addr = part.doors.remove(0).open(&mut doors, opening).await.unwrap();
         let server = Self { addr, services, doors };
-        let (is_enabled, default_ttl_seconds, description) = (None, None, None);
+        let is_enabled = None;
+        let default_ttl_seconds = None;
+        let description = None;
         let name = "example.com".parse().unwrap();
         let zone = DnsSetZone { name, is_enabled, default_ttl_seconds, description };
         server.services.call(None, zone).await.unwrap();
@@ -57,7 +59,8 @@ impl Server {
     pub(crate) async fn set(&self, domain: &str, record_type: RecordType, values: &[&str]) {
         let values: Vec<_> = values.iter().map(|value| (*value).to_owned()).collect();
         let data_json = RecordData::from_texts(record_type, &values).unwrap().to_json().to_string();
-        let (domain, ttl_seconds) = (domain.parse().unwrap(), None);
+        let domain = domain.parse().unwrap();
+        let ttl_seconds = None;
         let set = DnsSetRecord { domain, record_type, ttl_seconds, data_json };
         let asked = query(&set.domain.to_string(), WireType::ANY);
         self.services.call(None, set).await.unwrap();

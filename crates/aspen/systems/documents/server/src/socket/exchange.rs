@@ -70,8 +70,10 @@ impl Exchange {
 
     /// Moves the chunks whose dependencies are known to the front, and returns their number.
     fn sort_waiting(&mut self, doc: &Automerge) -> usize {
-        let (mut hashes, mut bytes) = (HashSet::new(), 0);
-        let (mut ready, mut later) = (Vec::new(), Vec::new());
+        let mut hashes = HashSet::new();
+        let mut bytes = 0;
+        let mut ready = Vec::new();
+        let mut later = Vec::new();
         for chunk in core::mem::take(&mut self.waiting) {
             let is_known = |hash| hashes.contains(hash) || has_change(doc, hash);
             let fits = ready.is_empty() || bytes + chunk.bytes.len() <= MAX_FILE_PAGE_BYTES;

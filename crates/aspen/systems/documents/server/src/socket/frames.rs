@@ -92,7 +92,9 @@ pub(super) struct FrameReader<R> {
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads the next message, and grows `charge` to its size and a decoded copy.
     pub(super) async fn message(&mut self, charge: &mut Charge) -> Result<Message, ApiError> {
-        let (mut message, mut begun, mut total) = (Vec::new(), None::<Instant>, 0);
+        let mut message = Vec::new();
+        let mut begun = None::<Instant>;
+        let mut total = 0;
         loop {
             let (first, len, mask) = within(SOCKET_PATIENCE, self.head()).await?;
             let mask = mask.ok_or_else(|| invalid("a client must mask its frames"))?;
@@ -113,8 +115,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return Err(oversized());
             }
             total += len;
-            let (begun, fits) =
-                (*begun.get_or_insert_with(Instant::now), total <= MAX_IMPORT_BYTES as u64);
+            let begun = *begun.get_or_insert_with(Instant::now);
+            let fits = total <= MAX_IMPORT_BYTES as u64;
             for start in (0..len).step_by(READ_BYTES) {
                 if !fits && message.len() > 2 * READ_BYTES {
                     message =
@@ -148,7 +150,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     async fn payload(&mut self, len: u64, mask: u32, out: &mut Vec<u8>) -> std::io::Result<()> {
-        let (start, mask) = (out.len(), mask.to_be_bytes());
+        let start = out.len();
+        let mask = mask.to_be_bytes();
         out.resize(start + len as usize, 0);
         self.input.read_exact(&mut out[start..]).await?;
         out[start..].iter_mut().enumerate().for_each(|(index, byte)| *byte ^= mask[index % 4]);

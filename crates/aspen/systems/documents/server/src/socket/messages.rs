@@ -121,18 +121,23 @@ impl SyncMessage {
     /// Checks all counts before Automerge allocates memory for them.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ApiError> {
         let mut input = Reader(bytes);
-        let (_version, _heads, _need) = (input.take(1)?, input.hashes()?, input.hashes()?);
+        let _version = input.take(1)?;
+        let _heads = input.hashes()?;
+        let _need = input.hashes()?;
         for _ in 0..input.count(MAX_BLOOM_FILTERS, "Bloom filters")? {
-            let (_since, mut filter) = (input.hashes()?, Reader(input.bytes()?));
+            let _since = input.hashes()?;
+            let mut filter = Reader(input.bytes()?);
             if !filter.0.is_empty() {
-                let (_entries, bits, probes) =
-                    (filter.number()?, filter.number()?, filter.number()?);
+                let _entries = filter.number()?;
+                let bits = filter.number()?;
+                let probes = filter.number()?;
                 if bits == 0 || probes > MAX_BLOOM_PROBES {
                     return Err(malformed("a Bloom filter has no bits or too many probes"));
                 }
             }
         }
-        let (before, mut changes) = (&bytes[..bytes.len() - input.0.len()], Vec::new());
+        let before = &bytes[..bytes.len() - input.0.len()];
+        let mut changes = Vec::new();
         for _ in 0..input.number()? {
             changes.extend_from_slice(input.bytes()?);
         }

@@ -78,7 +78,8 @@ impl Session {
     ) -> Result<Infallible, ApiError> {
         let mut creations = self.peer.client.library.creations.subscribe();
         loop {
-            let (mut messages, mut is_due) = (Vec::new(), false);
+            let mut messages = Vec::new();
+            let mut is_due = false;
             tokio::select! {
                 1.. = inbox.recv_many(&mut messages, SOCKET_QUEUE) => {}
                 news = self.news(&mut creations) => match news {
@@ -128,7 +129,9 @@ impl Session {
         if it.id != self.id || it.sender == self.peer.id {
             return Ok(());
         }
-        let (session_id, count, data) = (Some(&*it.session), Some(it.count), Some(it.data.clone()));
+        let session_id = Some(&*it.session);
+        let count = Some(it.count);
+        let data = Some(it.data.clone());
         self.peer
             .send(Outgoing {
                 sender_id: &it.sender,
@@ -146,11 +149,13 @@ impl Session {
             return self.reject(&oversized()).await.map(|()| true);
         }
         let Incoming { kind, sender_id: sender, session_id: session, count, data, .. } = message;
-        let (library, team) = (&self.peer.client.library, self.peer.client.caller.team.clone());
+        let library = &self.peer.client.library;
+        let team = self.peer.client.caller.team.clone();
         if kind == "ephemeral" {
             if let Some(open) = self.open.as_ref().filter(|_| data.len() <= MAX_EPHEMERAL_BYTES) {
-                let (member, name, id) =
-                    (library.site.member.id().0, open.slot.name.clone(), self.id);
+                let member = library.site.member.id().0;
+                let name = open.slot.name.clone();
+                let id = self.id;
                 presence::publish(
                     library,
                     Ephemeral { member, team, name, id, sender, session, count, data },
@@ -228,7 +233,8 @@ impl Session {
         if let Some(open) = &self.open {
             return Ok(open.slot.name.clone());
         }
-        let (client, id) = (&self.peer.client, self.id.to_string());
+        let client = &self.peer.client;
+        let id = self.id.to_string();
         let Some(row) = IDS.get(&client.library.site.store, &id).await?.map(|row| row.value) else {
             let name = format!("{}{id}", client.prefix.as_ref().ok_or_else(|| not_found(&id))?);
             let may_create =
@@ -240,15 +246,19 @@ impl Session {
         }
         lock(&self.exchange).state.read_only |= !client.may(Role::Write, &row.name);
         let slot = client.library.slot(&row.name)?;
-        let (changes, ephemeral) = (slot.changes.subscribe(), slot.ephemeral.subscribe());
+        let changes = slot.changes.subscribe();
+        let ephemeral = slot.ephemeral.subscribe();
         self.open = Some(Open { slot, changes, ephemeral, consistency: Consistency::Linearizable });
         Ok(row.name)
     }
 
     /// Takes one step of the protocol, and stores the changes that are ready.
     async fn advance(&mut self) -> Result<Step, ApiError> {
-        let (name, id, exchange) = (self.find().await?, self.id, self.exchange.clone());
-        let (library, team) = (&self.peer.client.library, &self.peer.client.caller.team);
+        let name = self.find().await?;
+        let id = self.id;
+        let exchange = self.exchange.clone();
+        let library = &self.peer.client.library;
+        let team = &self.peer.client.caller.team;
         let step = move |doc: &mut Automerge| lock(&exchange).step(doc);
         let (step, if_absent) = match &mut self.open {
             None => (
@@ -258,9 +268,10 @@ impl Session {
             Some(open) => {
                 open.changes.mark_unchanged();
                 let read = library.read(&open.slot, open.consistency, move |it| {
-                    match it.row.about.id == id {
-                        true => step(&mut it.doc),
-                        false => Err(not_found(&id.url())),
+                    if it.row.about.id == id {
+                        step(&mut it.doc)
+                    } else {
+                        Err(not_found(&id.url()))
                     }
                 });
                 let step = read.await?;

@@ -52,16 +52,19 @@ fn inflating_ends_at_the_limit() {
 
 #[tokio::test]
 async fn a_damaged_change_is_rejected_or_leaves_a_document_that_loads() {
-    let (node, mut doc) = (Node::start().await, AutoCommit::new().with_actor([1].into()));
+    let node = Node::start().await;
+    let mut doc = AutoCommit::new().with_actor([1].into());
     let text = doc.put_object(ROOT, "text", ObjType::Text).unwrap();
     doc.splice_text(&text, 0, 0, "abc").unwrap();
     let base = change(&mut doc, "n");
     doc.splice_text(&text, 1, 1, "xy").unwrap();
     doc.put(ROOT, "n", 2).unwrap();
     let next = doc.save_incremental();
-    let (body, mut broken) = (Reader(&next[9..]).bytes().unwrap(), Vec::new());
+    let body = Reader(&next[9..]).bytes().unwrap();
+    let mut broken = Vec::new();
     for (place, bit) in (32..body.len()).flat_map(|place| [1, 2, 4, 64].map(|bit| (place, bit))) {
-        let (name, mut body) = (format!("{place}-{bit}"), body.to_vec());
+        let name = format!("{place}-{bit}");
+        let mut body = body.to_vec();
         body[place] ^= bit;
         node.import(&name, &base).await.unwrap();
         let _ = node.import(&name, &chunk(1, &body)).await;
@@ -77,12 +80,14 @@ async fn a_damaged_change_is_rejected_or_leaves_a_document_that_loads() {
 
 #[tokio::test]
 async fn deep_nesting_and_panics_are_errors() {
-    let (node, mut doc) = (Node::start().await, AutoCommit::new());
+    let node = Node::start().await;
+    let mut doc = AutoCommit::new();
     (0..500).fold(ROOT, |parent, _| doc.put_object(parent, "a", ObjType::Map).unwrap());
     node.create("a", r#"{"b":1}"#).await;
     node.import("a", &doc.save()).await.unwrap();
     assert_eq!(node.get("a", "").await, Err(ErrorCode::TooLarge));
-    let (slot, stale) = (node.library.slot("a").unwrap(), aspen_api::kv::Consistency::Stale);
+    let slot = node.library.slot("a").unwrap();
+    let stale = aspen_api::kv::Consistency::Stale;
     assert!(node.library.read::<()>(&slot, stale, |_| panic!("a defect")).await.is_err());
     assert_eq!(node.get("a", "b").await.unwrap(), "1");
 }
@@ -99,7 +104,8 @@ fn a_key_counts_only_for_its_own_successors() {
 
 #[tokio::test]
 async fn changes_that_break_the_structure_are_rejected() {
-    let (node, mut doc) = (Node::start().await, AutoCommit::new().with_actor([1].into()));
+    let node = Node::start().await;
+    let mut doc = AutoCommit::new().with_actor([1].into());
     let map = doc.put_object(ROOT, "map", ObjType::Map).unwrap();
     let base = doc.save();
     node.import("a", &base).await.unwrap();
@@ -129,7 +135,8 @@ async fn changes_that_break_the_structure_are_rejected() {
 
 #[tokio::test]
 async fn honest_branches_empty_changes_and_edits_of_old_versions_pass() {
-    let (node, mut doc) = (Node::start().await, AutoCommit::new());
+    let node = Node::start().await;
+    let mut doc = AutoCommit::new();
     let text = doc.put_object(ROOT, "text", ObjType::Text).unwrap();
     doc.splice_text(&text, 0, 0, "abcdef").unwrap();
     let mut versions = vec![doc.get_heads()];

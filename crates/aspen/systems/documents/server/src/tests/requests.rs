@@ -80,7 +80,8 @@ async fn another_member_follows_snapshots_and_a_new_document_of_the_same_name() 
 
 #[tokio::test]
 async fn waiting_imports_share_a_commit_and_a_bad_one_fails_alone() {
-    let (node, mut broken) = (Node::start().await, AutoCommit::new());
+    let node = Node::start().await;
+    let mut broken = AutoCommit::new();
     node.create("a", "{}").await;
     let slot = node.library.slot("a").unwrap();
     let together = async |first: Vec<u8>, second: Vec<u8>| {
@@ -135,8 +136,8 @@ fn requests_of_members_are_pinned() {
 #[tokio::test]
 async fn only_an_administrator_of_a_removed_name_gives_its_id_a_new_name() {
     let node = Node::start().await;
-    let (id, bytes) =
-        (Some(node.create("a", "{}").await.id), change(&mut AutoCommit::new(), "x").into());
+    let id = Some(node.create("a", "{}").await.id);
+    let bytes = change(&mut AutoCommit::new(), "x").into();
     let import =
         ImportDocument { name: "b".into(), id, if_absent: IfAbsent::Restore, staged: None, bytes };
     assert_eq!(node.ask(import.clone()).await, Err(ErrorCode::Conflict));

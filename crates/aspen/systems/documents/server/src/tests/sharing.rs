@@ -18,7 +18,8 @@ async fn copy(from: &Node, to: &Node, name: &str) -> usize {
 
 #[tokio::test]
 async fn two_clusters_follow_each_other_and_come_to_rest() {
-    let (east, west) = (Node::start().await, Node::start().await);
+    let east = Node::start().await;
+    let west = Node::start().await;
     let id = east.create("a", "{}").await.id;
     assert_eq!(copy(&east, &west, "a").await, 0);
     east.ask(edit("east", Some("1"))).await.unwrap();
@@ -32,7 +33,8 @@ async fn two_clusters_follow_each_other_and_come_to_rest() {
 
 #[tokio::test]
 async fn an_export_reaches_no_other_document() {
-    let (east, west) = (Node::start().await, Node::start().await);
+    let east = Node::start().await;
+    let west = Node::start().await;
     east.create("a", "{}").await;
     west.create("own", "{}").await;
     copy(&east, &west, "a").await;

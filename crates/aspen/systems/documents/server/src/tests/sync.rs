@@ -63,7 +63,8 @@ impl Editor {
             flags,
             version: MessageVersion::V1,
         };
-        let (document_id, data) = (Some(id.to_string()), Some(message.encode().into()));
+        let document_id = Some(id.to_string());
+        let data = Some(message.encode().into());
         let answer =
             self.ask(Outgoing { kind: "sync", document_id, data, ..Outgoing::default() }).await;
         (answer.kind != "doc-unavailable").then(|| Message::decode(&answer.data).unwrap())
@@ -72,10 +73,15 @@ impl Editor {
 
 #[tokio::test]
 async fn a_change_waits_for_its_dependency_and_a_removed_document_stays_removed() {
-    let (node, mut doc, id) = (Node::start().await, AutoCommit::new(), DocumentId([1; 16]));
-    let (mut editor, name) = (Editor::join(&node).await, format!("new/{id}"));
+    let node = Node::start().await;
+    let mut doc = AutoCommit::new();
+    let id = DocumentId([1; 16]);
+    let mut editor = Editor::join(&node).await;
+    let name = format!("new/{id}");
     assert_eq!(editor.sync(id, vec![], vec![]).await, None);
-    let (first, missing, second) = (change(&mut doc, "x"), doc.get_heads(), change(&mut doc, "y"));
+    let first = change(&mut doc, "x");
+    let missing = doc.get_heads();
+    let second = change(&mut doc, "y");
     let answer = editor.sync(id, doc.get_heads(), second).await.unwrap();
     assert_eq!((answer.heads, answer.need), (vec![], missing));
     assert_eq!(editor.sync(id, doc.get_heads(), first).await.unwrap().heads, doc.get_heads());
@@ -91,7 +97,8 @@ async fn a_huge_frame_or_silence_ends_the_connection() {
     let node = Node::start().await;
     tokio::time::pause();
     for (sent, why) in [([&[0x82][..], &[0xff; 13]].concat(), "20 MiB"), (vec![], "too slow")] {
-        let (Editor(mut stream), mut heard) = (Editor::join(&node).await, Vec::new());
+        let Editor(mut stream) = Editor::join(&node).await;
+        let mut heard = Vec::new();
         stream.write_all(&sent).await.unwrap();
         stream.read_to_end(&mut heard).await.unwrap();
         assert!(heard.ends_with(why.as_bytes()));
@@ -112,13 +119,17 @@ fn the_default_prefix_covers_all_that_the_token_reads() {
 
 #[tokio::test]
 async fn an_editor_whose_changes_were_dropped_reconnects_when_the_document_is_back() {
-    let (node, mut doc) = (Node::start().await, AutoCommit::new());
-    let (mut editor, bytes) = (Editor::join(&node).await, change(&mut doc, "x"));
+    let node = Node::start().await;
+    let mut doc = AutoCommit::new();
+    let mut editor = Editor::join(&node).await;
+    let bytes = change(&mut doc, "x");
     let id = node.import("a", &bytes).await.unwrap().id;
     node.ask(RemoveDocument { name: "a".into() }).await.unwrap();
     let dropped = change(&mut doc, "y");
     assert_eq!(editor.sync(id, doc.get_heads(), dropped).await, None);
-    let (id, bytes, mut heard) = (Some(id), bytes.into(), Vec::new());
+    let id = Some(id);
+    let bytes = bytes.into();
+    let mut heard = Vec::new();
     node.ask(ImportDocument {
         name: "a".into(),
         id,
@@ -136,7 +147,8 @@ async fn an_editor_whose_changes_were_dropped_reconnects_when_the_document_is_ba
 #[tokio::test]
 async fn a_foreign_id_or_an_oversized_message_fails_only_its_document() {
     let node = Node::start().await;
-    let (mut editor, id) = (Editor::join(&node).await, DocumentId([1; 16]).to_string());
+    let mut editor = Editor::join(&node).await;
+    let id = DocumentId([1; 16]).to_string();
     let message =
         |id: &str| Outgoing { kind: "sync", document_id: Some(id.into()), ..Outgoing::default() };
     assert_eq!(editor.ask(message("other")).await.kind, "doc-unavailable");

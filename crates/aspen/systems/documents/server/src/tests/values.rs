@@ -26,7 +26,8 @@ fn merged(old: &str, new: &str, (path, json): (&str, &str)) -> String {
 
 #[test]
 fn a_concurrent_edit_stays_with_its_item() {
-    let (plain, edit) = (r#"[{"a":1},{"a":2},{"a":3}]"#, ("v.1.x", "0"));
+    let plain = r#"[{"a":1},{"a":2},{"a":3}]"#;
+    let edit = ("v.1.x", "0");
     assert_eq!(merged(plain, r#"[{"a":2},4]"#, edit), r#"[{"a":2,"x":0},4]"#);
     assert_eq!(merged(plain, r#"[{"a":1},{"a":9}]"#, edit), r#"[{"a":1},{"a":9}]"#);
     let changed = r#"[{"a":9,"id":2}]"#;
@@ -66,7 +67,8 @@ fn hunks_turn_the_old_side_into_the_new_one() {
     let mut side =
         || (0..random.next_u32() % 12).map(|_| random.next_u32() % 4).collect::<Vec<_>>();
     for _ in 0..2_000 {
-        let (old, new) = (side(), side());
+        let old = side();
+        let new = side();
         assert_eq!(old.len() - removed(&old, &new), new.len() - removed(&new, &old));
     }
     // Too many edits for an exact comparison.
@@ -92,7 +94,8 @@ fn writing_back_what_was_read_changes_nothing() {
     }
     txn.increment(ROOT, "0", 1).and_then(|()| txn.increment(&list, 0, 1)).unwrap();
     txn.commit();
-    let (heads, all) = (doc.get_heads(), get(&doc, "").unwrap());
+    let heads = doc.get_heads();
+    let all = get(&doc, "").unwrap();
     set(&mut doc, "", &all.replace("-1.0,", "-1,"));
     assert_eq!(doc.get_heads(), heads);
 }

@@ -35,7 +35,8 @@ async fn set_value(
     leader: &LeaderKey,
     value: Bytes,
 ) -> Result<Revision, Status> {
-    let (key, lease) = (leader.key.clone(), leader.lease);
+    let key = leader.key.clone();
+    let lease = leader.lease;
     let put = PutRequest { key, value, lease, ..PutRequest::default() };
     match as_leader(session, leader, put_step(&put, None)?).await? {
         (true, revision) => Ok(revision),

@@ -123,7 +123,8 @@ impl QueueSlot {
         lease: i64,
         value: Bytes,
     ) -> Result<Self, Status> {
-        let (mut lease, owns_lease) = (lease, lease == 0);
+        let owns_lease = lease == 0;
+        let mut lease = lease;
         if owns_lease {
             let grant = LeaseGrant { lease_id: None, ttl_seconds: DEFAULT_TTL };
             lease = signed(session.ask(&grant).await?.lease_id.0);
@@ -131,7 +132,8 @@ impl QueueSlot {
         let key = Bytes::from([&name, format!("/{lease:x}").as_bytes()].concat());
         let created = Revision(0);
         let mut slot = Self { session, key, lease, created, value, is_new: false, owns_lease };
-        let (key, value) = (slot.key.clone(), slot.value.clone());
+        let key = slot.key.clone();
+        let value = slot.value.clone();
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let transaction = Transact {
             compares: vec![created_at(&key, created)?],
@@ -191,7 +193,9 @@ impl Drop for QueueSlot {
         if !self.is_new && !self.owns_lease {
             return;
         }
-        let (session, key, created) = (self.session.clone(), self.key.clone(), self.created);
+        let session = self.session.clone();
+        let key = self.key.clone();
+        let created = self.created;
         let lease = lease_id(self.lease).ok().filter(|_| self.owns_lease);
         net_task::spawn(async move {
             // If this fails, the lease ends the key.

@@ -19,7 +19,8 @@ use crate::wire::malformed;
 /// Counts the comparisons and operations of an encoded transaction. One needs two bytes there, and hundreds
 /// once it is decoded.
 pub(crate) fn count(transaction: &[u8]) -> Result<(), Status> {
-    let (mut open, mut count) = (vec![(transaction, true)], 0);
+    let mut open = vec![(transaction, true)];
+    let mut count = 0;
     while let Some((mut fields, is_transaction)) = open.pop() {
         while fields.has_remaining() {
             let (tag, kind) = decode_key(&mut fields).map_err(malformed)?;
@@ -57,8 +58,8 @@ pub(super) fn check(request: &TxnRequest) -> Result<(), Status> {
 /// lists. `left` is the number for all lists of all levels together.
 fn check_within(request: &TxnRequest, limit: usize, left: &mut usize) -> Result<(), Status> {
     let TxnRequest { compare, success, failure } = request;
-    let (lists, too_many) =
-        ([compare.len(), success.len(), failure.len()], Status::TOO_MANY_OPERATIONS);
+    let lists = [compare.len(), success.len(), failure.len()];
+    let too_many = Status::TOO_MANY_OPERATIONS;
     let longest = lists.into_iter().max().unwrap_or(0);
     let Some(limit) = limit.checked_sub(longest) else { return Err(too_many) };
     *left = left.checked_sub(lists.into_iter().sum()).ok_or(too_many)?;
@@ -116,7 +117,8 @@ impl Writes {
             if to.as_ref().is_some_and(|to| *to < start) {
                 break;
             }
-            let (from, to) = (from.clone(), to.clone());
+            let from = from.clone();
+            let to = to.clone();
             self.deletes.remove(&from);
             start = start.min(from);
             end = end.zip(to).map(|(end, to)| end.max(to));

@@ -76,7 +76,8 @@ impl Measured {
             return Err(Status::ANSWER_TOO_LARGE);
         };
         let (at, newest) = past.unzip();
-        let (mut pages, mut bytes) = (Pages::new(session, &request, ranges.clone(), at), 0);
+        let mut pages = Pages::new(session, &request, ranges.clone(), at);
+        let mut bytes = 0;
         while let Some(kvs) = pages.next().await? {
             bytes += part(kvs).encoded_len();
             if bytes > MAX_ETCD_LONG_ANSWER_BYTES {
@@ -119,7 +120,8 @@ impl Measured {
             Pages::new(session, &self.request, self.ranges.clone(), Some(self.revision));
         let mut bytes = 0;
         while let Some(kvs) = pages.next().await? {
-            let (part, is_first) = (part(kvs), bytes == 0);
+            let part = part(kvs);
+            let is_first = bytes == 0;
             bytes += part.encoded_len();
             if bytes > self.bytes {
                 break;

@@ -97,7 +97,8 @@ impl<'s> Pages<'s> {
     }
 
     async fn count(&mut self, range: KeyRange) -> Result<u64, Status> {
-        let (mut count, mut token) = (0, None);
+        let mut count = 0;
+        let mut token = None;
         loop {
             let page = CountKeys {
                 range: range.clone(),

@@ -44,9 +44,10 @@ fn sorting(request: &RangeRequest) -> Result<(SortOrder, SortTarget), Status> {
 /// The order in which the store reads. With a limit, the store then reads only the wanted keys.
 pub(super) fn store_order(request: &RangeRequest) -> Order {
     let is_descending = request.sort_order == SortOrder::Descend as i32;
-    match is_descending && request.sort_target == SortTarget::Key as i32 {
-        true => Order::Descending,
-        false => Order::Ascending,
+    if is_descending && request.sort_target == SortTarget::Key as i32 {
+        Order::Descending
+    } else {
+        Order::Ascending
     }
 }
 
@@ -134,7 +135,10 @@ async fn collect(
     mut pages: Pages<'_>,
     max: usize,
 ) -> Result<Found, Status> {
-    let (mut kvs, mut more, mut bytes, mut reserved) = (Vec::new(), false, 0, 0);
+    let mut kvs = Vec::new();
+    let mut more = false;
+    let mut bytes = 0;
+    let mut reserved = 0;
     while let Some(page) = pages.next().await? {
         bytes += size(&page);
         kvs.extend(page);

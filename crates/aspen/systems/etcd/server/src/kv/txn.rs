@@ -104,9 +104,10 @@ impl Flat {
         let result =
             session.try_ask(&transaction).await.map_err(|error| refusal(session, error))?;
         let succeeded = result.is_success();
-        let (steps, operations) = match succeeded {
-            true => (self.then, &request.success),
-            false => (self.otherwise, &request.failure),
+        let (steps, operations) = if succeeded {
+            (self.then, &request.success)
+        } else {
+            (self.otherwise, &request.failure)
         };
         let responses = steps.answers(operations, result.outcomes, result.revision)?;
         Ok(TxnResponse { header: session.header(result.revision).await, succeeded, responses })
@@ -182,10 +183,14 @@ impl<'r> Branch<'r> {
 
 impl Known {
     async fn read(session: &Session, request: &TxnRequest) -> Result<Self, Status> {
-        let (mut items, mut ranges) = (BTreeMap::new(), BTreeMap::new());
-        dependencies(request, &mut |key, end| match end.is_empty() {
-            true => drop(items.insert(key.clone(), None)),
-            false => drop(ranges.insert((key.clone(), end.clone()), Vec::new())),
+        let mut items = BTreeMap::new();
+        let mut ranges = BTreeMap::new();
+        dependencies(request, &mut |key, end| {
+            if end.is_empty() {
+                items.insert(key.clone(), None);
+            } else {
+                ranges.insert((key.clone(), end.clone()), Vec::new());
+            }
         });
         let keys = items.keys().cloned().map(Key::new).collect::<Result<_, _>>()?;
         let read = BatchRead { keys, consistency: Consistency::Linearizable, revision: None };
@@ -193,7 +198,8 @@ impl Known {
         items.values_mut().zip(found.items).for_each(|(known, item)| *known = item);
         let revision = found.revision;
         for ((key, end), known) in &mut ranges {
-            let (key, range_end) = (key.clone(), end.clone());
+            let key = key.clone();
+            let range_end = end.clone();
             let all = RangeRequest { key, range_end, ..RangeRequest::default() };
             *known = range::read(session, &all, Some(revision)).await?.response.kvs;
         }
@@ -236,7 +242,8 @@ impl Known {
         }
         for ((key, end), kvs) in &self.ranges {
             let Span::Ranges(ranges) = Span::new(key, end)? else { continue };
-            let (key, revision) = (Key::new(key.clone())?, Revision(self.revision.0 + 1));
+            let key = Key::new(key.clone())?;
+            let revision = Revision(self.revision.0 + 1);
             for range in &ranges {
                 // No key was written, and none was deleted.
                 let count = kvs.iter().filter(|kv| range.contains(&kv.key)).count() as u64;
@@ -266,9 +273,10 @@ impl Known {
         let branch = self.choose(request)?;
         let mut operations = Vec::new();
         branch.flatten(&mut operations);
-        let answered = match operations.iter().copied().any(is_write) {
-            true => self.write(session, &operations).await?,
-            false => Some((self.revision, self.answer_reads(session, &operations).await?)),
+        let answered = if operations.iter().copied().any(is_write) {
+            self.write(session, &operations).await?
+        } else {
+            Some((self.revision, self.answer_reads(session, &operations).await?))
         };
         let Some((revision, answers)) = answered else { return Ok(None) };
         let header = session.header(revision).await;
@@ -309,7 +317,8 @@ impl Known {
         operations: &[&RequestOp],
     ) -> Result<Option<(Revision, Vec<ResponseOp>)>, Status> {
         let mut steps = Steps::default();
-        let (mut of_store, mut of_past) = (Vec::new(), BTreeMap::new());
+        let mut of_store = Vec::new();
+        let mut of_past = BTreeMap::new();
         for (at, operation) in operations.iter().enumerate() {
             match &operation.request_range {
                 Some(request) if request.revision > 0 => {

@@ -40,8 +40,11 @@ pub(super) fn conditions(compare: &Compare) -> Result<Option<Vec<Condition>>, St
         CompareResult::NotEqual => Relation::NotEqual,
     };
     let Ok(number) = u64::try_from(number(compare, target)) else { return Ok(None) };
-    let (key, value) = (Key::new(compare.key.clone())?, compare.value.clone().unwrap_or_default());
-    let (version, revision, lease_id) = (number, Revision(number), LeaseId(number));
+    let key = Key::new(compare.key.clone())?;
+    let value = compare.value.clone().unwrap_or_default();
+    let version = number;
+    let revision = Revision(number);
+    let lease_id = LeaseId(number);
     let Span::Ranges(ranges) = Span::new(&compare.key, &compare.range_end)? else {
         let target = match target {
             CompareTarget::Version => Target::Version { version },

@@ -50,7 +50,9 @@ impl EventFilter {
         watch_id: i64,
     ) -> Vec<WatchResponse> {
         let mut before = page.previous.into_iter();
-        let (mut answers, mut events, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut answers = Vec::new();
+        let mut events = Vec::new();
+        let mut bytes = 0;
         let mut last = 0;
         let answer = |events, revision| {
             let header = Some(ResponseHeader { revision, ..header.clone() });
@@ -71,10 +73,7 @@ impl EventFilter {
         if !events.is_empty() {
             answers.push(answer(events, signed(page.up_to.0)));
         }
-        match self.fragment {
-            true => answers.into_iter().flat_map(fragments).collect(),
-            false => answers,
-        }
+        if self.fragment { answers.into_iter().flat_map(fragments).collect() } else { answers }
     }
 }
 
@@ -83,7 +82,8 @@ fn fragments(answer: WatchResponse) -> Vec<WatchResponse> {
     if answer.encoded_len() <= 2 * FULL_ANSWER {
         return vec![answer];
     }
-    let (mut parts, mut bytes) = (Vec::new(), usize::MAX);
+    let mut parts = Vec::new();
+    let mut bytes = usize::MAX;
     let empty = WatchResponse { events: Vec::new(), fragment: true, ..answer.clone() };
     for event in answer.events {
         let len = event.encoded_len();

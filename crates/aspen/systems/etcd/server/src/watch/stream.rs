@@ -79,7 +79,9 @@ pub(crate) async fn watch(
         wants_notice: false,
         sent: Revision(0),
     };
-    let (mut is_open, mut polls, mut silent) = (true, interval(LOOK), 0);
+    let mut is_open = true;
+    let mut polls = interval(LOOK);
+    let mut silent = 0;
     loop {
         tokio::select! {
             // A client that has no more requests may still want the events.
@@ -132,10 +134,8 @@ impl Stream {
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), End> {
-        let key = match request.key.is_empty() {
-            true => Bytes::from_static(&[0]),
-            false => request.key.clone(),
-        };
+        let key =
+            if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key.clone() };
         let named = Span::new(&key, &request.range_end)
             .and_then(|span| Ok((span, bounds(&key, &request.range_end)?)));
         let (span, range) = match named {

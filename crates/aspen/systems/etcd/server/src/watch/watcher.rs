@@ -84,10 +84,13 @@ async fn send(
 impl Watcher {
     /// Sends changes until the stream ends or the watch fails.
     pub(super) async fn run(mut self) {
-        let (news, serial) = (self.news.clone(), self.serial);
-        let (mut slot, mut failing): (Option<mpsc::Permit<'_, _>>, Option<Instant>) = (None, None);
+        let news = self.news.clone();
+        let serial = self.serial;
+        let mut slot: Option<mpsc::Permit<'_, _>> = None;
+        let mut failing: Option<Instant> = None;
         // The last round that was reported, and the round that holds back events of this watch.
-        let (mut reached, mut held) = (0, None);
+        let mut reached = 0;
+        let mut held = None;
         loop {
             let goal = *self.goal.borrow();
             if goal.round > reached && goal.at < self.next {
@@ -118,7 +121,8 @@ impl Watcher {
                 slot = news.reserve().await.ok();
                 continue;
             }
-            let (goal, mut up_to) = (*self.goal.borrow(), page.up_to);
+            let goal = *self.goal.borrow();
+            let mut up_to = page.up_to;
             if goal.is_pending && cut(&mut page, goal.at) {
                 (up_to, held) = (goal.at, Some(goal.round));
             } else if up_to < self.next && up_to < goal.at {
@@ -191,17 +195,17 @@ impl Watcher {
 
     /// The answers for a page; for one without events a notice, if the client wants notices.
     async fn answers(&self, page: ChangesResult) -> Vec<WatchResponse> {
-        let (is_idle, up_to) = (page.changes.is_empty(), page.up_to);
+        let is_idle = page.changes.is_empty();
+        let up_to = page.up_to;
         if is_idle && !(self.notifies && up_to >= self.next) {
             return Vec::new();
         }
         let header = self.session.node.header(up_to).await;
-        match is_idle {
-            true => {
-                let header = Some(header);
-                vec![WatchResponse { header, watch_id: self.id, ..WatchResponse::default() }]
-            }
-            false => self.wanted.answers(page, header, self.id),
+        if is_idle {
+            let header = Some(header);
+            vec![WatchResponse { header, watch_id: self.id, ..WatchResponse::default() }]
+        } else {
+            self.wanted.answers(page, header, self.id)
         }
     }
 
@@ -232,8 +236,8 @@ impl Watcher {
 
 /// Ends a page at a revision. Returns whether that removed changes.
 fn cut(page: &mut ChangesResult, last: Revision) -> bool {
-    let (len, kept) =
-        (page.changes.len(), page.changes.partition_point(|change| change.revision <= last));
+    let len = page.changes.len();
+    let kept = page.changes.partition_point(|change| change.revision <= last);
     page.changes.truncate(kept);
     page.previous.truncate(kept);
     page.up_to = page.up_to.min(last);

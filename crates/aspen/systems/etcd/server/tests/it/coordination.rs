@@ -58,7 +58,8 @@ async fn observers_see_every_leader_and_what_it_says() {
     let server = Arc::new(Server::start().await);
     let name = text("boss");
     let campaign = |value: &'static str| {
-        let (server, name) = (server.clone(), name.clone());
+        let server = server.clone();
+        let name = name.clone();
         async move {
             let lease = server.answer("lease/grant", json!({ "TTL": 60 })).await["ID"].take();
             let request = json!({ "name": name, "lease": lease, "value": text(value) });

@@ -23,9 +23,10 @@ pub(crate) async fn ask(addr: SocketAddr, call: &str, request: &Value) -> (u16, 
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     // JSON has no line breaks here, so every second line of a chunked body is data.
-    let body = match head.contains("transfer-encoding: chunked") {
-        true => body.split("\r\n").skip(1).step_by(2).collect(),
-        false => body.to_owned(),
+    let body = if head.contains("transfer-encoding: chunked") {
+        body.split("\r\n").skip(1).step_by(2).collect()
+    } else {
+        body.to_owned()
     };
     (status, serde_json::from_str(&body).unwrap())
 }

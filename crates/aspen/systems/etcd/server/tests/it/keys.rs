@@ -112,7 +112,8 @@ async fn what_cannot_be_done_is_refused_with_the_errors_of_etcd() {
 async fn a_transaction_that_compares_a_range_has_one_winner() {
     let server = std::sync::Arc::new(Server::start().await);
     for round in 0..40 {
-        let (start, end) = (text(&format!("p{round}/")), text(&format!("p{round}0")));
+        let start = text(&format!("p{round}/"));
+        let end = text(&format!("p{round}0"));
         let is_empty =
             json!([{ "key": start, "range_end": end, "target": "CREATE", "create_revision": 0 }]);
         let clients = (0..3).map(|client| {
@@ -141,7 +142,8 @@ async fn a_transaction_that_compares_a_range_has_one_winner() {
 
 /// Sets keys below `big/` that share one value of a million bytes.
 async fn fill(server: &Server, count: usize) {
-    let (store, value) = (Store(server.store.clone()), bytes::Bytes::from("v".repeat(1_000_000)));
+    let store = Store(server.store.clone());
+    let value = bytes::Bytes::from("v".repeat(1_000_000));
     for n in 0..count {
         store.set(format!("big/{n:03}").parse().unwrap(), value.clone()).await.unwrap();
     }
@@ -180,8 +182,8 @@ async fn a_range_that_is_larger_than_the_memory_of_the_door_is_read() {
         b"\x0a\x04big/\x12\x04big0\x18\x90\x4e",
     )
     .await;
-    let (is_compressed, announced) =
-        (answer.read_u8().await.unwrap(), answer.read_u32().await.unwrap());
+    let is_compressed = answer.read_u8().await.unwrap();
+    let announced = answer.read_u32().await.unwrap();
     let len = tokio::io::copy(&mut answer, &mut tokio::io::sink()).await.unwrap();
     assert_eq!((is_compressed, u64::from(announced)), (0, len));
     assert!(len > 270_000_000);

@@ -16,7 +16,8 @@ fn create(key: &str, end: &str, more: Value) -> Value {
 /// What events say: kind, key, value and revision.
 fn events(answer: &Value) -> Vec<(String, String, String, i64)> {
     let event = |event: &Value| {
-        let (kind, kv) = (event["type"].as_str().unwrap_or("PUT"), &event["kv"]);
+        let kind = event["type"].as_str().unwrap_or("PUT");
+        let kv = &event["kv"];
         let key = (plain(&kv["key"]), plain(&kv["value"]));
         (kind.to_owned(), key.0, key.1, revision(&kv["mod_revision"]))
     };
@@ -92,8 +93,11 @@ async fn a_notice_follows_all_events_up_to_it_and_no_later_one() {
         }
         last
     });
-    let (mut told, mut notices, mut events_seen) = (0, 0, 0);
-    let (mut asked, mut newest) = (false, 0);
+    let mut told = 0;
+    let mut notices = 0;
+    let mut events_seen = 0;
+    let mut asked = false;
+    let mut newest = 0;
     while events_seen < 3_000 {
         if !asked {
             stream.send(&json!({ "progress_request": {} })).await;

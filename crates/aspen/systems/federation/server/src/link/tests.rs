@@ -17,8 +17,8 @@ use crate::tests::{invitation, item, key, store};
 #[tokio::test]
 async fn a_hostile_follower_reads_nothing_outside_its_share() {
     let site = aspen_part::testing::site(store(), tempfile::tempdir().unwrap()).await.unwrap();
-    let (source, [follower, stranger]) =
-        (Federation::new(&site), [2, 3].map(|it| EntityKeypair::from_seed([it; 32])));
+    let source = Federation::new(&site);
+    let [follower, stranger] = [2, 3].map(|it| EntityKeypair::from_seed([it; 32]));
     let _served = crate::serve::start(&source, &site.mesh).unwrap();
     let invitation =
         Invitation { key: source.identity().await.unwrap().keypair().entity_id(), ..invitation() };
@@ -26,8 +26,8 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
     site.store.set(key("k/a"), "shared").await.unwrap();
     let revision = site.store.set(key("k/b"), "private").await.unwrap().revision;
     let share = async |follower, expires_ms| {
-        let (Invitation { items, secret, share, .. }, (via, lineage, contact_ms, announcement)) =
-            (invitation.clone(), Default::default());
+        let Invitation { items, secret, share, .. } = invitation.clone();
+        let (via, lineage, contact_ms, announcement) = Default::default();
         let row = ShareRow {
             items,
             named: Vec::new(),

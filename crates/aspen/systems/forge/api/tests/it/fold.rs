@@ -24,7 +24,8 @@ fn oid(byte: u8) -> Oid {
 pub(crate) fn signed(author: &str, parents: &[&SignedChange], action: Action) -> SignedChange {
     let key = EntityKeypair::from_seed([1; 32]);
     let parents = parents.iter().map(|parent| parent.change.id()).collect();
-    let (author, signer) = (author.parse().unwrap(), key.entity_id());
+    let author = author.parse().unwrap();
+    let signer = key.entity_id();
     let change = Change {
         repo: REPO,
         number: 1,
@@ -39,7 +40,8 @@ pub(crate) fn signed(author: &str, parents: &[&SignedChange], action: Action) ->
 }
 
 pub(crate) fn opening() -> SignedChange {
-    let (base, branch) = ("main".parse().unwrap(), "x".parse().unwrap());
+    let base = "main".parse().unwrap();
+    let branch = "x".parse().unwrap();
     signed(
         "alice",
         &[],
@@ -70,8 +72,8 @@ fn after(steps: &[(&str, Action)]) -> Review {
 
 #[test]
 fn an_approval_counts_for_one_head_and_one_other_person() {
-    let (approve, revise) =
-        (|head| approval(head, 0), |head| Action::Revise { head: oid(head), onto: None });
+    let approve = |head| approval(head, 0);
+    let revise = |head| Action::Revise { head: oid(head), onto: None };
     let count = |steps: &[(&str, Action)]| after(steps).summary.independent_approvals();
     assert_eq!(count(&[("bob", approve(0)), ("carol", approve(0))]), 2);
     assert_eq!(count(&[("bob", approve(0)), ("bob/laptop", approve(0))]), 1);

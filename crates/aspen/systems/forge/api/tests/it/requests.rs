@@ -26,7 +26,10 @@ fn line<R: Request>(request: &R) -> String {
 fn requests() -> Vec<String> {
     let repo = || "a/b".parse::<RepoName>().unwrap();
     let branch = |name: &str| name.parse::<Branch>().unwrap();
-    let (kind, number, title, text) = (ReviewKind::Patch, 9, || "t".to_owned(), || "x".to_owned());
+    let kind = ReviewKind::Patch;
+    let number = 9;
+    let title = || "t".to_owned();
+    let text = || "x".to_owned();
     let settings = NewSettings {
         description: Some(text()),
         default_branch: Some(branch("m")),
@@ -70,8 +73,10 @@ fn requests() -> Vec<String> {
 }
 
 fn records() -> Vec<String> {
-    let (text, head) = (|| "x".to_owned(), Oid([1; 20]));
-    let (strategy, commit) = (Strategy::Squash, Some("c".to_owned()));
+    let text = || "x".to_owned();
+    let head = Oid([1; 20]);
+    let strategy = Strategy::Squash;
+    let commit = Some("c".to_owned());
     let base = || "m".parse::<Branch>().unwrap();
     let steps = [
         Step::Comment {
@@ -108,7 +113,8 @@ fn records() -> Vec<String> {
     let mut lines = vec![format!("change {}", hex(&first)), format!("review {}", hex(&review))];
     lines.extend(steps.iter().map(|step| format!("step {}", hex(step))));
     lines.extend(actions.iter().map(|action| format!("action {}", hex(action))));
-    let (actor, ref_name) = (|| review.summary.author.clone(), base().to_ref());
+    let actor = || review.summary.author.clone();
+    let ref_name = base().to_ref();
     let notices = vec![
         Notice::Pushed {
             actor: actor(),

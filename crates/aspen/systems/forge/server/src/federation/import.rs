@@ -104,9 +104,10 @@ async fn check_pack(
     }
     let objects = Quarantine::new(forge, cache).await?;
     objects.check_file(pack).await?;
-    match objects.git.objects(&ids).await?.iter().all(Option::is_some) {
-        true => Ok(Objects { checked: Some(objects), stored: None }),
-        false => Err(invalid("the export lacks the object of a ref")),
+    if objects.git.objects(&ids).await?.iter().all(Option::is_some) {
+        Ok(Objects { checked: Some(objects), stored: None })
+    } else {
+        Err(invalid("the export lacks the object of a ref"))
     }
 }
 
@@ -135,7 +136,8 @@ impl Import {
 
     /// Makes the refs local that came under the source's name from another cluster, or from another repository.
     async fn forget_namesake(&self) -> ApiResult<()> {
-        let (store, key) = (&self.push.forge.site.store, self.source_key());
+        let store = &self.push.forge.site.store;
+        let key = self.source_key();
         let known = SOURCES.get(store, &key).await?;
         if known
             .is_some_and(|row| (row.value.since, row.value.copy) != (self.since, Some(self.copy)))
@@ -170,7 +172,8 @@ impl Import {
         mut pending: &[Command],
         mut objects: Objects,
     ) -> ApiResult<Vec<String>> {
-        let (mut conflicts, mut count) = (Vec::new(), MAX_IMPORTED_REFS);
+        let mut conflicts = Vec::new();
+        let mut count = MAX_IMPORTED_REFS;
         loop {
             let (batch, rest) = pending.split_at(count.min(pending.len()));
             let tips = self.push.checked_tips(batch, &objects).await?;
@@ -247,7 +250,8 @@ impl Import {
     }
 
     async fn states(&self, edit: &Edit, batch: &[Command]) -> ApiResult<Vec<RefState>> {
-        let (store, at) = (&edit.forge.site.store, Some(edit.revision()));
+        let store = &edit.forge.site.store;
+        let at = Some(edit.revision());
         let keys: Vec<_> = batch.iter().map(|one| (self.push.id, one.name.clone())).collect();
         let local = rows::values(store, (&REFS, &keys), at).await?;
         let keys: Vec<_> = batch.iter().map(|one| self.ref_key(&one.name)).collect();
@@ -272,8 +276,10 @@ impl Import {
         (batch, tips): (&[Command], &[Tip]),
         default_branch: Option<&Branch>,
     ) -> ApiResult<Vec<String>> {
-        let (mut conflicts, mut followed) = (Vec::new(), Vec::new());
-        let (mut commands, mut new_tips) = (Vec::new(), Vec::new());
+        let mut conflicts = Vec::new();
+        let mut followed = Vec::new();
+        let mut commands = Vec::new();
+        let mut new_tips = Vec::new();
         for (state, tip) in self.states(edit, batch).await?.into_iter().zip(tips) {
             match state.decide(git).await? {
                 Decision::Follow => {

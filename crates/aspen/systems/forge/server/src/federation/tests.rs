@@ -115,7 +115,8 @@ impl Cluster {
 
 /// A source, its follower, and the commit of `main` that both have.
 async fn pair() -> (Cluster, Cluster, Oid) {
-    let (paris, berlin) = (Cluster::start().await, Cluster::start().await);
+    let paris = Cluster::start().await;
+    let berlin = Cluster::start().await;
     paris.0.0.create(&REPO.parse().unwrap(), &NewSettings::default(), false, 1).await.unwrap();
     let first = paris.commit_with(MAIN, "", &[]).await;
     assert_eq!((berlin.follow(&paris).await, berlin.get(MAIN).await), (0, Some(first)));
@@ -173,8 +174,8 @@ async fn a_namesake_of_the_source_or_of_its_repository_overwrites_nothing() {
         paris.set(TAG, Some(first)).await;
         berlin.follow(&paris).await;
         paris.set(TAG, None).await;
-        let (before, (source, since)) =
-            (berlin.edit().await.refs, if is_same_repo { (paris, 2) } else { (pair().await.0, 1) });
+        let before = berlin.edit().await.refs;
+        let (source, since) = if is_same_repo { (paris, 2) } else { (pair().await.0, 1) };
         source.commit_with(MAIN, "", &[]).await;
         for _ in 0..2 {
             let file = berlin.fetch(&source).await;
@@ -278,9 +279,10 @@ async fn one_ref_more_than_a_transaction_holds_arrives() {
 async fn hostile_exports_and_summaries_are_rejected() {
     let (paris, berlin, first) = pair().await;
     paris.commit(MAIN, first).await;
-    let (file, row) = (berlin.fetch(&paris).await, berlin.edit().await.row);
-    let (bytes, header) =
-        (std::fs::read(&file).unwrap(), Header::read(file.path()).await.unwrap().0);
+    let file = berlin.fetch(&paris).await;
+    let row = berlin.edit().await.row;
+    let bytes = std::fs::read(&file).unwrap();
+    let header = Header::read(file.path()).await.unwrap().0;
     for length in [0, 3, 20, bytes.len() - 1] {
         std::fs::write(&file, &bytes[..length]).unwrap();
         assert_eq!(berlin.import(&file).await.unwrap_err().code, ErrorCode::InvalidRequest);
@@ -299,7 +301,9 @@ async fn hostile_exports_and_summaries_are_rejected() {
 
 #[test]
 fn encodings_keep_their_bytes() {
-    let (oid, route, branch) = (Oid([9; 20]), vec![RepoId(3)], "m".parse::<Branch>().unwrap());
+    let oid = Oid([9; 20]);
+    let route = vec![RepoId(3)];
+    let branch = "m".parse::<Branch>().unwrap();
     let around = |start: &[u8], end: &[u8]| [start, &oid.0, end].concat();
     assert_eq!(CopySummary { version: 2, objects: vec![oid] }.to_bytes(), around(&[2, 1], &[]));
     let row =

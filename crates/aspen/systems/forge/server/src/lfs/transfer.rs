@@ -41,7 +41,8 @@ async fn admit(
     role: Role,
 ) -> ApiResult<(Repo, Person)> {
     let Path((team, name, oid)) = path;
-    let (person, name) = (visitor(forge, headers).await?, repo_name(team, name)?);
+    let person = visitor(forge, headers).await?;
+    let name = repo_name(team, name)?;
     person.ensure(role, &name)?;
     checked_oid(oid)?;
     Ok((forge.git_repo(&name).await?, person))
@@ -53,7 +54,8 @@ pub(super) async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let ((repo, person), oid) = (admit(&forge, &path, &headers, Role::Write).await?, &path.2);
+    let (repo, person) = admit(&forge, &path, &headers, Role::Write).await?;
+    let oid = &path.2;
     let _turn = forge.program.push_turn(person.share()).await?;
     let (data, hold) = forge.receive_blob(body, &person, checked_size, Some(oid)).await?;
     scope(person.team().map(TeamName::new), Box::pin(record(&forge, &repo, oid, data))).await?;

@@ -101,7 +101,8 @@ impl<'e> Cache<'e> {
 
     /// The position of the cache, which is empty afterwards unless it can be trusted.
     async fn load(&self) -> ApiResult<Position> {
-        let (row, restored) = (&self.edit.row, self.edit.forge.site.era().await?);
+        let row = &self.edit.row;
+        let restored = self.edit.forge.site.era().await?;
         let restored = restored.max(self.edit.created()?);
         let known = Position::read(&self.folder).filter(|known| known.is_valid(row, restored));
         if let Some(known) = known.filter(|_| self.folder.join(DATABASE).exists()) {
@@ -116,13 +117,15 @@ impl<'e> Cache<'e> {
     }
 
     async fn sync(&self, batch: usize) -> ApiResult<()> {
-        let (Edit { forge, row, .. }, mut position) = (self.edit, self.load().await?);
+        let Edit { forge, row, .. } = self.edit;
+        let mut position = self.load().await?;
         let id = row.repo.content_id;
         while position.last_pack < row.last_pack {
             let size = with_database(&self.folder, &row.repo);
             let _pending = forge.caches.reserve(&self.folder, &size)?;
             // Entries never change, so a long replay needs no old revision.
-            let (done, end) = ((id, Hex(position.last_pack)), (id, Hex(row.last_pack + 1)));
+            let done = (id, Hex(position.last_pack));
+            let end = (id, Hex(row.last_pack + 1));
             let scan = || PIJUL_LOG.scan().under(&id).after(&done).before(&end).limit(batch);
             let page = retry(|| scan().page(&forge.site.store)).await?.complete()?;
             let entries: Vec<_> = page.into_iter().map(|row| row.value).collect();
@@ -147,8 +150,8 @@ impl<'e> Cache<'e> {
         let keys: Vec<_> = entries.iter().map(key).collect();
         let blobs = rows::values(&forge.site.store, (&PIJUL_CHANGES, &keys), None).await?;
         for ((_, change), data) in keys.iter().zip(blobs) {
-            let (data, path) =
-                (data.ok_or_else(|| failed("a change has no row"))?, self.change_file(change));
+            let data = data.ok_or_else(|| failed("a change has no row"))?;
+            let path = self.change_file(change);
             fs::create_dir_all(path.with_file_name("")).map_err(file_error)?;
             self.fetch(data, &File::create(path).map_err(file_error)?).await?;
         }
@@ -221,7 +224,8 @@ impl<'e> Cache<'e> {
     ) -> ApiResult<Option<ChannelState>> {
         let Edit { forge, row, .. } = self.edit;
         // A small change can make the database grow a lot.
-        let (database, team) = (self.folder.join(DATABASE), team_of(&row.repo.name));
+        let database = self.folder.join(DATABASE);
+        let team = team_of(&row.repo.name);
         let scratch = Scratch::new(database.with_file_name(""), &forge.site.room, Some(&team));
         let tried = tokio::select! {
             tried = self.check(channel, change, known.unwrap_or(sent)) => tried,
@@ -262,9 +266,10 @@ impl<'e> Cache<'e> {
                 return Err(refused("it would make a file's name of unchecked bytes"));
             }
         }
-        match self.has_all(channel, self.undeclared_creators(outline, deadline).await?).await? {
-            true => Ok(()),
-            false => Err(refused(UNDECLARED)),
+        if self.has_all(channel, self.undeclared_creators(outline, deadline).await?).await? {
+            Ok(())
+        } else {
+            Err(refused(UNDECLARED))
         }
     }
 
@@ -287,8 +292,8 @@ impl<'e> Cache<'e> {
         outline: Outline,
         deadline: Instant,
     ) -> ApiResult<BTreeSet<[u8; 32]>> {
-        let (mut missing, mut seen) =
-            (&outline.creators - &outline.dependencies, outline.dependencies);
+        let mut missing = &outline.creators - &outline.dependencies;
+        let mut seen = outline.dependencies;
         let mut queue: VecDeque<_> = seen.iter().copied().collect();
         while let Some(hash) = queue.pop_front().filter(|_| !missing.is_empty()) {
             let Outline { dependencies, creators, .. } = self.outline_of(hash, deadline).await?;
@@ -327,15 +332,17 @@ impl<'e> Cache<'e> {
         change: &PijulHash,
         data: Part,
     ) -> ApiResult<Option<ChannelState>> {
-        let rejected = |why: &str| match why.contains("(os error") {
-            true => failed(why),
-            false if why.contains("panicked at") => {
+        let rejected = |why: &str| {
+            if why.contains("(os error") {
+                failed(why)
+            } else if why.contains("panicked at") {
                 invalid(format!("pijul crashes on the change {change}; record it again"))
-            }
-            false => invalid(format!(
-                "pijul rejects the change {change}: {why}. Pull first. If others have built on a change, \
+            } else {
+                invalid(format!(
+                    "pijul rejects the change {change}: {why}. Pull first. If others have built on a change, \
                  record a new one and do not amend it"
-            )),
+                ))
+            }
         };
         let (channel, before) = channel.map_or((EMPTY, None), |(id, state)| (id, Some(state)));
         self.inspect(channel, change, data).await?;

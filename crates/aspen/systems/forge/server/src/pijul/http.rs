@@ -71,9 +71,12 @@ impl Query {
     /// The paths of a partial clone, as a session takes them.
     fn paths(&self) -> ApiResult<String> {
         let is_special = |one: char| one.is_control() || "\"\\".contains(one);
-        let quote = |path: &str| match path.contains(is_special) {
-            true => Err(invalid("--path takes no quotes, backslashes or control characters")),
-            false => Ok(format!(" \"{path}\"")),
+        let quote = |path: &str| {
+            if path.contains(is_special) {
+                Err(invalid("--path takes no quotes, backslashes or control characters"))
+            } else {
+                Ok(format!(" \"{path}\""))
+            }
         };
         self.all("path").map(quote).collect()
     }
@@ -131,8 +134,8 @@ async fn read(
     query: RawQuery,
     request: Parts,
 ) -> Result<Response, PasswordRefusal> {
-    let ((repo, person), query) =
-        (admit(&forge, &path, &request, Role::Read).await?, Query::new(query));
+    let (repo, person) = admit(&forge, &path, &request, Role::Read).await?;
+    let query = Query::new(query);
     let answered = match channel(forge, repo, &path.2, &query).await {
         Ok(channel) => answer(channel, &person, &query).await,
         Err(error) => Err(error),
@@ -192,12 +195,13 @@ async fn download(channel: &Channel, person: &Person, change: PijulHash) -> ApiR
 }
 
 fn checked_size(bytes: u64) -> ApiResult<u64> {
-    match bytes <= MAX_PIJUL_CHANGE_BYTES {
-        true => Ok(bytes),
-        false => Err(too_large(format!(
+    if bytes <= MAX_PIJUL_CHANGE_BYTES {
+        Ok(bytes)
+    } else {
+        Err(too_large(format!(
             "a change has at most {} MiB; record several smaller ones",
             MAX_PIJUL_CHANGE_BYTES >> 20
-        ))),
+        )))
     }
 }
 
@@ -209,15 +213,16 @@ async fn push(
     request: Parts,
     body: Body,
 ) -> Result<(), PasswordRefusal> {
-    let ((repo, person), query) =
-        (admit(&forge, &path, &request, Role::Write).await?, Query::new(query));
+    let (repo, person) = admit(&forge, &path, &request, Role::Write).await?;
+    let query = Query::new(query);
     let channel = channel(forge.clone(), repo, &path.2, &query).await?;
     let change = query.get("apply").ok_or_else(|| invalid("only changes can be pushed"))?;
     let change: PijulHash = parse(change)?;
     let turn = forge.program.push_turn(person.share()).await?;
     let (data, hold) = forge.receive_blob(body, &person, checked_size, None).await?;
     let decided = to_the_end(async move {
-        let (_turn, team) = (turn, person.team().map(TeamName::new));
+        let _turn = turn;
+        let team = person.team().map(TeamName::new);
         let applied = scope(team, Box::pin(channel.apply(&change, data, person.holder()?))).await;
         // After a timeout the row may still be written, so the blob stays until its hold expires.
         if !applied.as_ref().is_err_and(|error| error.code == ErrorCode::Timeout) {

@@ -149,7 +149,8 @@ impl Parser<'_> {
     }
 
     fn reference(&mut self, side: Side, is_of_tree: bool) -> io::Result<()> {
-        let (owner, start) = (self.declared_owner()?, self.number(8)?);
+        let owner = self.declared_owner()?;
+        let start = self.number(8)?;
         let end = if side == Side::Whole { self.number(8)? } else { start };
         self.outline.references.push(Reference { owner, side, range: (start, end), is_of_tree });
         ensure(
@@ -174,11 +175,14 @@ impl Parser<'_> {
 
     /// Returns whether the vertex fits its field.
     fn vertex(&mut self, kind: char) -> io::Result<bool> {
-        let (known, is_of_tree) = (self.outline.references.len(), kind != 'l');
+        let known = self.outline.references.len();
+        let is_of_tree = kind != 'l';
         self.each(|this| this.reference(Side::End, is_of_tree))?;
         let parent = self.outline.references.get(known).map(|parent| parent.owner);
         self.each(|this| this.reference(Side::Start, is_of_tree))?;
-        let (flags, start, end) = (self.number(1)?, self.number(8)?, self.number(8)?);
+        let flags = self.number(1)?;
+        let start = self.number(8)?;
+        let end = self.number(8)?;
         if is_of_tree { &mut self.outline.tree } else { &mut self.outline.lines }
             .push((start, end));
         let fits = match (kind, parent) {

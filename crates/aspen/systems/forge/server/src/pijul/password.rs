@@ -77,7 +77,8 @@ impl Forge {
             blake3::hash(person.holder()?.person().as_bytes()).to_hex()[..USER_BYTES].to_owned();
         let token = &caller.token.as_ref().ok_or_else(|| missing(name))?.0;
         let id = self.repo(name).await?.id;
-        let (key, password) = (&(id, user.clone()), password_of(id, token));
+        let key = &(id, user.clone());
+        let password = password_of(id, token);
         let sealed = &SealedToken { bytes: cipher(&password, token) };
         let store = |txn: Txn| async move {
             let repo = txn.get(&REPOS, name).await?.filter(|row| row.repo.id == id);

@@ -60,7 +60,9 @@ pub(super) fn sections(file: &File, deadline: Instant) -> io::Result<[Section<'_
 impl<'f> Section<'f> {
     fn new(file: &'f File, place: Range<u64>, bytes: u64, deadline: Instant) -> io::Result<Self> {
         ensure(bytes <= MAX_PIJUL_SECTION_BYTES, "it is too large; record several smaller ones")?;
-        let (frames, entries, frame) = (0..0, 0..0, Cursor::default());
+        let frames = 0..0;
+        let entries = 0..0;
+        let frame = Cursor::default();
         let empty = Self { file, frames, entries, entry_bytes: 0, bytes, frame, deadline };
         if place.is_empty() {
             return Ok(empty);
@@ -80,10 +82,12 @@ impl<'f> Section<'f> {
             return Err(io::ErrorKind::TimedOut.into());
         }
         let size = |at| number_at(self.file, self.entries.start + at, 4);
-        let (packed, bytes) = (size(0)?, size(4)?);
+        let packed = size(0)?;
+        let bytes = size(4)?;
         let fits = self.frames.start + packed <= self.frames.end && bytes <= self.bytes;
         ensure(fits && packed.max(bytes) <= MAX_PIJUL_FRAME_BYTES, "a frame is too large")?;
-        let (mut input, mut frame) = (vec![0; packed as usize], Vec::new());
+        let mut input = vec![0; packed as usize];
+        let mut frame = Vec::new();
         self.file.read_exact_at(&mut input, self.frames.start)?;
         let mut rest = &input[..];
         let decoder = StreamingDecoder::new_with_max_window_size(&mut rest, MAX_PIJUL_FRAME_BYTES);

@@ -73,8 +73,10 @@ impl Changes {
         files.truncate(MAX_SHOWN_DIFF_FILES);
         let is_partial = self.output.is_cut || all > files.len();
         let sum = |lines: fn(&FileDiff<'_>) -> u64| files.iter().map(lines).sum();
-        let (mut highlighter, mut lines_left) = (Highlighter::default(), MAX_SHOWN_LINES);
-        let (mut sections, mut unshown) = (Vec::new(), Vec::new());
+        let mut highlighter = Highlighter::default();
+        let mut lines_left = MAX_SHOWN_LINES;
+        let mut sections = Vec::new();
+        let mut unshown = Vec::new();
         for (index, file) in files.iter().enumerate() {
             let lines: usize = file.hunks.iter().map(|hunk| hunk.lines.len() + 1).sum();
             let fits = file.is_whole && lines <= lines_left.min(MAX_INLINE_DIFF_LINES);
@@ -227,7 +229,8 @@ fn table(
     highlighter: &mut Highlighter,
     comments: &mut Comments<'_>,
 ) -> Markup {
-    let (language, mut bodies) = (Language::of(file.path, ""), Vec::new());
+    let language = Language::of(file.path, "");
+    let mut bodies = Vec::new();
     // A line's last carriage return is usually not shown. Where only some lines have one, it can be the change.
     let has_mixed_ends = file.lines().any(|line| line[0] != b'\\' && !line.ends_with(b"\r"));
     let end = |line: &[u8]| if has_mixed_ends && line.ends_with(b"\r") { "\r\n" } else { "\n" };

@@ -92,9 +92,10 @@ struct Folder {
 
 async fn folder(visit: Visit, git: &Git, place: Location, entry: &Entry) -> ApiResult<Response> {
     let newest = async {
-        match place.path.is_empty() {
-            true => Ok(read::log(git, Log::of(place.commit, 1)).await?.0.pop()),
-            false => Ok(None),
+        if place.path.is_empty() {
+            Ok(read::log(git, Log::of(place.commit, 1)).await?.0.pop())
+        } else {
+            Ok(None)
         }
     };
     let (listing, newest) = tokio::try_join!(read::listing(git, entry.id), newest)?;
@@ -121,7 +122,9 @@ async fn folder(visit: Visit, git: &Git, place: Location, entry: &Entry) -> ApiR
 
 impl Folder {
     fn html(&self, visit: &Visit) -> Markup {
-        let (place, links, skip) = (&self.place, &visit.links, visit.query.skip());
+        let place = &self.place;
+        let links = &visit.links;
+        let skip = visit.query.skip();
         let description = &visit.repo.settings.description;
         let actions = html! {
             @if place.path.is_empty() { code.clone { "git clone " (visit.clone_url()) } }
@@ -180,7 +183,8 @@ fn row(folder: &str, entry: &Entry) -> Markup {
 }
 
 fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Page {
-    let (links, text) = (&visit.links, String::from_utf8_lossy(&content.bytes));
+    let links = &visit.links;
+    let text = String::from_utf8_lossy(&content.bytes);
     let raw = links.at("raw", &place.revision, &place.path);
     let is_text = entry.kind == Kind::File && !read::is_binary(&content.bytes);
     let is_markdown = is_text && Language::of(&place.path, "") == Some(Language::MARKDOWN);

@@ -34,7 +34,8 @@ use crate::visit::{Pages, Visit, not_found};
 const GAP: &str = "<!---->";
 
 async fn find(visit: &Visit, number: u64, word: &str) -> ApiResult<RunJob> {
-    let (jobs, name) = (runs::read(visit, number).await?.jobs, url::decode(word));
+    let jobs = runs::read(visit, number).await?.jobs;
+    let name = url::decode(word);
     let job = jobs.into_iter().find(|job| job.name.as_bytes() == name);
     job.ok_or_else(|| not_found(format!("run {number} has no such job")))
 }
@@ -49,7 +50,8 @@ struct Reader {
 
 impl Reader {
     fn new(visit: &Visit, number: u64, job: &RunJob, wait_ms: u64) -> ApiResult<Self> {
-        let (repo, job) = (visit.repo.name.clone(), job.name.clone());
+        let repo = visit.repo.name.clone();
+        let job = job.name.clone();
         let request = ReadRunLog { repo, number, job, from: 0, wait_ms };
         Ok(Self { pages: visit.pages.clone(), request, bytes: 0, _turn: visit.pages.log_turn()? })
     }

@@ -24,7 +24,8 @@ pub(crate) async fn tags(visit: Visit) -> ApiResult<Response> {
 
 /// The refs below a prefix, newest first.
 async fn list(mut visit: Visit, prefix: &'static str, title: &'static str) -> ApiResult<Response> {
-    let (git, skip) = (visit.open().await?.git, visit.query.skip());
+    let git = visit.open().await?.git;
+    let skip = visit.query.skip();
     let count = format!("--count={}", skip + ROWS_PER_PAGE + 1);
     let format =
         "--format=%(refname)%00%(creatordate:unix)%00%(objecttype)%(*objecttype)%00%(subject)";
@@ -54,8 +55,10 @@ async fn list(mut visit: Visit, prefix: &'static str, title: &'static str) -> Ap
 
 fn row(visit: &Visit, line: &[u8]) -> Option<Markup> {
     let mut fields = line.split(|byte| *byte == 0);
-    let (full, time) = (str::from_utf8(fields.next()?).ok()?, read::parse::<u64>(fields.next()?));
-    let (kinds, subject) = (fields.next()?, fields.next()?);
+    let full = str::from_utf8(fields.next()?).ok()?;
+    let time = read::parse::<u64>(fields.next()?);
+    let kinds = fields.next()?;
+    let subject = fields.next()?;
     let name = full.strip_prefix(HEADS).or(full.strip_prefix(TAGS))?;
     let branch = full.strip_prefix(HEADS).and_then(|name| name.parse::<Branch>().ok());
     // A short name means the branch, unless it looks like a commit or a full name.
@@ -63,8 +66,8 @@ fn row(visit: &Visit, line: &[u8]) -> Option<Markup> {
         && !name.starts_with("refs/")
         && name.find('/').unwrap_or(name.len()) != 40;
     let link = |view| visit.links.at(view, if is_clear { name } else { full }, b"");
-    let (settings, has_files) =
-        (&visit.repo.settings, !kinds.ends_with(b"blob") && !kinds.ends_with(b"tree"));
+    let settings = &visit.repo.settings;
+    let has_files = !kinds.ends_with(b"blob") && !kinds.ends_with(b"tree");
     Some(html! {
         li {
             div {

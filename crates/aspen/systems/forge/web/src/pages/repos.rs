@@ -21,7 +21,8 @@ pub(crate) async fn list(
 ) -> ApiResult<Response> {
     let example = format!("{}/app", team.unwrap_or("team"));
     example.parse::<aspen_forge::RepoName>().map_err(|_| not_found("there is no such team"))?;
-    let (team, after) = (team.map(str::to_owned), query.get("after"));
+    let team = team.map(str::to_owned);
+    let after = query.get("after");
     let prefix = team.as_ref().map(|team| format!("{team}/")).unwrap_or_default();
     let list = pages.forge.repos(person, &ListRepos { prefix, after }).await?;
     let now_ms = pages.forge.site.member.wall().0;

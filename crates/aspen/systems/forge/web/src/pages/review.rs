@@ -197,7 +197,8 @@ fn verdict(visit: &Visit, patch: &Patch, obstacles: &ApiResult<Vec<Remark>>) -> 
 
 /// Adds the form for a comment, and the commands. The commands for a patch name the commit that the page shows.
 fn frame(visit: &Visit, whole: &Review, main: Markup) -> Page {
-    let (review, number) = (&whole.summary, whole.summary.number.to_string());
+    let review = &whole.summary;
+    let number = whole.summary.number.to_string();
     let with = |page: Page, verb: &str, rest: &[&str]| {
         page.command(
             [&[review.kind().name(), verb, &number], rest, &["--repo", visit.repo.name.as_str()]]
@@ -253,10 +254,8 @@ impl<'a> Conversation<'a> {
 
     fn thread(&mut self, path: &[u8], line: u32) -> Option<Markup> {
         let place = (path.to_vec(), line);
-        let (thread, reply) = (
-            self.threads.remove(&place).unwrap_or_default(),
-            self.reply.take_if(|reply| reply.0 == place),
-        );
+        let thread = self.threads.remove(&place).unwrap_or_default();
+        let reply = self.reply.take_if(|reply| reply.0 == place);
         self.in_diff.extend(thread.iter().map(|(index, ..)| index));
         (!thread.is_empty() || reply.is_some()).then(|| html! {
             @for (index, entry, text) in thread { (self.comment(index, entry, text, None)) }
@@ -265,7 +264,8 @@ impl<'a> Conversation<'a> {
     }
 
     fn comment(&mut self, index: usize, entry: &Entry, text: &str, line: Option<&Line>) -> Markup {
-        let (visit, head) = (self.visit, self.review.summary.patch.as_ref().map(|own| own.head));
+        let visit = self.visit;
+        let head = self.review.summary.patch.as_ref().map(|own| own.head);
         html! {
             article.box.comment id={ "C" (index) } {
                 div.head {
@@ -286,7 +286,8 @@ impl<'a> Conversation<'a> {
 
     /// Call it after the diff is written.
     fn timeline(&mut self) -> Markup {
-        let (visit, Review { summary, text, timeline, .. }) = (self.visit, self.review);
+        let visit = self.visit;
+        let Review { summary, text, timeline, .. } = self.review;
         html! {
             div.timeline {
                 @if !text.trim().is_empty() {

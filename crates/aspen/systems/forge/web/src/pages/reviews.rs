@@ -34,7 +34,8 @@ async fn list(
 ) -> ApiResult<Response> {
     let wanted = visit.query.get::<String>("state").unwrap_or_default();
     let (filter, _, state) = FILTERS.into_iter().find(|own| own.0 == wanted).unwrap_or(FILTERS[0]);
-    let (repo, before) = (visit.repo.name.clone(), visit.query.get("before"));
+    let repo = visit.repo.name.clone();
+    let before = visit.query.get("before");
     let request = ListReviews { repo, kind, state, before, limit: ROWS_PER_PAGE as u32 };
     let list = visit.forge().reviews(&visit.repo, &request).await?;
     let write = move |visit: &Visit| {

@@ -116,13 +116,14 @@ pub(crate) async fn show(visit: Visit, number: u64) -> ApiResult<Response> {
     let is_final = run.summary.status.is_final();
     let write = move |visit: &Visit| {
         let summary = &run.summary;
-        let (verb, label, is_allowed) = match is_final {
-            true => (
+        let (verb, label, is_allowed) = if is_final {
+            (
                 "rerun",
                 "Rerun",
                 visit.console.may(&RepeatRun { repo: visit.repo.name.clone(), number }),
-            ),
-            false => ("cancel", "Cancel", visit.may_write()),
+            )
+        } else {
+            ("cancel", "Cancel", visit.may_write())
         };
         let main = html! {
             h1 { (title(summary)) " " span.soft { "run " (number) } }
@@ -144,10 +145,8 @@ pub(crate) async fn show(visit: Visit, number: u64) -> ApiResult<Response> {
                 }
             }
         };
-        let (id, main) = (
-            format!("{}/{number}", visit.repo.name),
-            html! { div #run data-live[!is_final] { (main) } },
-        );
+        let id = format!("{}/{number}", visit.repo.name);
+        let main = html! { div #run data-live[!is_final] { (main) } };
         visit
             .frame(Tab::Runs, &format!("Run {number}"), main)
             .command(["ci", "logs", &id, "--follow"])

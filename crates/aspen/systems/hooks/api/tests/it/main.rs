@@ -25,7 +25,8 @@ fn line<R: Request + PartialEq>(request: &R) -> String {
 fn all() -> Vec<String> {
     let name = || "h".parse::<HookName>().unwrap();
     let add = |source: &str, target| {
-        let (source, events) = (source.parse().unwrap(), vec![EventType::TtlExpired]);
+        let source = source.parse().unwrap();
+        let events = vec![EventType::TtlExpired];
         let hook = Hook { name: name(), source, events, target };
         line(&AddHook { hook, script: "s".into(), should_replace: true, headers: Vec::new() })
     };
@@ -58,7 +59,8 @@ impl RequestVisitor for Declared {
 
 #[test]
 fn requests_are_pinned_and_need_an_administrator() {
-    let (found, pinned) = (all(), include_str!("requests.txt").lines().collect::<Vec<_>>());
+    let found = all();
+    let pinned = include_str!("requests.txt").lines().collect::<Vec<_>>();
     assert_eq!(found, pinned, "\n{}\n", found.join("\n"));
     let mut declared = Declared::default();
     aspen_hooks::each_request(&mut declared);

@@ -94,13 +94,10 @@ async fn report(feed: &mut Feed, Listing { blobs, is_complete }: Listing) -> Api
         added.map(|(hash, data)| event(EventType::BlobAdded, hash, data.clone())).collect();
     let mut hashes: Vec<BlobHash> = blobs.keys().copied().collect();
     for hash in known.iter().filter(|hash| !blobs.contains_key(hash)) {
-        match is_complete {
-            true => events.push(event(
-                EventType::BlobDeleted,
-                hash,
-                json!({ "hash": hash.to_string() }),
-            )),
-            false => hashes.push(*hash),
+        if is_complete {
+            events.push(event(EventType::BlobDeleted, hash, json!({ "hash": hash.to_string() })))
+        } else {
+            hashes.push(*hash)
         }
     }
     let is_unsure = hashes.len() > blobs.len();

@@ -34,9 +34,10 @@ pub(super) type Found = (EventType, Vec<u8>, Value);
 
 pub(super) async fn follow_keys(feed: Feed, keys: &Pattern) -> ApiResult<Infallible> {
     let start = keys.start().to_owned();
-    let range = match keys.is_prefix() {
-        true => Prefix::new(start).map(KeyRange::from),
-        false => Key::new(start).map(|key| KeyRange::from(&key)),
+    let range = if keys.is_prefix() {
+        Prefix::new(start).map(KeyRange::from)
+    } else {
+        Key::new(start).map(|key| KeyRange::from(&key))
     };
     follow(feed, range.map_err(|error| invalid(error.to_string()))?, of_key).await
 }
@@ -100,9 +101,11 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
 ) -> ApiResult<Infallible> {
     let SourcePosition::History { revision } = feed.cursor.place else { return Err(damaged()) };
     let mut reached = revision.unwrap_or(feed.revision);
-    let (mut saved, mut may_wait) = (reached, false);
+    let mut saved = reached;
+    let mut may_wait = false;
     loop {
-        let (before, mut has_gap) = ((feed.cursor.event_count, feed.cursor.gap_count), false);
+        let before = (feed.cursor.event_count, feed.cursor.gap_count);
+        let mut has_gap = false;
         let from = Revision(reached.0 + 1);
         match next_page(&feed.site.store, &range, from, may_wait).await {
             Ok(page) => {
@@ -136,13 +139,14 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
 
 /// Why the changes of some revisions cannot be read.
 fn gap(from: Revision, to: Revision, era: Revision) -> String {
-    match from < era {
-        true => "the cluster was restored; any events that the hook had not read at the time of the backup are lost"
-            .to_owned(),
-        false => format!(
+    if from < era {
+        "the cluster was restored; any events that the hook had not read at the time of the backup are lost"
+            .to_owned()
+    } else {
+        format!(
             "the revisions {from} to {to} were compacted before the hook had read them; any events in them are \
              lost. Keep more history with --history-revisions"
-        ),
+        )
     }
 }
 
@@ -151,8 +155,8 @@ fn events<F: IntoIterator<Item = Found>>(
     changes: &[Change],
     find: &impl Fn(&Change) -> F,
 ) -> Vec<Event> {
-    let (revisions, mut all) =
-        (changes.chunk_by(|one, next| one.revision == next.revision), Vec::new());
+    let revisions = changes.chunk_by(|one, next| one.revision == next.revision);
+    let mut all = Vec::new();
     for (index, change) in revisions.flat_map(|changes| changes.iter().enumerate()) {
         for (part, (kind, subject, data)) in find(change).into_iter().enumerate() {
             let part = if part == 0 { String::new() } else { format!("-{part}") };

@@ -41,7 +41,8 @@ pub(super) async fn end(site: &Site, name: &str) -> ApiResult<SourcePosition> {
 pub(super) async fn follow(mut feed: Feed, name: &str) -> ApiResult<Infallible> {
     let log = logs(&feed.site).open(name).await.map_err(failed)?;
     let SourcePosition::Log { id, next } = &feed.cursor.place else { return Err(damaged()) };
-    let (id, mut next) = (log.id().to_owned(), if id == log.id() { *next } else { 0 });
+    let mut next = if id == log.id() { *next } else { 0 };
+    let id = log.id().to_owned();
     let mut tail = log.tail(Position::Event(next));
     feed.health.set_problem(None);
     while let Some(entries) = tail.next_batch().await {

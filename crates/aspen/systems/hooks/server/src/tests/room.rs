@@ -16,7 +16,8 @@ impl Node {
             lease: Duration::from_secs(5),
             sandbox: None,
         };
-        let (worker, mut keys) = (Worker::start(self.hooks.site.clone(), options).unwrap(), vec![]);
+        let worker = Worker::start(self.hooks.site.clone(), options).unwrap();
+        let mut keys = vec![];
         for _ in 0..count {
             let next = tokio::time::timeout(Duration::from_secs(60), worker.next()).await;
             let Ok(task) = next else {

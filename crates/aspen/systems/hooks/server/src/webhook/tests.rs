@@ -43,9 +43,10 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, response: &str
 
 /// What a call comes to that gets a response, and the request.
 async fn answered(response: &str) -> (Result<(), Failure>, String) {
-    let ((listener, port), webhooks) =
-        (listen().await, Webhooks::new(vec![Allowed::Loopback], clock()));
-    let (url, secrets) = (format!("http://127.0.0.1:{port}/hidden path?a=\r\nb#c"), [secret()]);
+    let (listener, port) = listen().await;
+    let webhooks = Webhooks::new(vec![Allowed::Loopback], clock());
+    let url = format!("http://127.0.0.1:{port}/hidden path?a=\r\nb#c");
+    let secrets = [secret()];
     let receiver = async { respond(listener.accept().await.unwrap().0, response).await };
     tokio::join!(webhooks.post(&url, &secrets, &MESSAGE), receiver)
 }
@@ -104,12 +105,14 @@ async fn private_hosts_are_refused_in_every_spelling_and_at_every_call() {
 #[tokio::test]
 async fn https_needs_a_trusted_certificate_with_the_name_of_the_host() {
     let issue = || rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (own, other) = (issue(), issue());
+    let own = issue();
+    let other = issue();
     let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
     let config = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap();
-    let (acceptor, (listener, port)) = (TlsAcceptor::from(Arc::new(config)), listen().await);
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let (listener, port) = listen().await;
     for (trusted, host, is_sent) in
         [(&own, "localhost", true), (&other, "localhost", false), (&own, "127.0.0.1", false)]
     {
@@ -119,7 +122,8 @@ async fn https_needs_a_trusted_certificate_with_the_name_of_the_host() {
             let stream = acceptor.accept(listener.accept().await.unwrap().0).await.ok()?;
             Some(respond(stream, "HTTP/1.1 200 OK\r\n\r\n").await)
         };
-        let (url, secrets) = (format!("https://{host}:{port}/"), [secret()]);
+        let url = format!("https://{host}:{port}/");
+        let secrets = [secret()];
         let (outcome, request) = tokio::join!(webhooks.post(&url, &secrets, &MESSAGE), receiver);
         assert_eq!((outcome.is_ok(), request.is_some()), (is_sent, is_sent), "{host}: {outcome:?}");
     }

@@ -21,8 +21,8 @@ fn folders() -> (TempDir, PathBuf) {
 }
 
 fn packed(work: &Path, paths: &[&str], max_bytes: u64) -> Result<Vec<String>, String> {
-    let (file, paths) =
-        (NamedTempFile::new().unwrap(), paths.iter().map(|path| (*path).to_owned()).collect());
+    let file = NamedTempFile::new().unwrap();
+    let paths = paths.iter().map(|path| (*path).to_owned()).collect();
     let output = Output { file: file.path().into(), paths, is_cache: false, max_bytes };
     output.pack(work, None).map_err(|error| error.to_string())?;
     let name =
@@ -49,7 +49,8 @@ fn an_archive_writes_nothing_outside_the_folder() {
     let (all, work) = folders();
     symlink(all.path().join("outside/key"), work.join("file")).unwrap();
     for name in ["link/key", "../outside/key", "file"] {
-        let (file, mut header) = (NamedTempFile::new().unwrap(), tar::Header::new_gnu());
+        let file = NamedTempFile::new().unwrap();
+        let mut header = tar::Header::new_gnu();
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         header.set_size(4);
         header.set_mode(0o644);
@@ -65,7 +66,8 @@ fn an_archive_writes_nothing_outside_the_folder() {
 fn long_names_and_many_folders_are_bounded() {
     for (name, error) in [("a".repeat(2 << 20), "header"), ("a/".repeat(300) + "a", "--max-image")]
     {
-        let (file, all) = (NamedTempFile::new().unwrap(), tempfile::tempdir().unwrap());
+        let file = NamedTempFile::new().unwrap();
+        let all = tempfile::tempdir().unwrap();
         let mut header = tar::Header::new_gnu();
         header.set_size(0);
         tar::Builder::new(&file).append_data(&mut header, name, io::empty()).unwrap();
@@ -77,8 +79,10 @@ fn long_names_and_many_folders_are_bounded() {
 
 #[test]
 fn a_cache_restores_only_its_paths() {
-    let (file, work) = (NamedTempFile::new().unwrap(), tempfile::tempdir().unwrap());
-    let (mut archive, mut header) = (tar::Builder::new(&file), tar::Header::new_gnu());
+    let file = NamedTempFile::new().unwrap();
+    let work = tempfile::tempdir().unwrap();
+    let mut archive = tar::Builder::new(&file);
+    let mut header = tar::Header::new_gnu();
     header.set_size(0);
     header.set_mode(0o644);
     header.set_entry_type(EntryType::Symlink);
@@ -117,7 +121,8 @@ fn links_arrive_as_they_were() {
     for (name, target) in ["out/short", "out/long"].into_iter().zip(&targets) {
         symlink(target, work.join(name)).unwrap();
     }
-    let (file, paths) = (NamedTempFile::new().unwrap(), vec!["out".to_owned()]);
+    let file = NamedTempFile::new().unwrap();
+    let paths = vec!["out".to_owned()];
     let output = Output { file: file.path().into(), paths, is_cache: false, max_bytes: 1 << 20 };
     output.pack(&work, None).unwrap();
     let image = all.path().join("image");
@@ -129,10 +134,13 @@ fn links_arrive_as_they_were() {
 
 #[test]
 fn a_hard_link_may_name_a_symbolic_link_or_itself() {
-    let (all, file) = (tempfile::tempdir().unwrap(), NamedTempFile::new().unwrap());
-    let (mut archive, mut header) = (tar::Builder::new(&file), tar::Header::new_gnu());
+    let all = tempfile::tempdir().unwrap();
+    let file = NamedTempFile::new().unwrap();
+    let mut archive = tar::Builder::new(&file);
+    let mut header = tar::Header::new_gnu();
     header.set_size(0);
-    let (soft, hard) = (EntryType::Symlink, EntryType::Link);
+    let soft = EntryType::Symlink;
+    let hard = EntryType::Link;
     for (kind, name, target) in [(soft, "y", "/etc/passwd"), (hard, "z", "y"), (hard, "z", "z")] {
         header.set_entry_type(kind);
         archive.append_link(&mut header, name, target).unwrap();

@@ -48,11 +48,10 @@ impl Args {
         if spec.has_network {
             args.add(&[&"--share-net"]);
         }
-        match spec.is_in_memory {
-            true => args.add(&[&"--size", &launch.max_disk.to_string(), &"--tmpfs", &"/"]),
-            false => {
-                args.add(&[&"--bind", &Folder::create_root(&launch.folder, launch.user)?, &"/"]);
-            }
+        if spec.is_in_memory {
+            args.add(&[&"--size", &launch.max_disk.to_string(), &"--tmpfs", &"/"])
+        } else {
+            args.add(&[&"--bind", &Folder::create_root(&launch.folder, launch.user)?, &"/"]);
         }
         args.add(&[&"--proc", &"/proc", &"--dev", &"/dev"]);
         args.add(&[&"--size", &(launch.max_memory / 2).to_string(), &"--tmpfs", &"/dev/shm"]);
@@ -123,7 +122,8 @@ impl Built {
         let (program, words) = launch.words(&script, Path::new("/job"))?;
         let args = sealed(&Args::of(spec, launch, view)?.0[..])?;
         let filter = sealed(&seccomp::filter()?[..])?;
-        let ((status, status_end), (block_end, block)) = (io::pipe()?, io::pipe()?);
+        let (status, status_end) = io::pipe()?;
+        let (block_end, block) = io::pipe()?;
         // `bwrap` takes a closed pipe for the signal to start. With this copy, the keeper's death is no signal.
         pass(&block)?;
         let mut command = Command::new(bwrap);
@@ -193,7 +193,8 @@ fn not_built() -> io::Error {
 
 /// Waits until the init process has changed its root. `bwrap` does not announce that.
 fn wait_for_root(bwrap: &mut Child, init: Pid) -> io::Result<Folder> {
-    let (root, begun) = (format!("/proc/{}/root", init.as_raw_nonzero()), Instant::now());
+    let root = format!("/proc/{}/root", init.as_raw_nonzero());
+    let begun = Instant::now();
     loop {
         match Folder::open(Path::new(&root)) {
             Ok(folder) if !folder.is_of_machine()? => return Ok(folder),

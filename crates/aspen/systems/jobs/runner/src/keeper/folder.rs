@@ -64,13 +64,15 @@ impl Folder {
 
     /// Whether this is the root of the machine, and not of a job.
     pub(super) fn is_of_machine(&self) -> io::Result<bool> {
-        let (own, machine) = (self.root.metadata()?, fs::metadata("/")?);
+        let own = self.root.metadata()?;
+        let machine = fs::metadata("/")?;
         Ok((own.dev(), own.ino()) == (machine.dev(), machine.ino()))
     }
 
     /// Writes the script, and unpacks the archives.
     pub(super) fn fill(&self, launch: &Launch, mut script: File) -> io::Result<()> {
-        let (job, work) = (path_of(&self.job), path_of(&self.work));
+        let job = path_of(&self.job);
+        let work = path_of(&self.work);
         let create =
             |name| OpenOptions::new().write(true).create_new(true).mode(0o700).open(job.join(name));
         as_user(launch.user, || {
@@ -148,9 +150,10 @@ pub(super) fn bytes_in(folder: &Path) -> u64 {
 fn clear(folder: &Path) -> io::Result<()> {
     fs::read_dir(folder)?.try_for_each(|entry| {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path()),
-            false => fs::remove_file(entry.path()),
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())
+        } else {
+            fs::remove_file(entry.path())
         }
     })
 }

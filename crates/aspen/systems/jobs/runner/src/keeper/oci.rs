@@ -82,8 +82,8 @@ pub(super) fn run(
     input: File,
 ) -> io::Result<Report> {
     let groups = launch.cgroups.as_ref().ok_or_else(|| io::Error::other("it has no cgroup"))?;
-    let (bundle, container) =
-        (&launch.folder, Container { runtime: &runtime.words, id: id_of(launch) });
+    let bundle = &launch.folder;
+    let container = Container { runtime: &runtime.words, id: id_of(launch) };
     create_private(bundle, None)?;
     fs::set_permissions(bundle, Permissions::from_mode(0o711))?;
     let root = Folder::create_root(&bundle.join("job"), launch.user)?;
@@ -95,7 +95,8 @@ pub(super) fn run(
         "mounts": as_user(launch.user, || mounts(spec, launch, &root, &runtime.init))?,
         "linux": linux(spec, launch, groups),
     });
-    let (folder, path) = (Folder::open(&root)?, bundle.join("config.json"));
+    let folder = Folder::open(&root)?;
+    let path = bundle.join("config.json");
     folder.fill(launch, script)?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
     file.write_all(config.to_string().as_bytes())?;

@@ -91,7 +91,7 @@ fn program() -> Result<BpfProgram, BackendError> {
         let second: Vec<_> = rules.keys().map(|call| (call | X32, Vec::new())).collect();
         rules.extend(second);
     }
-    let (denied, arch) =
-        (SeccompAction::Errno(libc::EPERM as u32), std::env::consts::ARCH.try_into()?);
+    let denied = SeccompAction::Errno(libc::EPERM as u32);
+    let arch = std::env::consts::ARCH.try_into()?;
     SeccompFilter::new(rules, SeccompAction::Allow, denied, arch)?.try_into()
 }

@@ -75,7 +75,8 @@ impl Tree {
                 children.entry(parent).or_default().push(*pid);
             }
         }
-        let (mut open, mut own) = (vec![getpid().as_raw_nonzero().get()], Vec::new());
+        let mut open = vec![getpid().as_raw_nonzero().get()];
+        let mut own = Vec::new();
         while let Some(pid) = open.pop() {
             let found = children.remove(&pid).unwrap_or_default();
             own.extend(found.iter().copied().filter_map(Pid::from_raw));

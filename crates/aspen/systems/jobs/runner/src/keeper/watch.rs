@@ -88,7 +88,8 @@ impl<'l> Watch<'l> {
         first: Pid,
         init: Option<Pid>,
     ) -> Self {
-        let (tree, measure_at) = (Tree::default(), Instant::now() + LOOK);
+        let tree = Tree::default();
+        let measure_at = Instant::now() + LOOK;
         Self {
             launch,
             folder,
@@ -104,7 +105,9 @@ impl<'l> Watch<'l> {
     /// Waits until no process of the job is left. Returns why the job has failed, if it has.
     pub(super) fn until_empty(&mut self, guest: Option<&dyn Guest>) -> Option<String> {
         let events = events(self.first);
-        let (mut error, mut exceeded, mut kill_at) = (None, None, None);
+        let mut error = None;
+        let mut exceeded = None;
+        let mut kill_at = None;
         loop {
             let event = events.recv_timeout(LOOK);
             match event {

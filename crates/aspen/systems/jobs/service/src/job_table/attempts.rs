@@ -36,8 +36,10 @@ pub(crate) struct AssignedJob {
 impl AssignedJob {
     fn of(row: &Row) -> Option<Self> {
         let Lease { policy, keeps_place, .. } = *row.lease.as_ref()?;
-        let (job, team) = (row.job.clone(), row.team.clone());
-        let (has_data, has_file) = (row.data_bytes > 0, row.file_bytes > 0);
+        let job = row.job.clone();
+        let team = row.team.clone();
+        let has_data = row.data_bytes > 0;
+        let has_file = row.file_bytes > 0;
         Some(Self { job, policy, team, keeps_place, has_data, has_file })
     }
 }
@@ -63,7 +65,8 @@ impl JobTable {
         round: u64,
         count: usize,
     ) -> Vec<AssignedJob> {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         while taken.len() < count.min(MAX_JOBS_PER_REQUEST) && bytes < MAX_JOB_REQUEST_BYTES {
             let Some((number, policy)) = self.choose(worker) else { break };
             self.log_heading(number, worker);

@@ -195,13 +195,15 @@ impl JobTable {
             }
             Index::After { .. } | Index::Age { .. } => return None,
         };
-        let (from, is_wanted) = (head.position(), head.order <= until && head.position() < END);
+        let from = head.position();
+        let is_wanted = head.order <= until && head.position() < END;
         is_wanted.then(|| IndexRead { index: index.clone(), from, jobs, until })
     }
 
     /// Loads the jobs that were read, as far as the transaction has room, and at least one wanted job.
     pub(crate) fn refill(&mut self, read: IndexRead, found: Vec<Entry>) {
-        let (IndexRead { index, jobs, until, .. }, mut next) = (read, END);
+        let IndexRead { index, jobs, until, .. } = read;
+        let mut next = END;
         for (count, (position, row, bytes)) in found.into_iter().enumerate() {
             if count == jobs || position.0 > until || count > 0 && !self.draft.has_room_to_load() {
                 next = position;
@@ -258,7 +260,8 @@ impl JobTable {
     }
 
     pub(super) fn forget_empty_lines(&mut self) {
-        let (Backlog { unchecked, heads, .. }, queues) = (&mut self.backlog, &mut self.queues);
+        let Backlog { unchecked, heads, .. } = &mut self.backlog;
+        let queues = &mut self.queues;
         unchecked.retain(|index| {
             let Index::Line { job_type, key } = index else { return heads.contains_key(index) };
             let Some(queue) = queues.get_mut(job_type) else { return false };

@@ -58,9 +58,10 @@ impl JobTable {
             );
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
-        let room = match self.room.stored.allows_first_of_hook(team, bytes) {
-            true => Ok(()),
-            false => self.ensure_storage(team, bytes),
+        let room = if self.room.stored.allows_first_of_hook(team, bytes) {
+            Ok(())
+        } else {
+            self.ensure_storage(team, bytes)
         };
         if let Some(spare) = self.spares.hooks.get_mut(team) {
             spare.wanted = if room.is_ok() { 0 } else { bytes };
@@ -98,9 +99,10 @@ impl JobTable {
             return;
         }
         // A little more than is needed goes, so that not every delivery causes a search.
-        match self.is_tight(team, 5) {
-            true => drop(self.remove(id, u64::MAX)),
-            false => self.spares.note(team, id.number),
+        if self.is_tight(team, 5) {
+            let _ = self.remove(id, u64::MAX);
+        } else {
+            self.spares.note(team, id.number)
         }
     }
 

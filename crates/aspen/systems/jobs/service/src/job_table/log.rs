@@ -80,7 +80,8 @@ pub(crate) struct LogBlob {
 
 /// The last page of a log, and new bytes after it. `blob` may have these, or their start.
 fn continued(row: &Row, bytes: &[u8], blob: Option<&LogBlob>) -> Vec<LogPiece> {
-    let (at, mut text) = (row.job.log_bytes, row.log_pieces.clone());
+    let at = row.job.log_bytes;
+    let mut text = row.log_pieces.clone();
     let inline = |parts: &[&[u8]]| LogPiece::Inline { bytes: parts.concat().into() };
     let blob = blob.filter(|blob| blob.places.contains(&at));
     let covered = blob.map_or(0, |blob| bytes.len().min((blob.places.end - at) as usize));
@@ -109,12 +110,11 @@ impl JobLog {
     /// A line for people, if the answer begins after the place that was asked for.
     pub fn gap(&self, asked: u64) -> Option<String> {
         let bytes = self.from.checked_sub(asked).filter(|bytes| *bytes > 0)?;
-        let why = match self.from > first_within_limit(self.job.log_bytes) {
-            true => {
-                ": the team's share of the room for jobs was almost full. Remove finished jobs with aspen-cli \
+        let why = if self.from > first_within_limit(self.job.log_bytes) {
+            ": the team's share of the room for jobs was almost full. Remove finished jobs with aspen-cli \
                  job rm, or ask for a higher --job-storage-mib"
-            }
-            false => "",
+        } else {
+            ""
         };
         Some(format!("[{bytes} older bytes of the log are not kept{why}]\n"))
     }
@@ -128,7 +128,8 @@ impl JobTable {
         row: &Row,
         report: &'r ReportJob,
     ) -> Result<(&'r [u8], usize), ApiError> {
-        let (stored, offset) = (stored_of_attempt(row), report.offset);
+        let stored = stored_of_attempt(row);
+        let offset = report.offset;
         let gap =
             || invalid(format!("the attempt has stored {stored} bytes of its log, not {offset}"));
         let known = stored.checked_sub(offset).ok_or_else(gap)?;
@@ -205,7 +206,8 @@ impl JobTable {
     /// Shows readers the bytes after a job's stored log. A late copy of a report takes no bytes back.
     fn set_live(&mut self, number: u64, bytes: &[u8]) {
         let Some(row) = self.open.get(&number).map(|open| &open.row) else { return };
-        let (LiveLogs { logs, bytes: shares }, at) = (&mut self.live, row.job.log_bytes);
+        let LiveLogs { logs, bytes: shares } = &mut self.live;
+        let at = row.job.log_bytes;
         logs.entry(number).or_default().send_if_modified(|live| {
             let known = live.after(at);
             let has_news = bytes.len() > known.len();
@@ -264,7 +266,8 @@ impl JobTable {
 
     /// Appends to the log of a job, and keeps its newest `room` bytes, give or take a part of a page.
     fn append(&mut self, row: &mut Row, bytes: &[u8], room: usize, blob: Option<&LogBlob>) {
-        let (number, old_pages) = (row.job.id.number, row.log_rows());
+        let number = row.job.id.number;
+        let old_pages = row.log_rows();
         let at = row.log_from.max(row.job.log_bytes / PAGE * PAGE);
         let end = row.job.log_bytes + bytes.len() as u64;
         let wanted = end.saturating_sub(room as u64).max(first_within_limit(end));
@@ -280,13 +283,15 @@ impl JobTable {
         for page in old_pages.start..old_pages.end.min(row.log_from / PAGE) {
             self.draft.delete(&rows::LOGS, &(Hex(number), Hex(page)), PAGE);
         }
-        let (text, from) = (continued(row, bytes, blob), at.max(row.log_from));
+        let text = continued(row, bytes, blob);
+        let from = at.max(row.log_from);
         let page =
             |page: u64| pages::slice(&text, from.max(page * PAGE) - at, (page + 1) * PAGE - at);
         for full in from / PAGE..end / PAGE {
             self.draft.set(&rows::LOGS, &(Hex(number), Hex(full)), &page(full));
         }
-        let (mut last, key) = (page(end / PAGE), (Hex(number), Hex(end / PAGE)));
+        let mut last = page(end / PAGE);
+        let key = (Hex(number), Hex(end / PAGE));
         row.log_tail = match last.pop_if(|piece| piece.blob().is_none()) {
             Some(LogPiece::Inline { bytes }) => bytes,
             _ => Bytes::new(),

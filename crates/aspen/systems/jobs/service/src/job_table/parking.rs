@@ -46,7 +46,8 @@ impl JobTable {
 
     fn verdict(&self, number: u64) -> Option<Verdict> {
         let open = self.open.get(&number)?;
-        let (row, status) = (&open.row, open.row.job.status);
+        let row = &open.row;
+        let status = open.row.job.status;
         if self.queues.get(&row.job.id.job_type)?.loaded(status) <= self.backlog.head_jobs as u64 {
             return None;
         }
@@ -66,7 +67,8 @@ impl JobTable {
     }
 
     fn verdict_on_pending(&self, row: &Row) -> Option<Verdict> {
-        let (queue, number) = (self.queues.get(&row.job.id.job_type)?, row.job.id.number);
+        let queue = self.queues.get(&row.job.id.job_type)?;
+        let number = row.job.id.number;
         if let Some(line) = row.order_key().and_then(|key| queue.lines.get(&*key)) {
             if line.oldest_known().is_some_and(|oldest| oldest < number) {
                 return Some(Verdict::Park(number, Parking::Line));

@@ -54,7 +54,8 @@ pub(super) struct Pace {
 impl Pace {
     /// Notes a start. Returns when its cooldown ends, if the next start has to wait.
     pub(super) fn start(&mut self, rate: Option<Rate>, now_ms: u64) -> Option<u64> {
-        let (interval_us, now_us) = (rate?.interval_us(), now_ms.saturating_mul(1_000));
+        let interval_us = rate?.interval_us();
+        let now_us = now_ms.saturating_mul(1_000);
         let is_on_time = self.next_us > 0
             && (now_us.saturating_sub(CATCH_UP_US)..=now_us).contains(&self.next_us);
         self.next_us = if is_on_time { self.next_us } else { now_us }.saturating_add(interval_us);
@@ -181,7 +182,8 @@ impl Queue {
         let is_used = self.counts.iter().any(|count| *count > 0) || self.rules != Rules::default();
         let [completed, failed, cancelled] =
             JobStatus::FINAL.map(|status| self.counts[status as usize]);
-        let (rules, next_start_us) = (self.rules, self.pace.next_us);
+        let rules = self.rules;
+        let next_start_us = self.pace.next_us;
         is_used.then(|| Kept {
             completed,
             failed,
@@ -307,11 +309,15 @@ impl Queue {
     }
 
     pub(super) fn set_ready(&mut self, row: &Row, is_ready: bool) {
-        let (rank, is_suspect) = (rank(&row.job), is_suspect(row));
+        let rank = rank(&row.job);
+        let is_suspect = is_suspect(row);
         match lane_of(row).as_deref() {
-            Some(key) => self.change_lane(key, |lane| match is_ready {
-                true => drop(lane.ready.insert((rank, is_suspect), row.team.clone())),
-                false => drop(lane.ready.remove(&(rank, is_suspect))),
+            Some(key) => self.change_lane(key, |lane| {
+                if is_ready {
+                    lane.ready.insert((rank, is_suspect), row.team.clone());
+                } else {
+                    lane.ready.remove(&(rank, is_suspect));
+                }
             }),
             None => set_candidate(&mut self.turns, (&(rank, is_suspect), &row.team), is_ready),
         }

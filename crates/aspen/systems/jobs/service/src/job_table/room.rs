@@ -41,7 +41,8 @@ impl Quotas {
     /// Whom new types count against. The jobs of a removed hook can keep its type, and must not block other
     /// hooks. So the administrators, who add hooks, pay once the reserve is used up.
     pub(super) fn payer_of_types<'t>(&self, team: &'t Team, new: usize) -> &'t Team {
-        let (is_hook, admins) = (matches!(team, Team::Hook { .. }), &Team::Administrators {});
+        let is_hook = matches!(team, Team::Hook { .. });
+        let admins = &Team::Administrators {};
         let is_spent = is_hook && !self.types.allows(team, new);
         if is_spent && self.types.allows(admins, new) { admins } else { team }
     }

@@ -166,12 +166,15 @@ impl JobTable {
     /// How much of its log a job that is in the job table may keep when it logs so many bytes more. Logs leave
     /// room in the share for results and new jobs.
     pub(super) fn log_room(&self, row: &Row, more: usize) -> usize {
-        let (stored, kept) = (&self.room.stored, row.kept_log_bytes());
-        match stored.allows(&row.team, more + stored.used(&row.team) / 4) {
-            true => kept + more,
+        let stored = &self.room.stored;
+        let kept = row.kept_log_bytes();
+        if stored.allows(&row.team, more + stored.used(&row.team) / 4) {
+            kept + more
+        } else if kept < JOB_LOG_PAGE_BYTES + MIN_JOB_LOG_BYTES {
             // A short log may keep more than its room for a while. That must not become its next room.
-            false if kept < JOB_LOG_PAGE_BYTES + MIN_JOB_LOG_BYTES => MIN_JOB_LOG_BYTES,
-            false => kept,
+            MIN_JOB_LOG_BYTES
+        } else {
+            kept
         }
     }
 
@@ -207,7 +210,8 @@ impl JobTable {
 
     /// Counts the bytes of a finished job that is kept from now on, or no longer.
     pub(super) fn count_finished(&mut self, row: &Row, is_kept: bool) {
-        let (team, bytes) = (&row.team, finished_bytes(row, row.to_bytes().len()));
+        let team = &row.team;
+        let bytes = finished_bytes(row, row.to_bytes().len());
         let before = self.room.finished.remove(team).unwrap_or(0);
         let after = if is_kept { before + bytes } else { before.saturating_sub(bytes) };
         self.room.stored.count(team, after.abs_diff(before), is_kept);

@@ -56,7 +56,8 @@ enum Step {
 }
 
 fn submit() -> impl Strategy<Value = Step> {
-    let (key, after) = (prop::option::of(0..2_u8), prop::option::weighted(0.3, any::<usize>()));
+    let key = prop::option::of(0..2_u8);
+    let after = prop::option::weighted(0.3, any::<usize>());
     let submit =
         (0..4_usize, key.clone(), key, after, 0..3_usize, prop_oneof![Just(0), 0..3_000_u64]);
     submit.prop_map(|(priority, order_key, limit_key, after, if_failed, delay_ms)| Step::Submit {
@@ -123,7 +124,8 @@ impl World {
     }
 
     fn loaded(&self) -> JobTable {
-        let (now_ms, last_number) = (self.job_table.now_ms, self.job_table.last_number);
+        let now_ms = self.job_table.now_ms;
+        let last_number = self.job_table.last_number;
         let mut job_table = JobTable { now_ms, last_number, ..JobTable::default() };
         job_table.backlog.head_jobs = self.job_table.backlog.head_jobs;
         self.rows(&rows::TYPES).for_each(|(job_type, kept)| job_table.load_type(job_type, kept));
@@ -340,7 +342,8 @@ impl World {
             2 => Outcome::Postponed { delay_ms: 1_000 },
             _ => Outcome::Released {},
         };
-        let (number, completes) = (attempt.id.number, matches!(outcome, Outcome::Completed { .. }));
+        let number = attempt.id.number;
+        let completes = matches!(outcome, Outcome::Completed { .. });
         let forged = FinishJob { worker: worker + 1, attempt, outcome };
         assert!(!self.job_table.finish(forged.clone()));
         if self.job_table.finish(FinishJob { worker, ..forged }) {
@@ -430,7 +433,8 @@ fn worker(id: u64, job_type: &JobType) -> WorkerSpec {
 #[test]
 fn a_job_that_kills_its_workers_fails_alone_after_as_many_crashes_as_it_allows() {
     for (max_crashes, crashes) in [(None, 3), (Some(2), 2), (Some(25), 25)] {
-        let (mut job_table, mut job) = (JobTable::default(), NewJob::new(job_type(), ""));
+        let mut job_table = JobTable::default();
+        let mut job = NewJob::new(job_type(), "");
         job.options.policy.max_crashes = max_crashes;
         job_table.submit(&ADMIN, vec![job; 4]).unwrap();
         for id in 0..crashes {
@@ -446,7 +450,8 @@ fn a_job_that_kills_its_workers_fails_alone_after_as_many_crashes_as_it_allows()
 
 #[test]
 fn after_an_outage_a_worker_can_report_a_job_whose_time_is_over() {
-    let (mut job_table, mut job) = (JobTable::default(), NewJob::new(job_type(), ""));
+    let mut job_table = JobTable::default();
+    let mut job = NewJob::new(job_type(), "");
     job.options.policy.timeout_ms = Some(1_000);
     let id = job_table.submit(&ADMIN, vec![job]).unwrap().remove(0).id;
     job_table.take(&worker(1, &job_type()), 0, 1);
@@ -459,7 +464,8 @@ fn after_an_outage_a_worker_can_report_a_job_whose_time_is_over() {
 
 #[test]
 fn a_job_whose_time_is_over_keeps_its_order_key_while_its_worker_has_it() {
-    let (mut job_table, mut job) = (JobTable::default(), NewJob::new(job_type(), ""));
+    let mut job_table = JobTable::default();
+    let mut job = NewJob::new(job_type(), "");
     (job.options.policy.timeout_ms, job.options.order_key) = (Some(1_000), Some("k".to_owned()));
     job_table.submit(&ADMIN, vec![job; 2]).unwrap();
     let patient = WorkerSpec { lease_ms: 3_600_000, ..worker(1, &job_type()) };

@@ -22,7 +22,8 @@ pub(super) struct Cooldown {
 impl JobTable {
     /// Takes over a type from the store, before its jobs.
     pub(crate) fn load_type(&mut self, job_type: JobType, kept: Kept) {
-        let (team, ends_ms) = (kept.team.clone(), kept.next_start_us.div_ceil(1_000));
+        let team = kept.team.clone();
+        let ends_ms = kept.next_start_us.div_ceil(1_000);
         let has_rate = kept.rules.all.rate.is_some();
         self.room.types.count(&team, 1, true);
         self.queues.insert(job_type.clone(), Queue::load(kept));
@@ -91,7 +92,8 @@ impl JobTable {
 
     /// Notes that an attempt of a job has begun.
     pub(super) fn note_start(&mut self, job: &Job, team: Team, lane: Option<&str>) {
-        let (job_type, now_ms) = (&job.id.job_type, self.now_ms);
+        let job_type = &job.id.job_type;
+        let now_ms = self.now_ms;
         let Some(queue) = self.queues.get_mut(job_type) else { return };
         self.starts += 1;
         queue.note_start(&team, self.starts);

@@ -23,7 +23,8 @@ fn options() -> JobOptions {
         max_backoff_ms: Some(4),
         max_crashes: Some(5),
     };
-    let (tags, order_key) = (vec!["t".parse().unwrap()], Some("o".to_owned()));
+    let tags = vec!["t".parse().unwrap()];
+    let order_key = Some("o".to_owned());
     JobOptions {
         priority: Priority::High,
         policy,
@@ -73,10 +74,13 @@ fn pin_users(pins: &mut Pins) {
     pins.pin(&check, &Submitted { jobs: Vec::new() });
     let jobs = vec![Admitted { id: id(), admission: Admission::Skipped }];
     pins.pin(&SubmitJobs { jobs: vec![new] }, &Submitted { jobs });
-    let (until, revision) = (Until::Changed { revision: Revision(1) }, Revision(3));
+    let until = Until::Changed { revision: Revision(1) };
+    let revision = Revision(3);
     let get = GetJob { id: id(), should_include_data: true, until, wait_ms: 2 };
     pins.pin(&get, &JobDetails { job: job(), data: "d".into(), result: "r".into(), revision });
-    let (status, job_type, tag) = (Some(JobStatus::Failed), Some(id().job_type), "t".parse().ok());
+    let status = Some(JobStatus::Failed);
+    let job_type = Some(id().job_type);
+    let tag = "t".parse().ok();
     let list = ListJobs { status, job_type, tag, before: Some(1), limit: Some(2) };
     pins.pin(&list, &JobPage { jobs: Vec::new(), before: Some(3) });
     let log = JobLog { from: 3, bytes: "l".into(), job: job() };
@@ -115,7 +119,8 @@ fn pin_users(pins: &mut Pins) {
 }
 
 fn pin_workers(pins: &mut Pins) {
-    let (policy, attempt) = (options().policy, || Attempt { id: id(), number: 5 });
+    let policy = options().policy;
+    let attempt = || Attempt { id: id(), number: 5 };
     let offers = vec![Offer { job_type: id().job_type, policy }];
     let worker = WorkerSpec {
         id: 6,

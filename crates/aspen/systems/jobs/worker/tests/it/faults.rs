@@ -89,8 +89,10 @@ impl Link for Lossy {
 #[tokio::test(start_paused = true)]
 async fn a_replaced_worker_cannot_complete_a_job() {
     let node = start().await;
-    let (id, link) = (node.submit(new_job()).await, Lossy::new(&node, u64::MAX));
-    let (first, second) = (worker(&link, 1), worker(&node.site, 1));
+    let id = node.submit(new_job()).await;
+    let link = Lossy::new(&node, u64::MAX);
+    let first = worker(&link, 1);
+    let second = worker(&node.site, 1);
     let old = next(&first).await;
     link.is_cut.store(true, Ordering::Relaxed);
     let new = next(&second).await;
@@ -118,7 +120,8 @@ async fn a_job_that_kills_its_workers_becomes_a_dead_letter() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_stood_still_does_not_take_jobs_from_their_workers() {
     let node = start().await;
-    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     tokio::time::advance(seconds(100)).await;
     sleep(seconds(60)).await;
@@ -127,8 +130,10 @@ async fn a_leader_that_stood_still_does_not_take_jobs_from_their_workers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_former_leader_changes_nothing() {
-    let (memory, begun) = (Arc::new(MemoryStore::new()), Instant::now());
-    let (old, new) = (start_on(memory.clone(), begun).await, start_on(memory, begun).await);
+    let memory = Arc::new(MemoryStore::new());
+    let begun = Instant::now();
+    let old = start_on(memory.clone(), begun).await;
+    let new = start_on(memory, begun).await;
     let id = new.submit(new_job()).await;
     let submit = old.repeatable(&SubmitJobs { jobs: vec![new_job()] });
     assert_eq!(submit().await.unwrap_err().code, ErrorCode::ServiceUnavailable);
@@ -142,10 +147,12 @@ async fn a_former_leader_changes_nothing() {
 async fn lost_answers_and_new_leaders_neither_lose_nor_repeat_a_job() {
     const JOBS: u64 = 300;
     let node = start().await;
-    let (link, done) = (Lossy::new(&node, 3), Arc::new(Mutex::new(BTreeSet::new())));
+    let link = Lossy::new(&node, 3);
+    let done = Arc::new(Mutex::new(BTreeSet::new()));
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..3 {
-        let (worker, done) = (worker(&link, 2), done.clone());
+        let worker = worker(&link, 2);
+        let done = done.clone();
         tasks.spawn(async move {
             loop {
                 let task = next(&worker).await;
@@ -187,7 +194,8 @@ async fn submit_large(node: &Node) -> JobId {
 #[tokio::test(start_paused = true)]
 async fn trouble_with_large_values_uses_up_neither_an_attempt_nor_its_time() {
     let node = start().await;
-    let (id, link) = (submit_large(&node).await, Lossy::new(&node, u64::MAX));
+    let id = submit_large(&node).await;
+    let link = Lossy::new(&node, u64::MAX);
     let outage = async || {
         link.set_blobs(Some(ErrorCode::ServiceUnavailable));
         sleep(seconds(100)).await;
@@ -218,7 +226,8 @@ async fn trouble_with_large_values_uses_up_neither_an_attempt_nor_its_time() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_waits_for_its_input_goes_back_at_a_stop_and_fails_if_the_input_is_lost() {
     let node = start().await;
-    let (id, link) = (submit_large(&node).await, Lossy::new(&node, u64::MAX));
+    let id = submit_large(&node).await;
+    let link = Lossy::new(&node, u64::MAX);
     link.set_blobs(Some(ErrorCode::NoQuorum));
     let first = worker(&link, 1);
     sleep(seconds(60)).await;

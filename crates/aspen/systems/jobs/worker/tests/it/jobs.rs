@@ -57,7 +57,8 @@ async fn retries_back_off_until_a_dead_letter_and_a_user_returns_it() {
 async fn a_late_and_long_job_runs_once() {
     let node = start().await;
     let id = node.submit(NewJob { start: Start::After { delay_ms: 60_000 }, ..new_job() }).await;
-    let (worker, begun) = (worker(&node.site, 2), Instant::now());
+    let worker = worker(&node.site, 2);
+    let begun = Instant::now();
     let task = next(&worker).await;
     assert!(begun.elapsed() >= seconds(60));
     sleep(seconds(300)).await;
@@ -72,7 +73,8 @@ async fn a_timeout_ends_an_attempt_also_if_the_worker_ignores_it() {
     let node = start().await;
     let mut job = new_job();
     job.options.policy = Policy { timeout_ms: Some(5_000), retries: Some(1), ..Policy::default() };
-    let (id, worker) = (node.submit(job).await, worker(&node.site, 1));
+    let id = node.submit(job).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     assert_eq!(task.interrupted().await, Interruption::TimedOut);
     task.finish(failed()).await;
@@ -111,7 +113,8 @@ async fn cancelling_reaches_the_worker_and_the_jobs_that_wait() {
 async fn a_worker_that_stops_gives_its_jobs_back_at_once() {
     let node = start().await;
     let id = node.submit(new_job()).await;
-    let (first, begun) = (worker(&node.site, 2), Instant::now());
+    let first = worker(&node.site, 2);
+    let begun = Instant::now();
     let task = next(&first).await;
     first.interrupt();
     assert_eq!(task.interrupted().await, Interruption::Shutdown);
@@ -122,7 +125,9 @@ async fn a_worker_that_stops_gives_its_jobs_back_at_once() {
 }
 
 pub(crate) async fn whole_log(node: &Node, id: &JobId) -> (u64, Vec<u8>) {
-    let (mut from, mut first, mut bytes) = (0, None, Vec::new());
+    let mut from = 0;
+    let mut first = None;
+    let mut bytes = Vec::new();
     loop {
         let log = node.ask(ReadJobLog { id: id.clone(), from, wait_ms: 0 }).await.unwrap();
         bytes.extend_from_slice(&log.bytes);
@@ -138,7 +143,8 @@ pub(crate) async fn whole_log(node: &Node, id: &JobId) -> (u64, Vec<u8>) {
 async fn the_end_of_a_long_log_is_kept_and_goes_with_the_job() {
     let node = start().await;
     let job = NewJob { idempotency_key: Some("key".to_owned()), ..new_job() };
-    let (id, worker) = (node.submit(job.clone()).await, worker(&node.site, 1));
+    let id = node.submit(job.clone()).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     let text: Vec<u8> = (0..700_000).flat_map(|line| format!("{line}\n").into_bytes()).collect();
     for part in text.chunks(50_001) {
@@ -162,7 +168,8 @@ async fn the_end_of_a_long_log_is_kept_and_goes_with_the_job() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_logs_too_fast_is_told_what_is_missing() {
     let node = start().await;
-    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     task.log(&vec![b'x'; (1 << 20) + 7]);
     task.finish(completed("")).await;
@@ -183,7 +190,8 @@ async fn pages_list_each_job_once_whatever_its_status() {
         }
     }
     let numbers = async |first: ListJobs| {
-        let (mut numbers, mut list) = (Vec::new(), Some(first));
+        let mut numbers = Vec::new();
+        let mut list = Some(first);
         while let Some(asked) = list {
             let page = node.ask(asked.clone()).await.unwrap();
             list = asked.next(&page);
@@ -210,7 +218,9 @@ async fn a_cluster_without_jobs_writes_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_job_runs_again_later_without_a_retry() {
     let node = start().await;
-    let (id, worker, begun) = (node.submit(new_job()).await, worker(&node.site, 1), Instant::now());
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
+    let begun = Instant::now();
     let scheduled_ms = node.job(&id).await.scheduled_ms;
     for _ in 0..3 {
         assert!(next(&worker).await.finish(Outcome::Postponed { delay_ms: 30_000 }).await);
@@ -239,7 +249,8 @@ async fn a_pause_and_limits_hold_over_all_workers_and_leaders() {
     node.new_term();
     assert!(tokio::time::timeout(seconds(100), any()).await.is_err());
     node.ask(SetJobRules { is_paused: Some(false), ..unchanged }).await.unwrap();
-    let (first, second) = (any().await, any().await);
+    let first = any().await;
+    let second = any().await;
     assert_eq!(second.job().started_ms, first.job().started_ms.map(|ms| ms + 10_000));
     node.new_term();
     assert!(tokio::time::timeout(seconds(100), any()).await.is_err());
@@ -254,7 +265,8 @@ async fn many_jobs_are_cancelled_with_few_requests_and_newer_jobs_stay() {
     for _ in 0..10 {
         node.ask(SubmitJobs { jobs: vec![new_job(); 50] }).await.unwrap();
     }
-    let (status, job_type) = (JobStatus::Pending, Some(new_job().job_type));
+    let status = JobStatus::Pending;
+    let job_type = Some(new_job().job_type);
     let count =
         CancelJobs { status, job_type, tag: None, before: None, reason: None, is_dry_run: true };
     let counted = node.ask(count.clone()).await.unwrap();
@@ -289,7 +301,8 @@ async fn the_end_of_many_dependents_holds_up_no_other_request() {
 
 #[tokio::test(start_paused = true)]
 async fn jobs_can_be_cancelled_and_removed_when_no_answer_has_room() {
-    let (folder, memory) = (tempfile::tempdir().unwrap(), std::sync::Arc::new(MemoryStore::new()));
+    let folder = tempfile::tempdir().unwrap();
+    let memory = std::sync::Arc::new(MemoryStore::new());
     let settings = Settings { job_storage_mib: 1, ..Settings::default() };
     let part = |site: &_| aspen_jobs::part(site, settings, aspen_worker::store_blob).unwrap();
     let node = Node::start(folder, memory, || 1, part).await;

@@ -87,7 +87,8 @@ impl Node {
     ) -> impl Fn() -> BoxFuture<'static, Result<R::Reply, ApiError>> + use<R> {
         let counter = self.requests.fetch_add(1, Ordering::Relaxed);
         let id = RequestId { client: ClientId([1; 16]), counter, since: Revision(0) };
-        let (registry, frame) = (self.registry.clone(), RequestFrame::of(request, id, None));
+        let registry = self.registry.clone();
+        let frame = RequestFrame::of(request, id, None);
         move || {
             let answer = registry.dispatch(Origin::Process, frame.clone());
             Box::pin(async { Response::decode(answer.await).unwrap().result })

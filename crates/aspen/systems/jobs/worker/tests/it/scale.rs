@@ -74,7 +74,8 @@ impl KeyValueStore for Counting {
 }
 
 async fn start() -> (Arc<Node>, Arc<Counts>) {
-    let (counts, begun) = (Arc::<Counts>::default(), Instant::now());
+    let counts = Arc::<Counts>::default();
+    let begun = Instant::now();
     let part = |site: &Site| {
         let store = AnyStore::new(Counting(site.store.clone(), counts.clone()));
         aspen_jobs::part(
@@ -84,7 +85,8 @@ async fn start() -> (Arc<Node>, Arc<Counts>) {
         )
         .unwrap()
     };
-    let (folder, memory) = (tempfile::tempdir().unwrap(), Arc::new(MemoryStore::new()));
+    let folder = tempfile::tempdir().unwrap();
+    let memory = Arc::new(MemoryStore::new());
     (Node::start(folder, memory, move || begun.elapsed().as_millis() as u64, part).await, counts)
 }
 
@@ -171,7 +173,8 @@ async fn a_job_at_the_end_of_a_backlog_keeps_its_order_key_busy_until_it_is_canc
 #[tokio::test]
 async fn a_long_log_writes_little_to_the_store() {
     let (node, counts) = start().await;
-    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     let text: Vec<u8> = (0..300_000).flat_map(|line| format!("{line}\n").into_bytes()).collect();
     for part in text.chunks(50_001) {
@@ -187,8 +190,10 @@ async fn a_long_log_writes_little_to_the_store() {
 #[tokio::test]
 async fn a_log_below_one_page_goes_into_a_blob_and_grows_in_the_next_attempt() {
     let (node, counts) = start().await;
-    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
-    let (text, again) = ([b'x'; 7_000], aspen_jobs::work::Outcome::Postponed { delay_ms: 0 });
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
+    let text = [b'x'; 7_000];
+    let again = aspen_jobs::work::Outcome::Postponed { delay_ms: 0 };
     for outcome in [again, completed("")] {
         let task = next(&worker).await;
         counts.written_bytes.store(0, Relaxed);
@@ -208,7 +213,8 @@ async fn a_log_below_one_page_goes_into_a_blob_and_grows_in_the_next_attempt() {
 #[tokio::test(start_paused = true)]
 async fn live_output_costs_no_write_and_outlasts_the_leader_and_then_the_worker() {
     let (node, counts) = start().await;
-    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     let read =
         async |from, wait_ms| node.ask(ReadJobLog { id: id.clone(), from, wait_ms }).await.unwrap();
@@ -234,7 +240,8 @@ async fn live_output_costs_no_write_and_outlasts_the_leader_and_then_the_worker(
 #[tokio::test(start_paused = true)]
 async fn a_log_tells_of_output_that_was_lost_with_the_leader_and_the_worker() {
     let (node, _) = start().await;
-    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let id = node.submit(new_job()).await;
+    let worker = worker(&node.site, 1);
     let task = next(&worker).await;
     task.log(b"line\n");
     sleep(seconds(1)).await;

@@ -235,7 +235,8 @@ pub fn kv_write_full(
     ttl_ms: Option<u64>,
     lease_id: Option<u64>,
 ) -> Result<KvWriteResult, HostError> {
-    let (key, value) = (key.into(), value.into());
+    let key = key.into();
+    let value = value.into();
     execute(&KvOperation::Write { key, value, ttl_ms, lease_id })
 }
 
@@ -250,7 +251,8 @@ pub fn kv_scan_full(
     limit: u32,
     continuation_token: Option<Data>,
 ) -> Result<KvScanResult, HostError> {
-    let (prefix, consistency) = (prefix.into(), Consistency::Linearizable);
+    let prefix = prefix.into();
+    let consistency = Consistency::Linearizable;
     execute(&KvOperation::Scan { prefix, limit, continuation_token, consistency })
 }
 

@@ -49,7 +49,8 @@ impl Store {
         let old = self.keys.get(&key);
         let version = old.map_or(0, |old| old.version) + 1;
         let create_revision = old.map_or(revision, |old| old.create_revision);
-        let (mod_revision, expires_at_ms) = (revision, None);
+        let mod_revision = revision;
+        let expires_at_ms = None;
         let item = KvItem { value, version, create_revision, mod_revision, expires_at_ms };
         self.keys.insert(key, item);
         revision

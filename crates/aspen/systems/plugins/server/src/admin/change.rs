@@ -17,7 +17,8 @@ pub(super) fn change(
     catalog: &mut Catalog,
     request: &ChangePlugin,
 ) -> Result<PluginChanged, ApiError> {
-    let (old, name) = (catalog.clone(), request.name.as_str());
+    let old = catalog.clone();
+    let name = request.name.as_str();
     let present = old.plugins.get(name).ok_or_else(|| unknown(name))?;
     // Whether problems of the order of plugins are told only.
     let is_forced = match request.change {

@@ -13,7 +13,8 @@ pub(super) fn install(
     request: &InstallPlugin,
 ) -> Result<PluginInstalled, ApiError> {
     let version = read(request)?;
-    let (old, manifest) = (catalog.clone(), version.manifest.clone());
+    let old = catalog.clone();
+    let manifest = version.manifest.clone();
     let name = &manifest.name;
     let present = old.plugins.get(name);
     if present.is_none() && old.plugins.len() >= MAX_PLUGINS {
@@ -24,10 +25,11 @@ pub(super) fn install(
     let asked = present.map(|present| asked(present, &version)).unwrap_or_default();
     let must_wait = !asked.is_empty() && !request.is_approved;
     put(catalog, version, must_wait);
-    let problems = match must_wait {
+    let problems = if must_wait {
         // They are looked for again when the version is approved.
-        true => Vec::new(),
-        false => catalog.new_problems(&old, name),
+        Vec::new()
+    } else {
+        catalog.new_problems(&old, name)
     };
     if !problems.is_empty() && !request.is_forced {
         let text = format!("{}; install it, or use --force", problems.join("; "));
@@ -71,7 +73,8 @@ fn put(catalog: &mut Catalog, version: InstalledManifest, must_wait: bool) {
     let name = version.manifest.name.clone();
     let Some(present) = catalog.plugins.get_mut(&name) else {
         let grant = version.manifest.rights();
-        let (pending, previous) = (None, Vec::new());
+        let pending = None;
+        let previous = Vec::new();
         let plugin = Plugin { installed: version, grant, reloads: 0, pending, previous };
         catalog.plugins.insert(name, plugin);
         return;

@@ -70,7 +70,8 @@ impl Catalog {
     /// The problems in the start order of plugins that the change of `name` caused. Each text starts with its
     /// code.
     pub(super) fn new_problems(&self, old: &Self, name: &str) -> Vec<String> {
-        let (before, after) = (resolve(old.enabled()).problems, resolve(self.enabled()).problems);
+        let before = resolve(old.enabled()).problems;
+        let after = resolve(self.enabled()).problems;
         let mut found = Vec::new();
         for (of, problems) in after {
             let known = before.get(&of).filter(|_| of != name);

@@ -38,7 +38,10 @@ impl Admin {
 
     fn caller(&self, counter: u64) -> Caller {
         let request_id = Some(RequestId { client: ClientId([1; 16]), counter, since: Revision(0) });
-        let (reach, rights, team, token) = (None, None, None, None);
+        let reach = None;
+        let rights = None;
+        let team = None;
+        let token = None;
         Caller {
             origin: Origin::Process,
             request_id,
@@ -100,7 +103,8 @@ fn plugin(name: &str, version: &str, more: serde_json::Value) -> InstalledManife
     let (manifest, unknown) = Manifest::parse(&json.to_string()).unwrap();
     assert!(unknown.is_empty(), "{unknown:?}");
     let hash = module_hash(version.as_bytes());
-    let (guest_name, signature) = (None, None);
+    let guest_name = None;
+    let signature = None;
     InstalledManifest {
         manifest,
         wasm_hash: hash.clone(),
@@ -134,7 +138,8 @@ fn more_rights_wait_for_an_administrator() {
     let admin = Admin::new();
     let read = json!({ "kv_prefixes": ["a:"], "permissions": { "kv_read": true } });
     let more = json!({ "kv_prefixes": ["a:"], "permissions": { "kv_read": true, "hooks": true } });
-    let (one, two) = (plugin("a", "1.0.0", read), plugin("a", "2.0.0", more));
+    let one = plugin("a", "1.0.0", read);
+    let two = plugin("a", "2.0.0", more);
     assert_eq!(texts(&admin.install(&one).unwrap().asked), Vec::<&str>::new());
     assert_eq!(texts(&admin.install(&two).unwrap().asked), ["hooks"]);
     assert_eq!(admin.version("a"), "1.0.0");

@@ -40,7 +40,8 @@ impl InstanceHost {
                 let consistency = freshness(consistency);
                 let read = ReadKey { consistency, ..ReadKey::newest(self.key(&key)?) };
                 let read = self.wait(store.read(read))?;
-                let (item, revision) = (read.item.as_ref().map(item), read.revision.0);
+                let item = read.item.as_ref().map(item);
+                let revision = read.revision.0;
                 answer(&KvReadResult { item, revision })
             }
             KvOperation::Scan { prefix, limit, continuation_token, consistency } => {
@@ -76,7 +77,8 @@ impl InstanceHost {
                     (None, Some(ttl_ms)) => Lifetime::Ttl { ttl_ms },
                     (None, None) => Lifetime::Forever {},
                 };
-                let (key, value) = (self.key(&key)?, sized(value.0.into())?);
+                let key = self.key(&key)?;
+                let value = sized(value.0.into())?;
                 let revision = self.write(vec![WriteOperation::Set { key, value, lifetime }])?.0;
                 answer(&KvWriteResult { revision })
             }

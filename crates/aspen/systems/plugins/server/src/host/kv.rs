@@ -35,7 +35,8 @@ impl InstanceHost {
                     Some((1, _)) => Some(expected.slice(1..)),
                     Some(_) => return Err(fault("ABI_MISMATCH", "no expected value")),
                 };
-                let (key, value) = (self.key(key)?, sized(value.clone())?);
+                let key = self.key(key)?;
+                let value = sized(value.clone())?;
                 let swap = store.compare_and_swap(key, expected, value, Lifetime::Forever {});
                 let result = self.wait(swap)?;
                 if !result.is_success {
@@ -69,7 +70,8 @@ impl InstanceHost {
         }
         let own: Vec<_> = prefixes.iter().map(String::as_str).collect();
         let shown = &key[..key.len().min(MAX_KEY_BYTES)];
-        let (key, own) = (String::from_utf8_lossy(shown), own.join(", "));
+        let key = String::from_utf8_lossy(shown);
+        let own = own.join(", ");
         let text = format!("the key {key:?} is not under the plugin's prefixes: {own}");
         Err(self.refuse(&self.context.counts.prefix_denied, "KV_PREFIX_DENIED", text))
     }
@@ -99,7 +101,8 @@ impl InstanceHost {
     fn scan(&self, prefix: &[u8], limit: u32) -> Result<Reply, Reply> {
         let mut scan = self.scan_of(prefix, limit)?;
         let wanted = scan.limit.unwrap_or(0) as usize;
-        let (mut count, mut list) = (0, vec![0; 4]);
+        let mut count = 0;
+        let mut list = vec![0; 4];
         loop {
             let page = self.wait(self.context.site.node.store.scan(scan.clone()))?;
             for entry in &page.entries {
@@ -135,12 +138,11 @@ impl InstanceHost {
 }
 
 pub(super) fn sized(value: Bytes) -> Result<Bytes, Reply> {
-    match value.len() <= MAX_VALUE_BYTES {
-        true => Ok(value),
-        false => {
-            let text = format!("a value has at most {MAX_VALUE_BYTES} bytes; store a blob instead");
-            Err(fault("TOO_LARGE", text))
-        }
+    if value.len() <= MAX_VALUE_BYTES {
+        Ok(value)
+    } else {
+        let text = format!("a value has at most {MAX_VALUE_BYTES} bytes; store a blob instead");
+        Err(fault("TOO_LARGE", text))
     }
 }
 

@@ -26,9 +26,10 @@ impl InstanceHost {
         let Some(Value::String(name)) = params.remove("name") else {
             return Err(fault("INVALID_REQUEST", "add a \"name\" under the plugin's prefixes"));
         };
-        let (name, operation) =
-            (self.key(name.as_bytes())?, json!({ service: { op: params } }).to_string());
-        let (others, plugin) = (&self.context.site.node.others, &self.context.name);
+        let name = self.key(name.as_bytes())?;
+        let operation = json!({ service: { op: params } }).to_string();
+        let others = &self.context.site.node.others;
+        let plugin = &self.context.name;
         answer(&self.wait(coordination::run(others, plugin, name, &operation))?)
     }
 }

@@ -22,7 +22,8 @@ async fn host(permissions: Permissions) -> Arc<InstanceHost> {
 }
 
 pub(super) async fn call(host: &Arc<InstanceHost>, function: &str, arguments: &[&[u8]]) -> Reply {
-    let (host, function) = (host.clone(), function.to_owned());
+    let host = host.clone();
+    let function = function.to_owned();
     let arguments: Vec<_> = arguments.iter().map(|bytes| Bytes::copy_from_slice(bytes)).collect();
     blocking(move || host.call(&function, &arguments)).await.unwrap()
 }
@@ -40,7 +41,8 @@ fn found(value: &[u8]) -> Reply {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_function_exists_and_needs_its_permission() {
-    let (nothing, all) = (host(Permissions::default()).await, host(Permissions::all()).await);
+    let nothing = host(Permissions::default()).await;
+    let all = host(Permissions::all()).await;
     for function in FUNCTIONS {
         let arguments = vec![&b"lock"[..]; function.arguments];
         let refused = call(&nothing, function.name, &arguments).await;

@@ -26,7 +26,8 @@ async fn keys(store: &AnyStore) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn guests_and_the_purge_of_their_keys_reach_the_guarded_store_alone() {
     let context = context(&plugin(r#","kv_prefixes":["app:"]"#), Permissions::all()).await;
-    let (site, host) = (context.site.clone(), Arc::new(InstanceHost::new(context)));
+    let site = context.site.clone();
+    let host = Arc::new(InstanceHost::new(context));
     assert_eq!(call(&host, "kv_get", &[b"app:unguarded"]).await, Reply::NotFound);
     let batch = json!([{ "Set": { "key": "app:c", "value": "1" } }]).to_string();
     let write = json!({ "op": "write", "key": "app:d", "value": "1" }).to_string();
@@ -50,7 +51,10 @@ async fn guests_and_the_purge_of_their_keys_reach_the_guarded_store_alone() {
 async fn the_catalog_and_replies_bypass_the_guard() {
     let site = shared().await;
     let request_id = Some(RequestId { client: ClientId([1; 16]), counter: 1, since: Revision(0) });
-    let (reach, rights, team, token) = (None, None, None, None);
+    let reach = None;
+    let rights = None;
+    let team = None;
+    let token = None;
     let caller = Caller {
         origin: Origin::Process,
         request_id,

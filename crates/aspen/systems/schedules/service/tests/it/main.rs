@@ -32,7 +32,8 @@ async fn start() -> Arc<Node> {
 async fn start_with(error_ms: Arc<AtomicI64>) -> Arc<Node> {
     let memory = Arc::new(MemoryStore::new());
     memory.advance_ms(parse_time("2027-01-01T00:00", BERLIN).unwrap() - memory.log_time_ms());
-    let (clock, years) = (memory.clone(), std::time::Duration::from_secs(1 << 26));
+    let clock = memory.clone();
+    let years = std::time::Duration::from_secs(1 << 26);
     let parts = |site: &_| {
         let mut all = aspen_jobs::part(
             site,
@@ -52,7 +53,8 @@ fn name(text: &str) -> Tag {
 }
 
 fn set(text: &str, when: When, overlap: Overlap) -> SetSchedule {
-    let (job_type, options) = (text.parse().unwrap(), JobOptions::default());
+    let job_type = text.parse().unwrap();
+    let options = JobOptions::default();
     let spec =
         ScheduleSpec { name: name(text), when, job_type, options, overlap, missed: Missed::Once };
     SetSchedule { spec, data: "d".into(), file: "f".into() }
@@ -224,7 +226,8 @@ async fn a_schedule_continues_after_its_clock_was_ahead_or_behind_and_makes_up_f
 
 #[test]
 fn requests_are_pinned() {
-    let (mut pins, id) = (Pins::default(), || "a-1".parse().unwrap());
+    let mut pins = Pins::default();
+    let id = || "a-1".parse().unwrap();
     let set = |when| set("a", when, Overlap::Queue);
     let schedule = |when| Schedule {
         spec: set(when).spec,

@@ -69,7 +69,8 @@ impl KeyCache {
         {
             return *has_worked;
         }
-        let (cache, issuer) = (self.clone(), issuer.clone());
+        let cache = self.clone();
+        let issuer = issuer.clone();
         let work = move || {
             let keys = fetch(&issuer);
             let has_worked = keys.is_ok();
@@ -100,7 +101,9 @@ mod tests {
 
     #[tokio::test]
     async fn keys_are_fetched_rarely_and_outlast_only_a_short_outage() {
-        let (cache, mut issuer, mut now_ms) = (Arc::<KeyCache>::default(), Issuer::default(), 0);
+        let cache = Arc::<KeyCache>::default();
+        let mut issuer = Issuer::default();
+        let mut now_ms = 0;
         for (later_ms, url, fetch, expected) in [
             (0, "a", NONE, Ok(false)),
             (JWT_FETCH_PAUSE_MS - 1, "a", ONE, Ok(false)),

@@ -114,8 +114,8 @@ impl Issuer {
         if !self.jwks_url.is_empty() {
             return get(&agent(&self.jwks_ca_pem)?, &self.jwks_url);
         }
-        let (agent, url) =
-            (agent(&self.oidc_discovery_ca_pem)?, self.oidc_discovery_url.trim_end_matches('/'));
+        let agent = agent(&self.oidc_discovery_ca_pem)?;
+        let url = self.oidc_discovery_url.trim_end_matches('/');
         let found = get(&agent, &format!("{url}/.well-known/openid-configuration"))?;
         if !self.is_named(found["issuer"].as_str()) {
             return Err(format!("{url:?} names another issuer: use jwks_url and bound_issuer"));
@@ -131,14 +131,16 @@ impl Issuer {
         now_ms: u64,
     ) -> Result<Value, Failure> {
         let jwt = Jwt::parse(text)?;
-        let claims = match self.jwt_validation_pubkeys.is_empty() {
-            true => cache.find(self, Self::keys, now_ms, |keys| jwt.claims(keys)).await?,
-            false => jwt.claims(&self.keys().map_err(internal)?),
+        let claims = if self.jwt_validation_pubkeys.is_empty() {
+            cache.find(self, Self::keys, now_ms, |keys| jwt.claims(keys)).await?
+        } else {
+            jwt.claims(&self.keys().map_err(internal)?)
         };
         let claims = claims.ok_or_else(|| refused("no key of the issuer matches its signature"))?;
-        match self.is_named(claims["iss"].as_str()) {
-            true => Ok(claims),
-            false => Err(refused("it has another issuer (iss)")),
+        if self.is_named(claims["iss"].as_str()) {
+            Ok(claims)
+        } else {
+            Err(refused("it has another issuer (iss)"))
         }
     }
 }

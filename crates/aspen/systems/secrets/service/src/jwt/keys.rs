@@ -19,9 +19,12 @@ use crate::Failure;
 
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
-    verifier_factory: |algorithm, key| match algorithm.family() == key.family() {
-        true => Ok(Box::new(RingVerifier(*algorithm, key.clone()))),
-        false => Err(ErrorKind::InvalidAlgorithm.into()),
+    verifier_factory: |algorithm, key| {
+        if algorithm.family() == key.family() {
+            Ok(Box::new(RingVerifier(*algorithm, key.clone())))
+        } else {
+            Err(ErrorKind::InvalidAlgorithm.into())
+        }
     },
     // Only the export of keys needs them.
     key_utils: KeyUtils::new_unimplemented(),
@@ -115,8 +118,8 @@ impl Key {
         {
             return None;
         }
-        let (jwk, algorithm) =
-            (Jwk::deserialize(value).ok()?, Option::deserialize(&value["alg"]).ok()?);
+        let jwk = Jwk::deserialize(value).ok()?;
+        let algorithm = Option::deserialize(&value["alg"]).ok()?;
         let key = Self::new(DecodingKey::from_jwk(&jwk).ok()?)?;
         Some(Self { id: jwk.common.key_id, algorithm, ..key })
     }

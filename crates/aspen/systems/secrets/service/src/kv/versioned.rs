@@ -52,7 +52,8 @@ pub(super) async fn call(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> 
         return list(rows, &METADATA, rows.name(path), arguments).await;
     }
     check_path(path)?;
-    let (name, now_ms) = (&rows.name(path), call.now_ms);
+    let name = &rows.name(path);
+    let now_ms = call.now_ms;
     match (kind, call.operation) {
         ("data", Read) => read::data(rows, name, arguments, now_ms).await,
         ("subkeys", Read) => read::subkeys(rows, name, arguments, now_ms).await,

@@ -116,7 +116,8 @@ pub(super) fn authority_params(
 
 /// Creates a root authority.
 pub(super) async fn generate(rows: &Rows, word: &str, call: Call<'_>) -> Result<Reply, Failure> {
-    let (is_exported, arguments) = (is_exported(word)?, call.arguments);
+    let is_exported = is_exported(word)?;
+    let arguments = call.arguments;
     let format = Format::read(arguments)?;
     arguments.only("key_ref", &["default"])?;
     let key = KeyKind::named(arguments)?.generate()?;
@@ -185,10 +186,7 @@ pub(super) async fn import(
 
 /// Adds the private key to an answer if the caller wants it.
 pub(super) fn answer_with(answer: Value, key: &KeyPair, is_exported: bool) -> Value {
-    match is_exported {
-        true => with_key(answer, key),
-        false => answer,
-    }
+    if is_exported { with_key(answer, key) } else { answer }
 }
 
 /// Deletes the authority with its key. Its certificates stay valid until they expire.

@@ -67,7 +67,9 @@ pub(super) async fn revoke(
         (None, Some(certificate)) => serial_in(certificate)?,
         _ => return Err(invalid("must specify either serial_number or certificate to revoke")),
     };
-    let (name, serial, now_s) = (&rows.name(&serial), &serial, now_ms / 1_000);
+    let name = &rows.name(&serial);
+    let serial = &serial;
+    let now_s = now_ms / 1_000;
     rows.update(|txn| async move {
         let unknown = || invalid(format!("certificate with serial {serial} not found."));
         let mut found = txn.get(&CERTIFICATES, name).await?.ok_or_else(unknown)?;

@@ -81,10 +81,12 @@ pub(super) async fn set(
 /// Signs the request of another authority.
 pub(super) async fn sign(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> {
     let arguments = call.arguments;
-    let (format, request) = (Format::read(arguments)?, Request::new(arguments)?);
+    let format = Format::read(arguments)?;
+    let request = Request::new(arguments)?;
     arguments.only("issuer_ref", &["default"])?;
     let authority = load_authority(rows).await?;
-    let (issuer, authority_s) = (authority.issuer()?, Some(authority.not_after_s));
+    let issuer = authority.issuer()?;
+    let authority_s = Some(authority.not_after_s);
     let end_s = Bounds { default: DEFAULT_SECONDS, authority_s, ..Bounds::default() }.end(call)?;
     let name = arguments.text("common_name")?.filter(|name| !name.is_empty());
     let name = name.or_else(|| common_name(&request.params.distinguished_name));

@@ -26,7 +26,8 @@ const DEFAULT_SECONDS: u64 = 90 * 86_400;
 
 /// Issues a certificate with a new key, which is in the answer alone.
 pub(super) async fn issue(rows: &Rows, role: &str, call: Call<'_>) -> Result<Reply, Failure> {
-    let (role, arguments) = (load_role(rows, role).await?, call.arguments);
+    let role = load_role(rows, role).await?;
+    let arguments = call.arguments;
     let format = Format::read(arguments)?;
     let key = key_kind(&role, arguments)?.generate()?;
     let mut params = Names::wanted(&role, arguments, None)?.params(&role)?;
@@ -42,15 +43,17 @@ fn key_kind(role: &Role, arguments: Arguments) -> Result<KeyKind, Failure> {
     }
     let kind = KeyKind::from(&role.key_type, role.key_bits)?;
     let is_chosen = arguments.is_set("key_type") || arguments.is_set("key_bits");
-    match is_chosen && KeyKind::named(arguments)? != kind {
-        true => Err(invalid("the role requires another key_type or other key_bits")),
-        false => Ok(kind),
+    if is_chosen && KeyKind::named(arguments)? != kind {
+        Err(invalid("the role requires another key_type or other key_bits"))
+    } else {
+        Ok(kind)
     }
 }
 
 /// Signs the request of a program that has a key.
 pub(super) async fn sign(rows: &Rows, role: &str, call: Call<'_>) -> Result<Reply, Failure> {
-    let (role, arguments) = (load_role(rows, role).await?, call.arguments);
+    let role = load_role(rows, role).await?;
+    let arguments = call.arguments;
     let format = Format::read(arguments)?;
     let request = Request::new(arguments)?;
     let kind = request.key.kind();
@@ -158,7 +161,8 @@ impl Names {
         if request.subject_alt_names.len().max(given_hosts.len() + texts.len()) > MAX_ALT_NAMES {
             return Err(too_many_names());
         }
-        let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
+        let mut hosts = Vec::new();
+        let mut addresses = Vec::new();
         for name in &request.subject_alt_names {
             match name {
                 SanType::DnsName(host) => hosts.push(host.to_string()),
@@ -174,11 +178,12 @@ impl Names {
         let known = hosts.iter().map(String::as_str).chain(common).filter_map(Name::parse);
         let known: Vec<_> = known.chain(addresses.iter().copied().map(Name::Ip)).collect();
         let mut given = given_hosts.iter().chain(&texts);
-        match given.all(|name| Name::parse(name).is_some_and(|name| known.contains(&name))) {
-            true => Ok((hosts, addresses)),
-            false => Err(invalid(
+        if given.all(|name| Name::parse(name).is_some_and(|name| known.contains(&name))) {
+            Ok((hosts, addresses))
+        } else {
+            Err(invalid(
                 "alt_names or ip_sans has a name that the request lacks, and the role has use_csr_sans",
-            )),
+            ))
         }
     }
 

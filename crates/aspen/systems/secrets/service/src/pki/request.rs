@@ -53,7 +53,8 @@ impl PublicKey {
     /// The library takes the type of a key from the signature. That of an elliptic curve may have any hash, so
     /// the length of the key tells the curve.
     fn new(key: &impl PublicKeyData) -> Result<Self, Failure> {
-        let (signed_with, bytes) = (key.algorithm(), key.der_bytes().to_vec());
+        let signed_with = key.algorithm();
+        let bytes = key.der_bytes().to_vec();
         let is_curve = [&PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384].contains(&signed_with);
         let algorithm = match (is_curve, bytes.len()) {
             (false, _) => signed_with,

@@ -207,9 +207,10 @@ pub(super) async fn write(
     }
     let row = &rows.name(name);
     rows.update(|txn| async move {
-        let mut role = match is_patch {
-            true => txn.get(&ROLES, row).await?.ok_or_else(missing)?,
-            false => Role::default(),
+        let mut role = if is_patch {
+            txn.get(&ROLES, row).await?.ok_or_else(missing)?
+        } else {
+            Role::default()
         };
         role.update(arguments)?;
         txn.set(&ROLES, row, &role).map(|()| Reply::Done)

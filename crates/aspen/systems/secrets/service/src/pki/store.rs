@@ -114,7 +114,8 @@ struct Tidy {
 impl Tidy {
     /// Removes at most so many rows of each kind, and says whether there were any.
     async fn remove(&self, rows: &Rows, most: usize) -> Result<bool, Failure> {
-        let (mount, end) = (&rows.mount, Hex(self.before_s));
+        let mount = &rows.mount;
+        let end = Hex(self.before_s);
         let expired = EXPIRIES.scan().under(mount).before(&(mount.clone(), end, String::new()));
         let expired = rows.keys(expired, if self.certificates { most } else { 0 }).await?;
         let revoked =

@@ -82,14 +82,15 @@ impl Bounds {
             let days = MAX_CERTIFICATE_SECONDS / 86_400;
             return Err(invalid(format!("a certificate is valid for at most {days} days")));
         }
-        match end_s <= authority_s {
-            true => Ok(end_s),
-            false => Err(invalid(format!(
+        if end_s <= authority_s {
+            Ok(end_s)
+        } else {
+            Err(invalid(format!(
                 "cannot satisfy request, as TTL would result in notAfter of {} that is beyond the expiration of the \
                  CA certificate at {}",
                 shown(end_s),
                 shown(authority_s)
-            ))),
+            )))
         }
     }
 }

@@ -39,7 +39,9 @@ fn the_most_specific_path_decides() {
 #[test]
 fn policies_add_up_for_one_path_and_deny_wins() {
     let policy = |right: &str| format!(r#"{{"path": {{"a/*": {{"capabilities": ["{right}"]}}}}}}"#);
-    let (read, update, deny) = (policy("read"), policy("update"), policy("deny"));
+    let read = policy("read");
+    let update = policy("update");
+    let deny = policy("deny");
     assert_eq!(rights(&[&read, &update], "a/b"), ["read", "update"]);
     assert_eq!(rights(&[&read, &deny], "a/b"), ["deny"]);
     let twice = r#"path "a" { capabilities = ["read"] }

@@ -21,18 +21,20 @@ const MAX_NAME_BYTES: usize = 128;
 
 /// Checks the name of a role.
 pub(super) fn role_name(name: &str) -> Result<String, Failure> {
-    match name.is_empty() || name.len() > MAX_NAME_BYTES {
-        true => Err(invalid(format!("a role's name has 1 to {MAX_NAME_BYTES} bytes"))),
-        false => Ok(name.to_owned()),
+    if name.is_empty() || name.len() > MAX_NAME_BYTES {
+        Err(invalid(format!("a role's name has 1 to {MAX_NAME_BYTES} bytes")))
+    } else {
+        Ok(name.to_owned())
     }
 }
 
 /// Reads the networks of a secret id, which must lie within the networks of its role.
 fn networks(arguments: Arguments, name: &str, of_role: &Networks) -> Result<Networks, Failure> {
     let networks = Networks::read(arguments, name)?.unwrap_or_default();
-    match of_role.cover(&networks) {
-        true => Ok(networks),
-        false => Err(invalid(format!("{name} must lie within the networks of the role"))),
+    if of_role.cover(&networks) {
+        Ok(networks)
+    } else {
+        Err(invalid(format!("{name} must lie within the networks of the role")))
     }
 }
 
@@ -150,7 +152,8 @@ impl System {
 
     async fn new_secret_id(&self, task: &Task<'_>, name: &str) -> Result<Outcome, Failure> {
         let role = self.load_role(name).await?;
-        let (arguments, ticket) = (task.arguments(), Ticket::new(""));
+        let arguments = task.arguments();
+        let ticket = Ticket::new("");
         let ttl = shorter(arguments.seconds("ttl")?.unwrap_or(0), role.secret_id_ttl);
         let uses = shorter(arguments.number("num_uses")?.unwrap_or(0), role.secret_id_num_uses);
         let mut secret = SecretId::new(&ticket.text, ttl, task.lineage()?, task.now_ms);

@@ -146,7 +146,8 @@ impl System {
     pub(super) async fn log_in_with_jwt(&self, task: &Task<'_>) -> Result<Outcome, Failure> {
         let text =
             |name| task.arguments().text(name)?.ok_or_else(|| invalid(format!("missing {name}")));
-        let (name, jwt) = (role_name(&policy::name(text("role")?))?, text("jwt")?.trim());
+        let name = role_name(&policy::name(text("role")?))?;
+        let jwt = text("jwt")?.trim();
         let config = self.in_force(&CONFIG, &Only).await?;
         let config =
             config.ok_or_else(|| invalid("no issuer of JWTs is trusted: write auth/jwt/config"))?;

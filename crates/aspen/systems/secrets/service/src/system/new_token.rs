@@ -63,9 +63,10 @@ fn policies(
         return Err(invalid(format!("a token has at most {MAX_TOKEN_POLICIES} policies")));
     }
     if policies.iter().any(|name| name == ROOT) {
-        return match who.is_root() {
-            true => Ok(vec![ROOT.to_owned()]),
-            false => Err(invalid("root tokens may not be created without parent token being root")),
+        return if who.is_root() {
+            Ok(vec![ROOT.to_owned()])
+        } else {
+            Err(invalid("root tokens may not be created without parent token being root"))
         };
     }
     let held = policy::names(&who.policies);
@@ -132,9 +133,10 @@ pub(super) fn meta(arguments: Arguments<'_>) -> Result<BTreeMap<String, String>,
     };
     let given: BTreeMap<String, String> = given;
     let bytes: usize = given.iter().map(|(name, text)| name.len() + text.len()).sum();
-    match bytes > MAX_META_BYTES {
-        true => Err(invalid(format!("the metadata has at most {MAX_META_BYTES} bytes"))),
-        false => Ok(given),
+    if bytes > MAX_META_BYTES {
+        Err(invalid(format!("the metadata has at most {MAX_META_BYTES} bytes")))
+    } else {
+        Ok(given)
     }
 }
 
@@ -148,11 +150,12 @@ fn restrict(token: &mut Token, who: &Identity) -> Result<(), Failure> {
     }
     // Each capability token has an end.
     let has_end = who.known.as_ref().is_none_or(|known| known.token.expires_ms.is_some());
-    match has_end && token.expires_ms.is_none() {
-        true => Err(invalid(
+    if has_end && token.expires_ms.is_none() {
+        Err(invalid(
             "expiring root tokens cannot create non-expiring root tokens: pass a ttl or a period",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -169,8 +172,9 @@ fn descend(token: &mut Token, who: &Identity) -> Result<(), Failure> {
             token.limit(left);
         }
     }
-    match token.ancestors.len() > MAX_ANCESTORS {
-        true => Err(invalid(format!("tokens descend from at most {MAX_ANCESTORS} others"))),
-        false => Ok(()),
+    if token.ancestors.len() > MAX_ANCESTORS {
+        Err(invalid(format!("tokens descend from at most {MAX_ANCESTORS} others")))
+    } else {
+        Ok(())
     }
 }

@@ -106,10 +106,8 @@ fn capabilities(allowed: &Allowed<'_>, policies: &[String]) -> Result<Outcome, F
     }
     let acl = Acl::new(&allowed.view.policies.rules, policies);
     let is_root = policies.iter().any(|name| name == ROOT);
-    let names = |path: &str| match is_root {
-        true => vec![ROOT],
-        false => acl.rights(&policy::path(path)).names(),
-    };
+    let names =
+        |path: &str| if is_root { vec![ROOT] } else { acl.rights(&policy::path(path)).names() };
     let mut data: Map<String, Value> =
         paths.iter().map(|path| (path.clone(), json!(names(path)))).collect();
     if let [path] = &paths[..] {

@@ -39,7 +39,8 @@ impl Members for Others {
 
 /// An unsealer of a node whose files are in `folder`.
 pub(crate) fn unsealer(store: &AnyStore, folder: &TempDir, others: Option<SecretKey>) -> Unsealer {
-    let (key, data) = (folder.path().join("seal-key"), folder.path().join("data"));
+    let key = folder.path().join("seal-key");
+    let data = folder.path().join("data");
     std::fs::create_dir_all(&data).unwrap();
     let file = KeyFile::new(&key, &data).unwrap();
     Unsealer::new(store.clone(), Arc::new(Others(others)), Some(file), data.join("root-token"))
@@ -63,7 +64,8 @@ struct World {
 
 impl World {
     async fn new() -> Self {
-        let (store, folder) = (memory(), tempfile::tempdir().unwrap());
+        let store = memory();
+        let folder = tempfile::tempdir().unwrap();
         let unsealer = unsealer(&store, &folder, None);
         let rows = unsealer.unseal(1).await.unwrap().rows.clone();
         let root = std::fs::read_to_string(&unsealer.root_token).unwrap().trim().to_owned();
@@ -78,7 +80,8 @@ impl World {
             state: Arc::default(),
             issuer_keys: Arc::default(),
         };
-        let (system, logs) = (Arc::new(system), Arc::new(Logs::start(folder.path(), 1).unwrap()));
+        let system = Arc::new(system);
+        let logs = Arc::new(Logs::start(folder.path(), 1).unwrap());
         Self { system, store, logs, folder, root, now_ms: 1_000_000, client: "10.0.0.1:4000" }
     }
 
@@ -110,7 +113,8 @@ impl World {
     }
 
     async fn send(&self, call: SecretsCall, origin: Origin) -> (u32, Value) {
-        let (system, now_ms) = (self.system.clone(), self.now_ms);
+        let system = self.system.clone();
+        let now_ms = self.now_ms;
         let trail = Arc::new(AuditTrail::new(self.logs.clone(), &call, origin, now_ms));
         let own = trail.clone();
         let reply =

@@ -32,13 +32,12 @@ impl TokenSettings {
         [ttl, max_ttl]: [&str; 2],
     ) -> Result<(), Failure> {
         arguments.only("token_type", &["default", "service", "default-service"])?;
-        let policies = match arguments.is_empty("token_policies") {
+        let policies = if arguments.is_empty("token_policies") {
             // As in Vault, this takes all policies away, whatever the older name has.
-            true => {
-                arguments.accept(&["policies"]);
-                "token_policies"
-            }
-            false => arguments.either("token_policies", "policies")?,
+            arguments.accept(&["policies"]);
+            "token_policies"
+        } else {
+            arguments.either("token_policies", "policies")?
         };
         if let Some(policies) = arguments.list(policies)? {
             let policies = policy::names(policies);

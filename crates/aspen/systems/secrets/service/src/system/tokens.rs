@@ -21,7 +21,8 @@ impl System {
         allowed: &Allowed<'_>,
         path: &[&str],
     ) -> Result<Outcome, Failure> {
-        let (task, arguments) = (allowed.task, allowed.task.arguments());
+        let task = allowed.task;
+        let arguments = allowed.task.arguments();
         let named = |name| match arguments.text(name)? {
             Some(text) if !text.is_empty() => Ok(text),
             _ => Err(invalid(format!("missing {name}"))),
@@ -74,7 +75,8 @@ impl System {
         allowed: &Allowed<'_>,
         which: Option<TokenSelector<'_>>,
     ) -> Result<Outcome, Failure> {
-        let (who, now_ms) = (allowed.who, allowed.task.now_ms);
+        let who = allowed.who;
+        let now_ms = allowed.task.now_ms;
         let shown = |known: &Known, text| known.token.shown(&known.accessor, text, now_ms);
         Ok(Outcome::data(match (which, &who.known) {
             // The row is gone already if this is the last call of the token.
@@ -92,7 +94,8 @@ impl System {
     }
 
     async fn renew(&self, task: &Task<'_>, which: TokenSelector<'_>) -> Result<Outcome, Failure> {
-        let (increment, now_ms) = (task.arguments().seconds("increment")?, task.now_ms);
+        let increment = task.arguments().seconds("increment")?;
+        let now_ms = task.now_ms;
         if is_capability(which) {
             return Err(invalid("a capability token cannot be renewed: issue another one"));
         }

@@ -17,11 +17,10 @@ const POLICY: &str = "response-wrapping";
 
 /// Refuses a time for which no answer is kept.
 pub(super) fn check_wrap_time(seconds: u64) -> Result<(), Failure> {
-    match (1..=MAX_PERIOD_SECONDS).contains(&seconds) {
-        true => Ok(()),
-        false => {
-            Err(invalid(format!("an answer is wrapped for 1 to {MAX_PERIOD_SECONDS} seconds")))
-        }
+    if (1..=MAX_PERIOD_SECONDS).contains(&seconds) {
+        Ok(())
+    } else {
+        Err(invalid(format!("an answer is wrapped for 1 to {MAX_PERIOD_SECONDS} seconds")))
     }
 }
 
@@ -46,7 +45,8 @@ impl System {
             400 => return Err(invalid("an item of the batch failed")),
             _ => return Ok(answer),
         }
-        let (body, path) = (answer.body.expose().to_owned(), task.path.to_owned());
+        let body = answer.body.expose().to_owned();
+        let path = task.path.to_owned();
         let token = Token {
             path: path.clone(),
             wrapped: Some(Wrapped { body, path }),

@@ -23,7 +23,8 @@ pub(super) fn each(
     if items.len() > MAX_BATCH_ITEMS {
         return Err(invalid(format!("batch_input has more than {MAX_BATCH_ITEMS} items")));
     }
-    let (mut results, mut has_failed) = (Vec::new(), false);
+    let mut results = Vec::new();
+    let mut has_failed = false;
     for item in items {
         let item = item.as_object().map(|item| arguments.item(item));
         let reference = item.map(|item| item.text("reference")).transpose()?.flatten();

@@ -91,7 +91,8 @@ pub(super) fn seal(
     let failed = || internal("encryption failed");
     if kind == KeyType::XChaCha20Poly1305 {
         let nonce = nonce.bytes(LONG_NONCE_BYTES, key, plaintext, associated)?;
-        let (mut sealed, at) = (plaintext.to_vec(), XNonce::from_slice(nonce.expose()));
+        let mut sealed = plaintext.to_vec();
+        let at = XNonce::from_slice(nonce.expose());
         let tag = long_key(key)?.encrypt_in_place_detached(at, associated, &mut sealed);
         return Ok([nonce.expose(), &sealed, &tag.map_err(|_| failed())?].concat());
     }
@@ -116,7 +117,8 @@ pub(super) fn open(
         let (nonce, sealed) = sealed.split_at_checked(LONG_NONCE_BYTES).ok_or_else(failed)?;
         let length = sealed.len().checked_sub(TAG_BYTES).ok_or_else(failed)?;
         let (sealed, tag) = sealed.split_at(length);
-        let (mut bytes, nonce) = (Zeroizing::new(sealed.to_vec()), XNonce::from_slice(nonce));
+        let mut bytes = Zeroizing::new(sealed.to_vec());
+        let nonce = XNonce::from_slice(nonce);
         let cipher = long_key(key)?;
         cipher
             .decrypt_in_place_detached(nonce, associated, &mut bytes, Tag::from_slice(tag))

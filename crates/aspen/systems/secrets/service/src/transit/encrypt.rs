@@ -61,10 +61,7 @@ fn written(key: &Key, plaintext: &[u8], item: Arguments) -> Result<Value, Failur
     let (number, version) = key.writer(item)?;
     let associated = item.bytes("associated_data")?.unwrap_or_default();
     let secret = key.secret(version, item)?;
-    let nonce = match key.is_convergent {
-        true => Nonce::Of(&version.hmac),
-        false => Nonce::Random,
-    };
+    let nonce = if key.is_convergent { Nonce::Of(&version.hmac) } else { Nonce::Random };
     let sealed = seal(key.kind, &secret, nonce, plaintext, &associated)?;
     let ciphertext = format!("vault:v{number}:{}", BASE64.encode(&sealed));
     Ok(json!({ "ciphertext": ciphertext, "key_version": number }))
@@ -130,11 +127,10 @@ pub(super) async fn data_key(
 }
 
 fn check(key: &Key, purpose: &str) -> Result<(), Failure> {
-    match key.kind.is_signing() {
-        false => Ok(()),
-        true => {
-            let kind = key.kind.name();
-            Err(invalid(format!("message {purpose} not supported for key type {kind}")))
-        }
+    if key.kind.is_signing() {
+        let kind = key.kind.name();
+        Err(invalid(format!("message {purpose} not supported for key type {kind}")))
+    } else {
+        Ok(())
     }
 }

@@ -34,9 +34,10 @@ pub(super) async fn export(
             keys.insert(number.to_string(), json!(exported(&key, version, word)?));
         }
     }
-    match keys.is_empty() {
-        true => Err(missing()),
-        false => Ok(Reply::Data(json!({ "name": name, "type": key.kind.name(), "keys": keys }))),
+    if keys.is_empty() {
+        Err(missing())
+    } else {
+        Ok(Reply::Data(json!({ "name": name, "type": key.kind.name(), "keys": keys })))
     }
 }
 
@@ -93,7 +94,8 @@ pub(super) async fn restore(
     check_name(name)?;
     key.check()?;
     let is_forced = arguments.flag("force")?.unwrap_or_default();
-    let (row, key) = (&rows.name(name), &key);
+    let row = &rows.name(name);
+    let key = &key;
     rows.update(|txn| async move {
         if txn.get(&KEYS, row).await?.is_some() && !is_forced {
             return Err(invalid(format!("key {name:?} already exists")));

@@ -213,10 +213,11 @@ pub(super) async fn load(rows: &Rows, name: &str) -> Result<Key, Failure> {
 
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
     let is_inner = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-    match (1..=MAX_NAME_BYTES).contains(&name.len()) && name.chars().all(is_inner) {
-        true => Ok(()),
-        false => Err(invalid(format!(
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.chars().all(is_inner) {
+        Ok(())
+    } else {
+        Err(invalid(format!(
             "a key's name has 1 to {MAX_NAME_BYTES} letters, digits, '_', '-' and '.'"
-        ))),
+        )))
     }
 }

@@ -22,7 +22,8 @@ pub(super) async fn create(
     let mut wanted = new(arguments, arguments.flag("derived")?.unwrap_or_default(), now_ms)?;
     wanted.is_exportable = arguments.flag("exportable")?.unwrap_or_default();
     wanted.is_backup_allowed = arguments.flag("allow_plaintext_backup")?.unwrap_or_default();
-    let (row, wanted) = (&rows.name(name), &wanted);
+    let row = &rows.name(name);
+    let wanted = &wanted;
     rows.update(|txn| async move {
         let old = txn.get(&KEYS, row).await?;
         match &old {
@@ -120,7 +121,8 @@ async fn edit(
     name: &str,
     change: impl Fn(&mut Key) -> Result<(), Failure> + Send + Sync,
 ) -> Result<Reply, Failure> {
-    let (row, change) = (&rows.name(name), &change);
+    let row = &rows.name(name);
+    let change = &change;
     rows.update(|txn| async move {
         let mut key = txn.get(&KEYS, row).await?.ok_or_else(no_key)?;
         change(&mut key)?;
@@ -235,8 +237,5 @@ pub(super) async fn delete(rows: &Rows, name: &str) -> Result<Reply, Failure> {
 /// Reads a key that may leave the cluster.
 pub(super) async fn load_exportable(rows: &Rows, name: &str) -> Result<Key, Failure> {
     let key = load(rows, name).await?;
-    match key.is_exportable {
-        true => Ok(key),
-        false => Err(invalid("key is not exportable")),
-    }
+    if key.is_exportable { Ok(key) } else { Err(invalid("key is not exportable")) }
 }

@@ -40,21 +40,24 @@ impl SignOptions {
 
     /// The hash of the input, which may be one already.
     fn hashed(&self, input: &[u8]) -> Result<Vec<u8>, Failure> {
-        match self.is_hashed {
-            false => Ok(self.hash.of(input).as_ref().to_vec()),
-            true if input.len() == self.hash.length() => Ok(input.to_vec()),
-            true => Err(invalid("the input has not the length of such a hash")),
+        if !self.is_hashed {
+            Ok(self.hash.of(input).as_ref().to_vec())
+        } else if input.len() == self.hash.length() {
+            Ok(input.to_vec())
+        } else {
+            Err(invalid("the input has not the length of such a hash"))
         }
     }
 }
 
 fn input(item: Arguments) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let input = item.bytes("input")?.ok_or_else(|| invalid("missing input"))?;
-    match input.len() <= MAX_PLAINTEXT_BYTES {
-        true => Ok(input),
-        false => Err(invalid(format!(
+    if input.len() <= MAX_PLAINTEXT_BYTES {
+        Ok(input)
+    } else {
+        Err(invalid(format!(
             "input has more than {MAX_PLAINTEXT_BYTES} bytes: sign its hash, with prehashed=true"
-        ))),
+        )))
     }
 }
 
@@ -127,7 +130,8 @@ pub(super) async fn verify(
             }
             (None, Some(code)) => {
                 let (version, code) = key.reader(code, "hmac")?;
-                let (with, input) = (options.hash.hmac_key(version.hmac.expose()), input(item)?);
+                let with = options.hash.hmac_key(version.hmac.expose());
+                let input = input(item)?;
                 let code = BASE64.decode(code.as_bytes());
                 code.is_ok_and(|code| codes::verify(&with, &input, &code).is_ok())
             }
@@ -152,7 +156,8 @@ fn is_signature(
         Form::Asn1 => BASE64.decode(signature.as_bytes()),
         Form::Jws => BASE64URL_NOPAD.decode(signature.as_bytes()),
     };
-    let (input, secret) = (input(item)?, key.secret(version, item)?);
+    let input = input(item)?;
+    let secret = key.secret(version, item)?;
     let Ok(signature) = signature else { return Ok(false) };
     match key.kind {
         KeyType::EcdsaP256 => {

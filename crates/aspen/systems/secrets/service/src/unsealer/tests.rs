@@ -7,7 +7,8 @@ use crate::system::tests::{memory, unsealer};
 
 #[tokio::test]
 async fn two_nodes_that_begin_at_the_same_time_end_with_one_key() {
-    let (store, folders) = (memory(), [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()]);
+    let store = memory();
+    let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [first, second] = [0, 1].map(|n| unsealer(&store, &folders[n], None));
     let (a, b) = tokio::join!(first.unseal(1), second.unseal(1));
     let key = a.as_ref().or(b.as_ref()).unwrap().key();
@@ -22,7 +23,8 @@ async fn two_nodes_that_begin_at_the_same_time_end_with_one_key() {
 
 #[tokio::test]
 async fn without_the_key_a_node_is_sealed() {
-    let (store, folder) = (memory(), tempfile::tempdir().unwrap());
+    let store = memory();
+    let folder = tempfile::tempdir().unwrap();
     let no_file = Unsealer { file: None, ..unsealer(&store, &folder, None) };
     assert_eq!(no_file.unseal(1).await.err().unwrap().known, Known::Absent);
     unsealer(&store, &folder, None).unseal(1).await.unwrap();
@@ -36,7 +38,8 @@ async fn without_the_key_a_node_is_sealed() {
 async fn the_store_has_no_value_in_plain_text() {
     use aspen_api::KeyValueStore;
     use aspen_api::kv::{Order, ScanKeys};
-    let (store, folder) = (memory(), tempfile::tempdir().unwrap());
+    let store = memory();
+    let folder = tempfile::tempdir().unwrap();
     unsealer(&store, &folder, None).unseal(1).await.unwrap();
     let scan = ScanKeys { order: Order::Ascending, ..ScanKeys::newest(aspen_api::Prefix::ALL) };
     let rows = store.scan(scan).await.unwrap().entries;

@@ -25,7 +25,8 @@ pub(super) struct StartTls(pub(super) Arc<dyn Encrypt>, pub(super) Cancels);
 
 impl Encrypt for StartTls {
     fn handshake(&self, mut stream: Box<dyn Stream>) -> Handshake {
-        let (tls, cancels) = (self.0.clone(), self.1.clone());
+        let tls = self.0.clone();
+        let cancels = self.1.clone();
         Box::pin(async move {
             if read_first(&mut stream, &cancels).await?.is_some() {
                 let text = "this port needs TLS: connect with sslmode=verify-full";
@@ -97,7 +98,8 @@ pub(super) async fn read_startup(
 /// The record of the token in the client's password, if that is a token.
 pub(super) async fn ask_password(stream: &mut impl Stream) -> io::Result<Option<Bytes>> {
     send(stream, CLEARTEXT_PASSWORD).await?;
-    let (kind, message) = (stream.read_u8().await?, read_message(stream).await?);
+    let kind = stream.read_u8().await?;
+    let message = read_message(stream).await?;
     let password = str::from_utf8(&message[4..]).ok().filter(|_| kind == b'p');
     Ok(password
         .and_then(|text| text.strip_suffix('\0')?.parse::<Credentials>().ok()?.token().cloned()))

@@ -155,7 +155,9 @@ impl Node {
         let mut protocols = Protocols::default();
         let rpc = protocols.add([Subprotocol::RPC..=Subprotocol::RPC], rpc);
         let mesh = Mesh::new(endpoint, rng, protocols);
-        let (calls, served, started) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let calls = Vec::new();
+        let served = Vec::new();
+        let started = BTreeSet::new();
         Self { mesh, rpc, calls, served, started }
     }
 
@@ -173,9 +175,10 @@ impl Node {
         deadline: Duration,
     ) -> Option<usize> {
         let options = CallOptions::with_deadline(deadline);
-        let body = match shape.has_requests() {
-            true => Bytes::new(),
-            false => Bytes::copy_from_slice(&left.to_le_bytes()),
+        let body = if shape.has_requests() {
+            Bytes::new()
+        } else {
+            Bytes::copy_from_slice(&left.to_le_bytes())
         };
         let name = service(shape, plan);
         let request = Outgoing::new(&name, &body, &options).unwrap();
@@ -184,8 +187,11 @@ impl Node {
             .with(now, self.rpc, |rpc, cx| rpc.open(cx, peer, &request, shape, CALL_WINDOW_CHUNKS));
         let id = opened.ok().flatten()?;
         let left = if shape.has_requests() { left } else { 0 };
-        let (woken, got, outcomes) = (Flag::new(), Vec::new(), Vec::new());
-        let (sent, unsent) = (0, Unsent::default());
+        let woken = Flag::new();
+        let got = Vec::new();
+        let outcomes = Vec::new();
+        let sent = 0;
+        let unsent = Unsent::default();
         let call = Call { id, shape, woken, is_resting: false, left, sent, unsent, got, outcomes };
         self.calls.push(call);
         self.work(now);
@@ -195,7 +201,8 @@ impl Node {
     /// Opens a stream for a call and sends any frames on it, which need not fit together.
     pub(super) fn send_strange(&mut self, now: Instant, peer: NodeId, frames: &[u64]) {
         let Some(session) = self.mesh.endpoint().live_session(peer) else { return };
-        let (subprotocol, mode) = (Subprotocol::RPC, StreamMode::ORDERED);
+        let subprotocol = Subprotocol::RPC;
+        let mode = StreamMode::ORDERED;
         let config = StreamConfig { subprotocol, mode, ..StreamConfig::default() };
         self.mesh.with(now, self.rpc, |_, cx| {
             let Ok(stream) = cx.open_stream(session, config) else { return };
@@ -281,7 +288,8 @@ impl Node {
     }
 
     fn take_arrived(&mut self, now: Instant) {
-        let (mut arrived, mut unused) = (VecDeque::new(), Vec::new());
+        let mut arrived = VecDeque::new();
+        let mut unused = Vec::new();
         self.mesh.with(now, self.rpc, |rpc, cx| rpc.take_arrived(cx, &mut arrived, &mut unused));
         for call in arrived {
             let is_stopped = Arc::new(AtomicBool::new(false));

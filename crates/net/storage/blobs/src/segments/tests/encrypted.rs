@@ -63,7 +63,8 @@ fn the_name_of_a_segment_and_the_key_of_its_bodies_are_pinned() {
 
 #[test]
 fn bodies_stay_encrypted_through_a_compaction_and_a_rebuild_and_count_as_before() {
-    let (disk, plain) = (CrashDisk::new(1), open(&CrashDisk::new(2)).unwrap());
+    let disk = CrashDisk::new(1);
+    let plain = open(&CrashDisk::new(2)).unwrap();
     let map = open_with(&disk, &right()).unwrap();
     let model = fill(&map);
     assert_eq!(model, fill(&plain));

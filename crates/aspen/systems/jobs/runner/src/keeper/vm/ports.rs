@@ -45,7 +45,8 @@ impl Ports {
         boot_time: Duration,
     ) -> io::Result<Connected> {
         let Self([leash, output, report]) = self;
-        let (mut sender, copied) = (leash.try_clone()?, Arc::new(AtomicU64::new(0)));
+        let mut sender = leash.try_clone()?;
+        let copied = Arc::new(AtomicU64::new(0));
         spawn(move || io::copy(&mut orders, &mut sender));
         let counter = Arc::clone(&copied);
         let copier = spawn(move || copy_output(output, &counter));
@@ -61,7 +62,8 @@ impl Ports {
 }
 
 fn copy_output(mut port: UnixStream, copied: &AtomicU64) {
-    let (mut buffer, mut log) = (vec![0; 64 << 10], io::stdout());
+    let mut buffer = vec![0; 64 << 10];
+    let mut log = io::stdout();
     while let Ok(read @ 1..) = port.read(&mut buffer) {
         // A worker that has stopped reading also stops the job.
         let _ = log.write_all(&buffer[..read]).and_then(|()| log.flush());
@@ -82,7 +84,8 @@ fn read_report(port: &UnixStream, boot_time: Duration) -> Result<(u64, Report), 
         Ok(None) | Err(_) => Err("has ended".to_owned()),
     };
     next(Some(boot_time))?;
-    let (bytes, report) = (next(None)?.parse().ok(), serde_json::from_str(&next(None)?).ok());
+    let bytes = next(None)?.parse().ok();
+    let report = serde_json::from_str(&next(None)?).ok();
     let is_valid = |report: &Report| match report {
         Ok(Ending::Completed(text)) | Err(text) => text.len() <= MAX_JOB_VALUE_BYTES,
         Ok(Ending::RunAgain(delay)) => *delay <= MAX_RUN_AGAIN_DELAY,

@@ -17,7 +17,8 @@ fn world(now_ms: u64, jobs: &[(Team, NewJob)]) -> World {
 
 #[test]
 fn teams_take_turns_and_priorities_count_beyond_the_heads() {
-    let (plain, mut urgent) = (NewJob::new(job_type(), ""), NewJob::new(job_type(), ""));
+    let plain = NewJob::new(job_type(), "");
+    let mut urgent = NewJob::new(job_type(), "");
     urgent.options.priority = Priority::High;
     let mut world =
         world(0, &[(team("a"), plain.clone()), (team("b"), plain), (team("c"), urgent)]);
@@ -44,7 +45,8 @@ fn the_delays_of_parked_jobs_keep_their_length_when_the_clock_is_set_back() {
 
 #[test]
 fn a_retry_waits_until_all_dependents_have_the_same_outcome() {
-    let (mut world, job) = (world(0, &[]), NewJob::new(job_type(), ""));
+    let mut world = world(0, &[]);
+    let job = NewJob::new(job_type(), "");
     let id = JobId { job_type: job_type(), number: 1 };
     for jobs in [vec![job.clone()], vec![NewJob { after: vec![id.clone()], ..job }; 20]] {
         world.turn(|world| _ = world.job_table.submit(&ADMIN, jobs).unwrap());

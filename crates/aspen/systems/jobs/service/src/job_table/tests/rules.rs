@@ -81,7 +81,8 @@ fn a_key_at_its_rate_holds_up_no_other_key_and_is_remembered_without_jobs() {
 #[test]
 fn a_backlog_of_long_jobs_holds_up_no_other_type() {
     let [import, mail]: [JobType; 2] = ["import", "mail"].map(|name| name.parse().unwrap());
-    let (mut job_table, mut both) = (JobTable::default(), worker(1, &import));
+    let mut job_table = JobTable::default();
+    let mut both = worker(1, &import);
     both.offers.extend(worker(1, &mail).offers);
     job_table.submit(&ADMIN, vec![NewJob::new(import.clone(), ""); 50]).unwrap();
     job_table.take(&both, 0, 3);
@@ -99,8 +100,10 @@ fn a_backlog_of_long_jobs_holds_up_no_other_type() {
 
 #[test]
 fn the_retries_of_a_hook_leave_calls_for_new_events() {
-    let (mut job_table, hook) = (JobTable::default(), "hook:a".parse::<JobType>().unwrap());
-    let (mut job, worker) = (NewJob::new(hook.clone(), ""), worker(1, &hook));
+    let mut job_table = JobTable::default();
+    let hook = "hook:a".parse::<JobType>().unwrap();
+    let mut job = NewJob::new(hook.clone(), "");
+    let worker = worker(1, &hook);
     job.options.policy.retries = Some(9);
     job_table.submit(&ADMIN, vec![job.clone(); 20]).unwrap();
     for taken in job_table.take(&worker, 0, 20) {

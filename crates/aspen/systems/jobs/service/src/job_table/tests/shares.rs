@@ -71,7 +71,8 @@ fn stored_bytes_count_for_their_team_under_each_leader_until_the_job_is_removed(
     let disk = 1 << 18;
     let blob = format!("__blob:{}:100000", "0".repeat(64));
     for (data, most, disk) in [("x".repeat(100_000), 1 << 18, None), (blob, 1 << 30, Some(disk))] {
-        let (mut world, jobs) = (World::default(), vec![NewJob::new(job_type(), data)]);
+        let mut world = World::default();
+        let jobs = vec![NewJob::new(job_type(), data)];
         world.job_table.limit_storage(most, disk);
         world.turn(|world| {
             world.jobs.push(world.job_table.submit(&team("a"), jobs.clone()).unwrap().remove(0).id);
@@ -93,7 +94,8 @@ fn stored_bytes_count_for_their_team_under_each_leader_until_the_job_is_removed(
 
 #[test]
 fn teams_take_turns_at_one_slot_whatever_their_priorities_and_keys() {
-    let (mut job_table, shell) = (JobTable::default(), JobType::shell());
+    let mut job_table = JobTable::default();
+    let shell = JobType::shell();
     for (name, priority) in
         [("a", Priority::Critical), ("b", Priority::Low), ("c", Priority::Normal)]
     {
@@ -125,7 +127,8 @@ fn in_a_shared_type_each_team_has_its_own_keys() {
         [(ADMIN, "k"), (hook, "k"), (team("a"), "k"), (team("a"), "b k"), (team("a b"), "k")];
     for (name, starts) in [("shell", 5), ("shell:db", 5), ("wasm", 5), ("own", 2)] {
         for set_key in keys {
-            let (mut world, job_type) = (World::default(), name.parse::<JobType>().unwrap());
+            let mut world = World::default();
+            let job_type = name.parse::<JobType>().unwrap();
             let per_key = Some(Limit { running: Some(1), rate: None });
             let rules = SetJobRules { per_key, ..SetJobRules::of(job_type.clone()) };
             world.turn(|world| {
@@ -143,7 +146,8 @@ fn in_a_shared_type_each_team_has_its_own_keys() {
 
 #[test]
 fn a_command_stays_with_its_team_after_a_retry_and_frees_its_key() {
-    let (mut job_table, mut job) = (JobTable::default(), NewJob::new(JobType::shell(), ""));
+    let mut job_table = JobTable::default();
+    let mut job = NewJob::new(JobType::shell(), "");
     job.idempotency_key = Some("k".to_owned());
     let id = job_table.submit(&team("a"), vec![job.clone()]).unwrap().remove(0).id;
     job_table.cancel(&id, None).unwrap();
@@ -157,7 +161,8 @@ fn a_command_stays_with_its_team_after_a_retry_and_frees_its_key() {
 #[test]
 fn a_priority_in_one_pool_passes_only_the_jobs_of_its_own_team_in_another() {
     for (other, numbers) in [("b", [1, 2]), ("a", [2, 3])] {
-        let (mut job_table, mut urgent) = (JobTable::default(), NewJob::new(JobType::shell(), ""));
+        let mut job_table = JobTable::default();
+        let mut urgent = NewJob::new(JobType::shell(), "");
         urgent.options.priority = Priority::Critical;
         submit(&mut job_table, &team(other), "shell:db").unwrap();
         job_table.submit(&team("a"), vec![urgent; 2]).unwrap();
@@ -170,7 +175,8 @@ fn a_priority_in_one_pool_passes_only_the_jobs_of_its_own_team_in_another() {
 
 #[test]
 fn in_other_types_a_priority_counts_over_all_teams() {
-    let (mut job_table, mut urgent) = (JobTable::default(), NewJob::new(job_type(), ""));
+    let mut job_table = JobTable::default();
+    let mut urgent = NewJob::new(job_type(), "");
     urgent.options.priority = Priority::High;
     submit(&mut job_table, &team("a"), "test").unwrap();
     job_table.submit(&team("b"), vec![urgent; 2]).unwrap();

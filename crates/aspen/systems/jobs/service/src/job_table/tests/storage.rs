@@ -13,7 +13,8 @@ const LIMIT: usize = 200_000;
 
 /// A world in which the team `a` has so many running jobs, or as many as it gets.
 fn running(count: usize) -> (World, Vec<Attempt>) {
-    let (mut world, mut attempts) = (World::default(), Vec::new());
+    let mut world = World::default();
+    let mut attempts = Vec::new();
     world.job_table.limit_storage(LIMIT, None);
     world.turn(|World { job_table, .. }| {
         let mut job = NewJob::new(job_type(), "");
@@ -31,7 +32,8 @@ impl World {
     }
 
     fn end(&mut self, attempt: &Attempt, outcome: Outcome) -> Option<Job> {
-        let (finish, mut job) = (FinishJob { worker: 1, attempt: attempt.clone(), outcome }, None);
+        let finish = FinishJob { worker: 1, attempt: attempt.clone(), outcome };
+        let mut job = None;
         self.turn(|World { job_table, .. }| {
             assert!(job_table.finish(finish));
             job = job_table.draft.finished(attempt.id.number).unwrap().map(|row| row.job);
@@ -47,12 +49,14 @@ proptest! {
         parts in prop::collection::vec(prop_oneof![0..900_usize, 0..40_000_usize], 1..12),
     ) {
         let (mut world, attempts) = running(count);
-        let (mut all, text) = (Vec::new(), "x".repeat(MAX_JOB_TEXT_BYTES));
+        let mut all = Vec::new();
+        let text = "x".repeat(MAX_JOB_TEXT_BYTES);
         for bytes in parts {
             let offset = all.len();
             all.extend((offset..offset + bytes).map(|at| (at % 251) as u8));
             for attempt in attempts.clone() {
-                let (offset, log) = (offset as u64, Bytes::copy_from_slice(&all[offset..]));
+                let log = Bytes::copy_from_slice(&all[offset..]);
+                let offset = offset as u64;
                 let progress = Some(Progress { percent: 1, message: text.clone() });
                 let report = ReportJob { worker: 1, attempt, offset, log, progress, is_last: true };
                 world.turn(|world| {

@@ -110,7 +110,8 @@ impl Mount {
         let given = Arc::new(CallArguments::new(path, arguments.as_object().unwrap().clone()));
         let rows = Rows::new(self.store.clone(), Cipher::new(&self.key)).of_mount("id");
         let arguments = given.arguments();
-        let (options, now_ms) = (&*self.options, self.now_ms);
+        let options = &*self.options;
+        let now_ms = self.now_ms;
         let call =
             Call { operation, path, arguments, options, lifetimes: Lifetimes::default(), now_ms };
         let answer = self.engine.call(&rows.behind(given.clone()), call).await?;

@@ -33,9 +33,10 @@ pub(crate) async fn authority() -> Mount {
 
 /// Checks that an authority signed a certificate.
 pub(crate) fn check(certificate: &Value, authority: &Value) {
-    let (certificate, authority) = (parse(certificate), parse(authority));
-    let (certificate, authority) =
-        (certificate.parse_x509().unwrap(), authority.parse_x509().unwrap());
+    let certificate = parse(certificate);
+    let authority = parse(authority);
+    let certificate = certificate.parse_x509().unwrap();
+    let authority = authority.parse_x509().unwrap();
     assert_eq!(certificate.issuer(), authority.subject());
     certificate.verify_signature(Some(authority.public_key())).unwrap();
 }
@@ -154,7 +155,8 @@ async fn revoked_certificates_are_in_the_signed_list() {
     let revocations: Vec<_> = serials
         .iter()
         .map(|serial| {
-            let (pki, arguments) = (pki.clone(), json!({ "serial_number": serial }));
+            let pki = pki.clone();
+            let arguments = json!({ "serial_number": serial });
             tokio::spawn(async move { pki.write("revoke", arguments).await })
         })
         .collect();

@@ -32,7 +32,8 @@ async fn an_authority_has_its_constraints() {
         "permitted_dns_domains": "team.example.com,.example.org",
         "excluded_ip_ranges": ["10.0.0.0/8"],
     });
-    let (mut root, mut below) = (constraints.clone(), constraints);
+    let mut root = constraints.clone();
+    let mut below = constraints;
     (root["max_path_length"], below["max_path_length"]) = (json!(1), json!(-1));
     below["csr"] = json!(RSA_REQUEST);
     let root = pki.write("root/generate/internal", root).await;
@@ -40,7 +41,8 @@ async fn an_authority_has_its_constraints() {
         let pem = parse(&answer["certificate"]);
         let certificate = pem.parse_x509().unwrap();
         let names = certificate.name_constraints().unwrap().unwrap().value;
-        let (permitted, excluded) = (&names.permitted_subtrees, &names.excluded_subtrees);
+        let permitted = &names.permitted_subtrees;
+        let excluded = &names.excluded_subtrees;
         assert!(format!("{permitted:?}").contains("\"team.example.com\""), "{permitted:?}");
         assert!(format!("{excluded:?}").contains("[10, 0, 0, 0, 255, 0, 0, 0]"), "{excluded:?}");
         let basic = certificate.basic_constraints().unwrap().unwrap().value;
@@ -70,7 +72,8 @@ async fn a_certificate_has_the_usages_of_its_role() {
 #[tokio::test]
 async fn a_role_limits_keys_and_addresses() {
     let pki = authority().await;
-    let (rsa, p384) = (json!({ "csr": RSA_REQUEST }), include_str!("p384-sha256.csr"));
+    let rsa = json!({ "csr": RSA_REQUEST });
+    let p384 = include_str!("p384-sha256.csr");
     let role = |kind: &str, bits: u32| json!({ "key_type": kind, "key_bits": bits });
     assert!(issue(&pki, role("rsa", 2_048), rsa.clone()).await.is_ok());
     assert!(issue(&pki, role("rsa", 4_096), rsa).await.unwrap_err().contains("has 2048 bits"));
@@ -97,7 +100,8 @@ async fn a_role_limits_keys_and_addresses() {
 #[tokio::test]
 async fn a_date_is_obeyed_or_rejected() {
     let pki = authority().await;
-    let (date, date_s) = (json!({ "not_after": "2021-01-01T00:00:00Z" }), 1_609_459_200);
+    let date = json!({ "not_after": "2021-01-01T00:00:00Z" });
+    let date_s = 1_609_459_200;
     let end = async |role: &Value, arguments: &Value| {
         let answer = issue(&pki, role.clone(), arguments.clone()).await;
         answer.ok().map(|answer| answer["expiration"].as_u64().unwrap())
@@ -189,7 +193,8 @@ async fn a_bundle_gives_the_current_certificate_and_those_above_it() {
 
 #[tokio::test]
 async fn an_authority_issues_only_names_that_its_chain_permits() {
-    let (root, below) = (Mount::new(PkiEngine, json!({})), Mount::new(PkiEngine, json!({})));
+    let root = Mount::new(PkiEngine, json!({}));
+    let below = Mount::new(PkiEngine, json!({}));
     let constraints = json!({
         "common_name": "root",
         "permitted_dns_domains": "Example.com,.example.org",

@@ -8,7 +8,8 @@ use super::pki::authority;
 
 /// Checks for each role and its arguments whether a certificate is issued. Roles allow names below example.com.
 async fn expect(cases: &[(&Value, Value, bool)]) {
-    let (pki, mut wrong) = (authority().await, Vec::new());
+    let pki = authority().await;
+    let mut wrong = Vec::new();
     let with = |mut base: Value, more: &Value| {
         base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         base
@@ -44,7 +45,8 @@ async fn only_ip_sans_bring_an_address_past_the_allowed_domains() {
         params.subject_alt_names = vec![name];
         json!({ "csr": params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap() })
     };
-    let (role, any) = (&json!({}), &json!({ "allow_any_name": true }));
+    let role = &json!({});
+    let any = &json!({ "allow_any_name": true });
     expect(&[
         (role, json!({ "ip_sans": "10.0.0.1" }), true),
         (role, json!({ "common_name": "10.0.0.1" }), false),

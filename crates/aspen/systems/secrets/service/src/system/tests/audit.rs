@@ -75,7 +75,8 @@ async fn a_call_ends_and_has_both_lines_after_its_caller_hangs_up() {
     let call =
         world.request(&world.root, Operation::Write, "secret/data/a", &json!({ "data": {} }));
     let trail = Arc::new(AuditTrail::new(world.logs.clone(), &call, Origin::Process, 1));
-    let (system, own) = (world.system.clone(), trail.clone());
+    let system = world.system.clone();
+    let own = trail.clone();
     let (begun, mut has_begun) = tokio::sync::oneshot::channel();
     let (resume, resumed) = tokio::sync::oneshot::channel::<()>();
     let work = async move {

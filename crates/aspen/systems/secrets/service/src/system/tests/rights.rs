@@ -43,7 +43,8 @@ async fn the_child_of_a_revoked_token_is_gone_everywhere() {
     let world = World::new().await;
     let parent = create(&world, &world.root, Value::Null).await;
     let (_, child) = world.write(&parent, "auth/token/create", json!({ "ttl": "1h" })).await;
-    let (token, accessor) = (token_in(&child), &child["auth"]["accessor"]);
+    let token = token_in(&child);
+    let accessor = &child["auth"]["accessor"];
     for _ in 0..2 {
         assert_eq!(
             world.write(&world.root, "auth/token/revoke", json!({ "token": parent })).await.0,
@@ -100,7 +101,8 @@ async fn a_periodic_token_renews_while_its_role_exists() {
 
 #[tokio::test]
 async fn a_secret_id_works_only_in_its_networks() {
-    let (near, none) = (json!("10.0.0.0/24"), Value::Null);
+    let near = json!("10.0.0.0/24");
+    let none = Value::Null;
     for (of_role, own) in [(&near, &none), (&none, &near)] {
         let mut world = World::new().await;
         let role = json!({ "secret_id_bound_cidrs": of_role, "secret_id_num_uses": 1 });
@@ -144,7 +146,8 @@ async fn a_token_without_the_default_policy_passes_none_on() {
 
 #[tokio::test]
 async fn credentials_whose_rows_outlast_the_revocation_of_their_key_are_refused() {
-    let (world, key) = (World::new().await, net_types::EntityId([7; 32]));
+    let world = World::new().await;
+    let key = net_types::EntityId([7; 32]);
     let lineage = Lineage::default().bound_to(key);
     let root = crate::token::Token::new(vec!["root".to_owned()], 0, world.now_ms);
     let root = crate::token::Token { lineage, ..root }.store(&world.system.rows, world.now_ms);

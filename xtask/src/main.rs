@@ -20,6 +20,7 @@ mod package;
 mod purity;
 mod repo;
 mod sizes;
+mod style;
 mod suites;
 mod texts;
 mod violation;
@@ -61,6 +62,7 @@ const STEPS: &[Step] = &[
         run: limits::run,
     },
     Step { name: "texts", about: "files open with a doc, and words are meant", run: texts::run },
+    Step { name: "style", about: "one `let` for each value, `if` for a `bool`", run: style::run },
     Step { name: "links", about: "links of the documents resolve", run: links::run },
     Step { name: "excerpts", about: "documents show source as it is", run: excerpts::run },
     Step { name: "suites", about: "each test and folder is in a suite", run: suites::check::run },

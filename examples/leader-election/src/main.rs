@@ -15,7 +15,7 @@ use aspen_api::kv::{
     Compare, NumberRange, Transact, TransactResult, TransactionOperation, TransactionOutcome,
 };
 use aspen_api::{ApiError, Key, KeyValueStore};
-use aspen_client::{Client, ClientOptions, Renewal, read_local_ticket};
+use aspen_client::{Client, ClientOptions, Renewal, Target};
 use aspen_coordination::election::{
     self, ElectionCampaign, ElectionLeader, ElectionRenew, ElectionResign,
 };
@@ -81,7 +81,7 @@ async fn work(store: &impl KeyValueStore, fence: Compare) -> Result<(), Box<dyn 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let candidate = std::env::args().nth(1).ok_or("pass a name that no other copy has")?;
-    let ticket = read_local_ticket()?.ok_or("no cluster runs here. Start one: aspen-node dev")?;
+    let ticket = Target::current()?.ticket;
     let client = Client::connect(&ticket, ClientOptions::default())?;
     let name: Key = "ticker".parse()?;
     loop {

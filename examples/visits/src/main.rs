@@ -10,7 +10,7 @@ use std::error::Error;
 
 use aspen_api::kv::Lifetime;
 use aspen_api::{Key, KeyValueStore};
-use aspen_client::{Client, ClientOptions, read_local_ticket};
+use aspen_client::{Client, ClientOptions, Target};
 
 /// Counts a visit. Programs that count at the same time do not overwrite each other: the second one sees
 /// a changed value and tries again.
@@ -32,7 +32,7 @@ async fn count_visit(store: &impl KeyValueStore) -> Result<u64, Box<dyn Error>> 
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let ticket = read_local_ticket()?.ok_or("no cluster runs here. Start one: aspen-node dev")?;
+    let ticket = Target::current()?.ticket;
     let store = Client::connect(&ticket, ClientOptions::default())?;
     store.set("greeting".parse()?, "hello").await?;
     let greeting = store.get("greeting".parse()?).await?.item;

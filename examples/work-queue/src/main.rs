@@ -14,7 +14,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use aspen_api::{ApiError, Key};
-use aspen_client::{Client, ClientOptions, Renewal, read_local_ticket};
+use aspen_client::{Client, ClientOptions, Renewal, Target};
 use aspen_coordination::queue::{
     Delivered, NewItem, QueueAck, QueueDequeue, QueueEnqueue, QueueExtend, QueueNack, Receipt,
     Verdict,
@@ -93,7 +93,7 @@ async fn work_forever(client: &Client, name: &Key) -> Result<(), ApiError> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let ticket = read_local_ticket()?.ok_or("no cluster runs here. Start one: aspen-node dev")?;
+    let ticket = Target::current()?.ticket;
     let client = Client::connect(&ticket, ClientOptions::default())?;
     let name: Key = QUEUE.parse()?;
     let mut arguments = std::env::args().skip(1);

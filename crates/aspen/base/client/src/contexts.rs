@@ -1,6 +1,10 @@
-//! The clusters that a user has logged in to, and which cluster a program uses if it is told of none.
+//! Contexts: the clusters and meshes that a user works with, and the rule that chooses one of them.
 //!
-//! `contexts/NAME` in the user's config folder has a login, and `context` the name of the current one.
+//! `contexts/NAME` in the user's config folder has a login, or the options of a mesh as a JSON object. The file
+//! `context` has the name of the current one. Three contexts need no such file: `dev` is the cluster of `aspen
+//! dev`, `local` the installed node of this machine, and `mesh` the mesh of this machine.
+//!
+//! Invariant: the choice never depends on what is running. If the chosen cluster is down, commands fail.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -12,7 +16,8 @@ use aspen_auth::{LOGIN, Token};
 use net_crypto::write_private;
 use net_types::{Exit, Failure};
 
-use crate::{TicketFileError, read_local_ticket, read_ticket_file, ticket_from, token_from};
+use crate::dev_ticket::{is_missing, read_node_ticket, service_ticket_path};
+use crate::{TicketFileError, dev_ticket_path, read_ticket_file, ticket_from, token_from};
 
 /// The folder for this user's settings: `$XDG_CONFIG_HOME/aspen`, or `~/.config/aspen`.
 pub fn config_folder() -> Option<PathBuf> {
@@ -28,58 +33,82 @@ pub struct Target {
     pub ticket: ClusterTicket,
     /// The token of a login.
     pub token: Option<Token>,
-    /// The context that has the login.
+    /// The context that names the cluster.
     pub context: Option<Context>,
 }
 
 impl Target {
-    /// The cluster of `ticket`, which is a ticket, a login, or a file with one of them. Else that of the named
-    /// context. Else the cluster that runs on this machine, or that of the current context. A context is
-    /// preferred for its own cluster, since it has a token.
-    pub fn find(
-        ticket: Option<&str>,
-        context: Option<&str>,
-    ) -> Result<Option<Self>, TicketFileError> {
-        let given = |text: &&str| !text.trim().is_empty();
-        if let Some(given) = ticket.filter(given) {
-            let ticket = ticket_from(given)?;
-            let token = ticket.is_guest().then(|| token_from(given).ok()).flatten();
-            return Ok(Some(Self { ticket, token, context: None }));
-        }
-        if let Some(name) = context.filter(given) {
-            let found = Context::named(name).map(|context| context.read()).transpose()?.flatten();
-            return found
-                .map(Some)
-                .ok_or_else(|| TicketFileError::NoContext { name: name.to_owned() });
-        }
-        let current = || Context::current().map(|it| it.read()).transpose().map(Option::flatten);
-        match read_local_ticket() {
-            Ok(Some(ticket)) => {
-                let all = Context::current().into_iter().chain(Context::all());
-                let mut logins = all.filter_map(|context| context.read().ok().flatten());
-                let login = logins.find(|login| login.ticket.cluster_id == ticket.cluster_id);
-                Ok(login.or(Some(Self { ticket, token: None, context: None })))
-            }
-            Ok(None) => current(),
-            Err(error @ TicketFileError::NotInGroup { .. }) => current()?.map(Some).ok_or(error),
-            Err(error) => Err(error),
-        }
+    /// The cluster that the user has chosen in the environment, or that of the current context.
+    pub fn current() -> Result<Self, Failure> {
+        Choice::find(None, None)?.target()
     }
+}
 
-    /// As [`Target::find`], for a command line: it fails without a cluster. Messages call the source of
-    /// `ticket` by the name `option`.
-    pub fn require(
-        ticket: Option<&str>,
-        context: Option<&str>,
-        option: &str,
-    ) -> Result<Self, Failure> {
-        Self::find(ticket, context).map_err(|error| unusable(&error, option))?.ok_or_else(|| {
+/// The cluster or mesh that a program is to use.
+#[derive(Clone, Debug)]
+pub enum Choice {
+    /// A ticket, a login, or a file with one of them.
+    Ticket {
+        /// The text, or the name of the file.
+        given: String,
+        /// The option or variable that gave it, for messages.
+        source: &'static str,
+    },
+    /// A context.
+    Context(Context),
+}
+
+impl Choice {
+    /// Takes the first of: `ticket`, `context`, `ASPEN_TICKET`, `ASPEN_CONTEXT`, and the current context. Blank
+    /// texts count as missing.
+    pub fn find(ticket: Option<&str>, context: Option<&str>) -> Result<Self, Failure> {
+        Self::given(ticket, context)?.or_else(|| Context::current().map(Self::Context)).ok_or_else(|| {
             Failure::not_connected(
-                "no cluster to talk to: no node runs on this machine. Log in with \"aspen-cli login\", start a \
-                 development cluster with \"aspen-node dev\" or the installed node with \"sudo systemctl start aspen\", \
-                 or name a cluster with --ticket or ASPEN_TICKET",
+                "no cluster is chosen. Start one with `aspen dev`, log in with `aspen login`, or choose one with \
+                 `aspen context use NAME`, --ticket or ASPEN_TICKET",
             )
         })
+    }
+
+    /// As [`Choice::find`], without the current context.
+    pub fn given(ticket: Option<&str>, context: Option<&str>) -> Result<Option<Self>, Failure> {
+        let variable = |name| std::env::var(name).ok();
+        let filled = |text: Option<String>| text.filter(|text| !text.trim().is_empty());
+        for (ticket, context, source) in [
+            (ticket.map(str::to_owned), context.map(str::to_owned), "--ticket"),
+            (variable("ASPEN_TICKET"), variable("ASPEN_CONTEXT"), "ASPEN_TICKET"),
+        ] {
+            if let Some(given) = filled(ticket) {
+                return Ok(Some(Self::Ticket { given, source }));
+            }
+            if let Some(name) = filled(context) {
+                let context = Context::existing(&name).map_err(|it| Failure::usage(it.message))?;
+                return Ok(Some(Self::Context(context)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the ticket and the token. Call it again to see changes of their file.
+    pub fn target(&self) -> Result<Target, Failure> {
+        match self {
+            Self::Ticket { given, source } => {
+                let ticket = ticket_from(given).map_err(|error| unusable(&error, source))?;
+                let token = ticket.is_guest().then(|| token_from(given).ok()).flatten();
+                Ok(Target { ticket, token, context: None })
+            }
+            Self::Context(context) if context.mesh_options().is_some() => Err(Failure::new(
+                Exit::Unavailable,
+                format!(
+                    "this needs a cluster, but the context {} is a mesh. Choose a cluster with `aspen context use NAME`",
+                    context.name
+                ),
+            )),
+            Self::Context(context) => {
+                let target = context.read().map_err(|error| unusable(&error, "the context"))?;
+                target.ok_or_else(|| context.offline())
+            }
+        }
     }
 }
 
@@ -88,7 +117,6 @@ fn unusable(error: &TicketFileError, option: &str) -> Failure {
         TicketFileError::Text(_) | TicketFileError::Neither { .. } => {
             Failure::usage(format!("{option}: {error}"))
         }
-        TicketFileError::NoContext { .. } => Failure::usage(error.to_string()),
         TicketFileError::NotInGroup { .. } => {
             Failure { exit: Exit::Denied, code: "FORBIDDEN", message: error.to_string() }
         }
@@ -100,7 +128,7 @@ fn unusable(error: &TicketFileError, option: &str) -> Failure {
     }
 }
 
-/// The place of a saved login. It need not exist.
+/// A name for a cluster or a mesh. Its file need not exist.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Context {
     name: String,
@@ -108,27 +136,58 @@ pub struct Context {
 }
 
 impl Context {
+    /// The name of the cluster of `aspen dev`.
+    pub const DEV: &str = "dev";
+    /// The name of the cluster of this machine's installed node.
+    pub const LOCAL: &str = "local";
+    /// The name of this machine's mesh.
+    pub const MESH: &str = "mesh";
+
     /// `None` if the user has no config folder, or the name has other characters than letters, digits, `-` and
     /// `_`.
     pub fn named(name: &str) -> Option<Self> {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
         let is_name = (1..=64).contains(&name.len()) && name.chars().all(is_plain);
-        let file = config_folder().filter(|_| is_name)?.join("contexts").join(name);
+        let saved = || Some(config_folder().filter(|_| is_name)?.join("contexts").join(name));
+        let file = match name {
+            Self::DEV => dev_ticket_path(),
+            Self::LOCAL => service_ticket_path(),
+            Self::MESH => saved().unwrap_or_default(),
+            _ => saved()?,
+        };
         Some(Self { name: name.to_owned(), file })
     }
 
-    /// The context that was chosen last.
-    pub fn current() -> Option<Self> {
-        Self::named(fs::read_to_string(config_folder()?.join("context")).ok()?.trim())
+    /// The context with this name, if it is saved or built in.
+    pub fn existing(name: &str) -> Result<Self, Failure> {
+        let exists = |it: &Self| !it.is_saved() || name == Self::MESH || it.file.exists();
+        Self::named(name).filter(exists).ok_or_else(|| {
+            Failure::not_found(format!(
+                "no context is called {name:?}. List them with `aspen context ls`"
+            ))
+        })
     }
 
-    /// All contexts, by name.
+    /// The context that was chosen last. Before the user's first choice, it is `local` on a machine with an
+    /// installed node.
+    pub fn current() -> Option<Self> {
+        match config_folder().and_then(|folder| fs::read_to_string(folder.join("context")).ok()) {
+            Some(name) => Self::named(name.trim()),
+            None => Self::named(Self::LOCAL).filter(|local| !is_missing(&local.file)),
+        }
+    }
+
+    /// The saved contexts, the running clusters of this machine, and the current context, by name.
     pub fn all() -> Vec<Self> {
         let entries = config_folder().and_then(|folder| fs::read_dir(folder.join("contexts")).ok());
         let named =
             |entry: io::Result<fs::DirEntry>| Self::named(entry.ok()?.file_name().to_str()?);
         let mut all: Vec<_> = entries.into_iter().flatten().filter_map(named).collect();
+        let built_in = [Self::DEV, Self::LOCAL].into_iter().filter_map(Self::named);
+        all.extend(built_in.filter(|it| !is_missing(&it.file)));
+        all.extend(Self::current().filter(|it| Self::existing(&it.name).is_ok()));
         all.sort();
+        all.dedup();
         all
     }
 
@@ -137,28 +196,72 @@ impl Context {
         &self.name
     }
 
-    /// The file with its login.
+    /// The file with its login, its ticket or its options.
     pub fn file(&self) -> &Path {
         &self.file
     }
 
-    /// Its login; `None` if it has none.
+    /// Whether its file is the user's. A node writes the files of `dev` and `local`.
+    pub fn is_saved(&self) -> bool {
+        ![Self::DEV, Self::LOCAL].contains(&self.name())
+    }
+
+    /// The options as a JSON object, if the context is a mesh.
+    pub fn mesh_options(&self) -> Option<String> {
+        match self.is_saved().then(|| fs::read_to_string(&self.file))? {
+            Ok(text) => Some(text).filter(|text| text.starts_with('{')),
+            Err(_) => (self.name == Self::MESH).then(|| "{}".to_owned()),
+        }
+    }
+
+    /// Its cluster; `None` if it has no file.
     pub fn read(&self) -> Result<Option<Target>, TicketFileError> {
-        let Some(ticket) = read_ticket_file(&self.file)? else { return Ok(None) };
+        let ticket = if self.is_saved() {
+            read_ticket_file(&self.file)
+        } else {
+            read_node_ticket(&self.file)
+        };
+        let Some(ticket) = ticket? else { return Ok(None) };
         let token = token_from(&self.file.to_string_lossy()).ok();
         Ok(Some(Target { ticket, token, context: Some(self.clone()) }))
     }
 
-    /// Saves a login, in a file that only this user can read.
+    /// Why the context has no cluster.
+    fn offline(&self) -> Failure {
+        let why = match self.name() {
+            Self::DEV => "no development cluster runs. Start one with `aspen dev`",
+            Self::LOCAL => {
+                "the node of this machine does not run. Start it with `sudo systemctl start aspen`"
+            }
+            _ => "it was removed. Log in with `aspen login`",
+        };
+        Failure::not_connected(format!(
+            "cannot use the context {}: {why}, or choose another with `aspen context use NAME`",
+            self.name
+        ))
+    }
+
+    /// Saves a login.
     pub fn write(&self, ticket: &ClusterTicket, token: &Token) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(self.file.with_file_name(""))?;
-        let login = ticket.with_credential(LOGIN, token.to_text().expose());
-        write_private(&self.file, &format!("{}\n", login.expose()))
+        self.save(ticket.with_credential(LOGIN, token.to_text().expose()).expose())
+    }
+
+    /// Saves a ticket, a login or the options of a mesh, in a file that only this user can read.
+    pub fn save(&self, text: &str) -> io::Result<()> {
+        if !self.is_saved() {
+            return Err(io::Error::other(format!("the name {} is reserved", self.name)));
+        }
+        write_with_folder(&self.file, text)
     }
 
     /// Makes it the current context.
     pub fn select(&self) -> io::Result<()> {
-        let folder = config_folder().ok_or(io::ErrorKind::NotFound)?;
-        write_private(&folder.join("context"), &format!("{}\n", self.name))
+        let folder = config_folder().ok_or_else(|| io::Error::other("HOME is not set"))?;
+        write_with_folder(&folder.join("context"), &self.name)
     }
+}
+
+fn write_with_folder(file: &Path, line: &str) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(file.with_file_name(""))?;
+    write_private(file, &format!("{line}\n"))
 }

@@ -59,12 +59,6 @@ pub enum TicketFileError {
     /// It is the text of a ticket, which is not repeated here, but not a whole one.
     #[error(transparent)]
     Text(ClusterTicketError),
-    /// The user has no such context.
-    #[error("no context is called {name:?}; list them with \"aspen-cli context ls\"")]
-    NoContext {
-        /// The name.
-        name: String,
-    },
     /// It is neither.
     #[error("{given:?} is neither a ticket (it would start with \"aspen\") nor an existing file")]
     Neither {
@@ -92,16 +86,13 @@ fn path_from(runtime: Option<PathBuf>, temporary: Option<PathBuf>, uid: u32) -> 
     folder.join(TICKET_FILE)
 }
 
-/// The ticket file that clients use if they are told of no other: that of this user's development cluster or,
-/// if none runs, that of the node that runs as a service of this machine.
-pub fn local_ticket_path() -> PathBuf {
-    let service = Path::new(SERVICE_FOLDER).join(TICKET_FILE);
-    let dev = dev_ticket_path();
-    if is_missing(&dev) && !is_missing(&service) { service } else { dev }
+/// The ticket file of the node that runs as a service of this machine.
+pub(crate) fn service_ticket_path() -> PathBuf {
+    Path::new(SERVICE_FOLDER).join(TICKET_FILE)
 }
 
 /// A file that this user cannot see is there.
-fn is_missing(path: &Path) -> bool {
+pub(crate) fn is_missing(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
@@ -128,19 +119,18 @@ pub fn read_ticket_file(path: &Path) -> Result<Option<ClusterTicket>, TicketFile
     parse(path, read_secret_file(path)?)
 }
 
-/// Reads the ticket of [`local_ticket_path`]; `None` if there is none.
-pub fn read_local_ticket() -> Result<Option<ClusterTicket>, TicketFileError> {
-    let path = local_ticket_path();
+/// Reads the ticket that a node of this machine has left; `None` if there is none.
+pub(crate) fn read_node_ticket(path: &Path) -> Result<Option<ClusterTicket>, TicketFileError> {
     // The user has not named this file, and where it lies others may put a link to another ticket of the
     // user's.
-    match read(&path, OFlags::NOFOLLOW) {
+    match read(path, OFlags::NOFOLLOW) {
         Err(TicketFileError::Io { path, source })
             if path.starts_with(SERVICE_FOLDER)
                 && source.kind() == io::ErrorKind::PermissionDenied =>
         {
             Err(TicketFileError::NotInGroup { path })
         }
-        text => parse(&path, text?),
+        text => parse(path, text?),
     }
 }
 

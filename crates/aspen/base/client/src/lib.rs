@@ -28,10 +28,9 @@ mod token_file;
 
 pub use access::Access;
 pub use client::{Client, ClientOptions, ConnectError};
-pub use contexts::{Context, Target, config_folder};
+pub use contexts::{Choice, Context, Target, config_folder};
 pub use dev_ticket::{
-    TicketFileError, dev_ticket_path, is_private, local_ticket_path, read_local_ticket,
-    read_secret_file, read_ticket_file, ticket_from,
+    TicketFileError, dev_ticket_path, is_private, read_secret_file, read_ticket_file, ticket_from,
 };
 pub use pages::Pages;
 pub use renewal::Renewal;

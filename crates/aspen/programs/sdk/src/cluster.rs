@@ -10,7 +10,7 @@ use aspen_api::{
     ApiError, ClusterTicket, ErrorCode, Key, KeyValueStore, LeaseId, Prefix, Revision, SecretText,
 };
 use aspen_blobs::{Hold, large};
-use aspen_client::{Client, ClientOptions, Pages, Target, token_from};
+use aspen_client::{Choice, Client, ClientOptions, Pages, Target, token_from};
 use aspen_roster::Program;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -108,19 +108,19 @@ fn setting(given: Option<&str>, variable: &str) -> Option<String> {
     found.filter(|text| !text.trim().is_empty())
 }
 
-/// The cluster that was given, or that of this machine or of the user's login.
+/// The cluster that was given, or that of the environment or of the current context.
 fn find_cluster(given: Option<&str>) -> Result<Target, Error> {
-    let ticket = setting(given, "ASPEN_TICKET");
-    let context = setting(None, "ASPEN_CONTEXT");
-    Target::find(ticket.as_deref(), context.as_deref()).map_err(invalid)?.ok_or_else(|| {
-        Error::new(ErrorKind::NotFound, "no cluster runs on this machine")
-            .with_hint("Start a cluster with `aspen-node dev`, or pass a ticket")
+    Choice::find(given, None).and_then(|choice| choice.target()).map_err(|failure| {
+        if failure.exit != net_types::Exit::NotConnected {
+            return invalid(failure.message.trim_start_matches("--ticket: "));
+        }
+        Error::new(ErrorKind::NotFound, failure.message).with_hint("Or pass a ticket")
     })
 }
 
 impl Cluster {
-    /// Connects to a cluster: to the cluster that the ticket or `ASPEN_TICKET` names, or else to the
-    /// development cluster or the installed node of this machine, or to the cluster of `aspen-cli login`. If it
+    /// Connects to a cluster: to the cluster that the ticket or `ASPEN_TICKET` names, or else to that of
+    /// `ASPEN_CONTEXT` or of the current context. If it
     /// requires access tokens, pass one, set `ASPEN_TOKEN`, or pass a login as the ticket. All are texts, or
     /// files with them that only this user can read.
     #[net_task::boxed]

@@ -1,8 +1,6 @@
 //! What programs for people share: logs on stderr ([`start_logs`]), how far work is ([`watch`]),
-//! tables ([`Table`]), numbers with their units, completions
-//! ([`completions`]) and man pages ([`write_man_pages`]).
+//! tables ([`Table`]), and numbers with their units.
 
-mod manual;
 mod progress;
 mod table;
 mod units;
@@ -16,7 +14,6 @@ use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-pub use manual::{Shell, completions, write_man_pages};
 pub use progress::{Countdown, watch};
 pub use table::Table;
 pub use units::{Number, age, size};

@@ -11,7 +11,7 @@ impl From<MachineError> for Failure {
             MachineError::NoFolder | MachineError::Settings { .. } | MachineError::Name(_) => {
                 Exit::Usage
             }
-            MachineError::NoProfile { .. } | MachineError::NoSecret(_) => Exit::NotFound,
+            MachineError::NoSecret(_) => Exit::NotFound,
             MachineError::Changing => Exit::Exists,
             MachineError::File { .. } | MachineError::Key(_) | MachineError::Secret { .. } => {
                 Exit::Failed

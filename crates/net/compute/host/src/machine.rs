@@ -1,18 +1,16 @@
 //! The mesh of this machine: a folder that `net-mesh` and the programs of the SDKs share.
 //!
 //! ```text
-//! ~/.config/net/config.toml            [default] and [profiles.NAME]: secret_file, identity, node, map_port,
-//!                                      withhold
+//! ~/.config/net/config.toml            secret_file, identity, node, map_port, withhold
 //! ~/.config/net/secret                 what all nodes of the mesh share; see SecretLines
 //! ~/.config/net/operator/NAME.key      identities
 //! ~/.config/net/run/NAME.json          where the node NAME listens; locked while it runs, then empty
 //! ~/.config/net/run/NAME.lock          locked by the node or the program that has the identity NAME
 //! ```
 //!
-//! Invariants: flags beat the environment, that beats the profile, and the profile beats `[default]`. A file
+//! Invariants: flags beat the environment, and the environment beats `config.toml`. A file
 //! with a key is created with mode 0600 and never overwritten. A process that is killed keeps no lock.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,10 +25,10 @@ use thiserror::Error;
 
 mod secret;
 
-/// Settings of a profile.
+/// The settings of `config.toml`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Profile {
+pub struct MachineSettings {
     /// The file with the mesh secret.
     pub secret_file: Option<PathBuf>,
     /// The name of the identity to use.
@@ -43,7 +41,7 @@ pub struct Profile {
     pub withhold: Option<Vec<String>>,
 }
 
-impl Profile {
+impl MachineSettings {
     /// These settings, and those of `below` where these say nothing.
     #[must_use]
     pub fn over(self, below: Self) -> Self {
@@ -55,13 +53,6 @@ impl Profile {
             withhold: self.withhold.or(below.withhold),
         }
     }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-struct Config {
-    default: Profile,
-    profiles: BTreeMap<String, Profile>,
 }
 
 /// Why the folder cannot be used.
@@ -77,14 +68,6 @@ pub enum MachineError {
         path: String,
         /// What is wrong.
         text: String,
-    },
-    /// There is no such profile.
-    #[error("no profile {name:?} in {path}")]
-    NoProfile {
-        /// The profile.
-        name: String,
-        /// The file.
-        path: String,
     },
     /// It is no name of an identity.
     #[error("invalid name {0:?}: use letters, digits, dots, - and _")]
@@ -190,7 +173,7 @@ pub struct Machine {
     is_default: bool,
     secret_file: PathBuf,
     /// The settings that hold.
-    pub settings: Profile,
+    pub settings: MachineSettings,
 }
 
 /// A folder or file that the environment names.
@@ -217,26 +200,16 @@ pub fn check_name(name: &str) -> Result<(), MachineError> {
 
 impl Machine {
     /// The mesh in a folder, or in the one of this user. `flags` beat all other settings.
-    pub fn find(
-        folder: Option<PathBuf>,
-        profile: Option<&str>,
-        flags: Profile,
-    ) -> Result<Self, MachineError> {
+    pub fn find(folder: Option<PathBuf>, flags: MachineSettings) -> Result<Self, MachineError> {
         let named = folder.or_else(|| set("NET_CONFIG_DIR"));
         let is_default = named.is_none();
         let of_user = || set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
         let folder = named.or_else(|| Some(of_user()?.join("net")));
         let folder = folder.ok_or(MachineError::NoFolder)?;
         let config = read_config(&folder.join("config.toml"))?;
-        let profile = match profile {
-            None => Profile::default(),
-            Some(name) => config.profiles.get(name).cloned().ok_or_else(|| {
-                let path = folder.join("config.toml").display().to_string();
-                MachineError::NoProfile { name: name.to_owned(), path }
-            })?,
-        };
-        let environment = Profile { secret_file: set("NET_SECRET_FILE"), ..Profile::default() };
-        let settings = flags.over(environment).over(profile).over(config.default);
+        let environment =
+            MachineSettings { secret_file: set("NET_SECRET_FILE"), ..MachineSettings::default() };
+        let settings = flags.over(environment).over(config);
         let secret_file = settings.secret_file.clone().unwrap_or_else(|| folder.join("secret"));
         Ok(Self { folder, is_default, secret_file, settings })
     }
@@ -342,9 +315,9 @@ fn read_running(path: &Path) -> Option<Running> {
     Some(Running { name, identity: identity.parse().ok()?, addr })
 }
 
-fn read_config(path: &Path) -> Result<Config, MachineError> {
+fn read_config(path: &Path) -> Result<MachineSettings, MachineError> {
     let text = match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Config::default()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(MachineSettings::default()),
         read => read.map_err(unusable(path))?,
     };
     toml::from_str(&text).map_err(|error| MachineError::Settings {
@@ -369,7 +342,7 @@ mod tests {
         profile: Option<&str>,
     ) -> Result<Machine, MachineError> {
         fs::write(folder.join("config.toml"), config).unwrap();
-        Machine::find(Some(folder.to_owned()), profile, Profile::default())
+        Machine::find(Some(folder.to_owned()), profile, MachineSettings::default())
     }
 
     #[test]

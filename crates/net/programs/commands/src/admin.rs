@@ -6,6 +6,7 @@ mod guard;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+pub use args::{AdminCommand, DrainOptions, MaintenanceOptions, NodeCommand};
 use net_daemons::DaemonsError;
 use net_node::NodeId;
 use net_operators::words::listed;
@@ -14,12 +15,11 @@ use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
 use serde_json::{Value, json};
 
+use crate::audit::{self, Deed};
 use crate::input::parse_time;
 use crate::operators::{AdminSession, Signer};
 use crate::preview::{Consent, Preview};
-use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
-
-pub use args::{AdminCommand, DrainOptions, MaintenanceOptions};
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal, ice, operators};
 
 const COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -59,18 +59,39 @@ pub(crate) fn clock(time: UnixMillis) -> String {
     humantime::format_rfc3339_seconds(net_clock::date(time)).to_string()
 }
 
-/// Runs a command about a node. Without a name, it is about the node that the mesh is reached through.
-#[net_task::boxed(?Send)]
+/// Runs a command of `admin`. `subject` is the node that `--node` names. `deeds` returns new audit lines that
+/// the mesh does not have, such as those of a cluster.
 pub async fn run(
     mesh: &Mesh,
     signer: &Signer,
-    node: Option<&str>,
+    subject: Option<&str>,
     command: &AdminCommand,
+    deeds: impl AsyncFn() -> Result<Vec<Deed>, Failure>,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    match command {
+        AdminCommand::Node(command) => run_on_node(mesh, signer, subject, command, printer).await,
+        _ if subject.is_some() => {
+            Err(Failure::usage("this command is about all nodes; leave out --node"))
+        }
+        AdminCommand::Emergency(command) => ice::run(mesh, signer, command, printer).await,
+        AdminCommand::Operator(command) => operators::run(mesh, signer, command, printer).await,
+        AdminCommand::Audit(options) => audit::run(mesh, options, deeds, printer).await,
+    }
+}
+
+/// Runs a command about a node. Without a name, it is about the node that the mesh is reached through.
+#[net_task::boxed(?Send)]
+pub(crate) async fn run_on_node(
+    mesh: &Mesh,
+    signer: &Signer,
+    node: Option<&str>,
+    command: &NodeCommand,
     printer: &Printer,
 ) -> Result<(), Failure> {
     let work = async {
         let mut session = AdminSession::open(mesh, signer, printer).await?;
-        if matches!(command, AdminCommand::Ls) {
+        if matches!(command, NodeCommand::Ls) {
             return ls(&session, printer);
         }
         let id = match node {
@@ -126,7 +147,7 @@ async fn administer(
     mesh: &Mesh,
     session: &mut AdminSession<'_>,
     (id, name): (NodeId, Option<&str>),
-    command: &AdminCommand,
+    command: &NodeCommand,
     printer: &Printer,
 ) -> Result<(), Failure> {
     let node = id.0;
@@ -137,18 +158,18 @@ async fn administer(
     };
     match command {
         // The node checks these itself, and each can be taken back, so they do not ask.
-        AdminCommand::Cordon(consent) if consent.preview => {
+        NodeCommand::Cordon(consent) if consent.preview => {
             show(consent, Command::Cordon { node }).await
         }
-        AdminCommand::Uncordon(consent) if consent.preview => {
+        NodeCommand::Uncordon(consent) if consent.preview => {
             show(consent, Command::Uncordon { node }).await
         }
-        AdminCommand::ExitMaintenance(consent) if consent.preview => {
+        NodeCommand::ExitMaintenance(consent) if consent.preview => {
             show(consent, Command::ExitMaintenance { node }).await
         }
-        AdminCommand::EnterMaintenance(MaintenanceOptions {
-            consent, lasts, drain_for, ..
-        }) if consent.preview => {
+        NodeCommand::EnterMaintenance(MaintenanceOptions { consent, lasts, drain_for, .. })
+            if consent.preview =>
+        {
             show(
                 consent,
                 Command::EnterMaintenance {
@@ -159,13 +180,13 @@ async fn administer(
             )
             .await
         }
-        AdminCommand::Drain(DrainOptions { consent, .. }) if consent.preview => {
+        NodeCommand::Drain(DrainOptions { consent, .. }) if consent.preview => {
             consent.obtain(Preview::of_drain(mesh, &admin, id, printer), printer).await.map(drop)
         }
-        AdminCommand::RestartAllDaemons(consent) => {
+        NodeCommand::RestartAllDaemons(consent) => {
             session.order(mesh, Order::RestartDaemons { node }, *consent, printer).await
         }
-        AdminCommand::ClearAvoidList(consent) => {
+        NodeCommand::ClearAvoidList(consent) => {
             session
                 .order(
                     mesh,
@@ -175,20 +196,20 @@ async fn administer(
                 )
                 .await
         }
-        AdminCommand::InvalidatePlacement(consent) => {
+        NodeCommand::InvalidatePlacement(consent) => {
             session.order(mesh, Order::InvalidatePlacement { node }, *consent, printer).await
         }
-        AdminCommand::DropReplicas { logs, consent } => {
+        NodeCommand::DropReplicas { logs, consent } => {
             session
                 .order(mesh, Order::DropReplicas { node, logs: logs.join(" ") }, *consent, printer)
                 .await
         }
-        AdminCommand::Cordon(_) => {
+        NodeCommand::Cordon(_) => {
             session.command(Command::Cordon { node }, printer).await?;
             done("cordoned")
         }
-        AdminCommand::Uncordon(_) | AdminCommand::ExitMaintenance(_) => {
-            let is_cordon = matches!(command, AdminCommand::Uncordon(_));
+        NodeCommand::Uncordon(_) | NodeCommand::ExitMaintenance(_) => {
+            let is_cordon = matches!(command, NodeCommand::Uncordon(_));
             let end = if is_cordon {
                 Command::Uncordon { node }
             } else {
@@ -206,7 +227,7 @@ async fn administer(
             }
             done(state_of(&admin, id))
         }
-        AdminCommand::Drain(options) => {
+        NodeCommand::Drain(options) => {
             check_freeze(session, "Nothing was changed")?;
             reach(mesh, id, name).await?;
             let left = guard::drain(mesh, session, id, options, printer).await?;
@@ -219,10 +240,10 @@ async fn administer(
             );
             Err(Failure::new(Exit::Timeout, message))
         }
-        AdminCommand::EnterMaintenance(options) => {
+        NodeCommand::EnterMaintenance(options) => {
             maintain(mesh, session, (id, name), options, printer).await
         }
-        AdminCommand::Ls => Ok(()),
+        NodeCommand::Ls => Ok(()),
     }
 }
 

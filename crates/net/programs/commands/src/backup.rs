@@ -2,10 +2,13 @@
 
 mod args;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use net_backup::{
-    Archive, BackupError, BackupKey, Manifest, Objects, Pruned, Restore, Verified, real_path,
+    Archive, Backup, BackupError, BackupKey, Manifest, Objects, Pruned, Restore, Source, Verified,
+    real_path,
 };
 use net_blobs::{BlobHash, Blobs};
 use net_console::{size, watch as watch_bytes};
@@ -14,7 +17,7 @@ use net_types::Progress;
 use serde_json::{Value, json};
 
 pub use self::args::{ArchiveCommand, Create, Location, RestoreOnly};
-use crate::{Column, Failure, Printer, Text, aborted_by_signal};
+use crate::{Column, Failure, Mesh, Printer, Text, aborted_by_signal};
 
 const COLUMNS: &[Column] = &[
     ("ID", "id"),
@@ -29,55 +32,36 @@ const COLUMNS: &[Column] = &[
     ("SCHEDULED", "is_scheduled"),
 ];
 
-/// A program, as far as backups differ between the two.
-#[derive(Clone, Copy, Debug)]
-pub struct Program {
-    /// Its name.
-    pub name: &'static str,
-    /// Its folder in the user's configuration.
-    pub folder: &'static str,
-    /// The variable that names a key file.
-    pub key_variable: &'static str,
+/// The file with the key of an archive.
+pub fn key_file(named: Option<PathBuf>) -> Result<PathBuf, BackupError> {
+    let variable = std::env::var_os("ASPEN_BACKUP_KEY_FILE").filter(|value| !value.is_empty());
+    BackupKey::file(named.or(variable.map(PathBuf::from)).as_deref(), "aspen")
 }
 
-impl Program {
-    /// The file with the key of an archive.
-    pub fn key_file(self, named: Option<PathBuf>) -> Result<PathBuf, BackupError> {
-        let variable = std::env::var_os(self.key_variable).filter(|value| !value.is_empty());
-        BackupKey::file(named.or(variable.map(PathBuf::from)).as_deref(), self.folder)
-    }
+/// Opens an archive that exists.
+#[net_task::boxed(?Send)]
+pub async fn open(at: &Location) -> Result<Archive, Failure> {
+    let objects = Objects::from_environment(&at.location)?;
+    // A wrong location is the more likely mistake.
+    objects.is_empty().await?;
+    let key = BackupKey::load(&key_file(at.backup_key_file.clone())?)?;
+    Ok(Archive::open(objects, key).await?)
+}
 
-    /// Opens an archive that exists.
-    #[net_task::boxed(?Send)]
-    pub async fn open(self, at: &Location) -> Result<Archive, Failure> {
-        let objects = Objects::from_environment(&at.location)?;
-        // A wrong location is the more likely mistake.
-        objects.is_empty().await?;
-        let key = BackupKey::load(&self.key_file(at.backup_key_file.clone())?)?;
-        Ok(Archive::open(objects, key).await?)
+/// Opens an archive, or begins it and says which key to keep.
+#[net_task::boxed(?Send)]
+pub async fn open_or_create(at: &Location, printer: &Printer) -> Result<Archive, Failure> {
+    let objects = Objects::from_environment(&at.location)?;
+    let file = key_file(at.backup_key_file.clone())?;
+    if real_path(&file).starts_with(real_path(at.location.as_ref())) {
+        return Err(Failure::usage("the key file must be outside of the backups that it protects"));
     }
-
-    /// Opens an archive, or begins it and says which key to keep.
-    #[net_task::boxed(?Send)]
-    pub async fn open_or_create(
-        self,
-        at: &Location,
-        printer: &Printer,
-    ) -> Result<Archive, Failure> {
-        let objects = Objects::from_environment(&at.location)?;
-        let file = self.key_file(at.backup_key_file.clone())?;
-        if real_path(&file).starts_with(real_path(at.location.as_ref())) {
-            return Err(Failure::usage(
-                "the key file must be outside of the backups that it protects",
-            ));
-        }
-        let key = Archive::key_for(&objects, &file).await?;
-        let (archive, _) = Archive::open_or_create(objects, key.clone()).await?;
-        if archive.ids().await?.is_empty() {
-            printer.note(&key_notice(&file, &key));
-        }
-        Ok(archive)
+    let key = Archive::key_for(&objects, &file).await?;
+    let (archive, _) = Archive::open_or_create(objects, key.clone()).await?;
+    if archive.ids().await?.is_empty() {
+        printer.note(&key_notice(&file, &key));
     }
+    Ok(archive)
 }
 
 /// Tells a user to keep a key.
@@ -172,35 +156,30 @@ fn removal(count: usize, pruned: Pruned) -> String {
 
 /// Runs a command that needs only the archive.
 #[net_task::boxed(?Send)]
-pub async fn run(
-    program: Program,
-    command: &ArchiveCommand,
-    printer: &Printer,
-) -> Result<(), Failure> {
+pub async fn run(command: &ArchiveCommand, printer: &Printer) -> Result<(), Failure> {
     let progress = Progress::default();
     match command {
         ArchiveCommand::Ls(at) => {
-            let all = program.open(at).await?.list().await?;
+            let all = open(at).await?.list().await?;
             printer.table(&all.iter().map(|(id, it)| row(id, it.as_ref())).collect(), COLUMNS)?;
             if !all.is_empty() && !printer.is_json() {
-                let name = program.name;
                 printer.progress(&format!(
-                    "This list checks no data. `{name} backup verify` finds damage."
+                    "This list checks no data. `aspen backup verify` finds damage."
                 ));
             }
             Ok(())
         }
         ArchiveCommand::Verify { at, repair } => {
-            let archive = program.open(at).await?;
+            let archive = open(at).await?;
             let verified = if *repair {
                 watch(printer, &progress, archive.repair(&progress)).await?
             } else {
                 watch(printer, &progress, archive.verify(&progress)).await?
             };
-            report(program, &verified, *repair, printer)
+            report(&verified, *repair, printer)
         }
         ArchiveCommand::Rm { at, ids } => {
-            let archive = program.open(at).await?;
+            let archive = open(at).await?;
             archive.remove(ids).await?;
             let pruned = watch(printer, &progress, archive.prune()).await;
             let pruned = pruned.inspect_err(|_| {
@@ -215,12 +194,7 @@ pub async fn run(
     }
 }
 
-fn report(
-    program: Program,
-    verified: &Verified,
-    is_repaired: bool,
-    printer: &Printer,
-) -> Result<(), Failure> {
+fn report(verified: &Verified, is_repaired: bool, printer: &Printer) -> Result<(), Failure> {
     let Verified { backups, incomplete, damage, bytes } = verified;
     let state = |id, is_intact: bool| {
         if !is_intact {
@@ -244,7 +218,6 @@ fn report(
         &Text::lines(&lines),
     )?;
     let lost = backups.iter().filter(|(_, is_intact)| !is_intact).count();
-    let name = program.name;
     match (lost, damage.len()) {
         (0, 0) if backups.is_empty() => Err(Failure::not_found("there is no backup")),
         (0, 0) => Ok(()),
@@ -256,7 +229,7 @@ fn report(
             "{lost} backups lack data. Create a new backup, and remove those that are still damaged then"
         ))),
         (_, count) => Err(Failure::other(format!(
-            "{count} files are damaged or missing, and {lost} backups cannot be restored. Run `{name} backup verify` \
+            "{count} files are damaged or missing, and {lost} backups cannot be restored. Run `aspen backup verify` \
              with --repair, and create a new backup"
         ))),
     }
@@ -307,4 +280,29 @@ pub async fn restore(
         }
     };
     printer.result(&value, &Text::Lines(text))
+}
+
+/// Backs up the logs, blobs and daemons of a mesh.
+#[net_task::boxed(?Send)]
+pub async fn create(mesh: &Mesh, options: &Create, printer: &Printer) -> Result<(), Failure> {
+    let archive = open_or_create(&options.at, printer).await?;
+    let list = mesh.logs().open(net_redex::NAMES_LOG).await?;
+    let source = Source {
+        logs: mesh.logs(),
+        blobs: mesh.blobs.clone(),
+        secret: mesh.node.secrets().first,
+        // A restored mesh begins a new list of logs.
+        era: list.id().bytes().fold(0, |all: u64, digit| all.rotate_left(5) ^ u64::from(digit)),
+        rows: None,
+        needed: BTreeSet::new(),
+        left_out: Vec::new(),
+        is_scheduled: false,
+    };
+    let progress = Arc::<Progress>::default();
+    let create = async {
+        let backup = Backup::begin(&archive, progress.clone()).await?;
+        let manifest = backup.copy(&source).await?;
+        backup.commit(manifest).await
+    };
+    finish(&archive, &watch(printer, &progress, create).await?, options, printer).await
 }

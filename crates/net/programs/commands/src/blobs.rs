@@ -10,6 +10,7 @@ use std::io::{stdin, stdout};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+pub use args::{BlobCommand, PolicyOptions, PutBlob};
 use indicatif::HumanBytes;
 use net_blobs::{BlobError, BlobHash, BlobInfo, Blobs, KeepOptions, Progress};
 use net_console::watch as watch_bytes;
@@ -19,8 +20,6 @@ use serde_json::{Value, json};
 use crate::input::unreadable;
 use crate::mesh::while_unreachable;
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
-
-pub use args::{BlobCommand, PolicyOptions, PutBlob, TransferCommand};
 
 const COLUMNS: &[Column] = &[
     ("HASH", "hash"),
@@ -85,6 +84,24 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
             };
             let bytes = watch(printer, &progress, blobs.get_file(*hash, out)).await?;
             printer.record(&json!({ "file": out, "bytes": bytes }))
+        }
+        BlobCommand::SendDir { folder, store } => {
+            let options = store.then(|| options(&folder_name(folder), None));
+            let sent =
+                watch(printer, &progress, blobs.put_folder(folder, options.as_ref())).await?;
+            let value = json!({
+                "reference": sent.hash,
+                "files": sent.files,
+                "bytes": sent.bytes,
+                "nodes": names(&sent.nodes),
+            });
+            printer.progress(&format!("{} files, {}", sent.files, HumanBytes(sent.bytes)));
+            print_hash(sent.hash, &value, printer)
+        }
+        BlobCommand::RecvDir { reference, dest, replace } => {
+            let received = blobs.get_folder(*reference, dest, *replace);
+            let (files, bytes) = watch(printer, &progress, received).await?;
+            printer.record(&json!({ "folder": dest, "files": files, "bytes": bytes }))
         }
         BlobCommand::Ls => ls(&blobs, printer).await,
         BlobCommand::Show { hash } => {
@@ -251,36 +268,6 @@ async fn ls(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
     let message =
         format!("these nodes do not answer, and blobs that only they store are missing: {silent}");
     Err(Failure::new(Exit::Timeout, message))
-}
-
-/// Runs a command about folders.
-#[net_task::boxed(?Send)]
-pub async fn transfer(
-    mesh: &Mesh,
-    command: &TransferCommand,
-    printer: &Printer,
-) -> Result<(), Failure> {
-    let (blobs, progress) = mesh.blobs.watched();
-    match command {
-        TransferCommand::SendDir { folder, store } => {
-            let options = store.then(|| options(&folder_name(folder), None));
-            let sent =
-                watch(printer, &progress, blobs.put_folder(folder, options.as_ref())).await?;
-            let value = json!({
-                "reference": sent.hash,
-                "files": sent.files,
-                "bytes": sent.bytes,
-                "nodes": names(&sent.nodes),
-            });
-            printer.progress(&format!("{} files, {}", sent.files, HumanBytes(sent.bytes)));
-            print_hash(sent.hash, &value, printer)
-        }
-        TransferCommand::RecvDir { reference, dest, replace } => {
-            let received = blobs.get_folder(*reference, dest, *replace);
-            let (files, bytes) = watch(printer, &progress, received).await?;
-            printer.record(&json!({ "folder": dest, "files": files, "bytes": bytes }))
-        }
-    }
 }
 
 /// The name of a folder, also of `.`.

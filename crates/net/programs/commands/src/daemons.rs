@@ -8,6 +8,8 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+pub use args::{DaemonCommand, ForkDaemon, RunDaemon};
+pub(crate) use explain::obstacles;
 use net_blobs::KeepOptions;
 use net_daemons::{DaemonInfo, Daemons, NewDaemon, NewFork, history_of, line_of};
 use net_node::NodeId;
@@ -17,9 +19,6 @@ use serde_json::{Value, json};
 
 use crate::input::unreadable;
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
-
-pub use args::{DaemonCommand, ForkDaemon, RunDaemon};
-pub(crate) use explain::obstacles;
 
 const COLUMNS: &[Column] = &[
     ("NAME", "name"),

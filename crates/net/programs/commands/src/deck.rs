@@ -3,25 +3,22 @@
 mod lists;
 mod operations;
 
-use std::io::{IsTerminal, stdout};
-
+pub use lists::{audit, blobs};
+pub use net_daemons::DaemonInfo;
 use net_daemons::{history_of, line_of};
 use net_deck::to_json;
+pub use net_deck::{
+    Cell, Column, Detail, List, Model, Operation, Query, Request, Source, Tone, View,
+};
 use net_health::Names;
 use net_host::activity::{Overview, overview};
 use net_node::{RpcError, Status};
 use net_redex::{Position, Report};
+pub use operations::operate;
 use tokio::sync::mpsc;
 
 use crate::operators::Signer;
 use crate::{Exit, Failure, Mesh, Printer, stop_signals};
-
-pub use lists::{audit, blobs};
-pub use net_daemons::DaemonInfo;
-pub use net_deck::{
-    Cell, Column, Detail, List, Model, Operation, Query, Request, Source, Tone, View,
-};
-pub use operations::operate;
 
 /// Events of a daemon's history that are searched for what it said last.
 const SEARCHED_EVENTS: u64 = 2_000;
@@ -97,6 +94,7 @@ pub async fn run(
     mesh: &Mesh,
     source: &impl Source,
     mut model: Model,
+    is_live: bool,
     printer: &Printer,
 ) -> Result<(), Failure> {
     let first = overview(&mesh.node, mesh.gate.node()).await.map_err(|error| match error {
@@ -108,16 +106,17 @@ pub async fn run(
         error => error.into(),
     })?;
     model.update(net_clock::now().0, Ok(first));
-    if printer.is_json() { printer.record(&to_json(&model)) } else { show(source, model).await }
+    if is_live {
+        return show(source, model).await;
+    }
+    if !printer.is_json() {
+        return Err(Failure::usage("the overview needs a terminal. For scripts, add --json"));
+    }
+    printer.record(&to_json(&model))
 }
 
 /// Shows a model until the user quits.
 pub async fn show(source: &impl Source, model: Model) -> Result<(), Failure> {
-    if !stdout().is_terminal() {
-        let text =
-            format!("the deck needs a terminal. For scripts, use: {} --json deck", model.program);
-        return Err(Failure::usage(text));
-    }
     let mut signals = stop_signals()?;
     let shown = net_deck::run(source, model, async move { signals.recv().await });
     shown.await.map_err(|error| Failure::other(format!("cannot use the terminal: {error}")))

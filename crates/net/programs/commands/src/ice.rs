@@ -3,6 +3,7 @@
 mod args;
 pub(crate) mod freeze;
 
+pub use args::{FreezeOptions, IceCommand, OfDaemon};
 use net_host::activity::of_node;
 use net_node::NodeId;
 use net_operators::{Command, EntryId, Order};
@@ -14,8 +15,6 @@ use crate::audit::words;
 use crate::operators::{AdminSession, Signer};
 use crate::preview::{Consent, Preview};
 use crate::{Column, Exit, Failure, Mesh, Printer};
-
-pub use args::{FreezeOptions, IceCommand, OfDaemon};
 
 const COLUMNS: &[Column] =
     &[("ID", "id"), ("WHAT", "what"), ("BY", "by"), ("STATE", "state"), ("UNTIL", "until")];
@@ -29,7 +28,7 @@ pub async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let mut session = match AdminSession::open(mesh, signer, printer).await {
-        Err(failure) if matches!(command, IceCommand::Ls) => {
+        Err(failure) if matches!(command, IceCommand::Status) => {
             return Err(ls_of_node(mesh, failure, printer).await);
         }
         session => session?,
@@ -49,7 +48,7 @@ pub async fn run(
             )
             .await;
         }
-        IceCommand::Ls => return ls(&session, printer),
+        IceCommand::Status => return ls(&session, printer),
         IceCommand::Sign { id, consent } => {
             return sign(mesh, &mut session, id, *consent, printer).await;
         }

@@ -1,14 +1,16 @@
-//! The commands that both command-line programs have: `log`, `daemon`, `deck`, `rpc`, `blob`, `transfer` and
-//! `backup`, and those of operators: `operator`, `admin`, `ice` and `audit`. Also how results and errors are
-//! printed.
+//! The commands that work in a mesh and in a cluster: `log`, `blob`, `daemon`, `channel`, `rpc`, `sql`, `top`,
+//! `admin` and `backup`. Also how all commands print results and errors.
 //!
-//! A program connects to the mesh in its own way and hands over a [`Mesh`]. Help texts and errors say
-//! `net-mesh`; another program replaces that by its own name.
+//! Each command takes a [`Mesh`]. [`attach`] connects to a mesh; the commands of a cluster ask a member for
+//! access.
 
 pub mod admin;
+pub mod attach;
 pub mod audit;
 pub mod backup;
 pub mod blobs;
+pub mod channel;
+mod columns;
 pub mod daemons;
 pub mod deck;
 pub mod health;
@@ -17,6 +19,7 @@ pub mod input;
 pub mod logs;
 mod mesh;
 pub mod operators;
+pub mod paths;
 pub mod preview;
 mod print;
 pub mod process;
@@ -28,8 +31,11 @@ mod scrubs;
 mod signals;
 mod usage;
 
+pub use columns::{Column, Columns, Layout, list_json, shown, shown_date};
 pub use mesh::{Mesh, TIMEOUT};
 pub use net_types::{Exit, Failure};
-pub use print::{Column, Printer, Text, say, shown, write_text};
+pub use print::{Printer, Text, say, write_text};
+#[doc(hidden)]
+pub use serde_json::json;
 pub use signals::{aborted_by_signal, output_closed, stop_signal, stop_signals, until_stopped};
 pub use usage::usage_failure;

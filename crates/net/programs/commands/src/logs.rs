@@ -10,6 +10,7 @@ mod replicas;
 use std::io::{IsTerminal, stdin};
 use std::time::Duration;
 
+pub use args::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
 use bytes::Bytes;
 use net_node::NodeId;
 use net_redex::limits::MAX_LOG_EVENT_BYTES;
@@ -21,8 +22,6 @@ use crate::admin::millis;
 use crate::input::{confirm, read_file, stdin_lines, text_or_base64, unreadable};
 use crate::mesh::while_unreachable;
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal, until_stopped};
-
-pub use args::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
 
 const COLUMNS: &[Column] = &[
     ("LOG", "log"),

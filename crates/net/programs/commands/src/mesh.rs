@@ -7,6 +7,8 @@ use bytes::Bytes;
 use net_blobs::Blobs;
 use net_daemons::Daemons;
 use net_health::{Names, Question, Verdict};
+use net_host::health::verdict;
+use net_host::questions::{QUESTIONS, Query, answer};
 use net_node::{
     CallOptions, EntityId, MeshNode, NodeId, PeerAddr, RpcError, RpcReply, ServiceName, Status,
 };
@@ -15,8 +17,6 @@ use net_redex::{Gate, Logs};
 use serde_json::Value;
 
 use crate::{Exit, Failure, Printer};
-use net_host::health::verdict;
-use net_host::questions::{QUESTIONS, Query, answer};
 
 /// Time to wait for answers, unless --timeout says it.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -137,6 +137,14 @@ impl Mesh {
         }
     }
 
+    /// All nodes of the mesh, with their identities and addresses.
+    pub(crate) async fn members(&self) -> Result<Vec<Value>, Failure> {
+        if self.asks_itself() {
+            return self.offers(None).await;
+        }
+        Ok(self.ask(Query::Members).await?.as_array().cloned().unwrap_or_default())
+    }
+
     /// The node of the mesh with this name, on the machine with it, or whose node id or identity begins so, and
     /// its addresses.
     #[net_task::boxed(?Send)]
@@ -144,12 +152,7 @@ impl Mesh {
         if let Some(named) = self.names.get(text) {
             return Ok(PeerAddr { relays: self.relays(), ..named.clone() });
         }
-        let members = if self.asks_itself() {
-            self.offers(None).await?.into()
-        } else {
-            self.ask(Query::Members).await?
-        };
-        let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
+        let members = self.members().await?;
         let begins = |member: &&Value| {
             ["node", "identity"].iter().any(|key| {
                 member[*key].as_str().is_some_and(|id| id.starts_with(&text.to_lowercase()))
@@ -167,9 +170,11 @@ impl Mesh {
         }
         let [member] = found[..] else {
             let message = match found.len() {
-                0 => format!("no node {text:?} in the mesh. List the nodes with `net-mesh graph`"),
+                0 => format!("no node {text:?} in the mesh. List the nodes with `aspen top`"),
                 count => {
-                    format!("{text:?} means {count} nodes. Use a whole name of `net-mesh graph`")
+                    format!(
+                        "{text:?} means {count} nodes. Use a whole name, as `aspen top` shows it"
+                    )
                 }
             };
             return Err(Failure::new(Exit::NotFound, message));

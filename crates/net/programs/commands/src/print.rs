@@ -1,4 +1,4 @@
-//! Prints results as text or JSON.
+//! Prints results as text, JSON or CSV.
 //!
 //! Invariants: JSON is the answer of the node, with stable keys; text shows a part of it in columns. Text from
 //! other nodes cannot control the terminal: [`visible`] escapes all output but events and values for a file or
@@ -9,25 +9,23 @@ use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 
-use indicatif::HumanBytes;
 use net_health::Names;
 use net_node::NodeId;
 use net_types::{lock, visible};
 use serde_json::{Value, json};
 
-use crate::Failure;
-
-/// A column: its title and the key of its values.
-pub type Column = (&'static str, &'static str);
-
-/// Characters of a cell in a table; --json prints all.
-const MAX_CELL_CHARS: usize = 200;
+use crate::columns::{csv, record};
+use crate::{Column, Failure, Layout, list_json, shown};
 
 /// The result of a command for people.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Text {
     /// Lines, the last one without its end.
     Lines(String),
+    /// A table of the `items` in the JSON document.
+    List(Layout),
+    /// The fields of the JSON document, one in a line.
+    Record(Layout),
     /// Bytes as they are. On a terminal a line end is added.
     Raw(Vec<u8>),
     /// Nothing.
@@ -50,6 +48,7 @@ impl Text {
 #[derive(Clone)]
 pub struct Printer {
     is_json: bool,
+    is_csv: bool,
     is_quiet: bool,
     /// Whether people see ids beside names.
     is_verbose: bool,
@@ -63,11 +62,22 @@ impl Printer {
     pub fn new(is_json: bool) -> Self {
         Self {
             is_json,
+            is_csv: false,
             is_quiet: false,
             is_verbose: false,
             names: Names::default(),
             recorded: None,
         }
+    }
+
+    /// Prints CSV in place of text if `is_csv`.
+    pub fn csv(self, is_csv: bool) -> Self {
+        Self { is_csv, ..self }
+    }
+
+    /// Whether results are CSV.
+    pub fn is_csv(&self) -> bool {
+        self.is_csv
     }
 
     /// Prints no notes if `is_quiet`.
@@ -88,7 +98,7 @@ impl Printer {
 
     /// Keeps the text of records, tables and notes for [`Self::recorded`].
     pub(crate) fn recording(self) -> Self {
-        Self { is_json: false, recorded: Some(Arc::default()), ..self }
+        Self { is_json: false, is_csv: false, recorded: Some(Arc::default()), ..self }
     }
 
     pub(crate) fn recorded(&self) -> Vec<String> {
@@ -96,12 +106,6 @@ impl Printer {
             .as_ref()
             .map(|text| lock(text).lines().map(str::to_owned).collect())
             .unwrap_or_default()
-    }
-
-    fn write(&self, text: &str) -> Result<bool, Failure> {
-        let Some(recorded) = &self.recorded else { return write_text(text) };
-        lock(recorded).push_str(text);
-        Ok(true)
     }
 
     /// The name of the node whose id a text is.
@@ -174,47 +178,16 @@ impl Printer {
         self.is_json
     }
 
-    /// One thing with its values.
+    /// Prints one item, with its fields by the alphabet.
     pub fn record(&self, value: &Value) -> Result<(), Failure> {
-        if self.is_json {
-            return write_text(&format!("{}\n", self.with_machines(value))).map(drop);
-        }
-        let fields = value.as_object().into_iter().flatten();
-        let rows: Vec<_> = fields.map(|(key, value)| row(key, &self.named(value))).collect();
-        let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-        self.write(
-            &rows.iter().fold(String::new(), |text, (name, value)| {
-                format!("{text}{name:width$}  {value}\n")
-            }),
-        )
-        .map(drop)
+        let lines = record(&keys_of(value), value, &|value| self.named(value));
+        self.result(&self.with_machines(value), &Text::lines(&lines))
     }
 
-    /// Many alike.
+    /// Prints a list. `rows` is an array of objects, of which text and CSV show the `columns`.
     pub fn table(&self, rows: &Value, columns: &[Column]) -> Result<(), Failure> {
-        if self.is_json {
-            return write_text(&format!("{}\n", self.with_machines(rows))).map(drop);
-        }
-        let titles = columns.iter().map(|(title, _)| (*title).to_owned()).collect();
-        let cell = |key: &str, value: &Value| {
-            let text = shown(key, &self.named(value));
-            match text.char_indices().nth(MAX_CELL_CHARS) {
-                Some((end, _)) => format!("{}…", &text[..end]),
-                None => text,
-            }
-        };
-        let cells = |row: &Value| columns.iter().map(|(_, key)| cell(key, &row[*key])).collect();
-        let rows = rows.as_array().into_iter().flatten().map(cells);
-        let lines: Vec<Vec<String>> = core::iter::once(titles).chain(rows).collect();
-        let width = |i: usize| lines.iter().map(|line| line[i].len()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..columns.len()).map(width).collect();
-        let mut text = String::new();
-        for line in &lines {
-            let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-            text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
-            text.push('\n');
-        }
-        self.write(&text).map(drop)
+        let items = rows.as_array().cloned().unwrap_or_default();
+        self.result(&list_json(items), &Text::List(Layout::new(columns)))
     }
 
     /// One of a series: its bytes and a newline, or a document in a line. Returns false when what reads stdout
@@ -256,18 +229,36 @@ impl Printer {
         }
     }
 
-    /// A result that the command has laid out itself: `json` as one line, or else the text.
+    /// Prints a result: `json` as one line, or else the text.
     pub fn result(&self, json: &Value, text: &Text) -> Result<(), Failure> {
-        write_out(&self.rendered(json, text, std::io::stdout().is_terminal())).map(drop)
+        let bytes = self.rendered(json, text, std::io::stdout().is_terminal());
+        let Some(recorded) = &self.recorded else { return write_out(&bytes).map(drop) };
+        lock(recorded).push_str(&String::from_utf8_lossy(&bytes));
+        Ok(())
     }
 
     fn rendered<'t>(&self, json: &Value, text: &'t Text, is_terminal: bool) -> Cow<'t, [u8]> {
         let line = |text: &str| format!("{}\n", visible(text)).into_bytes().into();
+        let named = |value: &Value| self.named(value);
+        let items = json["items"].as_array().map_or(std::slice::from_ref(json), Vec::as_slice);
         match text {
             Text::Written => Cow::default(),
+            Text::List(_) | Text::Record(_) if self.is_json => {
+                line(&self.with_machines(json).to_string())
+            }
             _ if self.is_json => line(&json.to_string()),
+            _ if self.is_csv => {
+                let keys = match text {
+                    Text::List(layout) | Text::Record(layout) => layout.keys(),
+                    _ => items.first().map(keys_of).unwrap_or_default(),
+                };
+                let csv = csv(&keys, items);
+                if is_terminal { line(csv.trim_end()) } else { csv.into_bytes().into() }
+            }
             Text::Nothing => Cow::default(),
             Text::Lines(lines) => line(lines),
+            Text::List(layout) => line(&layout.table(items, &named).join("\n")),
+            Text::Record(layout) => line(&record(&layout.keys(), json, &named).join("\n")),
             Text::Raw(bytes) if is_terminal => {
                 line(&String::from_utf8_lossy(bytes.strip_suffix(b"\n").unwrap_or(bytes)))
             }
@@ -287,6 +278,10 @@ impl Printer {
         }
         ExitCode::from(exit.code())
     }
+}
+
+fn keys_of(object: &Value) -> Vec<&str> {
+    object.as_object().into_iter().flatten().map(|(key, _)| key.as_str()).collect()
 }
 
 /// Writes a line to stderr, also with `--json` and `--quiet`.
@@ -320,59 +315,6 @@ fn machine_key(key: &str) -> String {
     }
 }
 
-/// The label and the value of a field. What is behind by less than nothing is ahead.
-fn row(key: &str, value: &Value) -> (String, String) {
-    match value.as_f64() {
-        Some(behind) if behind < 0.0 && key.contains("_behind_") => {
-            row(&key.replace("_behind_", "_ahead_"), &json!(-behind))
-        }
-        _ => (label(key), shown(key, value)),
-    }
-}
-
-/// A key without its unit, which the value shows.
-fn label(key: &str) -> String {
-    let name = ["_us", "_ms", "_s"].iter().find_map(|unit| key.strip_suffix(unit));
-    let is_time = name.is_some() && !key.contains("_per_s");
-    if is_time { name.unwrap_or(key).replace('_', " ") } else { key.replace('_', " ") }
-}
-
-/// A value for people, in the unit that its key names.
-pub fn shown(key: &str, value: &Value) -> String {
-    let seconds = |unit: f64| {
-        let seconds = value.as_f64().unwrap_or_default() * unit;
-        match seconds.abs() {
-            0.0..0.1 => format!("{:.3} ms", seconds * 1e3),
-            0.1..1.0 => format!("{:.0} ms", seconds * 1e3),
-            1.0..100.0 => format!("{seconds:.1} s"),
-            _ => format!("{seconds:.0} s"),
-        }
-    };
-    match value {
-        Value::Null => "-".to_owned(),
-        // A text of several lines makes no rows of its own.
-        Value::String(text) => text.replace('\n', " "),
-        Value::Bool(true) => "yes".to_owned(),
-        Value::Bool(false) => "no".to_owned(),
-        Value::Array(values) if values.is_empty() => "-".to_owned(),
-        Value::Array(values) => {
-            let one = |value: &Value| match value["node"].as_str() {
-                Some(node) => node.to_owned(),
-                None => shown("", value),
-            };
-            values.iter().map(one).collect::<Vec<_>>().join(" ")
-        }
-        Value::Number(_) if key.contains("_per_s") => value.to_string(),
-        Value::Number(bytes) if key.ends_with("_bytes") => {
-            HumanBytes(bytes.as_u64().unwrap_or_default()).to_string()
-        }
-        Value::Number(_) if key.ends_with("_us") => seconds(1e-6),
-        Value::Number(_) if key.ends_with("_ms") => seconds(1e-3),
-        Value::Number(_) if key.ends_with("_s") => seconds(1.0),
-        value => value.to_string(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -396,13 +338,6 @@ mod tests {
         for text in [Text::Nothing, Text::Lines("x".into()), Text::Raw(vec![1])] {
             assert_eq!(printed(true, text, true), b"{\"a\":1}\n");
         }
-    }
-
-    #[test]
-    fn a_negative_delay_is_shown_as_being_ahead() {
-        let shown = |ms: i64| row("clock_behind_ms", &json!(ms));
-        assert_eq!(shown(480_000), ("clock behind".to_owned(), "480 s".to_owned()));
-        assert_eq!(shown(-480_000), ("clock ahead".to_owned(), "480 s".to_owned()));
     }
 
     #[test]

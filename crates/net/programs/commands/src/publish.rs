@@ -5,6 +5,7 @@ mod args;
 use std::pin::pin;
 use std::time::Duration;
 
+pub use args::{Publish, Subscribe};
 use net_node::{
     ChannelConfig, Item, Published, Publisher, RegisterError, SubscribeError, SubscribeOptions,
     Subscription,
@@ -14,8 +15,6 @@ use serde_json::json;
 
 use crate::input::{read_file, stdin_lines, text_or_base64, unreadable};
 use crate::{Exit, Failure, Mesh, Printer, output_closed, stop_signal};
-
-pub use args::{Publish, Subscribe};
 
 /// Time to wait for acknowledgements after the last event, unless --timeout is given. A killed subscriber is
 /// detected after 15 s, and then another member of its group gets the events that it had not read.

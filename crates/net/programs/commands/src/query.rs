@@ -11,6 +11,7 @@ use net_query::wire::limits::DEFAULT_QUERY_TIME;
 use net_types::visible;
 use serde_json::{Value, json};
 
+use crate::columns::csv_field;
 use crate::input::text_of;
 use crate::print::write_out;
 use crate::{Failure, Mesh, Printer, aborted_by_signal};
@@ -26,9 +27,6 @@ pub struct QueryOptions {
     /// The values of $1, $2 and so on
     #[arg(value_name = "PARAMETER", allow_negative_numbers = true)]
     pub parameters: Vec<String>,
-    /// Print CSV with a header (RFC 4180)
-    #[arg(long)]
-    pub csv: bool,
     /// Accept an answer although some logs or rows cannot be read, and name them
     #[arg(long)]
     pub partial: bool,
@@ -48,7 +46,7 @@ pub async fn run_with(
     options: &QueryOptions,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    if options.csv && printer.is_json() {
+    if printer.is_csv() && printer.is_json() {
         return Err(Failure::usage("choose either --csv or --json"));
     }
     let query = Query {
@@ -59,7 +57,7 @@ pub async fn run_with(
     };
     let work = async {
         let mut answer = ask(query).await?;
-        if options.csv {
+        if printer.is_csv() {
             print_csv(&mut answer).await?
         } else if printer.is_json() {
             return print_json(&mut answer).await;
@@ -127,13 +125,8 @@ async fn print_table(answer: &mut Answer) -> Result<(), Failure> {
 
 /// Null is an empty field, and an empty text has quotes, as in PostgreSQL's `COPY`.
 fn csv_line(row: &[Value]) -> String {
-    let field = |value: &Value| match text(value) {
-        _ if value.is_null() => String::new(),
-        text if text.is_empty() || text.contains(['"', ',', '\n', '\r']) => {
-            format!("\"{}\"", text.replace('"', "\"\""))
-        }
-        text => text,
-    };
+    let field =
+        |value: &Value| if value.is_null() { String::new() } else { csv_field(&text(value)) };
     row.iter().map(field).collect::<Vec<_>>().join(",") + "\n"
 }
 

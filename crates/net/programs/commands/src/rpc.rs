@@ -8,6 +8,7 @@ mod methods;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub use args::{Call, Filter, RpcCommand, Search, Target};
 use futures_util::TryFutureExt;
 use futures_util::future::select_ok;
 use net_node::{Client, NO_MATCH, NodeId, RpcError, Status, Verb, parse_condition};
@@ -15,8 +16,6 @@ use serde_json::Value;
 
 use crate::input::text_of;
 use crate::{Exit, Failure, Mesh, Printer, aborted_by_signal, stop_signal};
-
-pub use args::{Call, Filter, RpcCommand, Search, Target};
 
 /// Nodes of a service that are tried at once.
 const TRIED_NODES: usize = 8;

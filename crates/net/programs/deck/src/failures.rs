@@ -21,15 +21,20 @@ pub(crate) struct Failure {
 }
 
 /// All failures of a mesh, the worst first. `asked` is the node that has given the verdict.
-pub(crate) fn failures(mesh: &Mesh, verdict: &Verdict, asked: u64, program: &str) -> Vec<Failure> {
-    let health = if program == "net-mesh" { "node" } else { "cluster" };
+pub(crate) fn failures(
+    mesh: &Mesh,
+    verdict: &Verdict,
+    asked: u64,
+    is_cluster: bool,
+) -> Vec<Failure> {
+    let health = if is_cluster { "cluster" } else { "mesh" };
     let failure = |fault: &Fault| Failure {
         about: about(mesh, fault).unwrap_or(Id::Node(asked)),
         nodes: fault.nodes.clone(),
         subject: verdict.subject(fault),
         text: fault.summary(),
         command: match &*fault.command {
-            "" => format!("{program} {health} health"),
+            "" => format!("aspen {health} health"),
             command => command.to_owned(),
         },
     };

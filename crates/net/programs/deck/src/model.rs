@@ -82,8 +82,8 @@ pub(crate) struct Page {
 /// The state of the screen.
 #[derive(Clone, Debug)]
 pub struct Model {
-    /// The name of the program.
-    pub program: &'static str,
+    /// Whether the nodes are the members of a cluster.
+    is_cluster: bool,
     pub(crate) mesh: Mesh,
     pub(crate) rates: Rates,
     pub(crate) failures: Vec<Failure>,
@@ -114,10 +114,10 @@ pub struct Model {
 }
 
 impl Model {
-    /// An empty screen of a program, whose name is in the commands that it shows, with its own tabs.
-    pub fn new(program: &'static str, extra: &[View]) -> Self {
+    /// An empty screen with the `extra` tabs of a cluster. A mesh has none.
+    pub fn new(extra: &[View]) -> Self {
         Self {
-            program,
+            is_cluster: !extra.is_empty(),
             mesh: Mesh::default(),
             failures: Vec::new(),
             status: Status::Unknown,
@@ -154,7 +154,7 @@ impl Model {
                 let asked = overview.asked;
                 self.mesh = Mesh::new(overview, &verdict, &mut self.names);
                 self.rates = self.rates.after(&self.mesh);
-                self.failures = failures(&self.mesh, &verdict, asked, self.program);
+                self.failures = failures(&self.mesh, &verdict, asked, self.is_cluster);
                 self.status = verdict.status;
                 (self.heard_ms, self.fault) = (Some(now_ms), None);
             }

@@ -15,7 +15,7 @@ use net_blobs::Blobs;
 use net_crypto::load_or_create;
 use net_daemons::DaemonHost;
 use net_db::NetDb;
-use net_host::machine::{Claim, Machine, MachineError, Profile, new_seed};
+use net_host::machine::{Claim, Machine, MachineError, MachineSettings, new_seed};
 use net_host::{Host, HostError, HostOptions};
 use net_mesh_tools::MeshTools;
 use net_node::{EntityId, EntityKeypair, MeshConfig, MeshNode, NodeId};
@@ -78,9 +78,7 @@ impl Kept {
 impl From<MachineError> for Error {
     fn from(error: MachineError) -> Self {
         let kind = match error {
-            MachineError::NoFolder | MachineError::NoProfile { .. } | MachineError::NoSecret(_) => {
-                ErrorKind::NotFound
-            }
+            MachineError::NoFolder | MachineError::NoSecret(_) => ErrorKind::NotFound,
             MachineError::Settings { .. } | MachineError::Name(_) => ErrorKind::InvalidArgument,
             MachineError::File { ref source, .. }
                 if source.kind() == std::io::ErrorKind::PermissionDenied =>
@@ -204,7 +202,7 @@ impl Node {
     /// through this one. Runs on the present tokio runtime.
     #[net_task::boxed]
     pub async fn start(options: StartOptions) -> Result<Self, Error> {
-        let machine = Machine::find(options.config_dir, None, Profile::default())?;
+        let machine = Machine::find(options.config_dir, MachineSettings::default())?;
         let (identity, claim) = match (&options.identity, &options.storage) {
             (None, Some(storage)) => (identity_of(storage)?, None),
             (Some(name), _) => claim_identity(&machine, name)?,
@@ -350,7 +348,7 @@ impl Node {
             .machine
             .get()
             .cloned()
-            .map_or_else(|| Machine::find(None, None, Profile::default()), Ok)
+            .map_or_else(|| Machine::find(None, MachineSettings::default()), Ok)
     }
 
     pub(crate) fn kept(&self) -> Guard<'_, Kept> {

@@ -1,4 +1,4 @@
-//! The commands of operators. They run in `net-mesh` or `aspen-cli`, so programs get the same checks, previews
+//! The commands of operators. They run in `aspen`, so programs get the same checks, previews
 //! and signatures as people do.
 //!
 //! Invariants: no shell reads an argument, and no value becomes an option; credentials are in no argument; a
@@ -21,7 +21,7 @@ use crate::{Error, ErrorKind, Items, Json, Node, operations};
 
 /// Runs commands against one mesh or cluster.
 pub struct Operator {
-    /// The name or the path of `net-mesh` or `aspen-cli`.
+    /// The name or the path of `aspen`.
     pub program: String,
     /// Options of each command.
     pub options: Vec<OsString>,
@@ -169,13 +169,8 @@ impl Node {
         self.full_mesh()?;
         let mut options = vec!["--config-dir".into(), self.machine()?.folder().into()];
         options.extend(identity.map(|name| OsString::from(format!("--identity={name}"))));
-        let program = program.unwrap_or_else(|| "net-mesh".to_owned());
-        // This node uses no profile, and a profile may name another mesh.
-        Ok(Operator {
-            program,
-            options,
-            environment: vec![("NET_PROFILE", None)],
-            health: ["node", "health"],
-        })
+        let program = program.unwrap_or_else(|| "aspen".to_owned());
+        let environment = vec![("ASPEN_CONTEXT", Some("mesh".to_owned())), ("ASPEN_TICKET", None)];
+        Ok(Operator { program, options, environment, health: ["mesh", "health"] })
     }
 }

@@ -1,4 +1,4 @@
-//! The commands about one node.
+//! The arguments of `admin`.
 
 use std::time::Duration;
 
@@ -6,12 +6,36 @@ use clap::{Args, Subcommand};
 use net_operators::limits::MAX_MAINTENANCE;
 
 use super::{parse_up_to, parse_word};
+use crate::audit::AuditOptions;
+use crate::ice::IceCommand;
 use crate::input::parse_time;
+use crate::operators::OperatorCommand;
 use crate::preview::Consent;
 
 /// `admin`.
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
+    /// The commands about one node.
+    #[command(flatten)]
+    Node(NodeCommand),
+    /// The commands for emergencies.
+    #[command(flatten)]
+    Emergency(IceCommand),
+    /// Add and remove the people who may use `admin`
+    #[command(subcommand)]
+    Operator(OperatorCommand),
+    /// Show who did what
+    #[command(after_help = "\
+Examples:
+  aspen admin audit
+  aspen admin audit --follow --who alice
+  aspen --json admin audit | jq -r 'select(.effect == \"refused\").what'")]
+    Audit(AuditOptions),
+}
+
+/// The commands about one node.
+#[derive(Debug, Subcommand)]
+pub enum NodeCommand {
     /// Give a node nothing new. It keeps its replicas and daemons
     #[command(after_help = "\
 Examples:

@@ -30,6 +30,32 @@ Examples:
         #[arg(long, short, value_name = "FILE")]
         out: Option<PathBuf>,
     },
+    /// Send a folder, and print its reference
+    #[command(after_help = "\
+Examples:
+  net-mesh transfer send-dir ./photos           receive it elsewhere within a day
+  net-mesh transfer send-dir ./photos --store   keep it until `blob unpin`")]
+    SendDir {
+        /// The folder
+        folder: PathBuf,
+        /// Keep the folder on three nodes. Otherwise one node stores it for at least a day
+        #[arg(long)]
+        store: bool,
+    },
+    /// Receive a folder. It appears once it is complete
+    #[command(after_help = "\
+Examples:
+  net-mesh transfer recv-dir REFERENCE --dest ./photos    run it again to continue after an interruption")]
+    RecvDir {
+        /// The reference that `transfer send-dir` printed
+        reference: BlobHash,
+        /// The new folder
+        #[arg(long, value_name = "DIR")]
+        dest: PathBuf,
+        /// Replace the folder if it exists
+        #[arg(long)]
+        replace: bool,
+    },
     /// List the blobs that nodes keep, with their names
     #[command(after_help = "\
 Examples:
@@ -163,35 +189,4 @@ impl PutBlob {
         let file = self.file.file_name().filter(|_| self.file.as_os_str() != "-");
         self.name.clone().or_else(|| file.map(|name| name.to_string_lossy().into_owned()))
     }
-}
-
-/// `transfer`.
-#[derive(Debug, Subcommand)]
-pub enum TransferCommand {
-    /// Send a folder, and print its reference
-    #[command(after_help = "\
-Examples:
-  net-mesh transfer send-dir ./photos           receive it elsewhere within a day
-  net-mesh transfer send-dir ./photos --store   keep it until `blob unpin`")]
-    SendDir {
-        /// The folder
-        folder: PathBuf,
-        /// Keep the folder on three nodes. Otherwise one node stores it for at least a day
-        #[arg(long)]
-        store: bool,
-    },
-    /// Receive a folder. It appears once it is complete
-    #[command(after_help = "\
-Examples:
-  net-mesh transfer recv-dir REFERENCE --dest ./photos    run it again to continue after an interruption")]
-    RecvDir {
-        /// The reference that `transfer send-dir` printed
-        reference: BlobHash,
-        /// The new folder
-        #[arg(long, value_name = "DIR")]
-        dest: PathBuf,
-        /// Replace the folder if it exists
-        #[arg(long)]
-        replace: bool,
-    },
 }

@@ -4,7 +4,7 @@ use net_deck::{Operation, Request};
 use net_node::NodeId;
 use net_operators::Command;
 
-use crate::admin::{self, AdminCommand, DrainOptions};
+use crate::admin::{self, DrainOptions, NodeCommand};
 use crate::daemons::{self, DaemonCommand, obstacles};
 use crate::operators::{AdminSession, Signer};
 use crate::preview::{Consent, Preview};
@@ -42,7 +42,7 @@ async fn perform(
     let consent = Consent { preview: false, yes: true };
     let of_daemon = async |command| daemons::run(mesh, &command, printer).await;
     let of_node = async |node, command| {
-        admin::run(mesh, signer, Some(&NodeId(node).to_string()), &command, printer).await
+        admin::run_on_node(mesh, signer, Some(&NodeId(node).to_string()), &command, printer).await
     };
     match operation {
         Operation::Stop(name) => of_daemon(DaemonCommand::Stop { name }).await,
@@ -61,11 +61,11 @@ async fn perform(
         Operation::Drain(node) => {
             of_node(
                 node,
-                AdminCommand::Drain(DrainOptions { drain_for: DRAIN_TIME, force: false, consent }),
+                NodeCommand::Drain(DrainOptions { drain_for: DRAIN_TIME, force: false, consent }),
             )
             .await
         }
-        Operation::Uncordon(node) => of_node(node, AdminCommand::Uncordon(consent)).await,
+        Operation::Uncordon(node) => of_node(node, NodeCommand::Uncordon(consent)).await,
     }
 }
 

@@ -17,7 +17,6 @@ Examples:
   net-mesh ice freeze --reason 'bad deploy' --preview         show what it would affect, and change nothing
   net-mesh ice freeze --reason 'bad deploy' --ttl 10m
   net-mesh ice freeze --reason 'bad deploy' --yes             do not ask")]
-    #[command(alias = "freeze-cluster")]
     Freeze(FreezeOptions),
     /// End a freeze before its time
     #[command(after_help = "\
@@ -63,7 +62,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   net-mesh ice ls")]
-    Ls,
+    Status,
     /// Sign a command of another operator, which then takes effect
     #[command(after_help = "\
 Examples:

@@ -114,7 +114,6 @@ fn help(model: &Model, area: Rect, buffer: &mut Buffer) {
 
 /// Says why a list is empty, and what to type to fill it.
 fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
-    let program = model.program;
     let filter = &model.list().filter;
     let (fault, is_heard) = if model.view().is_supplied() {
         (&model.supply_fault, model.supplied.is_some())
@@ -132,15 +131,15 @@ fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
         }
         View::Blobs | View::Audit | View::Extra { .. } => ["No rows.".to_owned(), String::new()],
         View::Nodes | View::Map | View::Subnets => {
-            ["No nodes.".to_owned(), format!("{program} node start")]
+            ["No nodes.".to_owned(), "aspen mesh start".to_owned()]
         }
         View::Daemons => [
             "No daemons. Run one that counts the events of a log:".to_owned(),
-            format!("{program} daemon run counter.wasm --input clicks --output totals"),
+            "aspen daemon run counter.wasm --input clicks --output totals".to_owned(),
         ],
         View::Logs => [
             "No logs. The first event creates one:".to_owned(),
-            format!("{program} log append clicks a b c"),
+            "aspen log append clicks a b c".to_owned(),
         ],
         View::Failures => ["Nothing is wrong.".to_owned(), String::new()],
         View::Actions => [

@@ -56,7 +56,7 @@ async fn demo() {
     if !stdout().is_terminal() {
         return;
     }
-    run(&Demo, Model::new("net-mesh", &[]), std::future::pending()).await.unwrap();
+    run(&Demo, Model::new(&[]), std::future::pending()).await.unwrap();
 }
 
 #[test]

@@ -131,7 +131,7 @@ pub(crate) fn large() -> Overview {
 
 /// A model that has heard of a mesh.
 pub(crate) fn model(overview: Overview) -> Model {
-    let mut model = Model::new("net-mesh", &[]);
+    let mut model = Model::new(&[]);
     model.update(NOW_MS, Ok(overview));
     model.resize(80, 24);
     model

@@ -1,0 +1,63 @@
+//! `completions` and `man-pages`: scripts for shells and manual pages, made from the command tree.
+
+use std::path::PathBuf;
+
+use aspen_command::{Entry, Failure, Outcome, Section, Text};
+use clap::Args;
+use clap_complete::Shell;
+use serde_json::json;
+
+use crate::{systems, tree};
+
+#[derive(Args)]
+#[command(after_help = "\
+Examples, each a line for the file that the shell reads when it starts:
+  source <(aspen completions bash)                               ~/.bashrc
+  source <(aspen completions zsh)                                ~/.zshrc, after compinit
+  aspen completions fish | source                                ~/.config/fish/config.fish
+  aspen completions powershell | Out-String | Invoke-Expression  $PROFILE
+  eval (aspen completions elvish | slurp)                        ~/.config/elvish/rc.elv")]
+struct Completions {
+    /// The shell.
+    shell: Shell,
+}
+
+#[derive(Args)]
+#[command(after_help = "Example:\n  aspen man-pages ./man && man ./man/aspen-kv.1")]
+struct ManPages {
+    /// The folder. It is created if it does not exist.
+    folder: PathBuf,
+}
+
+pub(crate) fn entries() -> Vec<Entry> {
+    let completions = Entry::arguments(
+        "completions",
+        "Print a completion script for your shell",
+        async |_, Completions { shell }| {
+            let mut script = Vec::new();
+            clap_complete::generate(
+                shell,
+                &mut tree::whole(&systems::entries()),
+                "aspen",
+                &mut script,
+            );
+            let json =
+                json!({ "shell": shell.to_string(), "script": String::from_utf8_lossy(&script) });
+            Ok(Outcome { text: Text::Raw(script), ..Outcome::new(json, "") })
+        },
+    );
+    let pages = Entry::arguments(
+        "man-pages",
+        "Write a man page for each command",
+        async |_, ManPages { folder }| {
+            let written = std::fs::create_dir_all(&folder)
+                .and_then(|()| clap_mangen::generate_to(tree::whole(&systems::entries()), &folder));
+            let folder = folder.display().to_string();
+            written.map_err(|error| {
+                Failure::usage(format!("cannot write man pages to {folder}: {error}"))
+            })?;
+            Ok(Outcome { text: Text::Nothing, ..Outcome::new(json!({ "folder": folder }), "") })
+        },
+    );
+    vec![completions.section(Section::Operation), pages]
+}

@@ -1,0 +1,156 @@
+//! The logs, blobs and daemons of a member.
+
+use std::sync::Arc;
+
+use aspen_api::service::Services;
+use aspen_cluster::ClusterNode;
+use aspen_door::Tls;
+use aspen_logs::{ListId, LogService};
+use aspen_part::{Part, Site};
+use data_encoding::HEXLOWER;
+use net_blobs::{Access, Credentials, StorageOptions, Teams};
+use net_host::health::Monitor;
+use net_host::{Host, HostError, HostOptions, MeshKey};
+use net_node::NodeId;
+use net_reconcile::Audit;
+
+use crate::node::{counter, health, maintenance};
+
+/// The services of the mesh that answer guests. Each of them asks for a token, or for a pass that a token has
+/// given.
+const GUEST_SERVICES: &[&str] = &[
+    "aspen",
+    "net.activity",
+    "net.blobs",
+    "net.daemons",
+    "net.health",
+    "net.inspect",
+    "net.logs",
+    "net.overview",
+    "net.query",
+    "net.storage",
+];
+
+/// Unless the node requires tokens, its only guests are other clusters.
+pub(crate) fn guest_services(requires_tokens: bool) -> &'static [&'static str] {
+    if requires_tokens { GUEST_SERVICES } else { &[aspen_federation_server::SERVICE] }
+}
+
+/// The clients that were let in.
+#[derive(Clone, Default)]
+pub(crate) struct Clients {
+    pub(crate) blobs: aspen_blobs::Clients,
+    pub(crate) logs: aspen_logs::Clients,
+}
+
+impl Clients {
+    /// The services that let clients in.
+    pub(crate) fn part(&self, site: &Site) -> Part {
+        let mesh = site.mesh.clone();
+        let admin_key = Box::new(move || MeshKey::of(&mesh).0);
+        aspen_blobs::part(site, self.blobs.clone())
+            .and(LogService { site: site.clone(), clients: self.logs.clone(), admin_key })
+            .work(self.logs.clone().follow_revocations(site.clone()))
+            .tables(&[&aspen_logs::NAMES, &crate::node::members::LEAVING])
+    }
+}
+
+/// The id of the cluster's list of logs. It derives from the first secret, so that all members have the same.
+fn list_id(site: Site) -> ListId {
+    Arc::new(move || {
+        let site = site.clone();
+        Box::pin(async move {
+            aspen_mesh_secret::ensure_followed(&site).await?;
+            let id = site.mesh.derive_key(b"aspen-logs-v1", b"");
+            Ok(HEXLOWER.encode(&id[..16]))
+        })
+    })
+}
+
+/// The node ids of the members.
+fn members(node: &ClusterNode) -> net_blobs::Members {
+    let node = node.clone();
+    Arc::new(move || {
+        node.cluster_state().nodes.iter().map(|member| member.addr.entity_id.node_id()).collect()
+    })
+}
+
+/// Stores logs and blobs for the members of the cluster, and for clients that were let in.
+pub(crate) async fn open(
+    site: &Site,
+    node: &ClusterNode,
+    clients: &Clients,
+    cache_bytes: Option<u64>,
+) -> Result<Host, HostError> {
+    let members = members(node);
+    let others = site.others.clone();
+    let credentials: Credentials = Arc::new(move |path| {
+        let others = others.clone();
+        Box::pin(async move { aspen_backup::credentials(&others, path).await })
+    });
+    let known = members.clone();
+    let users = clients.blobs.clone();
+    let access =
+        move |id: NodeId| if known().contains(&id) { Access::Member } else { users.access(id) };
+    let tables = site.tables.clone();
+    let is_reserved = move |name: &str| aspen_console_server::is_reserved_blob_name(&tables, name);
+    let users = clients.blobs.clone();
+    let teams: Teams = Arc::new(move |id| users.team(id));
+    let users = clients.blobs.clone();
+    let blobs = StorageOptions {
+        audit: Audit::naming(move |id| users.name(id)),
+        teams: site.room.has_shares().then_some(teams),
+        admission: Arc::new(access),
+        is_reserved: Arc::new(is_reserved),
+        catalog: Some(Arc::new(aspen_blobs::Pins(site.clone()))),
+        credentials: Some(credentials),
+        members: Some(members.clone()),
+        room: Some(site.room.clone()),
+        cache_bytes,
+        key: site.blob_key.clone(),
+        runtime: Some(site.pool.clone()),
+        ..StorageOptions::default()
+    };
+    let id = list_id(site.clone());
+    let (logs, daemons) = aspen_logs::options(node.store(), id, members, &clients.logs);
+    let creators = clients.logs.clone();
+    let teams: Option<Teams> = Some(Arc::new(move |id| creators.team(id)));
+    let users = clients.logs.clone();
+    let audit = Audit::naming(move |id| users.name(id));
+    let logs = net_redex::StorageOptions {
+        audit: audit.clone(),
+        teams: teams.clone(),
+        room: site.room.clone(),
+        ..logs
+    };
+    let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, audit, ..daemons };
+    let remains = Some(maintenance::remains(node));
+    let options = HostOptions { logs, blobs, daemons, secret: None, remains };
+    Host::open(&site.mesh, &site.folder, options).await
+}
+
+/// Runs daemons, and answers questions about the mesh and its health.
+pub(crate) fn run(
+    host: &mut Host,
+    (site, node): (&Site, &ClusterNode),
+    clients: &Clients,
+    tls: Option<&Tls>,
+    services: Services,
+) -> Result<Monitor, HostError> {
+    let mesh = &site.mesh;
+    let users = clients.logs.clone();
+    let members = members(node);
+    let watchers = users.clone();
+    let known = members.clone();
+    host.run(mesh)?;
+    // A node runs one host.
+    let _ = site.logs.set(host.logs().logs().clone());
+    host.answer(mesh, move |id| users.may_ask(id) || members().contains(&id))?;
+    // It names all daemons and logs, of which a client may have a right to some alone.
+    let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);
+    host.show(
+        mesh,
+        may_watch,
+        health::options(site, node, services, (host.blobs().inventory(), tls)),
+    )
+}

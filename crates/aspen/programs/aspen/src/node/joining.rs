@@ -1,0 +1,98 @@
+//! The new node's side of an invitation.
+//!
+//! The file `joining` of the data folder has the ticket, from the use of the invitation until the node's own
+//! log lists it as a member. Each start in between continues the work.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use aspen_api::service::Member;
+use aspen_api::{ApiError, ClusterTicket, ErrorCode, SecretText};
+use aspen_client::{Client, ClientOptions};
+use aspen_cluster::ClusterNode;
+use aspen_identity::invitations::{EnterCluster, REDEEM_DOMAIN, RedeemInvitation};
+use aspen_part::{Site, write_private};
+use net_crypto::EntityKeypair;
+
+use crate::node::identity::IdentityError;
+use crate::node::run_error::RunError;
+
+const FILE: &str = "joining";
+/// Time for the cluster to accept an invitation.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Time between two attempts.
+const PAUSE: Duration = Duration::from_millis(500);
+
+fn file_error(source: std::io::Error) -> IdentityError {
+    IdentityError::File { name: FILE, source }
+}
+
+/// The ticket of the cluster that the node of a folder is joining.
+pub(crate) fn ticket(folder: &Path) -> Result<Option<ClusterTicket>, IdentityError> {
+    match std::fs::read_to_string(folder.join(FILE)) {
+        Ok(text) => text.trim().parse().map(Some).map_err(|_| IdentityError::Damaged(FILE)),
+        // The start reports a folder that cannot be used.
+        Err(error) if error.kind() == ErrorKind::NotFound || !folder.is_dir() => Ok(None),
+        Err(error) => Err(file_error(error)),
+    }
+}
+
+fn refused(error: ApiError) -> RunError {
+    match error.code {
+        ErrorCode::Unauthorized => RunError::Setup(format!("cannot join: {}", error.message)),
+        _ => RunError::Unfinished(format!(
+            "cannot join: {}. Check that the members run, and that this machine reaches their UDP port. Then \
+             repeat the command",
+            error.message
+        )),
+    }
+}
+
+/// Trades an invitation for the ticket, and stores that in the folder.
+pub(crate) async fn redeem(
+    folder: &Path,
+    node: &EntityKeypair,
+    (members, secret): (&ClusterTicket, &str),
+) -> Result<(), RunError> {
+    // Under a passing identity: a guest's session must not outlast this in the node's name.
+    // All members of a cluster may start with `join`, and none must wait long for the others.
+    let client =
+        Client::connect(members, ClientOptions { deadline: PATIENCE, ..ClientOptions::default() });
+    let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
+    let signature = node.sign(REDEEM_DOMAIN, secret.as_bytes()).to_vec();
+    let secret = SecretText::new(secret.to_owned());
+    let key = node.entity_id();
+    let ticket = client.send(RedeemInvitation { secret, key, signature }).await;
+    client.shutdown().await;
+    let text = format!("{}\n", ticket.map_err(refused)?.expose());
+    Ok(write_private(&folder.join(FILE), &text).map_err(file_error)?)
+}
+
+/// Asks to be added, and returns once this node has the log up to its own arrival.
+pub(crate) async fn enter(
+    site: &Site,
+    node: &ClusterNode,
+    ticket: &ClusterTicket,
+) -> Result<(), RunError> {
+    let client = Client::over(site.mesh.clone(), ticket.peers().to_vec(), ClientOptions::default());
+    let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
+    let request = EnterCluster { node_id: node.member_id(), addr: node.info().addr };
+    let mut said = String::new();
+    while let Err(error) = client.send(request.clone()).await {
+        if error.code == ErrorCode::Unauthorized {
+            return Err(refused(error));
+        }
+        if said != error.message {
+            tracing::warn!("not a member yet; retrying: {}", error.message);
+            said = error.message;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    while !node.member_entities().contains(&site.mesh.entity_id())
+        || aspen_mesh_secret::ensure_followed(site).await.is_err()
+    {
+        tokio::time::sleep(PAUSE / 5).await;
+    }
+    Ok(std::fs::remove_file(site.folder.join(FILE)).map_err(file_error)?)
+}

@@ -1,0 +1,391 @@
+//! Every part of a node, in the order in which it starts. They stop in the reverse order.
+//!
+//! Invariant: a part that runs needs only parts that started before it.
+
+mod member;
+mod network;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::ClusterTicket;
+use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
+use aspen_cluster::{ClusterNode, ClusterServices, RequestServer, core_services};
+use aspen_door::{HttpDoor, Opening, PartDoor, WebPart};
+use aspen_kv::Intercepted;
+use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables};
+pub(crate) use member::ensure_readable;
+use member::{NodeDisk, form, open_folder, remember_tokens, say_what_it_is_in, start_node};
+use net_blobs::{BlobKey, Blobs};
+use net_detect::Watch;
+use net_door::Doors;
+use net_host::Host;
+use net_node::{MeshNode, PeerAddr, StopSignals, set_wall_clock};
+use net_portmap::PortMap;
+use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
+use prometheus::core::Collector;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::Handle;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::{JoinHandle, JoinSet};
+
+use crate::node::address::{reachable, route_out};
+use crate::node::host::{self, Clients};
+use crate::node::http::{self, HttpSettings};
+use crate::node::identity::Identity;
+use crate::node::invitations::Invitations;
+use crate::node::machine::{self, Machines};
+use crate::node::members::{Guard, Member};
+use crate::node::protected::Protected;
+use crate::node::run_error::RunError;
+use crate::node::settings::{Settings, SettingsError};
+use crate::node::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
+use crate::node::{certificates, joining, maintenance, restore};
+
+/// Time for requests under way when the node stops.
+const DRAIN: Duration = Duration::from_secs(30);
+/// Time for connections of doors to finish when the node stops.
+const CLOSE_DOORS: Duration = Duration::from_secs(5);
+/// Time for another node to take the lead when this one stops.
+const HAND_OVER: Duration = Duration::from_secs(5);
+
+/// Open files that are asked for.
+const MAX_OPEN_FILES: u64 = 1 << 20;
+
+/// A running node.
+pub(crate) struct Parts {
+    // 1. The data folder, which is this process's alone until it ends. 2. The mesh: identity, port, sessions,
+    // the port on the network's gateway if one is asked for, and what the
+    //    mesh hears of the machine.
+    mesh: MeshNode,
+    ports: Option<PortMap>,
+    machine: Option<Watch>,
+    // 3. The cluster member: log, state, consensus.
+    node: ClusterNode,
+    // 4. What answers requests: the services of the registry, and their way from the mesh.
+    server: RequestServer,
+    services: ClusterServices,
+    // 5. The logs, blobs and daemons that members have together.
+    host: Host,
+    // 6. The doors for foreign protocols.
+    doors: Doors,
+    // 7. What systems do in the background.
+    work: JoinSet<()>,
+    // 8. The ticket file, which tells others that the node can be reached.
+    ticket: JoinHandle<()>,
+    // 9. Telling the members where the node is, if they know another address.
+    moving: Option<JoinHandle<()>>,
+    // 10. Remembering what the members' machines are called.
+    naming: JoinHandle<()>,
+    /// What an invited node needs until it is a member.
+    joining: Option<(Site, ClusterTicket)>,
+}
+
+impl Parts {
+    /// Starts every part. A folder that was never used becomes a cluster of one node at once,
+    /// unless the settings name others to join.
+    pub(crate) async fn start(mut settings: Settings, pool: Handle) -> Result<Self, RunError> {
+        Self::outlive_file_limits()?;
+        let invited = joining::ticket(&settings.data_dir)?;
+        settings.ticket = invited.clone().or(settings.ticket);
+        let mut doors = doors(&settings.http)?.on(pool.clone());
+        let rebuild = restore::open(&settings).await?;
+        let folder = settings.data_dir.clone();
+        let (disk, identity) = open_folder(&settings, rebuild.as_ref())?;
+        settings.tokens.write_root_token(&identity.keypair).map_err(RunError::RootToken)?;
+        let known = Identity::known_address(&folder)?;
+        let mesh = bind(known, &identity, &settings)?;
+        let port_file = settings.data_dir.join("gateway-port");
+        let ports = settings.maps_port.then(|| PortMap::keep(&mesh, port_file));
+        let machine = machine::watch(&settings.machine, &folder, &mesh);
+        let located = machine::locate(&settings.location, &mesh);
+        located.map_err(|error| crate::node::settings::value("--zone", error))?;
+        let own = reachable(mesh.local_addr(), route_out, known);
+        let addr = PeerAddr::direct(mesh.entity_id(), own);
+        let backup =
+            rebuild.as_ref().filter(|_| identity.is_forming).map(|it| restore::rows(it, &pool));
+        let disk = NodeDisk { disk, has_run: known.is_some(), backup, invited: invited.clone() };
+        let machines = Machines::of(&mesh, &folder);
+        let guard = Arc::new(Guard::default());
+        let node = start_node(&settings, &identity, (&machines, &guard), &mesh, addr, disk).await?;
+        // Presence, logs and blobs must not follow a wrong clock either.
+        set_wall_clock(node.clone());
+        let naming = net_task::spawn(machines.keep(node.clone()));
+        let moved_from = known.filter(|known| *known != own);
+        ensure_only(&node, &identity, moved_from, own).await?;
+        let around = ports.iter().map(PortMap::collector).chain([doors.collector()]).collect();
+        let clients = Clients::default();
+        let site = site(&settings, &identity, &mesh, &node, pool);
+        let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
+        all.part.join(clients.part(&site));
+        all.part.join(crate::node::tables::part(&site));
+        all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
+        let WebPart { part, pages: part_pages, doors: part_doors } = all;
+        site.tables.set(part.tables).map_err(RunError::Tables)?;
+        node.find_credentials_in(site.tables.all());
+        let whole = Arc::new(StatusService::default());
+        let console = ConsoleService::new(&site, whole.clone());
+        let all = part.services.into_iter().chain([whole.clone() as _, console.clone() as _]);
+        let answers = (all.collect(), part.interceptors);
+        let metrics = prometheus::Registry::new();
+        let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
+        introduce_peers(&settings, &mesh);
+        if identity.is_forming {
+            form(&node, &site, rebuild.as_ref()).await?;
+        } else if rebuild.is_some() {
+            restore::await_election(&site).await;
+        }
+        site.others.set(&server.services(Origin::Process));
+        server.registry().start().await.map_err(RunError::Service)?;
+        let own_services = server.services(Origin::Process);
+        let mut host = host::open(&site, &node, &clients, settings.blob_cache_bytes).await?;
+        let is_empty = identity.is_forming && rebuild.is_none();
+        if let Some(rebuild) = rebuild {
+            restore::fill(&site, &settings, &host, rebuild).await?;
+        }
+        let tls = settings.http.tls.as_ref();
+        let monitor = host::run(&mut host, (&site, &node), &clients, tls, own_services.clone())?;
+        crate::node::recover::finish(&site, &node, &host).await?;
+        let callers =
+            settings.http.services(&server, settings.tokens.is_required, &site.check_token);
+        let mut pages = http::pages(settings.http.origin() == Origin::Process);
+        pages.push(status::web(callers.clone()));
+        pages.extend(part_pages);
+        let door = HttpDoor::new(pages, &callers)?;
+        let http = doors.open(door, settings.http.config()).await?;
+        http::publish_address(&folder, http);
+        metrics.register(machine::collector(settings.http.page(http, own)))?;
+        metrics.register(monitor.collector())?;
+        let reach =
+            ClusterAccess { node: node.clone(), mesh: mesh.clone(), own: own_services.clone() };
+        whole.begin(Cluster::new(reach.clone(), monitor.clone()));
+        let reconciler = host.reconciler().clone();
+        let member = Arc::new(Member { node: node.clone(), reach, monitor, reconciler });
+        guard.begin(&member);
+        metrics.register(host.logs().collector())?;
+        metrics.register(host.blobs().collector())?;
+        open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
+        remember_tokens(&folder, &settings.tokens)?;
+        let mut work = JoinSet::new();
+        for task in part.work {
+            work.spawn_on(task, &site.pool);
+        }
+        work.spawn_on(certificates::keep(&site, &settings.http, own.ip()), &site.pool);
+        work.spawn_on(console.record(charted(&node, &server, &host)), &site.pool);
+        work.spawn(member.clone().keep_voters(site.clone()));
+        work.spawn(member.follow());
+        work.spawn(node.clone().follow_token_keys());
+        work.spawn(node.clone().follow_token_rule());
+        work.spawn(node.clone().follow_revocations());
+        work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
+        let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
+        let moving = keep_address(&folder, &node, known, own)?;
+        tracing::info!(
+            node_id = %node.member_id(), entity_id = %mesh.entity_id(), udp = %mesh.local_addr(),
+            %http, initialized = node.is_initialized(), "serving"
+        );
+        let joining = invited.map(|ticket| (site, ticket));
+        if joining.is_none() {
+            say_what_it_is_in(&node, &folder, is_empty);
+        }
+        Ok(Self {
+            mesh,
+            ports,
+            machine,
+            node,
+            server,
+            services,
+            host,
+            doors,
+            work,
+            ticket,
+            moving,
+            naming,
+            joining,
+        })
+    }
+
+    /// Returns once an invited node is a member, and at once for other nodes.
+    pub(crate) async fn join(&self) -> Result<(), RunError> {
+        let Some((site, ticket)) = &self.joining else { return Ok(()) };
+        joining::enter(site, &self.node, ticket).await
+    }
+
+    /// Handles SIGXFSZ, so that a file which reaches the limit of its size is an error, handled like a
+    /// full disk, and not the end of the process. Raises the number of open files, of which a large state
+    /// needs thousands, as far as the system lets it.
+    pub(crate) fn outlive_file_limits() -> Result<(), RunError> {
+        let files = getrlimit(Resource::Nofile);
+        let most = files.maximum.map_or(MAX_OPEN_FILES, |most| most.min(MAX_OPEN_FILES));
+        if files.current.is_some_and(|current| current < most)
+            && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: Some(most), ..files })
+        {
+            tracing::warn!(%error, "cannot raise the limit of open files");
+        }
+        let limit = SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw());
+        // The handler stays when this is dropped.
+        signal(limit).map(drop).map_err(RunError::Signal)
+    }
+
+    /// Returns once the process is asked to stop, or why the node cannot go on.
+    pub(crate) async fn wait_for_end(&self, signals: &mut StopSignals) -> Result<(), RunError> {
+        tokio::select! {
+            biased;
+            () = signals.recv() => Ok(()),
+            why = self.node.refused() => Err(RunError::Refused { node: self.node.member_id(), why }),
+            reason = self.node.ended() => Err(RunError::Ended(reason)),
+        }
+    }
+
+    /// Hands leadership on, finishes what is under way and stops every part.
+    pub(crate) async fn stop(mut self) {
+        tracing::info!("stopping");
+        self.ticket.abort();
+        self.naming.abort();
+        self.moving.iter().for_each(JoinHandle::abort);
+        if self.node.is_leader() && self.node.cluster_state().nodes.iter().any(is_other_voter) {
+            let hand_over = self.node.transfer_leader(None);
+            match tokio::time::timeout(HAND_OVER, hand_over).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "leadership was not handed over"),
+                Err(_) => tracing::warn!("leadership was not handed over: timeout"),
+            }
+        }
+        if !self.server.drain(DRAIN).await {
+            tracing::warn!("stopped before some requests had finished");
+        }
+        if !self.doors.close(CLOSE_DOORS).await {
+            tracing::warn!("some connections of doors were still open");
+        }
+        self.work.shutdown().await;
+        self.host.stop().await;
+        self.server.registry().stop(DRAIN).await;
+        drop((self.services, self.machine));
+        self.node.shutdown().await;
+        if let Some(ports) = self.ports {
+            ports.end().await;
+        }
+        self.mesh.shutdown().await;
+        tracing::info!("stopped");
+    }
+}
+
+fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {
+    node.is_voter && !node.is_leader
+}
+
+/// The node as its systems see it.
+fn site(
+    settings: &Settings,
+    identity: &Identity,
+    mesh: &MeshNode,
+    node: &ClusterNode,
+    pool: Handle,
+) -> Site {
+    let key = identity.keypair.clone();
+    let judge = node.clone();
+    let owner = node.clone();
+    Site {
+        store: AnyStore::new(node.store()),
+        guarded_store: crate::node::protected::guard(node.store()),
+        freeze_rows: Arc::new(move || {
+            let owner = owner.clone();
+            Box::pin(async move { owner.freeze_rows().await })
+        }),
+        blobs: Blobs::through(mesh, mesh.node_id()),
+        logs: Arc::default(),
+        blob_key: settings
+            .encrypts_blobs
+            .then(|| BlobKey::pending("it is looking for the seal key")),
+        room: node.room().clone(),
+        pool,
+        ports: Ports {
+            host: settings.http.addr.ip(),
+            has_tls: settings.http.tls.is_some(),
+            tokens: settings.tokens.policy(),
+        },
+        tables: Tables::default(),
+        shareables: aspen_part::Shareables::default(),
+        others: Others::default(),
+        mesh: mesh.clone(),
+        folder: settings.data_dir.clone(),
+        member: Arc::new(node.clone()),
+        sign: Arc::new(move |domain, statement| key.sign(domain, statement)),
+        check_token: Arc::new(move |origin, token| {
+            let judge = judge.clone();
+            Box::pin(async move { judge.verify_token(origin, token).await })
+        }),
+    }
+}
+
+/// The node's doors, all closed. Fails if the node cannot keep as many connections as the user asks for.
+fn doors(http: &HttpSettings) -> Result<Doors, SettingsError> {
+    let doors = Doors::new();
+    if http.max_connections.is_some_and(|wanted| wanted > doors.capacity()) {
+        let text = format!(
+            "the limit of open files leaves room for {} connections. Raise it with `ulimit -Hn`, or with \
+             LimitNOFILE in a service unit",
+            doors.capacity()
+        );
+        return Err(InvalidSetting::new("--max-connections", text).into());
+    }
+    Ok(doors)
+}
+
+/// Opens the doors of systems at the address of the HTTP door. `own` is where others reach the node.
+async fn open_doors(
+    doors: &mut Doors,
+    closed: Vec<PartDoor>,
+    http: &HttpSettings,
+    own: SocketAddr,
+    services: Services,
+) -> Result<(), RunError> {
+    let all: IpAddr = match http.addr {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let outer_host = reachable((all, 0).into(), route_out, Some(own)).ip();
+    for door in closed {
+        let name = door.name;
+        let config = http.config_of(door.port);
+        let tls = http.tls.clone();
+        let services = services.clone();
+        let addr = door.open(doors, Opening { config, tls, outer_host, services }).await?;
+        tracing::info!("a door is open: {name}={addr}");
+    }
+    Ok(())
+}
+
+/// What answers the requests of clients: services, and what stands before the store.
+type RequestHandlers = (Vec<Arc<dyn Service>>, Vec<Arc<dyn Interceptor>>);
+
+/// Builds what answers requests and offers it on the mesh. `around` measures what belongs to neither.
+fn serve(
+    settings: &Settings,
+    (mesh, node): (&MeshNode, &ClusterNode),
+    (services, interceptors): RequestHandlers,
+    metrics: &prometheus::Registry,
+    around: Vec<Box<dyn Collector>>,
+) -> Result<(RequestServer, ClusterServices), RunError> {
+    let protected: Arc<dyn Interceptor> = Arc::new(Protected);
+    let keys =
+        Intercepted::new(node.state(), [protected].into_iter().chain(interceptors).collect());
+    let registry = core_services(node, keys, metrics, services)?;
+    let own = registry.collectors();
+    let server = RequestServer::new(node.clone(), registry, settings.max_clients);
+    let collectors = [mesh.collector(), node.collector(), server.collector()];
+    for collector in collectors.into_iter().chain(around).chain(own) {
+        metrics.register(collector)?;
+    }
+    let services = ClusterServices::serve(mesh, node, &server)?;
+    Ok((server, services))
+}
+
+/// The sources of the numbers in the console's charts.
+fn charted(node: &ClusterNode, server: &RequestServer, host: &Host) -> Vec<Box<dyn Collector>> {
+    let mut all = server.registry().collectors();
+    all.retain(|it| it.desc().iter().any(|desc| desc.fq_name.contains("aspen_jobs")));
+    all.extend([node.collector(), server.collector(), host.blobs().collector()]);
+    all
+}

@@ -1,0 +1,153 @@
+//! `aspen-node recover`: a cluster of one from a member that is left of a cluster.
+
+use std::fs::File;
+use std::io::{IsTerminal, Write, stderr, stdin};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::cluster::{GetHealth, HealthCheck};
+use aspen_api::service::Member;
+use aspen_client::{Client, ClientOptions, read_ticket_file};
+use aspen_cluster::disk::{FolderLock, FsDisk};
+use aspen_cluster::limits::AUDIT_LIFE;
+use aspen_cluster::{ClusterConfig, ClusterNode, recover};
+use aspen_part::Site;
+use clap::Args;
+use net_host::Host;
+use net_node::PeerAddr;
+
+use crate::node::identity::Identity;
+use crate::node::run_error::RunError;
+use crate::node::settings::Settings;
+use crate::node::ticket_file::TicketFile;
+
+/// How long each of the other members has to say that it lives.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The file that tells the next start to recover the logs.
+const MARK: &str = "recovered";
+
+/// Make the node of a data folder a cluster of one, when most of its cluster's voters are lost for good.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Use the member that holds most: \"aspen-cli cluster metrics --node ID\" tells the last index of each that
+still runs. What the lost members acknowledged after that is gone. Afterwards start the node as always, and
+add new members with empty data folders: the old ones must never run again. All systems continue with that start,
+logs and daemons too. \"aspen-cli cluster lost\" then lists the files and logs that only other members had.
+
+Examples:
+  aspen-node recover --data-dir ./data
+  aspen-node recover --data-dir ./data --yes    do not ask for confirmation")]
+pub(crate) struct RecoverArguments {
+    /// Folder of the node, which must not run.
+    #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
+    data_dir: PathBuf,
+    /// Say that the other voters will never come back, instead of being asked.
+    #[arg(long, short, alias = "i-have-lost-quorum")]
+    yes: bool,
+}
+
+/// Changes the folder and says what it holds.
+pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
+    let folder = arguments.data_dir;
+    let path = || folder.display().to_string();
+    Identity::ensure_exists(&folder)?;
+    crate::node::parts::ensure_readable(&folder)?;
+    let disk = FsDisk::open(&folder).map_err(|source| RunError::Folder { path: path(), source })?;
+    let _lock =
+        FolderLock::acquire(&folder).map_err(|source| RunError::Locked { path: path(), source })?;
+    let identity = Identity::load(&folder, &Settings::of_folder(folder.clone())?, true)?;
+    let known = Identity::known_address(&folder)?;
+    let addr = PeerAddr {
+        entity_id: identity.keypair.entity_id(),
+        addrs: known.into_iter().collect(),
+        relays: Vec::new(),
+    };
+    if let Some(place) = find_writable(&folder).await {
+        return Err(RunError::NotLost(place));
+    }
+    if !arguments.yes && !is_confirmed() {
+        return Err(RunError::Unconfirmed);
+    }
+    // First, so that no crash leaves a recovered store whose logs wait for the lost members.
+    let mark = || File::create(folder.join(MARK))?.sync_all().and(File::open(&folder)?.sync_all());
+    mark().map_err(|source| RunError::Folder { path: path(), source })?;
+    let node = identity.member_id;
+    let config = ClusterConfig {
+        has_run: known.is_some(),
+        ..ClusterConfig::new(node, addr, Arc::new(disk))
+    };
+    let recovered = recover(config).await.map_err(|source| RunError::Start { node, source })?;
+    tracing::warn!(
+        last_index = recovered.last.index,
+        "the node is a cluster of one now: it holds every entry up to its last index, and what other \
+         members acknowledged after that is lost; never start these again, but add new ones. Start the node, \
+         and then run `aspen-cli cluster lost`"
+    );
+    Ok(())
+}
+
+fn is_confirmed() -> bool {
+    let question = "Will the other members never run again? [y/N] ";
+    let mut answer = String::new();
+    stdin().is_terminal()
+        && stderr().write_all(question.as_bytes()).is_ok()
+        && stdin().read_line(&mut answer).is_ok()
+        && matches!(answer.trim(), "y" | "yes")
+}
+
+/// Has the logs continue with this node's copies, at its first start after a recovery.
+pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Result<(), RunError> {
+    let folder = &site.folder;
+    let mark = site.folder.join(MARK);
+    if !mark.exists() {
+        return Ok(());
+    }
+    // With other members, the recovery of the store has failed after the mark was written.
+    if node.cluster_state().nodes.len() == 1 {
+        // The node is about to elect itself.
+        while let Err(error) = site.begin_era(None).await {
+            tracing::debug!(%error, "cannot note the recovery yet");
+            tokio::time::sleep(PATIENCE / 20).await;
+        }
+        let logs = host.logs().continue_alone().await;
+        for (log, error) in logs.iter().filter_map(|(log, done)| Some((log, done.as_ref().err()?)))
+        {
+            tracing::warn!(log, %error, "a log does not continue");
+        }
+        let what = format!("recover the cluster and {} logs from this node alone", logs.len());
+        let note = async {
+            while Member::audit(
+                node,
+                vec![("(the cluster)".to_owned(), what.clone(), true)],
+                AUDIT_LIFE,
+            )
+            .await
+            .is_err()
+            {
+                tokio::time::sleep(PATIENCE / 20).await;
+            }
+        };
+        if tokio::time::timeout(5 * PATIENCE, note).await.is_err() {
+            tracing::warn!("cannot note the recovery in the audit");
+        }
+    }
+    let failed = |source| RunError::Folder { path: folder.display().to_string(), source };
+    std::fs::remove_file(mark).map_err(failed)
+}
+
+/// Where a member is that writes without this node: the majority is not lost then.
+async fn find_writable(folder: &Path) -> Option<String> {
+    let ticket = read_ticket_file(&TicketFile::new(folder).path()).ok()??;
+    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    let client = Client::connect(&ticket, options).ok()?;
+    for peer in ticket.peers() {
+        let health = client.send_to(peer, GetHealth {}).await;
+        if health.is_ok_and(|health| health.is_initialized && health.can(HealthCheck::Writable)) {
+            return Some(
+                peer.addrs.first().map_or_else(|| peer.entity_id.to_string(), ToString::to_string),
+            );
+        }
+    }
+    None
+}

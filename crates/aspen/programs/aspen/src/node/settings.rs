@@ -1,0 +1,591 @@
+//! Settings: a flag wins over `ASPEN_*` in the environment, which wins over the file.
+//!
+//! A variable has the name of its flag, but for one: `ASPEN_JOIN_TICKET`. `ASPEN_TICKET` is what people
+//! export for `aspen-cli`. If a node read it too, a new node in the same shell would silently wait
+//! to be added to that cluster, and an old one of another cluster would take on its mesh secret and
+//! be cut off from its own.
+
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use aspen_api::{ClusterTicket, Level, MemberId};
+use aspen_client::ticket_from;
+use aspen_cluster::limits::DEFAULT_MAX_CLIENTS;
+use aspen_cluster::{HistoryPolicy, Timing};
+use aspen_door::{Tls, TlsError};
+use aspen_part::InvalidSetting;
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, ValueEnum};
+use net_detect::LocationNames;
+use net_types::EntityId;
+use thiserror::Error;
+
+use crate::node::auth::TokenSettings;
+use crate::node::http::{HTTP_PORT, HttpSettings};
+use crate::node::restore::RestoreSettings;
+use crate::node::{certificates, machine, settings_file};
+use crate::systems::SystemSettings;
+
+/// Stands in for the highest feature level that the program understands, to try upgrades with one
+/// program.
+const TOP_LEVEL_VARIABLE: &str = "ASPEN_TEST_TOP_LEVEL";
+
+/// The settings file in a data folder.
+pub(crate) const FOLDER_SETTINGS: &str = "node.toml";
+
+/// The data folder of `init` and `join`, unless the user names another one.
+pub(crate) fn default_folder() -> Option<PathBuf> {
+    let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
+    let data = folder("XDG_DATA_HOME").or_else(|| Some(folder("HOME")?.join(".local/share")))?;
+    Some(data.join("aspen/node"))
+}
+
+/// Where a node stores its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum StorageBackend {
+    /// In its data folder.
+    Disk,
+    /// In memory; a restart forgets everything.
+    Inmemory,
+}
+
+/// The settings of one node, each from a flag, the environment or a file.
+#[derive(Clone, Debug, Default, clap::Parser)]
+pub(crate) struct NodeArguments {
+    /// Read settings from this TOML file; its keys are the names of these flags. The node also reads the file
+    /// node.toml of its data folder.
+    #[arg(long, env = "ASPEN_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The node's number in the consensus group [default: derived from its identity]
+    #[arg(long, env = "ASPEN_NODE_ID", value_name = "NUMBER")]
+    node_id: Option<u64>,
+    /// Data folder. It is created if it does not exist.
+    #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
+    data_dir: Option<PathBuf>,
+    /// Also write the ticket to this folder, for the group of the node's user: its members may then do
+    /// everything. aspen-cli looks for it in /run/aspen.
+    #[arg(long, env = "ASPEN_CLIENT_DIR", value_name = "FOLDER")]
+    client_dir: Option<PathBuf>,
+    /// Do not start if the data folder is empty. Use it in service units: the folder is empty if its disk is
+    /// not mounted.
+    #[arg(long, env = "ASPEN_EXISTING", num_args = 0..=1, default_missing_value = "true")]
+    existing: Option<bool>,
+    /// Encrypt the files that this node stores, with a key that derives from the cluster's seal key (see
+    /// --seal-key-file). The node then needs this flag at each start
+    #[arg(long, env = "ASPEN_ENCRYPT_BLOBS", num_args = 0..=1, default_missing_value = "true")]
+    encrypt_blobs: Option<bool>,
+    /// MiB of disk for the parts of files that this node has read from others; 0 for none [default: 1024, or a
+    /// twentieth of a smaller disk]
+    #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]
+    blob_cache_mib: Option<u32>,
+    /// The secret that all nodes share [default: random, stored in the data folder]
+    #[arg(long, env = "ASPEN_COOKIE", hide_env_values = true)]
+    cookie: Option<String>,
+    /// Address to listen on [default: 127.0.0.1]
+    #[arg(long, env = "ASPEN_HOST", value_name = "IP")]
+    host: Option<IpAddr>,
+    /// UDP port to listen on [default: the port of the last start, or a free one]
+    #[arg(long, env = "ASPEN_BIND_PORT", value_name = "PORT")]
+    bind_port: Option<u16>,
+    /// Ask the router (PCP, NAT-PMP, UPnP) to forward a port, so that nodes on other networks can connect
+    #[arg(long, env = "ASPEN_MAP_PORT", num_args = 0..=1, default_missing_value = "true")]
+    map_port: Option<bool>,
+    /// Zone of the node, such as a data centre. Copies of logs and blobs go to different zones
+    #[arg(long, env = "ASPEN_ZONE", value_name = "NAME", value_parser = LocationNames::parse)]
+    zone: Option<String>,
+    /// Machine of the node. Give containers or virtual machines on one host the same name [default: the host
+    /// name]
+    #[arg(long, env = "ASPEN_MACHINE", value_name = "NAME", value_parser = LocationNames::parse)]
+    machine: Option<String>,
+    /// Tags to announce, separated by commas, such as region:eu. They can replace detected values:
+    /// hardware.memory_gb=16
+    #[arg(long, env = "ASPEN_ANNOUNCE", value_name = "TAG", value_delimiter = ',')]
+    announce: Option<Vec<String>>,
+    /// Detected values to hide, separated by commas, such as hardware.gpu. To hide everything:
+    /// hardware,software
+    #[arg(long, env = "ASPEN_WITHHOLD", value_name = "KEY", value_delimiter = ',')]
+    withhold: Option<Vec<String>>,
+    /// HTTP address for the console, /healthz, /readyz, /writablez and /metrics [default: 127.0.0.1]. Any
+    /// other address needs TLS, and the page and /metrics then need a token (Authorization: Bearer TOKEN).
+    #[arg(long, env = "ASPEN_HTTP_HOST", value_name = "IP")]
+    http_host: Option<IpAddr>,
+    /// HTTP port [default: 7080, or a free port if another program uses 7080. The node logs the address.]
+    #[arg(long, env = "ASPEN_HTTP_PORT", value_name = "PORT")]
+    http_port: Option<u16>,
+    /// Use TLS at all TCP ports, with a certificate that the cluster signs and renews. Clients trust the output
+    /// of `aspen-cli cluster authority`. One member needs --seal-key-file
+    #[arg(long, env = "ASPEN_CLUSTER_TLS", num_args = 0..=1, default_missing_value = "true")]
+    cluster_tls: Option<bool>,
+    /// Certificate chain for HTTPS, in PEM, the node's own certificate first. It is read again when it changes.
+    #[arg(long, env = "ASPEN_HTTP_TLS_CERT", value_name = "FILE")]
+    http_tls_cert: Option<PathBuf>,
+    /// Private key of that certificate, in PEM.
+    #[arg(long, env = "ASPEN_HTTP_TLS_KEY", value_name = "FILE")]
+    http_tls_key: Option<PathBuf>,
+    /// Names of this machine that HTTP and etcd clients may use without TLS or with --cluster-tls, separated by
+    /// commas [default: localhost]
+    #[arg(long, env = "ASPEN_HTTP_NAMES", value_name = "NAME", value_delimiter = ',')]
+    http_names: Option<Vec<String>>,
+    /// Connections of clients with valid credentials that each TCP port keeps open. A full port closes idle
+    /// connections first. [default: 16384, or fewer if the limit of open files is low]
+    #[arg(long, env = "ASPEN_MAX_CONNECTIONS", value_name = "NUMBER")]
+    max_connections: Option<NonZeroUsize>,
+    /// Join this cluster: its ticket, or a file with the ticket that only you can read. The node waits until
+    /// you add it. (The variable ASPEN_TICKET is only for aspen-cli.)
+    #[arg(long, env = "ASPEN_JOIN_TICKET", hide_env_values = true)]
+    ticket: Option<String>,
+    #[command(flatten)]
+    restore: RestoreSettings,
+    /// Known nodes, `ID@HOST:PORT`, separated by commas. The node waits until you add it.
+    #[arg(long, env = "ASPEN_PEERS", value_name = "PEER", value_delimiter = ',')]
+    peers: Option<Vec<String>>,
+    /// Time between heartbeats of the leader, in milliseconds [default: 250]
+    #[arg(long, env = "ASPEN_HEARTBEAT_INTERVAL_MS", value_name = "MS")]
+    heartbeat_interval_ms: Option<u64>,
+    /// Minimum election timeout, in milliseconds [default: 1000]
+    #[arg(long, env = "ASPEN_ELECTION_TIMEOUT_MIN_MS", value_name = "MS")]
+    election_timeout_min_ms: Option<u64>,
+    /// Maximum election timeout, in milliseconds [default: twice the minimum]
+    #[arg(long, env = "ASPEN_ELECTION_TIMEOUT_MAX_MS", value_name = "MS")]
+    election_timeout_max_ms: Option<u64>,
+    /// Maximum number of active clients; more are rejected [default: 200]
+    #[arg(long, env = "ASPEN_MAX_CLIENTS", value_name = "NUMBER")]
+    max_clients: Option<u16>,
+    /// Delete old revisions automatically [default: true]
+    #[arg(long, env = "ASPEN_AUTO_COMPACTION", value_name = "BOOL")]
+    auto_compaction: Option<bool>,
+    /// Number of revisions to keep [default: 100000]
+    #[arg(long, env = "ASPEN_HISTORY_REVISIONS", value_name = "NUMBER")]
+    history_revisions: Option<u64>,
+    /// Size of old values to keep, in MiB [default: 1024]
+    #[arg(long, env = "ASPEN_HISTORY_MIB", value_name = "NUMBER")]
+    history_mib: Option<u64>,
+    /// Time to keep revisions, in minutes [default: no limit]
+    #[arg(long, env = "ASPEN_HISTORY_MINUTES", value_name = "NUMBER")]
+    history_minutes: Option<u64>,
+    /// Where data is kept [default: disk]
+    #[arg(long, env = "ASPEN_STORAGE_BACKEND")]
+    storage_backend: Option<StorageBackend>,
+    /// Check access tokens. Without it, every client with the ticket may do everything.
+    #[arg(long, env = "ASPEN_ENABLE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
+    enable_token_auth: Option<bool>,
+    /// Reject requests without a token. Once a member has this flag, no member of its cluster starts without
+    /// it.
+    #[arg(long, env = "ASPEN_REQUIRE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
+    require_token_auth: Option<bool>,
+    /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen-cli token keys`
+    /// lists]
+    #[arg(long, env = "ASPEN_TRUSTED_ROOT_KEY", value_delimiter = ',')]
+    trusted_root_key: Option<Vec<String>>,
+    /// Write a token with all rights to this file, unless the file exists.
+    #[arg(long, env = "ASPEN_OUTPUT_ROOT_TOKEN")]
+    output_root_token: Option<PathBuf>,
+    #[command(flatten)]
+    systems: SystemSettings,
+}
+
+/// Why settings cannot be used.
+#[derive(Debug, Error)]
+pub(crate) enum SettingsError {
+    /// The file cannot be read.
+    #[error("cannot read the settings file {path}: {source}")]
+    File { path: PathBuf, source: std::io::Error },
+    /// The file is not what it should be.
+    #[error("settings file {path}: {text}")]
+    Syntax { path: PathBuf, text: String },
+    /// There is no data folder.
+    #[error(
+        "--data-dir is needed (or ASPEN_DATA_DIR, or data-dir in the settings file). To begin a cluster, run \
+         \"aspen-node init\"; for a cluster to try things on, run \"aspen-node dev\""
+    )]
+    NoDataDir,
+    /// The files of HTTPS cannot be used.
+    #[error("--http-tls-cert and --http-tls-key: {0}")]
+    HttpTls(#[from] TlsError),
+    /// A value cannot be used.
+    #[error(transparent)]
+    Value(#[from] InvalidSetting),
+    /// The command line cannot be used.
+    #[error(transparent)]
+    Line(#[from] clap::Error),
+}
+
+pub(crate) fn value(name: &'static str, text: impl Into<String>) -> SettingsError {
+    InvalidSetting::new(name, text).into()
+}
+
+/// Settings that can be used, with every default filled in.
+pub(crate) struct Settings {
+    pub(crate) node_id: Option<MemberId>,
+    pub(crate) data_dir: PathBuf,
+    /// Where the group of the node's user finds the ticket.
+    pub(crate) client_dir: Option<PathBuf>,
+    pub(crate) is_existing: bool,
+    pub(crate) encrypts_blobs: bool,
+    pub(crate) blob_cache_bytes: Option<u64>,
+    pub(crate) cookie: Option<String>,
+    pub(crate) bind: SocketAddr,
+    pub(crate) maps_port: bool,
+    /// What the node says of its machine beside what it finds.
+    pub(crate) machine: net_detect::Settings,
+    pub(crate) location: LocationNames,
+    pub(crate) http: HttpSettings,
+    pub(crate) systems: SystemSettings,
+    pub(crate) ticket: Option<ClusterTicket>,
+    pub(crate) restore: RestoreSettings,
+    /// Identities and places, the latter as `host:port`.
+    pub(crate) peers: Vec<(EntityId, String)>,
+    pub(crate) timing: Timing,
+    pub(crate) max_clients: usize,
+    pub(crate) history: HistoryPolicy,
+    pub(crate) storage_backend: StorageBackend,
+    pub(crate) tokens: TokenSettings,
+    pub(crate) top_level: Level,
+}
+
+impl Settings {
+    /// The settings of a node of which only the folder is known.
+    pub(crate) fn of_folder(data_dir: PathBuf) -> Result<Self, SettingsError> {
+        Self::resolve(NodeArguments { data_dir: Some(data_dir), ..NodeArguments::default() })
+    }
+
+    /// Reads a command line, and completes it with the environment and the settings file.
+    pub(crate) fn read(mut line: Vec<OsString>) -> Result<Self, SettingsError> {
+        let command = NodeArguments::command();
+        let mut matches = command.clone().try_get_matches_from(&line)?;
+        let arguments = NodeArguments::from_arg_matches(&matches)?;
+        // An empty flag is a variable that was never set, and would begin a cluster of its own.
+        let is_flag = matches.value_source("ticket") == Some(ValueSource::CommandLine);
+        if is_flag && arguments.ticket.is_some_and(|text| text.trim().is_empty()) {
+            return Err(value("--ticket", "must not be empty"));
+        }
+        if let Some(path) = &arguments.config {
+            matches = settings_file::complete(&command, &mut line, &matches, path)?;
+        }
+        // A node that `init` has begun must not lose its tokens and its TLS by a start without flags.
+        let folder = matches.get_one::<PathBuf>("data_dir").cloned().or_else(default_folder);
+        if let Some(folder) = folder.filter(|folder| folder.join(FOLDER_SETTINGS).exists()) {
+            matches = settings_file::complete(
+                &command,
+                &mut line,
+                &matches,
+                &folder.join(FOLDER_SETTINGS),
+            )?;
+            let all = NodeArguments::from_arg_matches(&matches)?;
+            return Self::resolve(NodeArguments { data_dir: Some(folder), ..all });
+        }
+        Self::resolve(NodeArguments::from_arg_matches(&matches)?)
+    }
+
+    fn resolve(all: NodeArguments) -> Result<Self, SettingsError> {
+        // An empty variable or setting is how scripts say that there is none.
+        let ticket = all.ticket.as_deref().filter(|text| !text.trim().is_empty());
+        let ticket = ticket.map(ticket_from).transpose();
+        let ticket = ticket.map_err(|error| value("--ticket", error.to_string()))?;
+        if ticket.as_ref().is_some_and(ClusterTicket::is_guest) {
+            let text = "this ticket is for clients. Get an invitation with \"aspen-cli cluster invite\", or use the \
+                        file cluster-ticket.txt of a member";
+            return Err(value("--ticket", text));
+        }
+        if ticket.is_some() && all.cookie.is_some() {
+            return Err(value("--cookie", "the ticket brings the secret; give one of the two"));
+        }
+        if all.max_clients == Some(0) {
+            return Err(value("--max-clients", "at least 1"));
+        }
+        if all.node_id == Some(0) {
+            return Err(value("--node-id", "numbers start at 1"));
+        }
+        if all.cookie.as_deref() == Some("") {
+            return Err(value("--cookie", "must not be empty"));
+        }
+        let machine = net_detect::Settings {
+            tags: all.announce.clone().unwrap_or_default(),
+            withheld: all.withhold.clone().unwrap_or_default(),
+        };
+        machine::check(&machine).map_err(|error| value("--announce", error))?;
+        let location = LocationNames { zone: all.zone.clone(), machine: all.machine.clone() };
+        location.check(&machine.tags).map_err(|error| value("--announce", error))?;
+        let tokens = tokens(&all)?;
+        let http = http(&all)?;
+        let history = history(&all)?;
+        let peers = all.peers.unwrap_or_default();
+        let peers = peers.iter().map(|text| parse_peer(text)).collect::<Result<_, _>>()?;
+        let host = all.host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        Ok(Self {
+            node_id: all.node_id.map(MemberId),
+            data_dir: all.data_dir.ok_or(SettingsError::NoDataDir)?,
+            client_dir: all.client_dir,
+            is_existing: all.existing.unwrap_or(false),
+            blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
+            encrypts_blobs: all.encrypt_blobs.unwrap_or(false),
+            cookie: all.cookie,
+            bind: SocketAddr::new(host, all.bind_port.unwrap_or(0)),
+            maps_port: all.map_port.unwrap_or_default(),
+            machine,
+            location,
+            http,
+            systems: all.systems,
+            ticket,
+            restore: all.restore,
+            peers,
+            timing: timing(
+                all.heartbeat_interval_ms,
+                all.election_timeout_min_ms,
+                all.election_timeout_max_ms,
+            )?,
+            max_clients: all.max_clients.map_or(DEFAULT_MAX_CLIENTS, usize::from),
+            history,
+            storage_backend: all.storage_backend.unwrap_or(StorageBackend::Disk),
+            tokens,
+            top_level: top_level(std::env::var(TOP_LEVEL_VARIABLE).ok().as_deref())?,
+        })
+    }
+}
+
+/// The highest feature level that the node says it understands: that of the program, unless a test
+/// of upgrades says otherwise.
+fn top_level(text: Option<&str>) -> Result<Level, SettingsError> {
+    match text.filter(|text| !text.is_empty()) {
+        None => Ok(Level::TOP),
+        Some(text) => match text.parse() {
+            Ok(level) if level > 0 => Ok(Level(level)),
+            Ok(_) | Err(_) => Err(value(TOP_LEVEL_VARIABLE, "a feature level, from 1 on")),
+        },
+    }
+}
+
+fn http(all: &NodeArguments) -> Result<HttpSettings, SettingsError> {
+    let host = all.http_host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let is_signed_by_cluster = all.cluster_tls.unwrap_or(false);
+    let tls = match (&all.http_tls_cert, &all.http_tls_key) {
+        (None, None) if is_signed_by_cluster => {
+            let file =
+                all.data_dir.as_ref().ok_or(SettingsError::NoDataDir)?.join(certificates::FILE);
+            // The cluster replaces a file that is missing or damaged.
+            Some(Tls::load(&file, &file).unwrap_or_else(|_| Tls::pending(&file, &file)))
+        }
+        _ if is_signed_by_cluster => {
+            return Err(value(
+                "--cluster-tls",
+                "set it to false to use --http-tls-cert and --http-tls-key",
+            ));
+        }
+        (Some(certificate), Some(key)) => Some(Tls::load(certificate, key)?),
+        (None, None) if host.is_loopback() => None,
+        (None, None) => {
+            let text = format!(
+                "other machines reach {host}; that needs TLS: add --cluster-tls, or --http-tls-cert and --http-tls-key"
+            );
+            return Err(value("--http-host", text));
+        }
+        (Some(_), None) => return Err(value("--http-tls-cert", "add --http-tls-key")),
+        (None, Some(_)) => return Err(value("--http-tls-key", "add --http-tls-cert")),
+    };
+    let names = all.http_names.clone().unwrap_or_default();
+    let addr = SocketAddr::new(host, all.http_port.unwrap_or(HTTP_PORT));
+    let max_connections = all.max_connections.map(NonZeroUsize::get);
+    Ok(HttpSettings {
+        addr,
+        may_move: all.http_port.is_none(),
+        tls,
+        is_signed_by_cluster,
+        names,
+        max_connections,
+    })
+}
+
+fn tokens(all: &NodeArguments) -> Result<TokenSettings, SettingsError> {
+    let is_required = all.require_token_auth.unwrap_or(false);
+    let is_enabled = is_required || all.enable_token_auth.unwrap_or(false);
+    let bad = |text: &String| value("--trusted-root-key", format!("{text:?} is no entity id"));
+    let keys = all.trusted_root_key.iter().flatten();
+    let roots = keys.map(|text| text.trim().parse().map_err(|_| bad(text)));
+    let roots = roots.collect::<Result<Vec<EntityId>, _>>()?;
+    for (name, is_given) in [
+        ("--trusted-root-key", !roots.is_empty()),
+        ("--output-root-token", all.output_root_token.is_some()),
+    ] {
+        if is_given && !is_enabled {
+            let text = "tokens are not checked; add --enable-token-auth or --require-token-auth";
+            return Err(value(name, text));
+        }
+    }
+    Ok(TokenSettings {
+        is_enabled,
+        is_required,
+        is_explicit: all.require_token_auth.is_some(),
+        roots,
+        root_token: all.output_root_token.clone(),
+    })
+}
+
+fn history(all: &NodeArguments) -> Result<HistoryPolicy, SettingsError> {
+    for (name, given) in [
+        ("--history-revisions", all.history_revisions),
+        ("--history-mib", all.history_mib),
+        ("--history-minutes", all.history_minutes),
+    ] {
+        if given == Some(0) {
+            return Err(value(name, "at least 1"));
+        }
+    }
+    let default = HistoryPolicy::default();
+    Ok(HistoryPolicy {
+        is_automatic: all.auto_compaction.unwrap_or(default.is_automatic),
+        revisions: all.history_revisions.unwrap_or(default.revisions),
+        bytes: all.history_mib.map_or(default.bytes, |mib| mib.saturating_mul(1 << 20)),
+        age: all.history_minutes.map(|minutes| Duration::from_secs(minutes.saturating_mul(60))),
+    })
+}
+
+fn timing(
+    heartbeat: Option<u64>,
+    min: Option<u64>,
+    max: Option<u64>,
+) -> Result<Timing, SettingsError> {
+    let default = Timing::default();
+    let in_ms = |time: Duration| time.as_millis() as u64;
+    let min = min.unwrap_or(in_ms(default.election_min));
+    let max = max.unwrap_or(min.saturating_mul(2));
+    let heartbeat = heartbeat.unwrap_or(in_ms(default.heartbeat));
+    if heartbeat < 10 {
+        return Err(value("--heartbeat-interval-ms", "at least 10"));
+    }
+    if min >= max {
+        return Err(value("--election-timeout-min-ms", "must be below --election-timeout-max-ms"));
+    }
+    if heartbeat.saturating_mul(2) >= max / 2 + heartbeat {
+        let text = "must be below half of --election-timeout-max-ms";
+        return Err(value("--heartbeat-interval-ms", text));
+    }
+    if !(300..=60_000).contains(&max) {
+        let text = "from 300 to 60000. Its default is twice --election-timeout-min-ms";
+        return Err(value("--election-timeout-max-ms", text));
+    }
+    let ms = Duration::from_millis;
+    Ok(Timing { heartbeat: ms(heartbeat), election_min: ms(min), election_max: ms(max) })
+}
+
+fn parse_peer(text: &str) -> Result<(EntityId, String), SettingsError> {
+    let bad = |what| {
+        let form =
+            "<entity id>@<host>:<port>, such as 5f..e1@node-1.example:7000 or 5f..e1@[::1]:7000";
+        value("--peers", format!("{text:?} has {what}; the form is {form}"))
+    };
+    let (id, place) = text.trim().split_once('@').ok_or_else(|| bad("no @"))?;
+    let entity = id.parse().map_err(|_| bad("no entity id of 64 hexadecimal digits"))?;
+    let (host, port) = place.rsplit_once(':').ok_or_else(|| bad("no port"))?;
+    if !port.parse::<u16>().is_ok_and(|port| port > 0) {
+        return Err(bad("no port from 1 to 65535"));
+    }
+    let is_name = |c: char| c.is_alphanumeric() || matches!(c, '-' | '.' | '_');
+    let is_host = !host.is_empty() && host.chars().all(is_name);
+    if !is_host && place.parse::<SocketAddr>().is_err() {
+        return Err(bad("no host"));
+    }
+    Ok((entity, place.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The settings of flags and of a file.
+    fn read(flags: &[&str], text: &str) -> Result<Settings, SettingsError> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let path = file.path().to_str().unwrap();
+        let line = ["aspen-node", "--config", path].into_iter().chain(flags.iter().copied());
+        Settings::read(line.map(OsString::from).collect())
+    }
+
+    #[test]
+    fn the_nearer_source_wins_and_the_file_fills_the_rest() {
+        let file = "bind-port = 1\nhttp-port = 2\ndata-dir = \"/d\"\nexisting = true\n\
+                    http-names = [\"a\", \"b\"]\nplugin-signatures = \"off\"\n";
+        let settings = read(&["--bind-port=7"], file).unwrap();
+        assert_eq!((settings.bind.port(), settings.http.addr.port()), (7, 2));
+        assert!(!settings.http.may_move, "a port that was asked for is kept");
+        assert_eq!(settings.data_dir, PathBuf::from("/d"));
+        assert_eq!(settings.timing, Timing::default());
+        assert_eq!(
+            (settings.is_existing, &settings.http.names[..]),
+            (true, &["a".into(), "b".into()][..])
+        );
+        assert!(format!("{:?}", settings.systems).contains("plugin_signatures: Off"));
+    }
+
+    #[test]
+    fn unknown_keys_and_impossible_values_are_named() {
+        let resolve = |text: &str| read(&[], text).err().unwrap().to_string();
+        let unknown = resolve("host = \"::1\"\nbind-prot = 1");
+        assert!(unknown.contains("line 2: ") && unknown.contains("bind-prot"), "{unknown}");
+        let secret = resolve("cookie = 'secret");
+        assert!(secret.contains("line 1: ") && !secret.contains("secret"), "{secret}");
+        for (text, what) in [
+            ("\nhttp-port = \"secret\"", "line 2: http-port: "),
+            ("\n\nplugin-signatures = \"secret\"", "line 3: plugin-signatures: possible values"),
+            ("etcd-advertise = \"secret\"", "line 1: etcd-advertise: not a URL"),
+            ("cookie = { secret = 1 }", "line 1: cookie: not a text"),
+            ("config = \"secret\"", "line 1: no setting"),
+            ("restore = \"/b\"\nticket = \"secret\"", "line 1: restore: cannot be used with"),
+        ] {
+            let error = resolve(text);
+            assert!(error.contains(what) && !error.contains("secret"), "{error}");
+        }
+        assert!(resolve("").contains("--data-dir"));
+        let with = |text: &str| resolve(&format!("data-dir = \"/d\"\n{text}"));
+        assert!(with("ticket = \"nonsense\"").contains("--ticket"));
+        assert!(with("peers = [\"x\"]").contains("--peers"));
+        assert!(with("cookie = \"\"").contains("--cookie"));
+        assert!(read(&["--ticket="], "").err().unwrap().to_string().contains("--ticket"));
+        assert!(with("node-id = 0").contains("--node-id"));
+        assert!(
+            with("require-token-auth = true\ntrusted-root-key = [\"x\"]").contains("entity id")
+        );
+        assert!(with("output-root-token = \"/t\"").contains("--enable-token-auth"));
+        assert!(with("announce = [\"nrpc:echo\"]").contains("--announce"));
+        assert!(with("history-revisions = 0").contains("at least 1"));
+        assert!(with("heartbeat-interval-ms = 2000").contains("half"));
+        assert!(with("http-host = \"0.0.0.0\"").contains("needs TLS"));
+        assert!(with("http-tls-cert = \"/c\"").contains("--http-tls-key"));
+        assert!(with("http-tls-key = \"/k\"").contains("--http-tls-cert"));
+        let absent = with("http-tls-cert = \"/absent/c\"\nhttp-tls-key = \"/absent/k\"");
+        assert!(absent.contains("cannot read /absent/c: No such file"), "{absent}");
+        assert!(
+            with("election-timeout-min-ms = 10\nelection-timeout-max-ms = 10").contains("below")
+        );
+    }
+
+    #[test]
+    fn a_peer_is_an_identity_at_a_host_and_a_port() {
+        let id = "ab".repeat(32);
+        for place in ["node-1.example:7000", "localhost:1", "127.0.0.1:65535", "[::1]:7000"] {
+            let peer = parse_peer(&format!(" {id}@{place} ")).unwrap();
+            assert_eq!(peer, (EntityId([0xab; 32]), place.to_owned()));
+        }
+        for (text, what) in [
+            ("node-1:7000".to_owned(), "no @"),
+            ("ab@node-1:7000".to_owned(), "no entity id"),
+            (format!("{id}@node-1"), "no port;"),
+            (format!("{id}@node-1:0"), "no port from 1"),
+            (format!("{id}@node-1:x"), "no port from 1"),
+            (format!("{id}@:7000"), "no host"),
+            (format!("{id}@::1:7000"), "no host"),
+            (format!("{id}@a b:7000"), "no host"),
+        ] {
+            let error = parse_peer(&text).unwrap_err().to_string();
+            assert!(error.contains(what) && error.contains("node-1.example:7000"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_fast_cluster_needs_only_two_settings() {
+        let timing = timing(Some(50), Some(300), None).unwrap();
+        assert_eq!(timing.election_max, Duration::from_millis(600));
+    }
+}

@@ -1,0 +1,142 @@
+//! What `init` asks of its running node: a new mesh secret, the first administrator, and two invitations.
+//!
+//! The file `founding` of the data folder says that this is still to do.
+
+use std::path::Path;
+use std::time::Duration;
+
+use aspen_api::{ApiError, ErrorCode};
+use aspen_auth::{Audience, Capability, Claims, Token};
+use aspen_client::{Client, ClientOptions};
+use aspen_identity::invitations::CreateInvitation;
+use aspen_identity::limits::INVITATION_LIFE;
+use aspen_identity::{AddName, ListNames, RenewToken, UserRole};
+use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret};
+use aspen_part::write_private;
+use net_crypto::MeshSecrets;
+
+use crate::node::identity::{Identity, IdentityError};
+use crate::node::run_error::RunError;
+use crate::node::ticket_file::TicketFile;
+
+const FILE: &str = "founding";
+/// The name of the first administrator.
+const ADMIN: &str = "admin";
+/// Life of its token, and of the token with which `init` asks, in seconds.
+const LIVES: (u64, u64) = (365 * 86_400, 600);
+/// Time for the node to store a new secret.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn file_error(source: std::io::Error) -> IdentityError {
+    IdentityError::File { name: FILE, source }
+}
+
+fn failed(why: impl std::fmt::Display) -> RunError {
+    RunError::Unfinished(format!("cannot finish the new cluster: {why}. Repeat the command"))
+}
+
+pub(super) fn begin(folder: &Path) -> Result<(), IdentityError> {
+    write_private(&folder.join(FILE), "").map_err(file_error)
+}
+
+/// Whether an `init` has begun in a folder, and has not finished.
+pub(super) fn is_due(folder: &Path) -> bool {
+    folder.join(FILE).exists()
+}
+
+/// A client with all rights, once the node's secrets are as wanted and its ticket has the current one.
+async fn connect(
+    folder: &Path,
+    is_wanted: impl Fn(&MeshSecrets) -> bool,
+) -> Result<Client, RunError> {
+    let find = async {
+        loop {
+            let secrets = Identity::secrets(folder)?;
+            let ticket = TicketFile::read(folder);
+            match ticket
+                .filter(|it| it.mesh_key.0 == *secrets.current.as_bytes() && is_wanted(&secrets))
+            {
+                Some(ticket) => return Ok::<_, RunError>(ticket),
+                None => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    let ticket = tokio::time::timeout(PATIENCE, find).await;
+    let ticket = ticket.map_err(|_| failed("the node does not store its mesh secret"))??;
+    let key = Identity::key(folder)?;
+    let now = net_clock::now().seconds();
+    let rights = vec![Capability::ClusterAdmin {}];
+    let claims = Claims::root(key.entity_id(), Audience::Bearer {}, rights, now, now + LIVES.1);
+    let token =
+        claims.named("init").and_then(|claims| Token::sign(&key, claims)).map_err(failed)?;
+    let options = ClientOptions { token: Some(token.record().clone()), ..ClientOptions::default() };
+    Client::connect(&ticket, options).map_err(failed)
+}
+
+/// Ends the first mesh secret. Backups have it, and so have the tickets of a cluster that ran without tokens.
+async fn change_secret(folder: &Path) -> Result<Client, RunError> {
+    // An earlier attempt may have done a step.
+    let once = |done: Result<_, ApiError>| match done {
+        Err(error) if error.code != ErrorCode::Conflict => Err(failed(error)),
+        _ => Ok(()),
+    };
+    let is_new = |secrets: &MeshSecrets| secrets.current != secrets.first;
+    if !is_new(&Identity::secrets(folder)?) {
+        let client = connect(folder, |_| true).await?;
+        once(client.send(ChangeMeshSecret {}).await)?;
+        client.shutdown().await;
+    }
+    let client = connect(folder, is_new).await?;
+    once(client.send(EndOldMeshSecret {}).await).map(|()| client)
+}
+
+async fn login(client: &Client) -> Result<String, ApiError> {
+    let name = ADMIN.to_owned();
+    let ttl_seconds = LIVES.0;
+    let role = Some(UserRole::Admin);
+    let names = client.send(ListNames {}).await?.names;
+    let issued = match names.iter().find(|known| known.name == name) {
+        Some(known) if known.role == role => client.send(RenewToken { name, ttl_seconds }).await?,
+        // A cluster without tokens may have this name, for a person with fewer rights.
+        known => {
+            let name = if known.is_some() { format!("{name}-{}", names.len()) } else { name };
+            client
+                .send(AddName {
+                    name,
+                    is_person: true,
+                    role,
+                    capabilities: Vec::new(),
+                    ttl_seconds,
+                })
+                .await?
+        }
+    };
+    Ok(issued.login.unwrap_or(issued.token).expose().to_owned())
+}
+
+/// Does the work if it is still to do. Returns what to tell the user.
+pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError> {
+    if !is_due(folder) {
+        let folder = folder.display();
+        return Ok(format!(
+            "The cluster exists already. Add machines with: aspen-cli cluster invite\nIf you have lost your \
+             login, see \"Lost logins\" in the page on security. The node's key is {folder}/node_key.\n"
+        ));
+    }
+    let client = change_secret(folder).await?;
+    let mut joins = String::new();
+    for _ in 0..2 {
+        let invitation =
+            client.send(CreateInvitation { ttl_seconds: INVITATION_LIFE.as_secs() }).await;
+        joins +=
+            &format!("  {sudo}aspen-node join {}\n\n", invitation.map_err(failed)?.text.expose());
+    }
+    let login = login(&client).await.map_err(failed)?;
+    client.shutdown().await;
+    std::fs::remove_file(folder.join(FILE)).map_err(file_error)?;
+    Ok(format!(
+        "The cluster runs. It requires tokens, and its ports use TLS.\n\nAdd two machines, with one of these \
+         commands on each. Each works once, within an hour:\n\n{joins}Log in as the administrator, here or on \
+         your laptop. Keep this text secret:\n\n  aspen-cli login {login}\n"
+    ))
+}

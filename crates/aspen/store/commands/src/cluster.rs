@@ -1,0 +1,154 @@
+//! `cluster`: members, health and recovery. The request that each verb sends.
+
+mod args;
+mod change;
+mod health;
+mod one_node;
+mod rotation;
+mod status;
+mod verdict;
+
+use std::collections::BTreeSet;
+
+use aspen_api::cluster::{
+    AddPeer, GetClusterTicket, GetHealth, GetMembers, GetMetrics, GetRaftMetrics, InitCluster,
+    TransferLeader, TriggerSnapshot, member_name,
+};
+use aspen_client::Client;
+use aspen_command::members::{self, SIGN_OF_LIFE, find, known_members};
+use aspen_command::{Exit, Failure, Outcome};
+use aspen_identity::invitations::CreateInvitation;
+use aspen_secrets::GetNodeAuthority;
+use net_commands::Printer;
+use serde_json::json;
+use tokio::time::timeout;
+
+pub(crate) use self::args::{ClusterArguments, ClusterCommand};
+use self::change::Changer;
+use self::health::{health, metrics};
+use self::one_node::ask;
+use self::status::{changed, status};
+
+/// Refuses what no cluster could carry out as it was meant.
+pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
+    let ClusterCommand::ChangeMembership { members, .. } = command else { return Ok(()) };
+    let mut seen = BTreeSet::new();
+    match members.iter().find(|member| !seen.insert(*member)) {
+        Some(member) => Err(Failure::usage(format!("the voter {member} appears twice"))),
+        None => Ok(()),
+    }
+}
+
+async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
+    let created = client.send(CreateInvitation { ttl_seconds }).await?;
+    let text = created.text.expose();
+    let end = aspen_command::show::shown_time(created.expires_ms);
+    let json = json!({ "invitation": text, "expires_ms": created.expires_ms });
+    let note = format!(
+        "run this on the new machine, with sudo for the Debian package. It works once, until {end}"
+    );
+    Ok(Outcome::new(json, format!("aspen-node join {text}")).with_note(note))
+}
+
+pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<Outcome, Failure> {
+    let ClusterArguments { command, json, quiet, verbose } = arguments;
+    let printer = &Printer::new(json).quiet(quiet);
+    let is_verbose = verbose > 0;
+    let changer = async || Changer::new(client, printer, is_verbose, json || quiet).await;
+    match command {
+        ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?, &[], is_verbose)),
+        ClusterCommand::Status => {
+            let told = known_members(client).await?;
+            let outcome = status(&told, is_verbose);
+            let unwell = members::unwell(client, &told).await;
+            Ok(unwell.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
+        }
+        ClusterCommand::Health { node: None, without } => {
+            verdict::health(client, &without, printer).await
+        }
+        ClusterCommand::Health { node: Some(node), .. } => {
+            let told = ask(client, node, GetHealth {}).await?;
+            // The names of the members need a token and a cluster.
+            let members = timeout(SIGN_OF_LIFE, client.send(GetMembers { asker: None })).await;
+            let machines = members.ok().and_then(Result::ok).map(|it| it.machines);
+            Ok(health(&told, &member_name(told.raft_node_id, &machines.unwrap_or_default())))
+        }
+        ClusterCommand::Lost => verdict::lost(client, printer).await,
+        ClusterCommand::Metrics { of } => {
+            Ok(metrics(&ask(client, of.node, GetRaftMetrics {}).await?))
+        }
+        ClusterCommand::Prometheus { of } => {
+            let text = ask(client, of.node, GetMetrics {}).await?.text;
+            Ok(Outcome::new(json!({ "text": text }), text.trim_end()))
+        }
+        ClusterCommand::Ticket => {
+            let ticket = client.send(GetClusterTicket {}).await?.ticket;
+            let text = ticket.expose();
+            Ok(Outcome::new(json!({ "ticket": text }), text))
+        }
+        ClusterCommand::RotateSecret { finish: false, .. } => rotation::begin(client).await,
+        ClusterCommand::RotateSecret { finish: true, force } => {
+            rotation::finish(client, force).await
+        }
+        ClusterCommand::AddLearner { node_id, addr } => changer().await?.add(node_id, addr).await,
+        ClusterCommand::Promote { learner, replace_node, force } => {
+            changer().await?.promote(&learner, replace_node.as_deref(), force).await
+        }
+        ClusterCommand::ChangeMembership { members, options } => {
+            changer().await?.set_voters(&members, options).await
+        }
+        ClusterCommand::Remove { member, options } => {
+            changer().await?.remove(&member, options).await
+        }
+        ClusterCommand::Expunge { member, options } => {
+            changer().await?.expunge(&member, options).await
+        }
+        ClusterCommand::UpdatePeer { node_id, addr, at } => {
+            let node_id = find(&known_members(client).await?, &node_id)?;
+            ask(client, at.node, AddPeer { node_id, addr }).await?;
+            Ok(Outcome::new(json!({ "status": "success", "node_id": node_id.0 }), "ok"))
+        }
+        ClusterCommand::TransferLeader { to } => {
+            let told = known_members(client).await?;
+            let target = to.map(|name| find(&told, &name)).transpose()?;
+            let sent = client.send(TransferLeader { target }).await;
+            sent.map_err(|error| members::explain(&told, error.into()))?;
+            Ok(Outcome::new(json!({ "status": "success" }), "ok"))
+        }
+        ClusterCommand::Invite { expires_in } => invite(client, expires_in.as_secs()).await,
+        ClusterCommand::Authority => {
+            let none = || {
+                Failure::new(
+                    Exit::NotFound,
+                    "the cluster has no authority: no node has --cluster-tls",
+                )
+            };
+            let pem = client.send(GetNodeAuthority {}).await?.certificate.ok_or_else(none)?;
+            Ok(Outcome::new(json!({ "certificate": pem }), pem.trim_end()))
+        }
+        ClusterCommand::RotateKeys { keep_seal_key } => {
+            rotation::keys(client, keep_seal_key, printer).await
+        }
+        ClusterCommand::Release => release(client).await,
+        ClusterCommand::Snapshot { of } => {
+            let index = ask(client, of.node, TriggerSnapshot {}).await?.snapshot_index;
+            let json = json!({ "status": "success", "snapshot_index": index });
+            let text = match index {
+                Some(index) => format!("the newest snapshot holds the log up to {index}"),
+                None => "a snapshot is being taken".to_owned(),
+            };
+            Ok(Outcome::new(json, text))
+        }
+    }
+}
+
+/// `cluster release`.
+async fn release(client: &Client) -> Result<Outcome, Failure> {
+    let was_quiet = client.send(aspen_backup::ReleaseCluster {}).await?;
+    let text = if was_quiet {
+        "hooks, schedules, jobs and pipelines run again"
+    } else {
+        "the cluster was not quiet"
+    };
+    Ok(Outcome::new(json!({ "status": "success", "was_quiet": was_quiet }), text))
+}

@@ -1,0 +1,200 @@
+//! Prints the members of a cluster, with notes on full disks and on the feature level.
+
+use aspen_api::cluster::{ClusterMember, ClusterStateResult, Machine, MembersResult, member_name};
+use aspen_command::{Outcome, members};
+use net_console::Table;
+use serde_json::{Value, json};
+
+fn node_json(node: &ClusterMember) -> Value {
+    json!({
+        "node_id": node.node_id.0,
+        "endpoint_id": node.addr.entity_id.to_string(),
+        "is_leader": node.is_leader,
+        "is_voter": node.is_voter,
+        "is_learner": node.is_learner,
+        "addrs": node.addr.addrs.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "top_level": node.top_level.map(|level| level.0),
+        "lacks_room": node.lacks_room,
+    })
+}
+
+fn nodes_text(nodes: &[ClusterMember], machines: &[Machine], is_verbose: bool) -> String {
+    let titles = ["MACHINE", "ROLE", "ADDRESS", "NODE", "IDENTITY"];
+    let titles = &titles[..if is_verbose { 5 } else { 3 }];
+    let mut table = Table::new(titles);
+    for node in nodes {
+        let role = match (node.is_leader, node.is_voter) {
+            (true, _) => "leader",
+            (false, true) => "voter",
+            (false, false) => "learner",
+        };
+        let addrs: Vec<_> = node.addr.addrs.iter().map(ToString::to_string).collect();
+        let number = node.node_id.to_string();
+        let identity = node.addr.entity_id.to_string();
+        let cells = [
+            member_name(node.node_id, machines),
+            role.to_owned(),
+            addrs.join(","),
+            number,
+            identity,
+        ];
+        table.row(cells.into_iter().take(titles.len()));
+    }
+    table.lines(usize::MAX).join("\n")
+}
+
+pub(super) fn status(told: &MembersResult, is_verbose: bool) -> Outcome {
+    let mut outcome = listed(&told.state, &told.machines, is_verbose);
+    outcome.json["told_by"] = told.told_by.0.into();
+    outcome.json["age_ms"] = told.age_ms.into();
+    outcome.json["is_removed"] = told.is_removed.into();
+    let notes: Vec<_> = members::caveat(told).into_iter().chain(outcome.note).collect();
+    Outcome { note: (!notes.is_empty()).then(|| notes.join("\n")), ..outcome }
+}
+
+pub(super) fn listed(
+    state: &ClusterStateResult,
+    machines: &[Machine],
+    is_verbose: bool,
+) -> Outcome {
+    let node = |node: &ClusterMember| {
+        let mut json = node_json(node);
+        json["name"] = member_name(node.node_id, machines).into();
+        if let Some(machine) = machines.iter().find(|machine| machine.node_id == node.node_id) {
+            json["machine"] = machine.name.as_str().into();
+        }
+        json
+    };
+    let nodes: Vec<_> = state.nodes.iter().map(node).collect();
+    let json = json!({ "nodes": nodes, "feature_level": state.level.0 });
+    let notes: Vec<_> =
+        held_back(state, machines).into_iter().chain(without_room(state, machines)).collect();
+    let note = (!notes.is_empty()).then(|| notes.join("\n"));
+    Outcome { note, ..Outcome::new(json, nodes_text(&state.nodes, machines, is_verbose)) }
+}
+
+/// Which members' data disks are almost full.
+fn without_room(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
+    let nodes = state.nodes.iter().filter(|node| node.lacks_room);
+    let names: Vec<_> = nodes.map(|node| member_name(node.node_id, machines)).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "disk almost full: {}. Delete keys or other files, or enlarge the disk",
+            names.join(", ")
+        )
+    })
+}
+
+/// Which members keep the feature level from rising to what others understand.
+fn held_back(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
+    let wanted = state.nodes.iter().filter_map(|node| node.top_level).max()?;
+    if wanted <= state.level {
+        return None;
+    }
+    let holding = state.nodes.iter().filter(|node| node.top_level.is_none_or(|top| top < wanted));
+    let holding: Vec<_> = holding
+        .map(|node| match node.top_level {
+            Some(top) => format!("{} understands level {top}", member_name(node.node_id, machines)),
+            None => format!("{} has not reported", member_name(node.node_id, machines)),
+        })
+        .collect();
+    let level = state.level;
+    Some(if holding.is_empty() {
+        format!("the cluster is at feature level {level} and about to rise to {wanted}")
+    } else {
+        format!(
+            "the cluster is at feature level {level} and waits for {wanted}: {}",
+            holding.join(", ")
+        )
+    })
+}
+
+pub(super) fn changed(
+    state: &ClusterStateResult,
+    machines: &[Machine],
+    is_verbose: bool,
+) -> Outcome {
+    let mut outcome = listed(state, machines, is_verbose);
+    outcome.json["status"] = "success".into();
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use aspen_api::{Level, MemberId, Revision};
+    use aspen_command::Text;
+    use net_types::{EntityId, PeerAddr};
+
+    use super::*;
+
+    fn node(id: u64, is_voter: bool, is_leader: bool) -> ClusterMember {
+        ClusterMember {
+            node_id: MemberId(id),
+            addr: PeerAddr::direct(EntityId([id as u8; 32]), "127.0.0.1:1".parse().unwrap()),
+            is_voter,
+            is_learner: !is_voter,
+            is_leader,
+            top_level: None,
+            lacks_room: false,
+        }
+    }
+
+    #[test]
+    fn status_lists_voters_and_learners() {
+        let state = ClusterStateResult {
+            nodes: vec![
+                node(1, true, true),
+                ClusterMember { lacks_room: true, ..node(2, false, false) },
+            ],
+            level: Level(1),
+        };
+        let machines = [Machine { node_id: MemberId(1), name: "db-1".into() }];
+        let outcome = listed(&state, &machines, true);
+        let one = "01".repeat(32);
+        let two = "02".repeat(32);
+        let expected = json!({ "nodes": [
+            { "node_id": 1, "endpoint_id": one, "is_leader": true, "is_voter": true,
+              "is_learner": false, "addrs": ["127.0.0.1:1"], "top_level": null,
+              "lacks_room": false, "machine": "db-1", "name": "db-1" },
+            { "node_id": 2, "endpoint_id": two, "is_leader": false, "is_voter": false,
+              "is_learner": true, "addrs": ["127.0.0.1:1"], "top_level": null,
+              "lacks_room": true, "name": "node-2" },
+        ], "feature_level": 1 });
+        assert_eq!(outcome.json, expected);
+        let lines = format!(
+            "MACHINE  ROLE     ADDRESS      NODE  IDENTITY\n\
+             db-1     leader   127.0.0.1:1  1     {one}\n\
+             node-2   learner  127.0.0.1:1  2     {two}"
+        );
+        assert_eq!(outcome.text, Text::Lines(lines));
+        assert_eq!(changed(&state, &[], false).json["status"], "success");
+        assert!(outcome.note.unwrap().contains("disk almost full: node-2."));
+        let told = |age_ms, is_removed| {
+            let state = state.clone();
+            let since = Revision(5);
+            let told_by = MemberId(1);
+            let machines = machines.to_vec();
+            status(&MembersResult { state, since, told_by, age_ms, is_removed, machines }, false)
+                .note
+        };
+        assert!(!told(0, false).unwrap().contains("knew"));
+        assert!(told(14_200, false).unwrap().contains("what db-1 knew 14 s ago"));
+        assert!(told(0, true).unwrap().contains("was removed from the cluster"));
+    }
+
+    #[test]
+    fn status_names_who_holds_the_feature_level_back() {
+        let with = |tops: [Option<u32>; 2]| {
+            let nodes = [(1, tops[0]), (2, tops[1])];
+            let nodes = nodes.map(|(id, top)| ClusterMember {
+                top_level: top.map(Level),
+                ..node(id, true, id == 1)
+            });
+            held_back(&ClusterStateResult { nodes: nodes.to_vec(), level: Level(1) }, &[])
+        };
+        assert_eq!(with([Some(1), Some(1)]), None);
+        assert!(with([Some(2), Some(1)]).unwrap().contains("node-2 understands level 1"));
+        assert!(with([Some(2), None]).unwrap().contains("node-2 has not reported"));
+        assert!(with([Some(2), Some(3)]).unwrap().contains("node-1 understands level 2"));
+    }
+}

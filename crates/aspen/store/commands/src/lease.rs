@@ -1,0 +1,189 @@
+//! `lease`: leases and their keys. What can be typed, and the request that each verb sends.
+
+use aspen_api::LeaseId;
+use aspen_api::lease::{
+    LeaseGrant, LeaseInfo, LeaseKeepalive, LeaseList, LeaseRevoke, LeaseTimeToLive,
+    LeaseTimeToLiveResult,
+};
+use aspen_client::Client;
+use aspen_command::values::{json_value, shown_value};
+use aspen_command::{Failure, Outcome, Text};
+use clap::Subcommand;
+use net_commands::input::parse_seconds;
+use serde_json::json;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LeaseCommand {
+    /// Create a lease. Keys that use it are deleted when it ends.
+    #[command(after_help = "\
+Examples:
+  aspen-cli lease grant 1m            a generated id
+  aspen-cli lease grant 1m --id 7")]
+    Grant {
+        /// The lease ends after this time without a keepalive.
+        #[arg(value_name = "TIME", value_parser = parse_seconds)]
+        ttl: u64,
+        /// The lease's id [default: chosen by the cluster]
+        #[arg(long)]
+        id: Option<LeaseId>,
+    },
+    /// End a lease and delete its keys.
+    #[command(after_help = "\
+Examples:
+  aspen-cli lease revoke 7 --dry-run    the keys that would be deleted
+  aspen-cli lease revoke 7")]
+    Revoke {
+        /// The lease.
+        id: LeaseId,
+        /// Show the keys that would be deleted, and delete nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Renew a lease.
+    #[command(after_help = "Example:\n  aspen-cli lease keepalive 7")]
+    Keepalive {
+        /// The lease.
+        id: LeaseId,
+    },
+    /// Show the remaining time of a lease.
+    #[command(after_help = "Example:\n  aspen-cli lease ttl 7 --keys")]
+    Ttl {
+        /// The lease.
+        id: LeaseId,
+        /// List its keys too.
+        #[arg(long)]
+        keys: bool,
+    },
+    /// List leases.
+    #[command(after_help = "Example:\n  aspen-cli --json lease ls")]
+    Ls,
+}
+
+pub(crate) async fn run(client: &Client, command: LeaseCommand) -> Result<Outcome, Failure> {
+    match command {
+        LeaseCommand::Grant { ttl: ttl_seconds, id } => {
+            let result = client.send(LeaseGrant { lease_id: id, ttl_seconds }).await?;
+            let lease = result.lease_id.0;
+            let ttl_seconds = result.ttl_seconds;
+            let json =
+                json!({ "status": "success", "lease_id": lease, "ttl_seconds": ttl_seconds });
+            Ok(Outcome::new(json, lease.to_string()))
+        }
+        LeaseCommand::Revoke { id, dry_run: true } => {
+            let request = LeaseTimeToLive { lease_id: id, should_include_keys: true };
+            let mut outcome = time_to_live(&client.send(request).await?, true);
+            outcome.json["status"] = "dry_run".into();
+            Ok(outcome.with_note("nothing was deleted; these keys would be deleted with the lease"))
+        }
+        LeaseCommand::Revoke { id, dry_run: false } => {
+            let keys = client.send(LeaseRevoke { lease_id: id }).await?.keys_deleted;
+            let json = json!({ "status": "success", "lease_id": id.0, "keys_deleted": keys });
+            Ok(Outcome::new(json, format!("{keys} keys deleted")))
+        }
+        LeaseCommand::Keepalive { id } => {
+            let ttl = client.send(LeaseKeepalive { lease_id: id }).await?.ttl_seconds;
+            let json = json!({ "status": "success", "lease_id": id.0, "ttl_seconds": ttl });
+            Ok(Outcome::new(json, format!("lives for {ttl} s")))
+        }
+        LeaseCommand::Ttl { id, keys } => {
+            let request = LeaseTimeToLive { lease_id: id, should_include_keys: keys };
+            Ok(time_to_live(&client.send(request).await?, keys))
+        }
+        LeaseCommand::Ls => Ok(listed(&all_leases(client).await?)),
+    }
+}
+
+async fn all_leases(client: &Client) -> Result<Vec<LeaseInfo>, Failure> {
+    let mut leases: Vec<LeaseInfo> = Vec::new();
+    loop {
+        let after = leases.last().map(|lease| lease.lease_id);
+        let page = client.send(LeaseList { after, limit: None }).await?;
+        let is_last = !page.is_truncated || page.leases.is_empty();
+        leases.extend(page.leases);
+        if is_last {
+            return Ok(leases);
+        }
+    }
+}
+
+fn time_to_live(result: &LeaseTimeToLiveResult, should_list: bool) -> Outcome {
+    let mut json = json!({
+        "lease_id": result.lease_id.0,
+        "granted_ttl_seconds": result.granted_ttl_seconds,
+        "remaining_ms": result.remaining_ms,
+        "key_count": result.key_count,
+    });
+    let mut lines = vec![format!(
+        "{} of {} s remain, {} keys",
+        result.remaining_ms / 1_000,
+        result.granted_ttl_seconds,
+        result.key_count
+    )];
+    if should_list {
+        json["keys"] = result.keys.iter().map(|key| json_value(key.as_bytes())).collect();
+        lines.extend(result.keys.iter().map(|key| shown_value(key.as_bytes())));
+    }
+    let outcome = Outcome::new(json, lines.join("\n"));
+    let hidden = result.key_count.saturating_sub(result.keys.len() as u64);
+    if should_list && hidden > 0 {
+        outcome.with_note(format!("{hidden} more keys are not listed"))
+    } else {
+        outcome
+    }
+}
+
+fn listed(leases: &[LeaseInfo]) -> Outcome {
+    let shown: Vec<_> = leases
+        .iter()
+        .map(|lease| {
+            json!({
+                "lease_id": lease.lease_id.0,
+                "granted_ttl_seconds": lease.granted_ttl_seconds,
+                "remaining_ms": lease.remaining_ms,
+                "key_count": lease.key_count,
+            })
+        })
+        .collect();
+    let lines: Vec<_> = leases
+        .iter()
+        .map(|lease| {
+            let remaining = lease.remaining_ms / 1_000;
+            let granted = lease.granted_ttl_seconds;
+            format!("{}\t{remaining}/{granted} s\t{} keys", lease.lease_id, lease.key_count)
+        })
+        .collect();
+    let outcome = Outcome::new(json!({ "count": shown.len(), "leases": shown }), "");
+    Outcome { text: Text::lines(&lines), ..outcome }
+}
+
+#[cfg(test)]
+mod tests {
+    use aspen_api::LeaseId;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_listed_only_if_asked_for() {
+        let mut result = LeaseTimeToLiveResult {
+            lease_id: LeaseId(7),
+            granted_ttl_seconds: 60,
+            remaining_ms: 59_500,
+            key_count: 2,
+            keys: vec![],
+        };
+        let outcome = time_to_live(&result, false);
+        assert_eq!(outcome.text, Text::Lines("59 of 60 s remain, 2 keys".into()));
+        assert_eq!((outcome.json.get("keys"), outcome.note), (None, None));
+        result.keys = vec!["a".parse().unwrap()];
+        let outcome = time_to_live(&result, true);
+        assert_eq!(outcome.json["keys"], json!(["a"]));
+        assert_eq!(outcome.note.as_deref(), Some("1 more keys are not listed"));
+    }
+
+    #[test]
+    fn no_lease_is_an_empty_list() {
+        let outcome = listed(&[]);
+        assert_eq!(outcome.json, json!({ "count": 0, "leases": [] }));
+        assert_eq!(outcome.text, Text::Nothing);
+    }
+}

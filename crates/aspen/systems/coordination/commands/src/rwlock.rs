@@ -1,0 +1,201 @@
+//! `rwlock`: read-write locks. What can be typed, and the request that each verb sends.
+
+use std::time::Duration;
+
+use aspen_api::{ApiError, Key};
+use aspen_client::Client;
+use aspen_command::values::json_value;
+use aspen_command::{Failure, Outcome};
+use aspen_coordination::rwlock::{
+    RwLockDowngrade, RwLockHolders, RwLockRead, RwLockRelease, RwLockRenew, RwLockResult,
+    RwLockStatus, RwLockWrite, fence,
+};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
+use super::held::{acquired, changed, held_text, holder_fields};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RwLockCommand {
+    /// Acquire a lock together with other readers, and hold it while a command runs.
+    #[command(after_help = "\
+Examples:
+  aspen-cli rwlock read catalog -- ./report.sh
+  aspen-cli rwlock read catalog --holder me --ttl 10min    print the token and return")]
+    Read {
+        /// The lock's name.
+        name: Key,
+        #[command(flatten)]
+        options: Box<LeaseOptions>,
+    },
+    /// Acquire a lock alone, and hold it while a command runs. Later readers wait behind a waiting writer.
+    #[command(after_help = "\
+Examples:
+  aspen-cli rwlock write catalog -- ./import.sh
+  aspen-cli rwlock write catalog --try -- ./import.sh      exit code 1 if another process has it")]
+    Write {
+        /// The lock's name.
+        name: Key,
+        #[command(flatten)]
+        options: Box<LeaseOptions>,
+    },
+    /// Renew a lock: its time starts again. Exit code 1 if it has ended.
+    #[command(
+        after_help = "Example:\n  aspen-cli rwlock renew catalog 812 --holder me --ttl 10min"
+    )]
+    Renew(RenewOptions),
+    /// Turn writing into reading, and let other readers in. Exit code 1 if the lock has ended.
+    #[command(after_help = "Example:\n  aspen-cli rwlock downgrade catalog 812 --holder me")]
+    Downgrade(RenewOptions),
+    /// Release a lock. Exit code 1 if it has ended.
+    #[command(after_help = "Example:\n  aspen-cli rwlock release catalog 812 --holder me")]
+    Release(Grant),
+    /// Show who holds a lock.
+    #[command(after_help = "Example:\n  aspen-cli rwlock status catalog")]
+    Status {
+        /// The lock's name.
+        name: Key,
+    },
+}
+
+/// A lock that was acquired before.
+#[derive(Debug, Args)]
+pub(crate) struct Grant {
+    /// The lock's name.
+    name: Key,
+    /// The fencing token that "rwlock read" or "rwlock write" printed.
+    token: u64,
+    /// The holder's name.
+    #[arg(long, value_name = "NAME")]
+    holder: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RenewOptions {
+    #[command(flatten)]
+    grant: Grant,
+    /// Time until the lock ends unless it is renewed.
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse_ttl)]
+    ttl: Duration,
+}
+
+pub(super) async fn run(client: &Client, command: RwLockCommand) -> Result<Outcome, Failure> {
+    match command {
+        RwLockCommand::Read { name, options } => hold(client, name, &options, false).await,
+        RwLockCommand::Write { name, options } => hold(client, name, &options, true).await,
+        RwLockCommand::Renew(RenewOptions { grant, ttl }) => {
+            let Grant { name, token: fencing_token, holder } = grant;
+            let ttl_ms = ttl.as_millis() as u64;
+            let renew = RwLockRenew { name: name.clone(), holder, fencing_token, ttl_ms };
+            Ok(shown(&name, &client.send(renew).await?, "renewed"))
+        }
+        RwLockCommand::Downgrade(RenewOptions { grant, ttl }) => {
+            let Grant { name, token: fencing_token, holder } = grant;
+            let ttl_ms = ttl.as_millis() as u64;
+            let downgrade = RwLockDowngrade { name: name.clone(), holder, fencing_token, ttl_ms };
+            Ok(shown(&name, &client.send(downgrade).await?, "downgraded"))
+        }
+        RwLockCommand::Release(Grant { name, token: fencing_token, holder }) => {
+            let release = RwLockRelease { name: name.clone(), holder, fencing_token };
+            Ok(shown(&name, &client.send(release).await?, "released"))
+        }
+        RwLockCommand::Status { name } => {
+            let holders = client.send(RwLockStatus { name: name.clone() }).await?;
+            Ok(status(&name, &holders))
+        }
+    }
+}
+
+async fn hold(
+    client: &Client,
+    name: Key,
+    options: &LeaseOptions,
+    is_write: bool,
+) -> Result<Outcome, Failure> {
+    let holder = options.holder_for_later()?;
+    let ttl_ms = options.ttl_ms();
+    let lock = RwLock { name, holder, ttl_ms, is_write };
+    guarded::run(client, &lock, options, Alone::Return).await
+}
+
+/// A lock that this process asks for.
+struct RwLock {
+    name: Key,
+    holder: String,
+    ttl_ms: u64,
+    is_write: bool,
+}
+
+impl Lease for RwLock {
+    const KIND: &'static str = "read-write lock";
+
+    fn name(&self) -> &Key {
+        &self.name
+    }
+
+    async fn acquire(&self, client: &Client, timeout_ms: u64) -> Result<Acquired, ApiError> {
+        let name = self.name.clone();
+        let holder = self.holder.clone();
+        let ttl_ms = self.ttl_ms;
+        let result = if self.is_write {
+            client.send(RwLockWrite { name, holder, ttl_ms, timeout_ms }).await?
+        } else {
+            client.send(RwLockRead { name, holder, ttl_ms, timeout_ms }).await?
+        };
+        let held = result.held.as_ref();
+        let mut acquired = acquired(&self.name, result.is_success, held, fence)?;
+        acquired.outcome.json["mode"] = mode(result.is_write, result.held.is_some()).into();
+        Ok(acquired)
+    }
+
+    async fn renew(
+        &self,
+        client: &Client,
+        token: Option<u64>,
+        within: Duration,
+    ) -> Result<bool, ApiError> {
+        let name = self.name.clone();
+        let holder = self.holder.clone();
+        let ttl_ms = self.ttl_ms;
+        let renew = RwLockRenew { name, holder, fencing_token: token.unwrap_or(0), ttl_ms };
+        Ok(client.send_within(renew, within).await?.is_success)
+    }
+
+    async fn release(
+        &self,
+        client: &Client,
+        token: Option<u64>,
+        within: Duration,
+    ) -> Result<(), ApiError> {
+        let name = self.name.clone();
+        let holder = self.holder.clone();
+        let release = RwLockRelease { name, holder, fencing_token: token.unwrap_or(0) };
+        client.send_within(release, within).await.map(|_| ())
+    }
+}
+
+fn mode(is_write: bool, is_held: bool) -> &'static str {
+    match (is_held, is_write) {
+        (false, _) => "free",
+        (true, false) => "read",
+        (true, true) => "write",
+    }
+}
+
+fn shown(name: &Key, result: &RwLockResult, word: &str) -> Outcome {
+    let mut outcome = changed(name, result.is_success, result.held.as_ref(), word);
+    outcome.json["mode"] = mode(result.is_write, result.held.is_some()).into();
+    outcome
+}
+
+fn status(name: &Key, RwLockHolders { is_write, holders }: &RwLockHolders) -> Outcome {
+    let mode = mode(*is_write, !holders.is_empty());
+    let shown: Vec<Value> =
+        holders.iter().map(|held| Value::Object(holder_fields(held).collect())).collect();
+    let lines = holders.iter().map(|held| held_text(Some(held)));
+    let lines: Vec<_> = std::iter::once(mode.to_owned()).chain(lines).collect();
+    let name = json_value(name.as_bytes());
+    let json = json!({ "status": "success", "name": name, "mode": mode, "holders": shown });
+    Outcome::new(json, lines.join("\n"))
+}

@@ -1,0 +1,385 @@
+//! `service`: the service registry. What can be typed, and the request that each verb sends.
+
+mod keep;
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use aspen_api::{Key, LeaseId};
+use aspen_client::Client;
+use aspen_command::dates::date_ms;
+use aspen_command::values::{json_value, shown_value};
+use aspen_command::{Failure, Outcome, Text};
+use aspen_coordination::limits::{MAX_SERVICE_LIFE, MAX_SERVICE_RESULTS};
+use aspen_coordination::registry::{
+    Health, InstanceInfo, MetadataPair, ServiceDeregister, ServiceDiscover, ServiceGet,
+    ServiceHeartbeat, ServiceInstance, ServiceList, ServiceRegister, ServiceUpdate, ServiceUpdated,
+    Tag,
+};
+use clap::{Args, Subcommand};
+use net_commands::input::parse_duration;
+use serde_json::{Value, json};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServiceCommand {
+    /// Register an instance, and keep it registered while a command runs. Without a command, print its token.
+    #[command(after_help = "\
+Examples:
+  aspen-cli service register api --address 10.0.0.1:80 -- ./server
+  aspen-cli service register api --address 10.0.0.1:80 --version 1.4.2 --tag eu --ttl 10min
+
+With a command, the instance is registered until the command ends, and the command's exit code is passed on.
+Without one, it is registered until its time to live is over: repeat \"service heartbeat\" before that.")]
+    Register(Box<Register>),
+    /// End the registration of an instance.
+    #[command(after_help = "\
+Examples:
+  aspen-cli service deregister api 10.0.0.1:80 812
+  aspen-cli service deregister api 10.0.0.1:80 --force    without the token")]
+    Deregister {
+        #[command(flatten)]
+        instance: Instance,
+        /// The token that \"service register\" printed.
+        #[arg(required_unless_present = "force")]
+        token: Option<u64>,
+        /// Remove the instance without its token.
+        #[arg(long, conflicts_with = "token")]
+        force: bool,
+    },
+    /// Find the instances of a service.
+    #[command(after_help = "\
+Examples:
+  aspen-cli service discover api --healthy
+  aspen-cli service discover api --version 1. --tag eu --tag canary")]
+    Discover {
+        /// The service.
+        service: Key,
+        /// Only healthy instances.
+        #[arg(long)]
+        healthy: bool,
+        /// Only instances with this tag. Can be repeated; instances must have all of them.
+        #[arg(long = "tag", value_name = "TAG")]
+        tags: Vec<String>,
+        /// Only instances whose version begins like this.
+        #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
+        version: String,
+        /// Most instances to show.
+        #[arg(long, default_value_t = MAX_SERVICE_RESULTS)]
+        limit: usize,
+    },
+    /// List the services that have instances.
+    #[command(after_help = "Example:\n  aspen-cli service ls")]
+    Ls {
+        /// Only services whose name begins like this.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+    },
+    /// Show one instance.
+    #[command(after_help = "Example:\n  aspen-cli --json service show api 10.0.0.1:80")]
+    Show {
+        #[command(flatten)]
+        instance: Instance,
+    },
+    /// Keep an instance registered: its time to live starts again. Exit code 1 if it is not registered.
+    #[command(after_help = "Example:\n  aspen-cli service heartbeat api 10.0.0.1:80 812")]
+    Heartbeat {
+        #[command(flatten)]
+        registration: Registration,
+    },
+    /// Set the health of an instance: healthy, unhealthy or unknown.
+    #[command(after_help = "Example:\n  aspen-cli service health api 10.0.0.1:80 812 unhealthy")]
+    Health {
+        #[command(flatten)]
+        registration: Registration,
+        /// The new health.
+        #[arg(value_parser = parse_health)]
+        health: Health,
+    },
+    /// Change what an instance tells others.
+    #[command(after_help = "\
+Example:
+  aspen-cli service update api 10.0.0.1:80 812 --version 1.4.3 --weight 50")]
+    Update {
+        #[command(flatten)]
+        registration: Registration,
+        /// The new version.
+        #[arg(long)]
+        version: Option<String>,
+        /// A new tag, in place of the old ones. Can be repeated.
+        #[arg(long = "tag", value_name = "TAG")]
+        tags: Option<Vec<String>>,
+        /// The new weight.
+        #[arg(long)]
+        weight: Option<u32>,
+        /// New metadata, in place of the old. Can be repeated.
+        #[arg(long = "meta", value_name = "NAME=VALUE", value_parser = parse_pair)]
+        metadata: Option<Vec<MetadataPair>>,
+    },
+}
+
+/// Names an instance.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Instance {
+    /// The service.
+    service: Key,
+    /// The instance's id.
+    id: Key,
+}
+
+/// Names a registration of an instance.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Registration {
+    #[command(flatten)]
+    instance: Instance,
+    /// The token that \"service register\" printed.
+    token: u64,
+}
+
+/// A new registration.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Register {
+    /// The service.
+    service: Key,
+    /// Where clients reach the instance.
+    #[arg(long)]
+    address: String,
+    /// The instance's id [default: its address]
+    #[arg(long)]
+    id: Option<Key>,
+    /// Its version.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    version: String,
+    /// A tag. Can be repeated.
+    #[arg(long = "tag", value_name = "TAG")]
+    tags: Vec<String>,
+    /// Its share of the load beside the weights of other instances.
+    #[arg(long, default_value_t = 100)]
+    weight: u32,
+    /// A name and a value for clients. Can be repeated.
+    #[arg(long = "meta", value_name = "NAME=VALUE", value_parser = parse_pair)]
+    metadata: Vec<MetadataPair>,
+    /// Its health: healthy, unhealthy or unknown.
+    #[arg(long, default_value = "healthy", value_parser = parse_health)]
+    health: Health,
+    /// The registration ends after this time without a heartbeat.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_life)]
+    ttl: Duration,
+    /// Register it as long as this lease lives, in place of the time to live.
+    #[arg(long, conflicts_with = "command")]
+    lease: Option<LeaseId>,
+    /// Command to run while the instance is registered.
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+fn parse_health(text: &str) -> Result<Health, String> {
+    let found = Health::ALL.iter().copied().find(|health| health.name() == text);
+    found.ok_or_else(|| "expected healthy, unhealthy or unknown".to_owned())
+}
+
+fn parse_pair(text: &str) -> Result<MetadataPair, String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok(MetadataPair { name: name.to_owned(), value: value.to_owned() })
+}
+
+fn parse_life(text: &str) -> Result<Duration, String> {
+    let life = parse_duration(text)?;
+    if (Duration::from_millis(1)..=MAX_SERVICE_LIFE).contains(&life) {
+        Ok(life)
+    } else {
+        Err(format!("expected 1ms to {}s", MAX_SERVICE_LIFE.as_secs()))
+    }
+}
+
+fn tags(names: Vec<String>) -> Vec<Tag> {
+    names.into_iter().map(|name| Tag { name }).collect()
+}
+
+impl Register {
+    fn request(&self) -> Result<ServiceRegister, Failure> {
+        let instance_id = match &self.id {
+            Some(id) => id.clone(),
+            None => self
+                .address
+                .parse()
+                .map_err(|error| Failure::usage(format!("--address: {error}")))?,
+        };
+        let info = InstanceInfo {
+            version: self.version.clone(),
+            tags: tags(self.tags.clone()),
+            weight: self.weight,
+            metadata: self.metadata.clone(),
+            health: self.health,
+            ..InstanceInfo::at(self.address.clone())
+        };
+        let ttl_ms = self.ttl.as_millis() as u64;
+        let lease_id = self.lease;
+        Ok(ServiceRegister { service: self.service.clone(), instance_id, info, ttl_ms, lease_id })
+    }
+}
+
+impl Registration {
+    fn update(self) -> ServiceUpdate {
+        let Self { instance: Instance { service, id: instance_id }, token: fencing_token } = self;
+        let health = None;
+        let version = None;
+        let tags = None;
+        let weight = None;
+        let metadata = None;
+        ServiceUpdate {
+            service,
+            instance_id,
+            fencing_token,
+            health,
+            version,
+            tags,
+            weight,
+            metadata,
+        }
+    }
+}
+
+pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<Outcome, Failure> {
+    match command {
+        ServiceCommand::Register(register) => {
+            let request = register.request()?;
+            if let Some((program, arguments)) = register.command.split_first() {
+                return keep::run(client, request, register.ttl, program, arguments).await;
+            }
+            let service = json_value(request.service.as_bytes());
+            let id = json_value(request.instance_id.as_bytes());
+            let registered = client.send(request).await?;
+            let token = registered.fencing_token;
+            let deadline = registered.deadline_ms.map(date_ms);
+            let json = json!({ "status": "success", "service": service, "instance_id": id,
+                               "fencing_token": token, "deadline_ms": deadline });
+            Ok(Outcome::new(json, token.to_string()))
+        }
+        ServiceCommand::Deregister { instance: Instance { service, id }, token, force: _ } => {
+            let request = ServiceDeregister { service, instance_id: id, fencing_token: token };
+            let was_deleted = client.send(request).await?.was_deregistered;
+            let text = match (was_deleted, token) {
+                (true, _) => "deregistered",
+                (false, None) => "was not registered",
+                (false, Some(_)) => "was not registered with this token",
+            };
+            Ok(Outcome::new(json!({ "was_deleted": was_deleted }), text))
+        }
+        ServiceCommand::Discover { service, healthy, tags: wanted, version, limit } => {
+            let request = ServiceDiscover {
+                service,
+                is_healthy_only: healthy,
+                tags: tags(wanted),
+                version_prefix: version,
+                limit: limit.clamp(1, MAX_SERVICE_RESULTS) as u32,
+                after: None,
+            };
+            discover(client, request, limit).await
+        }
+        ServiceCommand::Ls { prefix } => list(client, prefix).await,
+        ServiceCommand::Show { instance: Instance { service, id } } => {
+            let get = ServiceGet { service: service.clone(), instance_id: id.clone() };
+            match client.send(get).await?.instance {
+                Some(found) => Ok(Outcome::new(instance(&found), line(&found))),
+                None => {
+                    Err(Failure::not_found(format!("the service {service} has no instance {id}")))
+                }
+            }
+        }
+        ServiceCommand::Heartbeat { registration } => {
+            let Registration { instance: Instance { service, id }, token } = registration;
+            let heartbeat = ServiceHeartbeat { service, instance_id: id, fencing_token: token };
+            Ok(updated(&client.send(heartbeat).await?))
+        }
+        ServiceCommand::Health { registration, health } => {
+            let update = ServiceUpdate { health: Some(health), ..registration.update() };
+            Ok(updated(&client.send(update).await?))
+        }
+        ServiceCommand::Update { registration, version, tags: names, weight, metadata } => {
+            let tags = names.map(tags);
+            let update = ServiceUpdate { version, tags, weight, metadata, ..registration.update() };
+            Ok(updated(&client.send(update).await?))
+        }
+    }
+}
+
+async fn discover(
+    client: &Client,
+    request: ServiceDiscover,
+    limit: usize,
+) -> Result<Outcome, Failure> {
+    let mut pages = client.pages(request);
+    let mut found = Vec::new();
+    let mut damaged = 0;
+    while found.len() < limit
+        && let Some(page) = pages.next().await
+    {
+        let page = page?;
+        damaged = page.damaged_count.saturating_add(damaged);
+        found.extend(page.instances);
+    }
+    let is_truncated = found.len() > limit || pages.request().is_some();
+    found.truncate(limit);
+    let shown: Vec<_> = found.iter().map(instance).collect();
+    let json = json!({ "count": shown.len(), "instances": shown, "is_truncated": is_truncated });
+    let lines: Vec<_> = found.iter().map(line).collect();
+    let outcome =
+        Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged);
+    if is_truncated {
+        Ok(outcome.and_note("there are more instances; show them with --limit"))
+    } else {
+        Ok(outcome)
+    }
+}
+
+async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
+    let list = ServiceList { prefix, limit: MAX_SERVICE_RESULTS as u32, after: None };
+    let mut pages = client.pages(list);
+    let mut services = Vec::new();
+    let mut damaged = 0;
+    while let Some(page) = pages.next().await {
+        let page = page?;
+        damaged = page.damaged_count.saturating_add(damaged);
+        services.extend(page.services.into_iter().map(|service| service.name));
+    }
+    let names: Vec<_> = services.iter().map(|name| json_value(name.as_bytes())).collect();
+    let lines: Vec<_> = services.iter().map(|name| shown_value(name.as_bytes())).collect();
+    let json = json!({ "count": names.len(), "services": names });
+    Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged))
+}
+
+/// An instance as JSON.
+fn instance(found: &ServiceInstance) -> Value {
+    let info = &found.info;
+    let metadata = info.metadata.iter().map(|pair| (pair.name.clone(), pair.value.clone().into()));
+    json!({
+        "instance_id": json_value(found.instance_id.as_bytes()),
+        "address": info.address,
+        "health": info.health.name(),
+        "version": info.version,
+        "tags": info.tags.iter().map(|tag| &tag.name).collect::<Vec<_>>(),
+        "weight": info.weight,
+        "metadata": Value::Object(metadata.collect()),
+        "fencing_token": found.fencing_token,
+        "deadline_ms": found.deadline_ms.map(date_ms),
+        "lease_id": found.lease_id.map(|lease| lease.0),
+    })
+}
+
+fn line(found: &ServiceInstance) -> String {
+    let info = &found.info;
+    let id = shown_value(found.instance_id.as_bytes());
+    format!("{}\t{}\t{}\t{id}", info.address, info.health.name(), info.version)
+}
+
+fn updated(result: &ServiceUpdated) -> Outcome {
+    let status = if result.is_success { "success" } else { "conflict" };
+    let json = json!({ "status": status, "is_success": result.is_success, "deadline_ms": result.deadline_ms.map(date_ms) });
+    if result.is_success {
+        Outcome::new(json, "updated")
+    } else {
+        Outcome { text: Text::Nothing, ..Outcome::new(json, "") }
+            .negative()
+            .with_note("the instance is not registered with this token; register it again")
+    }
+}

@@ -1,0 +1,238 @@
+//! `context`: the clusters and meshes of this user. It connects to none of them.
+
+use std::time::Duration;
+
+use aspen_api::ClusterTicket;
+use aspen_client::{Choice, Context, Target};
+use aspen_command::{Cluster, Columns, Exit, Failure, Outcome, Session, columns};
+use aspen_forge_commands::forge::git;
+use aspen_forge_commands::repo::login::{forget_authority, logout};
+use aspen_identity::WhoAmI;
+use clap::Subcommand;
+use net_commands::attach::parse_peer;
+use net_commands::paths::MeshOptions;
+use serde_json::json;
+
+/// Age after which a command asks for the members again.
+const REFRESH_AFTER: Duration = Duration::from_secs(60);
+/// Time for that question.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContextCommand {
+    /// List your contexts. A star marks the current one.
+    #[command(after_help = "Example:\n  aspen context ls")]
+    Ls,
+    /// Show a context.
+    #[command(after_help = "Example:\n  aspen context show")]
+    Show {
+        /// The context [default: the one that commands use]
+        name: Option<String>,
+    },
+    /// Choose the context of later commands.
+    #[command(after_help = "\
+`dev` is the cluster of `aspen dev`, `local` the installed node of this machine, and `mesh` its mesh.
+
+Examples:
+  aspen context use staging
+  aspen --context production cluster health     for one command")]
+    Use {
+        /// The context.
+        name: String,
+    },
+    /// Name a mesh, or a cluster without tokens. For a cluster with tokens, use `aspen login`.
+    #[command(after_help = "\
+Examples:
+  aspen context create edge --node ID@HOST:4646 --secret-file edge.secret
+  aspen context create test --ticket ./node-1/cluster-ticket.txt")]
+    Create {
+        /// The new context.
+        name: String,
+    },
+    /// Log out: remove a context, and its settings of git.
+    #[command(after_help = "Example:\n  aspen context rm staging")]
+    Rm {
+        /// The context.
+        name: String,
+    },
+}
+
+/// A context with the contents of its file.
+struct Row {
+    context: Context,
+    target: Option<Target>,
+    mesh: Option<MeshOptions>,
+}
+
+const CONTEXT: Columns<Row> = columns!(|it| {
+    marker "CURRENT": if it.is_current() { "*" } else { "" },
+    context: it.context.name(),
+    kind: if it.mesh.is_some() { "mesh" } else { "cluster" },
+    name: it.claims().and_then(|claims| claims.holder()),
+    expires_ms: it.claims().map(|claims| claims.expires_at.saturating_mul(1_000)),
+    members: it.members();
+    is_current: it.is_current(),
+    file: it.context.file().to_string_lossy(),
+});
+
+impl Row {
+    fn read(context: Context) -> Self {
+        let mesh =
+            context.mesh_options().map(|text| serde_json::from_str(&text).unwrap_or_default());
+        Self { target: context.read().ok().flatten(), mesh, context }
+    }
+
+    fn is_current(&self) -> bool {
+        Context::current().as_ref() == Some(&self.context)
+    }
+
+    fn claims(&self) -> Option<&aspen_auth::Claims> {
+        Some(self.target.as_ref()?.token.as_ref()?.claims())
+    }
+
+    fn members(&self) -> Vec<String> {
+        match (&self.mesh, &self.target) {
+            (Some(mesh), _) => mesh.node.iter().cloned().collect(),
+            (None, Some(target)) => {
+                let first = target.ticket.peers().iter().filter_map(|peer| peer.addrs.first());
+                first.map(ToString::to_string).collect()
+            }
+            (None, None) if self.context.is_saved() => vec!["(unreadable)".to_owned()],
+            (None, None) => vec!["(not running, or not readable)".to_owned()],
+        }
+    }
+}
+
+pub(super) fn failed(context: &Context, error: &std::io::Error) -> Failure {
+    Failure::other(format!("cannot write {}: {error}", context.file().display()))
+}
+
+/// Adds a warning if a variable of the environment beats the current context.
+pub(super) fn with_override(outcome: Outcome) -> Outcome {
+    let is_set = |name: &&str| std::env::var(name).is_ok_and(|value| !value.trim().is_empty());
+    match ["ASPEN_TICKET", "ASPEN_CONTEXT"].into_iter().find(is_set) {
+        Some(name) => outcome.and_note(&format!(
+            "warning: {name} is set, so commands use it and not the current context"
+        )),
+        None => outcome,
+    }
+}
+
+pub(crate) fn run(session: &Session, command: ContextCommand) -> Result<Outcome, Failure> {
+    match command {
+        ContextCommand::Ls => {
+            let rows = Context::all().into_iter().map(Row::read);
+            Ok(with_override(Outcome::list(
+                &CONTEXT,
+                rows,
+                "no contexts. Add one with `aspen login` or `aspen dev`",
+            )))
+        }
+        ContextCommand::Show { name: Some(name) } => {
+            Ok(Outcome::record(&CONTEXT, &Row::read(Context::existing(&name)?)))
+        }
+        ContextCommand::Show { name: None } => {
+            match session.given()?.map_or_else(|| Choice::find(None, None), Ok)? {
+                Choice::Context(context) => Ok(Outcome::record(&CONTEXT, &Row::read(context))),
+                Choice::Ticket { source, .. } => {
+                    Err(Failure::not_found(format!("commands use {source}, and no context")))
+                }
+            }
+        }
+        ContextCommand::Use { name } => {
+            let context = Context::existing(&name)?;
+            context.select().map_err(|error| failed(&context, &error))?;
+            Ok(with_override(Outcome::new(json!({ "context": name }), format!("using {name}"))))
+        }
+        ContextCommand::Create { name } => create(session, &name),
+        ContextCommand::Rm { name } => remove(&Context::existing(&name)?),
+    }
+}
+
+fn create(session: &Session, name: &str) -> Result<Outcome, Failure> {
+    let context = Context::named(name).filter(Context::is_saved).ok_or_else(|| {
+        Failure::usage(format!(
+            "invalid name {name:?}: use letters, digits, - and _, but not dev or local"
+        ))
+    })?;
+    if context.file().exists() {
+        return Err(Failure::new(
+            Exit::Exists,
+            format!("the context {name} exists. Remove it first"),
+        ));
+    }
+    let options = &session.mesh_options;
+    let text = match (&session.cluster_options.ticket, *options != MeshOptions::default()) {
+        (Some(given), false) => {
+            let target = Choice::Ticket { given: given.clone(), source: "--ticket" }.target()?;
+            if target.token.is_some() {
+                return Err(Failure::usage(format!(
+                    "this is a login. Save it with: aspen login LOGIN --as {name}"
+                )));
+            }
+            target.ticket.to_text().expose().to_owned()
+        }
+        (None, true) => {
+            options
+                .node
+                .as_deref()
+                .filter(|node| node.contains('@'))
+                .map(parse_peer)
+                .transpose()?;
+            mesh_text(options)
+        }
+        _ => {
+            return Err(Failure::usage(
+                "give either --ticket for a cluster, or --node or another option of a mesh",
+            ));
+        }
+    };
+    context.save(&text).map_err(|error| failed(&context, &error))?;
+    let note = format!("choose it with: aspen context use {name}");
+    Ok(Outcome::new(json!({ "context": name }), "created").with_note(note))
+}
+
+/// The options of a mesh as its context saves them. Paths are absolute, so that it works in any folder.
+pub fn mesh_text(options: &MeshOptions) -> String {
+    let absolute = |path: &Option<_>| path.as_ref().and_then(|path| std::path::absolute(path).ok());
+    let config_dir = absolute(&options.config_dir);
+    let secret_file = absolute(&options.secret_file);
+    serde_json::to_string(&MeshOptions { config_dir, secret_file, ..options.clone() })
+        .unwrap_or_default()
+}
+
+fn remove(context: &Context) -> Result<Outcome, Failure> {
+    let name = context.name();
+    if !context.is_saved() || !context.file().exists() {
+        return Err(Failure::usage(format!(
+            "the context {name} is built in, and cannot be removed"
+        )));
+    }
+    let target = context.read().ok().flatten();
+    std::fs::remove_file(context.file()).map_err(|error| failed(context, &error))?;
+    let outcome = Outcome::new(json!({ "context": name, "was_deleted": true }), "removed");
+    let Some(Target { ticket, token: Some(_), .. }) = target else { return Ok(outcome) };
+    // Without git there are no settings of git.
+    if git(&["version"]).is_ok() {
+        logout(&ticket)?;
+        forget_authority(&ticket)?;
+    }
+    Ok(outcome.with_note("copies of the login stay valid until it expires or is revoked"))
+}
+
+/// Saves the present members, so that a login outlasts the machines that it has named. A failure only delays
+/// that. Unless it `is_urgent`, this happens once a minute.
+pub async fn refresh(cluster: &Cluster, is_urgent: bool) {
+    let Cluster { client, target, login: Some(context), .. } = cluster else { return };
+    let age = context.file().metadata().and_then(|it| it.modified()).map(|at| at.elapsed());
+    if !is_urgent && matches!(age, Ok(Ok(age)) if age < REFRESH_AFTER) {
+        return;
+    }
+    let Ok(identity) = client.send_within(WhoAmI {}, REFRESH_TIMEOUT).await else { return };
+    let ticket = identity.ticket.and_then(|text| text.expose().parse::<ClusterTicket>().ok());
+    // The user may have logged in or out while the command ran.
+    let is_same = context.read().ok().flatten().is_some_and(|now| now.token == target.token);
+    if let (Some(ticket), Some(token), true) = (ticket, &target.token, is_same) {
+        let _ = context.write(&ticket, token);
+    }
+}

@@ -1,0 +1,46 @@
+//! The commands for logins, contexts, people and tokens.
+
+pub mod context;
+mod login;
+mod token;
+mod user;
+
+use aspen_command::{Entry, Scope, Section};
+
+/// The commands.
+pub fn entries() -> Vec<Entry> {
+    vec![
+        Entry::arguments(
+            "login",
+            "Save a login as a context, and set up git",
+            async |session, command| login::login(session, command).await,
+        )
+        .section(Section::Access),
+        Entry::subcommands(
+            "context",
+            "List your clusters and meshes, and choose the current one",
+            async |session, command| context::run(session, command),
+        )
+        .section(Section::Access)
+        .scope(Scope::Both),
+        Entry::subcommands("user", "Manage people and their roles", async |session, command| {
+            user::run(session.client()?, command).await
+        })
+        .section(Section::Access),
+        Entry::arguments(
+            "user whoami",
+            "Show your name and your rights",
+            async |session, (): ()| login::whoami(session.cluster()?).await,
+        )
+        .examples("Examples:\n  aspen user whoami\n  aspen --token billing.token user whoami"),
+        Entry::subcommands(
+            "token",
+            "Create, list, renew and revoke the access tokens of programs",
+            async |session, command: token::TokenCommand| match command.offline() {
+                Some(outcome) => outcome,
+                None => token::run(session.client()?, command).await,
+            },
+        )
+        .section(Section::Access),
+    ]
+}

@@ -1,0 +1,165 @@
+//! `login` and `whoami`.
+
+use std::io::{BufRead, Read};
+
+use aspen_api::ClusterTicket;
+use aspen_auth::{LOGIN, Token};
+use aspen_client::{Context, Target};
+use aspen_command::show::{fields, shown_time};
+use aspen_command::{Cluster, Credentials, Failure, Outcome, Session, TokenSource};
+use aspen_forge_commands::repo::login::{GitSetup, parse_address, set_up_git};
+use aspen_identity::{LogIn, WhoAmI};
+use clap::Args;
+use serde_json::json;
+
+use super::context::{failed, with_override};
+
+/// Bytes of a line with a login; logins are far shorter.
+const LONGEST_LINE: u64 = 64 << 10;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A login comes from \"aspen-node init\" or \"aspen-cli user add\". Other users of this machine can read the
+arguments of a command, so prefer standard input there.
+
+Examples:
+  aspen-cli login aspen-login-...
+  aspen-cli login - --as staging < login.txt
+  aspen-cli login                                   tell git of new members
+  aspen-cli --ticket FILE --token FILE login        make a login of a ticket and a token")]
+pub(crate) struct LoginArguments {
+    /// The login, or - to read it from standard input [default: the one in use]
+    login: Option<String>,
+    /// The name of the context [default: the one of this cluster, or "default"]
+    #[arg(long = "as", value_name = "CONTEXT")]
+    save_as: Option<String>,
+    /// Another address at which git reaches the cluster. Repeat it for more.
+    #[arg(long = "url", value_name = "URL", value_parser = parse_address, conflicts_with = "no_git")]
+    urls: Vec<String>,
+    /// Leave the settings of git as they are.
+    #[arg(long)]
+    no_git: bool,
+}
+
+impl LoginArguments {
+    /// The login that the user gives. No error shows it.
+    pub(crate) fn text(&self) -> Result<Option<String>, Failure> {
+        let Some(mut text) = self.login.clone() else { return Ok(None) };
+        if text == "-" {
+            text.clear();
+            let read = std::io::stdin().lock().take(LONGEST_LINE).read_line(&mut text);
+            read.map_err(|error| Failure::usage(format!("cannot read the login: {error}")))?;
+        }
+        match ClusterTicket::split(LOGIN, &text) {
+            Some(Ok((_, token))) if token.parse::<Token>().is_ok() => {
+                Ok(Some(text.trim().to_owned()))
+            }
+            Some(_) => Err(Failure::usage("the login is damaged; copy it again, whole")),
+            None => Err(Failure::usage(
+                "a login starts with aspen-login-. An administrator creates one with: aspen-cli user add NAME",
+            )),
+        }
+    }
+}
+
+fn token_of(source: &TokenSource) -> Option<Token> {
+    source.token.as_ref()?.expose().parse().ok()
+}
+
+/// Where a login is saved. Only a name that the user gives replaces the login of another cluster.
+fn place(named: Option<&str>, target: &Target, ticket: &ClusterTicket) -> Result<Context, Failure> {
+    let is_ours = |it: &Context| {
+        it.is_saved()
+            && it
+                .read()
+                .ok()
+                .flatten()
+                .is_some_and(|old| old.ticket.cluster_id == ticket.cluster_id)
+    };
+    let known = || {
+        target
+            .context
+            .clone()
+            .filter(Context::is_saved)
+            .or_else(|| Context::current().into_iter().chain(Context::all()).find(is_ours))
+    };
+    let first = || Context::named("default").filter(|it| !it.file().exists());
+    let further = || Context::named(&format!("cluster-{:.8}", ticket.cluster_id.to_string()));
+    let context = match named {
+        Some(name) => Context::named(name).filter(|it| it.is_saved() && name != Context::MESH),
+        None => known().or_else(first).or_else(further),
+    };
+    context.ok_or_else(|| {
+        Failure::usage("cannot save the login. Use letters, digits, - and _ for --as, but not dev, local or mesh; and set HOME or XDG_CONFIG_HOME")
+    })
+}
+
+pub(super) async fn login(
+    session: &Session,
+    arguments: LoginArguments,
+) -> Result<Outcome, Failure> {
+    let own = Credentials { ticket: arguments.text()?, ..Credentials::default() };
+    let Cluster { client, target, source, .. } = session.cluster_with(own)?;
+    let identity = client.send(WhoAmI {}).await?;
+    let ticket = identity.ticket.and_then(|text| text.expose().parse::<ClusterTicket>().ok());
+    let (Some(ticket), Some(name), Some(token)) = (ticket, identity.holder, token_of(source))
+    else {
+        return Err(Failure::usage(
+            "this cluster requires no tokens, so it has no logins. For git, run: aspen-cli repo login",
+        ));
+    };
+    let context = place(arguments.save_as.as_deref(), target, &ticket)?;
+    client.send(LogIn { machine: net_node::host_name().chars().take(16).collect() }).await?;
+    context
+        .write(&ticket, &token)
+        .and_then(|()| context.select())
+        .map_err(|error| failed(&context, &error))?;
+    let expires_ms = token.claims().expires_at.saturating_mul(1_000);
+    let git = if arguments.no_git {
+        Ok(GitSetup::default())
+    } else {
+        set_up_git(client, &ticket, token, arguments.urls).await
+    };
+    let GitSetup { urls, warning } = git.unwrap_or_else(|failure| GitSetup {
+        urls: Vec::new(),
+        warning: Some(format!("git is not set up: {}", failure.message)),
+    });
+    let json = json!({
+        "name": name, "context": context.name(), "expires_ms": expires_ms, "git_urls": urls, "warning": warning,
+    });
+    let mut text = format!(
+        "logged in as {name} until {}, in the context {}",
+        shown_time(expires_ms),
+        context.name()
+    );
+    if !urls.is_empty() {
+        text += &format!("\ngit can now use {}", urls.join(" "));
+    }
+    Ok(with_override(Outcome { note: warning, ..Outcome::new(json, text) }))
+}
+
+pub(super) async fn whoami(cluster: &Cluster) -> Result<Outcome, Failure> {
+    let Cluster { client, target, source, .. } = cluster;
+    let identity = client.send(WhoAmI {}).await?;
+    let token = token_of(source);
+    let claims = token.as_ref().map(Token::claims);
+    let rights: Vec<_> =
+        claims.iter().flat_map(|it| &it.capabilities).map(ToString::to_string).collect();
+    let expires_ms = claims.map(|it| it.expires_at.saturating_mul(1_000));
+    let role = identity.role.map(|role| role.name());
+    let context = target.context.as_ref().map(Context::name);
+    let requires_tokens = identity.ticket.is_some();
+    let json = json!({
+        "name": identity.holder, "role": role, "capabilities": rights, "expires_ms": expires_ms,
+        "context": context, "requires_tokens": requires_tokens,
+    });
+    let lines = fields([
+        ("name", Some(identity.holder.unwrap_or_else(|| "(no token)".to_owned()))),
+        ("role", role.map(str::to_owned)),
+        ("capabilities", Some(rights.join(" ")).filter(|text| !text.is_empty())),
+        ("expires", expires_ms.map(shown_time)),
+        ("context", context.map(str::to_owned)),
+    ]);
+    let note = (!requires_tokens).then(|| super::token::NOT_REQUIRED.to_owned());
+    Ok(Outcome { note, ..Outcome::new(json, lines.join("\n")) })
+}

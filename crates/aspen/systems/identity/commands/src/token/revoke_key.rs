@@ -1,0 +1,157 @@
+//! `token revoke-key`: shows what ends with a key, asks, and revokes it.
+
+use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKey};
+use aspen_client::Client;
+use aspen_command::members::{find, known_members};
+use aspen_command::show::table;
+use aspen_command::{Failure, Outcome};
+use clap::Args;
+use net_commands::input::confirm;
+use net_commands::say;
+use net_console::Table;
+use net_types::EntityId;
+use serde_json::{Value, json};
+
+use super::date;
+
+/// An administrator's token can do more than create credentials.
+const AFTER_A_THEFT: &str = "\
+if the key was stolen: the thief could read all secrets and S3 keys, issue certificates, and change data, policies \
+and roles. A revocation does not undo that. Also remove what you do not know from `operator ls`, `ice ls`, \
+`daemon ls`, `job ls`, `job schedule ls`, `hook ls`, `plugin ls` and `plugin-keys ls`: see docs/cluster.md";
+
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(crate) struct Arguments {
+    /// The key, as `token keys` prints it.
+    key: EntityId,
+    /// Keep the credentials and members that the key's tokens have created before this time, such as
+    /// 2026-03-01T08:00:00Z, or `now`. Choose a time at which the key was still safe. [default: keep none]
+    #[arg(long, value_name = "TIME", value_parser = parse_safe_time)]
+    keep_before: Option<SafeTime>,
+    /// Keep nodes that the key's tokens have added, by machine, number or key. Name only the nodes that you
+    /// know.
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    keep_member: Vec<String>,
+    /// Expunge the members that the key's tokens have added and that are not kept, in the same step.
+    #[arg(long)]
+    expunge_others: bool,
+    /// Expunge them also during a freeze, and accept a loss of data or of the majority. Lists the loss first.
+    #[arg(long, requires = "expunge_others")]
+    force: bool,
+    /// Only show what would end.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum SafeTime {
+    /// By the cluster's clock.
+    Now,
+    /// Unix milliseconds.
+    At(u64),
+}
+
+fn parse_safe_time(text: &str) -> Result<SafeTime, &'static str> {
+    if text == "now" {
+        return Ok(SafeTime::Now);
+    }
+    let time = humantime::parse_rfc3339(text)
+        .ok()
+        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    let ms = time.and_then(|time| time.as_millis().try_into().ok());
+    ms.map(SafeTime::At).ok_or("expected a time in UTC, such as 2026-03-01T08:00:00Z, or now")
+}
+
+pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome, Failure> {
+    let Arguments { key, keep_before, keep_member, expunge_others, force, dry_run, yes } =
+        arguments;
+    let keep_before_ms = match keep_before {
+        None => 0,
+        Some(SafeTime::At(ms)) => ms,
+        Some(SafeTime::Now) => client.send(GetTime {}).await?.wall_ms,
+    };
+    let mut request = RevokeTokenKey {
+        key,
+        keep_before_ms,
+        keep_members: Vec::new(),
+        keep_keys: Vec::new(),
+        should_expunge: expunge_others,
+        is_dry_run: dry_run,
+        accepts_loss: force,
+    };
+    for node in keep_member {
+        match node.parse() {
+            Ok(key) => request.keep_keys.push(key),
+            Err(_) => request.keep_members.push(find(&known_members(client).await?, &node)?),
+        }
+    }
+    if force {
+        list_loss(client, &request).await?;
+    }
+    if !yes && !dry_run {
+        let ended =
+            client.send(RevokeTokenKey { is_dry_run: true, ..request.clone() }).await?.ended;
+        confirm(&if ended.is_empty() {
+            "End all tokens that this key has signed?".to_owned()
+        } else {
+            format!(
+                "{}\nTo keep what was created while the key was safe, pass --keep-before TIME.\nEnd these \
+                 credentials, and all tokens that this key has signed?",
+                rows(&ended).lines(usize::MAX).join("\n")
+            )
+        })?;
+    }
+    let KeyRevocation { ended, keep_before_ms: kept_ms } = client.send(request).await?;
+    let json = json!({
+        "status": "success",
+        "key": key.to_string(),
+        "is_dry_run": dry_run,
+        "keep_before_ms": kept_ms,
+        "ended": ended.iter().map(described).collect::<Vec<_>>(),
+    });
+    let mut outcome = table(json, &rows(&ended), "");
+    if kept_ms < keep_before_ms {
+        outcome = outcome
+            .with_note("the key was revoked already; a later --keep-before brings nothing back");
+    }
+    Ok(outcome.and_note(if dry_run {
+        "nothing was changed. All tokens that the key has signed would end too"
+    } else {
+        AFTER_A_THEFT
+    }))
+}
+
+/// Says why the cluster would refuse a request without `--force`.
+async fn list_loss(client: &Client, request: &RevokeTokenKey) -> Result<(), Failure> {
+    let trial = RevokeTokenKey { is_dry_run: true, ..request.clone() };
+    if let Err(refusal) = client.send(RevokeTokenKey { accepts_loss: false, ..trial.clone() }).await
+    {
+        // Force does not help against other refusals.
+        client.send(trial).await?;
+        say(&format!("warning: {}", refusal.message.trim_start_matches("not changed: ")));
+    }
+    Ok(())
+}
+
+pub(crate) fn described(kind: &EndedCredentials) -> Value {
+    let named = kind.named.iter().map(|one| json!({ "name": one.name, "since_ms": one.since_ms }));
+    json!({ "kind": kind.kind, "count": kind.count, "named": named.collect::<Vec<_>>() })
+}
+
+fn rows(ended: &[EndedCredentials]) -> Table {
+    let mut rows = Table::new(&["ENDS", "SINCE", "NAME"]);
+    for EndedCredentials { kind, count, named } in ended {
+        for one in named {
+            let since = one.since_ms.map_or("cannot be kept".to_owned(), |ms| date(ms / 1_000));
+            rows.row([kind.clone(), since, one.name.clone()]);
+        }
+        if let more @ 1.. = count.saturating_sub(named.len() as u64) {
+            rows.row([kind.clone(), String::new(), format!("and {more} more")]);
+        }
+    }
+    rows
+}

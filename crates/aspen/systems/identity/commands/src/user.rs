@@ -1,0 +1,177 @@
+//! `user`: the people of a cluster.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aspen_auth::Capability;
+use aspen_client::Client;
+use aspen_command::show::{shown_time, table};
+use aspen_command::values::parse_life;
+use aspen_command::{Exit, Failure, Outcome, taken};
+use aspen_identity::{AddName, ListNames, RemoveName, RemovedName, UserRole, WhoAmI};
+use aspen_table::AUDIT;
+use clap::Subcommand;
+use net_console::Table;
+use net_types::visible;
+use serde_json::json;
+
+use super::token::listed::{described, issued, rights};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// Add a person, and print a login for them.
+    #[command(after_help = "\
+Roles:
+  admin       everything
+  developer   change keys, logs, daemons, jobs and repositories; start pipelines; the policy \"developer\" of secrets
+  viewer      read keys, logs and repositories; the policy \"viewer\" of secrets
+
+Examples:
+  aspen-cli user add alice --role developer
+  aspen-cli user add bob --role viewer --capability repo-admin:team/
+  aspen-cli token renew alice --login               a new login for alice")]
+    Add {
+        /// Small letters, digits and the characters . _ - @
+        name: String,
+        /// admin, developer or viewer.
+        #[arg(long, value_parser = parse_role, required_unless_present = "capabilities")]
+        role: Option<UserRole>,
+        /// A further right, as for "token create". Repeat it for more.
+        #[arg(long = "capability", value_name = "CAPABILITY")]
+        capabilities: Vec<Capability>,
+        /// Time until the login expires, like 12h or 30d.
+        #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_life)]
+        expires_in: Duration,
+    },
+    /// List people and programs.
+    #[command(after_help = "Example:\n  aspen-cli user ls")]
+    Ls,
+    /// Remove a person. Their tokens end, and so do the access keys, hook URLs and invitations that they own.
+    #[command(
+        after_help = "Examples:\n  aspen-cli user rm alice --dry-run\n  aspen-cli user rm alice"
+    )]
+    Rm {
+        /// The person.
+        name: String,
+        /// Only list what would end.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+pub(super) fn parse_role(text: &str) -> Result<UserRole, &'static str> {
+    let found = UserRole::ALL.iter().copied().find(|role| role.name() == text);
+    found.ok_or("write admin, developer or viewer")
+}
+
+pub(super) async fn run(client: &Client, command: UserCommand) -> Result<Outcome, Failure> {
+    match command {
+        UserCommand::Add { name, role, capabilities, expires_in } => {
+            ensure_logins(client).await?;
+            let request = AddName {
+                name,
+                is_person: true,
+                role,
+                capabilities,
+                ttl_seconds: expires_in.as_secs(),
+            };
+            Ok(issued(&client.send(request).await.map_err(taken)?, true))
+        }
+        UserCommand::Ls => list(client).await,
+        UserCommand::Rm { name, dry_run } => remove(client, name, dry_run).await,
+    }
+}
+
+/// Fails unless the cluster can give logins.
+pub(super) async fn ensure_logins(client: &Client) -> Result<(), Failure> {
+    let text = "this cluster requires no tokens, so it has no logins: everyone with its ticket may do everything. \
+                Begin a cluster with \"aspen-node init\", or start all nodes with --require-token-auth";
+    client
+        .send(WhoAmI {})
+        .await?
+        .ticket
+        .map(drop)
+        .ok_or_else(|| Failure::new(Exit::Unavailable, text))
+}
+
+async fn list(client: &Client) -> Result<Outcome, Failure> {
+    let mut rows = Table::new(&["NAME", "KIND", "ROLE", "ADDED", "MAY ALSO"]);
+    let mut documents = Vec::new();
+    for one in client.send(ListNames {}).await?.names {
+        let kind = if one.is_person { "person" } else { "program" };
+        let role = one.role.map(|it| it.name());
+        let of_role = one.role.map(UserRole::capabilities).unwrap_or_default();
+        let further: Vec<_> =
+            one.capabilities.iter().filter(|it| !of_role.contains(it)).cloned().collect();
+        documents.push(json!({
+            "name": one.name, "kind": kind, "role": role, "capabilities": rights(&one.capabilities),
+            "created_ms": one.created_ms,
+        }));
+        let role = role.unwrap_or("-").to_owned();
+        let added = shown_time(one.created_ms);
+        rows.row([one.name, kind.to_owned(), role, added, rights(&further).join(" ")]);
+    }
+    Ok(table(json!({ "count": documents.len(), "users": documents }), &rows, "no names"))
+}
+
+pub(super) async fn remove(
+    client: &Client,
+    name: String,
+    is_dry_run: bool,
+) -> Result<Outcome, Failure> {
+    let RemovedName { ended, issued } =
+        client.send(RemoveName { name: name.clone(), is_dry_run }).await?;
+    let mut rows = Table::new(&["ENDS", "NAME"]);
+    for kind in &ended {
+        for one in &kind.named {
+            rows.row([kind.kind.clone(), one.name.clone()]);
+        }
+        if let more @ 1.. = kind.count.saturating_sub(kind.named.len() as u64) {
+            rows.row([kind.kind.clone(), format!("and {more} more")]);
+        }
+    }
+    let json = json!({
+        "name": name, "is_dry_run": is_dry_run,
+        "ended": ended.iter().map(super::token::revoke_key::described).collect::<Vec<_>>(),
+        "issued_for_others": issued.iter().map(described).collect::<Vec<_>>(),
+    });
+    let done =
+        if is_dry_run { "nothing was changed".to_owned() } else { format!("{name} is removed") };
+    let mut outcome = table(json, &rows, "").with_note(done);
+    match settings(client, &name).await {
+        Ok(settings) if settings.is_empty() => {}
+        Ok(settings) => {
+            outcome.json["set_up"] = json!(settings);
+            outcome = outcome.and_note(&format!(
+                "{name} has set up the following. Backups stop, and health says so. The rest keeps working if it \
+                 still exists, so check where it sends data:\n  {}",
+                settings.iter().map(|what| visible(what)).collect::<Vec<_>>().join("\n  ")
+            ));
+        }
+        Err(error) => {
+            outcome =
+                outcome.and_note(&format!("cannot tell which hooks {name} has set up: {error}"));
+        }
+    }
+    if !issued.is_empty() {
+        let others: Vec<_> =
+            issued.iter().map(|it| format!("{} --id {:.12}", it.holder, it.id)).collect();
+        outcome = outcome.and_note(&format!(
+            "{name} has created these tokens of others, and may have copies. They stay valid until you renew and \
+             revoke them:\n  aspen-cli token revoke {}",
+            others.join("\n  aspen-cli token revoke ")
+        ));
+    }
+    Ok(outcome)
+}
+
+/// What a name has set up, as far as the audit remembers.
+async fn settings(client: &Client, name: &str) -> Result<BTreeSet<String>, aspen_api::ApiError> {
+    let mut scan = AUDIT.scan();
+    let mut all = BTreeSet::new();
+    while let Some(page) = scan.next_page(client).await? {
+        let own = page.values().filter(|line| line.by.split('/').next() == Some(name));
+        all.extend(own.filter_map(|line| Some(line.what.strip_prefix("set up ")?.to_owned())));
+    }
+    Ok(all)
+}

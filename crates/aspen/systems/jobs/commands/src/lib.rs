@@ -1,0 +1,33 @@
+//! The commands for jobs, schedules and workers.
+
+pub mod job;
+mod worker;
+
+use aspen_command::{Entry, Section};
+
+/// The commands.
+pub fn entries() -> Vec<Entry> {
+    vec![
+        Entry::subcommands(
+            "job",
+            "Run work that completes even if its worker dies, now or on a schedule",
+            async |session, command| {
+                let cluster = session.cluster()?;
+                job::run(&cluster.client, &cluster.source, command).await
+            },
+        )
+        .section(Section::Work),
+        Entry::subcommands("job worker", "Run jobs on this machine", async |session, command| {
+            let cluster = session.cluster()?;
+            worker::run(&cluster.client, &cluster.source, command).await
+        }),
+    ]
+}
+
+/// Guards the command of a job if a worker has started this process for that. Returns whether it has.
+pub fn run_keeper() -> bool {
+    #[cfg(target_os = "linux")]
+    return aspen_runner::keep_if_asked();
+    #[cfg(not(target_os = "linux"))]
+    false
+}

@@ -1,0 +1,17 @@
+//! The commands for Nix caches and builds.
+
+mod nix;
+
+use aspen_command::{Entry, Section};
+
+/// The commands.
+pub fn entries() -> Vec<Entry> {
+    vec![
+        Entry::subcommands(
+            "nix",
+            "Host binary caches for Nix, and build on workers",
+            async |session, command| nix::run(session.client()?, command).await,
+        )
+        .section(Section::Code),
+    ]
+}

@@ -1,0 +1,224 @@
+//! `nix cache`: binary caches and their settings.
+
+use std::time::Duration;
+
+use aspen_client::Client;
+use aspen_command::show::fields;
+use aspen_command::values::millis;
+use aspen_command::{Failure, Outcome, taken};
+use aspen_nix::{
+    ChangeNixCache, CollectNixCache, CreateNixCache, GetNixEndpoint, ListNixCaches, NixCache,
+    NixCaches, NixChanges, RemoveNixCache, RotateNixKey, ShowNixCache,
+};
+use clap::{Args, Subcommand};
+use net_commands::input::{confirm, parse_bytes, parse_time};
+use net_console::{Number, Table, size};
+use serde_json::{Value, json};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CacheCommand {
+    /// Create a cache with its own signing key, and print the two lines for nix.conf.
+    #[command(after_help = "\
+Examples:
+  aspen-cli nix cache create team >> ~/.config/nix/nix.conf
+  aspen-cli nix cache create releases --public --max-size 100GB")]
+    Create(CacheOptions),
+    /// List the caches.
+    #[command(after_help = "Example:\n  aspen-cli nix cache ls")]
+    Ls,
+    /// Show a cache's size, settings and lines for nix.conf.
+    #[command(after_help = "Example:\n  aspen-cli nix cache show team")]
+    Show {
+        /// The cache's name.
+        cache: String,
+    },
+    /// Change a cache's settings.
+    #[command(
+        after_help = "Example:\n  aspen-cli nix cache set team --max-age 30d --max-size none"
+    )]
+    Set(CacheOptions),
+    /// Remove the paths beyond a cache's limits now. The cluster does so every 15 minutes.
+    #[command(after_help = "Example:\n  aspen-cli nix cache gc team --dry-run")]
+    Gc {
+        /// The cache's name.
+        cache: String,
+        /// Only count the paths.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Replace a cache's signing key, and print the new lines for nix.conf.
+    #[command(after_help = "Example:\n  aspen-cli nix cache rotate team")]
+    Rotate {
+        /// The cache's name.
+        cache: String,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Remove a cache, its paths and its signing key.
+    #[command(after_help = "Example:\n  aspen-cli nix cache rm team --yes")]
+    Rm {
+        /// The cache's name.
+        cache: String,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CacheOptions {
+    /// The cache's name.
+    cache: String,
+    /// Let everyone download without a token.
+    #[arg(long)]
+    public: bool,
+    /// Let only tokens with nix-read download, as in a new cache.
+    #[arg(long, conflicts_with = "public")]
+    private: bool,
+    /// Remove paths that were not used for this time [at first: none]
+    #[arg(long, value_name = "TIME|none", value_parser = max_age)]
+    max_age: Option<u64>,
+    /// Above this size, remove the least recently used paths [at first: none]
+    #[arg(long, value_name = "SIZE|none", value_parser = max_size)]
+    max_size: Option<u64>,
+    /// Keep each path for this time after a use, even above --max-size [at first: 1h]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    min_age: Option<Duration>,
+    /// Reject a path whose unpacked archive is larger [at first: 8GiB]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    max_path_size: Option<u64>,
+    /// Nix asks caches with lower numbers first; cache.nixos.org has 40 [at first: 30]
+    #[arg(long, value_name = "NUMBER")]
+    priority: Option<u32>,
+}
+
+fn max_age(text: &str) -> Result<u64, String> {
+    if text == "none" { Ok(0) } else { parse_time(text).map(|time| millis(time).max(1)) }
+}
+
+fn max_size(text: &str) -> Result<u64, String> {
+    if text == "none" { Ok(0) } else { parse_bytes(text) }
+}
+
+impl CacheOptions {
+    fn changes(&self) -> NixChanges {
+        NixChanges {
+            is_public: (self.public || self.private).then_some(self.public),
+            priority: self.priority,
+            max_age_ms: self.max_age,
+            max_bytes: self.max_size,
+            min_age_ms: self.min_age.map(millis),
+            max_path_bytes: self.max_path_size,
+        }
+    }
+}
+
+pub(super) async fn run(client: &Client, command: CacheCommand) -> Result<Outcome, Failure> {
+    match command {
+        CacheCommand::Create(it) => {
+            let cache = client
+                .send(CreateNixCache { changes: it.changes(), cache: it.cache })
+                .await
+                .map_err(taken)?;
+            Ok(with_config(client, &cache, "").await)
+        }
+        CacheCommand::Ls => Ok(list(&client.send(ListNixCaches {}).await?)),
+        CacheCommand::Show { cache } => {
+            let cache = client.send(ShowNixCache { cache }).await?;
+            Ok(with_config(client, &cache, &(details(&cache) + "\n\n")).await)
+        }
+        CacheCommand::Set(it) if it.changes() == NixChanges::default() => {
+            Err(Failure::usage("pass a setting to change, such as --max-age 30d"))
+        }
+        CacheCommand::Set(it) => {
+            let cache =
+                client.send(ChangeNixCache { changes: it.changes(), cache: it.cache }).await?;
+            Ok(Outcome::new(as_json(&cache), details(&cache)))
+        }
+        CacheCommand::Gc { cache, dry_run } => Ok(super::removed(
+            client.send(CollectNixCache { cache, is_dry_run: dry_run }).await?,
+            dry_run,
+        )),
+        CacheCommand::Rotate { cache, yes } => {
+            if !yes {
+                confirm(&format!(
+                    "Replace the key of {cache}? Clients need the new key for all later uploads."
+                ))?;
+            }
+            Ok(with_config(client, &client.send(RotateNixKey { cache }).await?, "").await)
+        }
+        CacheCommand::Rm { cache, yes } => {
+            if !yes {
+                confirm(&format!("Remove the Nix cache {cache}, its paths and its key?"))?;
+            }
+            client.send(RemoveNixCache { cache: cache.clone() }).await?;
+            Ok(Outcome::new(json!({ "name": cache }), format!("removed the Nix cache {cache}")))
+        }
+    }
+}
+
+/// A text, and the lines for nix.conf. A change has happened even if the URLs are unknown.
+async fn with_config(client: &Client, cache: &NixCache, text: &str) -> Outcome {
+    let mut json = as_json(cache);
+    let key = format!("extra-trusted-public-keys = {}", cache.public_key);
+    match client.send(GetNixEndpoint { cache: cache.name.clone() }).await {
+        Ok(endpoint) => {
+            json["urls"] = endpoint.urls.split(' ').collect();
+            Outcome::new(json, format!("{text}extra-substituters = {}\n{key}", endpoint.urls))
+        }
+        Err(error) => Outcome::new(json, format!("{text}{key}"))
+            .with_note(format!("cannot tell the cache's URLs: {}", error.message)),
+    }
+}
+
+fn access(cache: &NixCache) -> String {
+    if cache.settings.is_public { "public" } else { "private" }.to_owned()
+}
+
+fn limit(value: u64) -> Option<u64> {
+    (value > 0).then_some(value)
+}
+
+fn details(cache: &NixCache) -> String {
+    let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
+    let settings = &cache.settings;
+    let none = || "none".to_owned();
+    let all = [
+        ("name", cache.name.clone()),
+        ("access", access(cache)),
+        ("paths", Number(cache.paths).to_string()),
+        ("size", size(cache.bytes)),
+        ("max size", limit(settings.max_bytes).map_or_else(none, size)),
+        ("max age", limit(settings.max_age_ms).map_or_else(none, time)),
+        ("min age", time(settings.min_age_ms)),
+        ("max path size", size(settings.max_path_bytes)),
+        ("priority", settings.priority.to_string()),
+    ];
+    fields(all.map(|(name, text)| (name, Some(text)))).join("\n")
+}
+
+fn list(NixCaches { caches, damaged_count }: &NixCaches) -> Outcome {
+    let mut text = Table::new(&["CACHE", "ACCESS", " PATHS", " SIZE"]);
+    for cache in caches {
+        text.row([
+            cache.name.clone(),
+            access(cache),
+            Number(cache.paths).to_string(),
+            size(cache.bytes),
+        ]);
+    }
+    let json =
+        json!({ "count": caches.len(), "caches": caches.iter().map(as_json).collect::<Value>() });
+    Outcome::new(json, text.lines(usize::MAX).join("\n")).with_damaged(*damaged_count)
+}
+
+fn as_json(cache: &NixCache) -> Value {
+    let settings = &cache.settings;
+    json!({
+        "name": cache.name, "public_key": cache.public_key, "paths": cache.paths, "size_bytes": cache.bytes,
+        "created_at_ms": cache.created_at_ms, "is_public": settings.is_public, "priority": settings.priority,
+        "max_age_ms": limit(settings.max_age_ms), "max_size_bytes": limit(settings.max_bytes),
+        "min_age_ms": settings.min_age_ms, "max_path_size_bytes": settings.max_path_bytes,
+    })
+}

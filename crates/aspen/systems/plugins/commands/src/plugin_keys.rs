@@ -1,0 +1,63 @@
+//! `plugin-keys`: authors whose plugins the cluster trusts.
+
+use aspen_client::Client;
+use aspen_command::values::shown_value;
+use aspen_command::{Failure, Outcome, Text};
+use aspen_plugin_api::requests::{AddAuthor, Author, ListAuthors, RemoveAuthor};
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PluginKeysCommand {
+    /// Trust an author: nodes run what the author signs, also where they refuse other plugins.
+    #[command(after_help = "\
+Example:
+  aspen-cli plugin-keys add 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c --name Ada
+
+\"cargo aspen-plugin keygen\" prints the public key of an author.")]
+    Add {
+        /// The author's public key, 64 hexadecimal digits.
+        key: String,
+        /// A name for people.
+        #[arg(long)]
+        name: String,
+    },
+    /// List the trusted authors.
+    #[command(after_help = "Example:\n  aspen-cli plugin-keys ls")]
+    Ls,
+    /// Stop trusting an author. Nodes end the plugins that need this trust.
+    #[command(after_help = "\
+Example:
+  aspen-cli plugin-keys rm 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c")]
+    Rm {
+        /// The author's public key.
+        key: String,
+    },
+}
+
+pub(super) async fn run(client: &Client, command: PluginKeysCommand) -> Result<Outcome, Failure> {
+    match command {
+        PluginKeysCommand::Add { key, name } => {
+            client.send(AddAuthor { key: key.clone(), name: name.clone() }).await?;
+            let json = json!({ "status": "success", "key": key, "name": name });
+            Ok(Outcome::new(json, format!("the cluster trusts {name}")))
+        }
+        PluginKeysCommand::Ls => {
+            let authors = client.send(ListAuthors {}).await?.authors;
+            let json = |author: &Author| -> Value {
+                json!({ "key": author.key, "name": author.name, "added_at_ms": author.added_at_ms })
+            };
+            let line = |author: &Author| {
+                format!("{}\t{}", author.key, shown_value(author.name.as_bytes()))
+            };
+            let keys: Vec<_> = authors.iter().map(json).collect();
+            let lines: Vec<_> = authors.iter().map(line).collect();
+            let outcome = Outcome::new(json!({ "count": keys.len(), "keys": keys }), "");
+            Ok(Outcome { text: Text::lines(&lines), ..outcome })
+        }
+        PluginKeysCommand::Rm { key } => {
+            client.send(RemoveAuthor { key: key.clone() }).await?;
+            Ok(Outcome::new(json!({ "status": "removed", "key": key }), "removed"))
+        }
+    }
+}

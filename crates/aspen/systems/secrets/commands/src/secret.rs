@@ -1,0 +1,325 @@
+//! `secret`: named secrets with versions.
+
+mod fields;
+
+use aspen_client::Client;
+use aspen_command::{Failure, Outcome, Text, TokenSource};
+use aspen_secrets::Operation;
+use clap::{Args, Subcommand};
+pub(super) use fields::shown;
+use serde_json::{Map, Value, json};
+
+use super::secrets_call::{Secrets, SecretsResponse};
+
+/// Which secret.
+#[derive(Debug, Args)]
+pub(crate) struct SecretPath {
+    /// The secret's path, such as app/db.
+    path: String,
+    /// The mount: an engine "kv" of version 2.
+    #[arg(long, default_value = "secret")]
+    mount: String,
+}
+
+impl SecretPath {
+    fn under(&self, kind: &str) -> String {
+        under(&self.mount, kind, &self.path)
+    }
+}
+
+/// A path of the engine.
+pub(super) fn under(mount: &str, kind: &str, path: &str) -> String {
+    format!("{}/{kind}/{}", mount.trim_matches('/'), path.trim_start_matches('/'))
+}
+
+/// What to write.
+#[derive(Debug, Args)]
+pub(crate) struct Fields {
+    /// FIELD=TEXT, FIELD=@FILE or FIELD=- for standard input; or only @FILE or - for a JSON object.
+    #[arg(required = true, value_name = "FIELD=VALUE")]
+    fields: Vec<String>,
+    /// Write only if this is the newest version; 0 if the secret must not exist.
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SecretCommand {
+    /// Write a secret: a new version with these fields alone.
+    #[command(after_help = "\
+Others on this machine can see what you type as arguments. Files and standard input stay private.
+If a file has one line, its line end is left out. Write FIELD=\\@TEXT for a text that starts with @.
+
+Examples:
+  aspen-cli secret put app/db user=app password=@password.txt
+  pwgen 32 1 | aspen-cli secret put app/db user=app password=-
+  aspen-cli secret put app/db @db.json
+  aspen-cli secret put app/db user=app --if-version 0      only if there is no such secret")]
+    Put {
+        #[command(flatten)]
+        place: SecretPath,
+        #[command(flatten)]
+        fields: Fields,
+    },
+    /// Write a new version of a secret that differs in these fields.
+    #[command(after_help = "Example:\n  aspen-cli secret patch app/db password=@password.txt")]
+    Patch {
+        #[command(flatten)]
+        place: SecretPath,
+        #[command(flatten)]
+        fields: Fields,
+    },
+    /// Print a secret.
+    #[command(after_help = "\
+Examples:
+  aspen-cli secret get app/db
+  aspen-cli secret get app/db --version 1
+  export PGPASSWORD=$(aspen-cli secret get app/db --field password)")]
+    Get {
+        #[command(flatten)]
+        place: SecretPath,
+        /// Print this version [default: the newest]
+        #[arg(long)]
+        version: Option<u64>,
+        /// Print only the value of this field.
+        #[arg(long)]
+        field: Option<String>,
+    },
+    /// List secrets. Folders end with "/".
+    #[command(after_help = "Examples:\n  aspen-cli secret ls\n  aspen-cli secret ls app")]
+    Ls {
+        /// The folder [default: the whole mount]
+        #[arg(default_value = "", hide_default_value = true)]
+        folder: String,
+        /// The mount: an engine "kv" of version 2.
+        #[arg(long, default_value = "secret")]
+        mount: String,
+    },
+    /// Delete versions, so that they can be undeleted.
+    #[command(after_help = "\
+Examples:
+  aspen-cli secret delete app/db                   the newest version
+  aspen-cli secret delete app/db --versions 1,2")]
+    Delete {
+        #[command(flatten)]
+        place: SecretPath,
+        /// Versions [default: the newest]
+        #[arg(long, value_delimiter = ',')]
+        versions: Vec<u64>,
+    },
+    /// Restore deleted versions.
+    #[command(after_help = "Example:\n  aspen-cli secret undelete app/db --versions 1")]
+    Undelete {
+        #[command(flatten)]
+        place: SecretPath,
+        /// Versions.
+        #[arg(long, value_delimiter = ',', required = true)]
+        versions: Vec<u64>,
+    },
+    /// Erase versions. This cannot be undone, and later backups do not have them.
+    #[command(after_help = "Example:\n  aspen-cli secret destroy app/db --versions 1")]
+    Destroy {
+        #[command(flatten)]
+        place: SecretPath,
+        /// Versions.
+        #[arg(long, value_delimiter = ',', required = true)]
+        versions: Vec<u64>,
+    },
+    /// Erase a secret with all its versions. This cannot be undone, and later backups do not have it.
+    #[command(after_help = "Example:\n  aspen-cli secret rm app/db")]
+    Rm {
+        #[command(flatten)]
+        place: SecretPath,
+    },
+    /// Print the versions of a secret and its settings, or change them.
+    #[command(after_help = "\
+Examples:
+  aspen-cli secret metadata app/db
+  aspen-cli secret metadata app/db --max-versions 3 --set owner=web --delete-after 720h")]
+    Metadata {
+        #[command(flatten)]
+        place: SecretPath,
+        #[command(flatten)]
+        changes: MetadataChanges,
+    },
+}
+
+/// Changes of what is known about a secret.
+#[derive(Debug, Args)]
+pub(crate) struct MetadataChanges {
+    /// Keep so many versions.
+    #[arg(long, value_name = "NUMBER")]
+    max_versions: Option<u64>,
+    /// Delete new versions after this time, such as 720h.
+    #[arg(long, value_name = "TIME")]
+    delete_after: Option<String>,
+    /// Whether each write must name the newest version.
+    #[arg(long, value_name = "BOOL")]
+    cas_required: Option<bool>,
+    /// Set a remark: KEY=TEXT. Everyone who may list secrets can read remarks.
+    #[arg(long, value_name = "KEY=TEXT")]
+    set: Vec<String>,
+}
+
+impl MetadataChanges {
+    fn arguments(&self) -> Result<Map<String, Value>, Failure> {
+        let mut arguments = Map::new();
+        let mut add = |name: &str, value: Option<Value>| {
+            arguments.extend(value.map(|value| (name.to_owned(), value)));
+        };
+        add("max_versions", self.max_versions.map(Value::from));
+        add("delete_version_after", self.delete_after.clone().map(Value::from));
+        add("cas_required", self.cas_required.map(Value::from));
+        let pairs = self.set.iter().map(|pair| {
+            let (key, text) = pair.split_once('=').ok_or_else(|| {
+                Failure::usage(format!("--set needs KEY=TEXT, but {pair:?} has no \"=\""))
+            })?;
+            Ok((key.to_owned(), Value::from(text)))
+        });
+        let pairs = pairs.collect::<Result<Map<_, _>, Failure>>()?;
+        add("custom_metadata", (!pairs.is_empty()).then_some(Value::Object(pairs)));
+        Ok(arguments)
+    }
+}
+
+pub(super) async fn run(
+    client: &Client,
+    source: &TokenSource,
+    command: SecretCommand,
+) -> Result<Outcome, Failure> {
+    let secrets = Secrets::new(client, source)?;
+    match command {
+        SecretCommand::Put { place, fields } => {
+            write(&secrets, Operation::Write, &place, &fields).await
+        }
+        SecretCommand::Patch { place, fields } => {
+            write(&secrets, Operation::Patch, &place, &fields).await
+        }
+        SecretCommand::Get { place, version, field } => {
+            let found = read(&secrets, &place.mount, &place.path, version).await?;
+            fields::print(&place.path, found, field.as_deref())
+        }
+        SecretCommand::Ls { folder, mount } => {
+            let names = secrets.list(&under(&mount, "metadata", &folder)).await?;
+            let json = json!({ "count": names.len(), "names": names });
+            Ok(Outcome { text: Text::lines(&names), ..Outcome::new(json, "") })
+        }
+        SecretCommand::Delete { place, versions } if versions.is_empty() => {
+            check_exists(&secrets, &place).await?;
+            secrets.call(Operation::Delete, &place.under("data"), json!({})).await?;
+            Ok(done(&place, "deleted"))
+        }
+        SecretCommand::Delete { place, versions } => {
+            change(&secrets, &place, "delete", &versions, "deleted").await
+        }
+        SecretCommand::Undelete { place, versions } => {
+            change(&secrets, &place, "undelete", &versions, "restored").await
+        }
+        SecretCommand::Destroy { place, versions } => {
+            Ok(change(&secrets, &place, "destroy", &versions, "erased").await?.with_note(COPIES))
+        }
+        SecretCommand::Rm { place } => {
+            check_exists(&secrets, &place).await?;
+            secrets.call(Operation::Delete, &place.under("metadata"), json!({})).await?;
+            Ok(done(&place, "erased").with_note(COPIES))
+        }
+        SecretCommand::Metadata { place, changes } => metadata(&secrets, &place, &changes).await,
+    }
+}
+
+/// Where an erased value may still be.
+const COPIES: &str = "later backups will not have the value. Earlier backups keep it encrypted, and so do old files \
+                      in the data folders until the nodes replace them. If it has leaked, change it at its source";
+
+fn done(place: &SecretPath, what: &str) -> Outcome {
+    Outcome::new(json!({ "status": "success", "path": place.path }), what)
+}
+
+async fn write(
+    secrets: &Secrets<'_>,
+    operation: Operation,
+    place: &SecretPath,
+    fields: &Fields,
+) -> Result<Outcome, Failure> {
+    let mut arguments = json!({ "data": fields::parse(&fields.fields)? });
+    if let Some(version) = fields.if_version {
+        arguments["options"] = json!({ "cas": version });
+    }
+    let written = secrets.call(operation, &place.under("data"), arguments).await?;
+    let version = &written["version"];
+    let json = json!({ "status": "success", "path": place.path, "version": version });
+    Ok(Outcome::new(json, format!("version {version}")))
+}
+
+/// Reads a version of a secret, or the newest one.
+pub(super) async fn read(
+    secrets: &Secrets<'_>,
+    mount: &str,
+    path: &str,
+    version: Option<u64>,
+) -> Result<Value, Failure> {
+    let arguments = version.map_or(json!({}), |version| json!({ "version": version }));
+    let answer = secrets.ask(Operation::Read, &under(mount, "data", path), arguments).await?;
+    match (answer.is_success(), &answer.data["metadata"]) {
+        (true, _) => Ok(answer.data),
+        (false, Value::Null) => Err(refusal(&answer, path)),
+        (false, about) => {
+            let number = &about["version"];
+            Err(Failure::not_found(match about["destroyed"].as_bool() {
+                Some(true) => format!("version {number} of {path} was erased"),
+                _ => format!(
+                    "version {number} of {path} is deleted; restore it with \"aspen-cli secret undelete {path} \
+                     --versions {number}\""
+                ),
+            }))
+        }
+    }
+}
+
+fn refusal(answer: &SecretsResponse, path: &str) -> Failure {
+    if answer.is_missing() {
+        Failure::not_found(format!("there is no secret {path}, or no such version"))
+    } else {
+        answer.failure(path)
+    }
+}
+
+/// Fails if there is no such secret, which a change alone does not tell. A token that may not read metadata
+/// skips this check.
+async fn check_exists(secrets: &Secrets<'_>, place: &SecretPath) -> Result<(), Failure> {
+    let about = secrets.ask(Operation::Read, &place.under("metadata"), json!({})).await?;
+    if about.is_missing() {
+        Err(Failure::not_found(format!("there is no secret {}", place.path)))
+    } else {
+        Ok(())
+    }
+}
+
+async fn change(
+    secrets: &Secrets<'_>,
+    place: &SecretPath,
+    kind: &str,
+    versions: &[u64],
+    what: &str,
+) -> Result<Outcome, Failure> {
+    check_exists(secrets, place).await?;
+    let arguments = json!({ "versions": versions });
+    secrets.call(Operation::Write, &place.under(kind), arguments).await?;
+    Ok(done(place, what))
+}
+
+async fn metadata(
+    secrets: &Secrets<'_>,
+    place: &SecretPath,
+    changes: &MetadataChanges,
+) -> Result<Outcome, Failure> {
+    let path = place.under("metadata");
+    let changes = changes.arguments()?;
+    if !changes.is_empty() {
+        secrets.call(Operation::Patch, &path, changes.into()).await?;
+        return Ok(done(place, "changed"));
+    }
+    let about = secrets.call(Operation::Read, &path, json!({})).await?;
+    let lines = fields::metadata_lines(&about);
+    Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(about, "") })
+}

@@ -1,0 +1,173 @@
+//! `volume`: file systems that many machines mount.
+
+mod files;
+
+use std::path::PathBuf;
+
+use aspen_client::Client;
+use aspen_command::show::shown_time as date;
+use aspen_command::{Failure, Outcome, taken};
+use aspen_volumes::{
+    CreateVolume, ListVolumes, RemoveVolume, SetVolumeQuota, ShowVolume, VolumeInfo,
+};
+use clap::Subcommand;
+use net_commands::input::{confirm, parse_bytes};
+use net_console::{Number, Table, size};
+use serde_json::{Value, json};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum VolumeCommand {
+    /// Create an empty volume. Your user owns its top folder.
+    #[command(after_help = "\
+Examples:
+  aspen-cli volume create shared
+  aspen-cli volume create team/cache --quota 50GB")]
+    Create {
+        /// The volume.
+        name: String,
+        /// Limit the sizes of all its files together, such as 50GB.
+        #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+        quota: Option<u64>,
+    },
+    /// List volumes.
+    #[command(after_help = "Example:\n  aspen-cli volume ls team/")]
+    Ls {
+        /// Only names that start with this.
+        prefix: Option<String>,
+    },
+    /// Show the usage and the quota of a volume.
+    #[command(after_help = "Example:\n  aspen-cli volume show shared")]
+    Show {
+        /// The volume.
+        name: String,
+    },
+    /// Change the quota of a volume.
+    #[command(after_help = "\
+Examples:
+  aspen-cli volume set shared --quota 1TB
+  aspen-cli volume set shared --no-quota")]
+    Set {
+        /// The volume.
+        name: String,
+        /// Limit the sizes of all its files together, such as 50GB.
+        #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present = "no_quota")]
+        quota: Option<u64>,
+        /// Remove the limit.
+        #[arg(long, conflicts_with = "quota")]
+        no_quota: bool,
+    },
+    /// Remove a volume with all its files.
+    #[command(after_help = "Example:\n  aspen-cli volume rm shared")]
+    Rm {
+        /// The volume.
+        name: String,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+        /// Remove it although it is mounted.
+        #[arg(long)]
+        force: bool,
+    },
+    /// List a folder without mounting the volume.
+    #[command(after_help = "Example:\n  aspen-cli volume files shared reports")]
+    Files {
+        /// The volume.
+        name: String,
+        /// The folder in the volume.
+        #[arg(default_value = "/")]
+        path: PathBuf,
+    },
+    /// Store a file without mounting the volume. It appears when it is complete.
+    #[command(after_help = "Example:\n  aspen-cli volume put shared reports/may.pdf may.pdf")]
+    Put(files::Transfer),
+    /// Read a file without mounting the volume.
+    #[command(after_help = "Example:\n  aspen-cli volume get shared reports/may.pdf may.pdf")]
+    Get(files::Transfer),
+}
+
+/// The user and the group of this process.
+fn owner() -> (u32, u32) {
+    (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw())
+}
+
+pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<Outcome, Failure> {
+    match command {
+        VolumeCommand::Create { name, quota } => {
+            let (uid, gid) = owner();
+            client
+                .send(CreateVolume { name: name.clone(), quota_bytes: quota, uid, gid })
+                .await
+                .map_err(taken)?;
+            let note = format!("mount it with: aspen-fuse --mount-point FOLDER --volume {name}");
+            Ok(Outcome::new(json!({ "name": name, "quota_bytes": quota }), "created")
+                .with_note(note))
+        }
+        VolumeCommand::Ls { prefix } => list(client, prefix.unwrap_or_default()).await,
+        VolumeCommand::Show { name } => {
+            let info = client.send(ShowVolume { name }).await?;
+            let line = |(title, value): (&&str, String)| {
+                format!("{:9}{value}", title.trim().to_lowercase())
+            };
+            let lines: Vec<_> = TITLES.iter().zip(cells(&info)).map(line).collect();
+            Ok(Outcome::new(as_json(&info), lines.join("\n")))
+        }
+        VolumeCommand::Set { name, quota, no_quota: _ } => {
+            client.send(SetVolumeQuota { name: name.clone(), quota_bytes: quota }).await?;
+            Ok(Outcome::new(json!({ "name": name, "quota_bytes": quota }), "OK"))
+        }
+        VolumeCommand::Rm { name, yes, force } => {
+            if !yes {
+                let used = size(client.send(ShowVolume { name: name.clone() }).await?.used_bytes);
+                confirm(&format!("Remove {name} ({used}) with all its files?"))?;
+            }
+            client.send(RemoveVolume { name: name.clone(), is_forced: force }).await?;
+            Ok(Outcome::new(json!({ "name": name, "was_deleted": true }), "removed"))
+        }
+        VolumeCommand::Files { name, path } => files::list(client, &name, &path).await,
+        VolumeCommand::Put(transfer) => transfer.put(client).await,
+        VolumeCommand::Get(transfer) => transfer.get(client).await,
+    }
+}
+
+const TITLES: [&str; 6] = ["NAME", " INODES", " USED", " QUOTA", " FREE", "CREATED"];
+
+fn cells(it: &VolumeInfo) -> [String; 6] {
+    let inodes = Number(it.inodes).to_string();
+    let quota = it.quota_bytes.map_or("none".into(), size);
+    [
+        it.volume.name.clone(),
+        inodes,
+        size(it.used_bytes),
+        quota,
+        size(it.free_bytes),
+        date(it.created_at_ms),
+    ]
+}
+
+fn as_json(it: &VolumeInfo) -> Value {
+    json!({
+        "name": it.volume.name,
+        "id": format!("{:016x}", it.volume.id),
+        "inodes": it.inodes,
+        "used_bytes": it.used_bytes,
+        "quota_bytes": it.quota_bytes,
+        "free_bytes": it.free_bytes,
+        "created_at_ms": it.created_at_ms,
+    })
+}
+
+async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
+    let mut pages = client.pages(ListVolumes { prefix, after: None });
+    let mut table = Table::new(&TITLES);
+    let mut all = Vec::new();
+    while let Some(page) = pages.next().await {
+        for info in page?.volumes {
+            all.push(as_json(&info));
+            table.row(cells(&info));
+        }
+    }
+    Ok(Outcome::new(
+        json!({ "count": all.len(), "volumes": all }),
+        table.lines(usize::MAX).join("\n"),
+    ))
+}

@@ -1,4 +1,4 @@
-//! Calls to the node.
+//! The engine's connection to its node, through which it reads all data.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! The result of `->`. It is a union, which Arrow compares by its variant first: 9.5 would be greater than 10.
+//! Corrects comparisons of the result of `->`. It is a union, which Arrow compares by its variant first: 9.5
+//! would be greater than 10.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;

@@ -1,4 +1,4 @@
-//! The functions that take the place of inexact operations.
+//! The checked functions that replace inexact operations.
 
 use std::sync::Arc;
 

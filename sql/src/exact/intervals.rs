@@ -1,4 +1,5 @@
-//! DataFusion compares the months of two intervals, then their days, then the rest: 48 hours are less than a day.
+//! Corrects comparisons of intervals. DataFusion compares months, then days, then the rest, so 48 hours are
+//! less than a day.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;

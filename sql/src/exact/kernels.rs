@@ -1,4 +1,4 @@
-//! What the functions of [`super::functions`] do with arrays.
+//! The Arrow kernels behind the functions of [`super::functions`].
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;

@@ -1,5 +1,5 @@
-//! The rows that `unnest` has multiplied. DataFusion still takes the keys of its input for unique, and so drops
-//! sort keys, `DISTINCT` and joins.
+//! Corrects plans over `unnest`. DataFusion still treats the keys of its input as unique, and so drops sort
+//! keys, `DISTINCT` and joins.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

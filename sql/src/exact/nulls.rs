@@ -1,4 +1,4 @@
-//! The places where DataFusion forgets `NULL`, or gives it for a subquery that finds no rows.
+//! Corrects the cases where DataFusion ignores `NULL`, or returns it for a subquery that finds no rows.
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;

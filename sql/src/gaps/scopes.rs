@@ -1,4 +1,4 @@
-//! Names that DataFusion would find in another place than PostgreSQL does.
+//! Handles names that DataFusion would resolve in another scope than PostgreSQL does.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 

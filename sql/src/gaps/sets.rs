@@ -1,4 +1,4 @@
-//! The functions among the result columns that give several rows.
+//! Handles set-returning functions in the select list.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 

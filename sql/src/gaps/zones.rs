@@ -1,4 +1,4 @@
-//! `AT TIME ZONE`.
+//! Handles `AT TIME ZONE`.
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::internal_err;

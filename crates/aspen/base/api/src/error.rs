@@ -1,4 +1,4 @@
-//! The one carrier of everything that can go wrong between a caller and the store.
+//! [`ApiError`] and its codes: the error type of every request.
 
 use core::fmt;
 

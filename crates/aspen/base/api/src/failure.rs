@@ -1,4 +1,4 @@
-//! The exit code of each error, and what a user of the command line can do about it.
+//! Maps each error to an exit code, and to a hint for the user of the command line.
 
 use net_types::{Exit, Failure};
 

@@ -1,11 +1,11 @@
-//! Sets of keys, as ranges.
+//! A set of keys, stored as sorted ranges.
 //!
-//! A set says over which keys a caller has a right when the keys themselves are known to the store
-//! alone. It stands in the log, where it decides by itself: which prefixes are reserved may differ
-//! between versions, and replicas must agree.
+//! A log entry carries a key set to say which keys its caller may touch. This is needed when only the store
+//! knows the affected keys, as with leases. The set alone decides: versions may reserve different prefixes, and
+//! replicas must still agree.
 //!
-//! Invariants: the ranges ascend, none is empty, and no two of them touch; so equal sets are equal
-//! values, and a key needs one search.
+//! Invariant: the ranges ascend, are not empty and do not touch. So equal sets compare equal, and a lookup is
+//! one binary search.
 
 use bytes::Bytes;
 

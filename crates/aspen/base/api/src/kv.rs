@@ -1,7 +1,7 @@
 //! Key-value requests and results.
 //!
-//! A value travels as bytes on every path. Absence is data (`None`), never an error; a failed
-//! comparison is data too. What went wrong on the way is [`crate::ApiError`].
+//! Values are always bytes. A missing key (`None`) and a failed comparison are results, not errors. Errors are
+//! [`crate::ApiError`].
 
 mod history;
 mod read;

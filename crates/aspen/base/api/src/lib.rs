@@ -1,12 +1,14 @@
-//! What a cluster can be asked and what it answers, and the names both sides share.
+//! The cluster's API: the requests, replies and types that clients and nodes share.
 //!
-//! A [`Request`] is declared once, at its type: number, reply, who answers it, what its caller needs.
-//! A [`Service`](service::Service) answers the requests of one family, and a
-//! [`Registry`](service::Registry) carries requests to services. [`KeyValueStore`] is the replicated
-//! store as services and clients hold it. Bodies have one fixed encoding ([`codec`]).
+//! Each [`Request`] type declares its number, its reply, which member answers it and the rights that it needs.
+//! A [`Service`](service::Service) answers one family of requests, and a [`Registry`](service::Registry) routes
+//! requests to services. [`KeyValueStore`] is the interface of the replicated store. Bodies have one fixed
+//! encoding ([`codec`]).
 //!
-//! Invariants: nothing here performs I/O or reads a clock; a decoded value is well-formed and within
-//! its limits; numbers and layouts never change their meaning.
+//! Invariants:
+//! - This crate performs no I/O and reads no clock.
+//! - A decoded value is well-formed and within its limits.
+//! - Numbers and layouts never change their meaning.
 
 pub mod cluster;
 mod error;

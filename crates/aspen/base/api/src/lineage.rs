@@ -1,7 +1,7 @@
-//! The keys that a credential depends on.
+//! The signing keys that a credential depends on. Revoking one of them revokes the credential.
 //!
-//! A system stores the lineage of its caller with each credential that it issues, and checks it at each use.
-//! So a credential ends with the key behind its creator, also if it is written after the key was revoked.
+//! A system stores its caller's lineage with each credential that it issues, and checks the lineage at each
+//! use. So the revocation also covers a credential that is written after it.
 
 use net_types::{EntityId, UnixMillis};
 

@@ -1,4 +1,5 @@
-//! What a caller must be allowed for a request, and the keys that are closed to generic ones.
+//! The permissions that a request requires, and the reserved key prefixes that key-value requests cannot
+//! access.
 
 use core::fmt;
 

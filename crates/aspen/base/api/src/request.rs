@@ -1,4 +1,5 @@
-//! What a request is: its number, its reply, who answers it and what it needs, declared at its type.
+//! The [`Request`] trait. Each request type declares its number, its reply, which member answers it and the
+//! rights that it needs.
 //!
 //! Dispatch, authorization, the client's routing and typing and the metrics follow from the
 //! declaration. A request that lacks a part of it does not compile.

@@ -1,4 +1,5 @@
-//! Rights over the named things of systems: logs, jobs, repositories.
+//! Rights over named resources, such as logs, jobs and repositories. A right is a scope, a role and a name
+//! prefix.
 //!
 //! A new system adds one line to [`Scope`], and the compiler asks for a second one with its rules. With the
 //! usual rules, tokens can have `NAME-read:PREFIX`, `NAME-write:PREFIX` and `NAME-admin:PREFIX`. Its requests

@@ -1,13 +1,15 @@
-//! What a service is, and the registry that carries requests to services.
+//! The [`Service`] trait, and the registry that routes requests to services.
 //!
-//! A [`Service`] is a value: it names its [`Family`], gives its [`Routes`] and does what its requests
-//! mean. The [`Registry`] is built once from all services of a node. It puts the same frame around
-//! every request: decode, rights, level, who may answer, counts, encode. A service sees the store
-//! through [`KeyValueStore`](crate::KeyValueStore) and never sees consensus.
+//! A service names its [`Family`] of requests and gives a handler for each ([`Routes`]). A node builds one
+//! [`Registry`] from all its services. For every request, the registry decodes it, checks rights, feature level
+//! and leadership, runs the handler, updates metrics and encodes the reply. A service uses the store through
+//! [`KeyValueStore`](crate::KeyValueStore) and never sees Raft.
 //!
-//! Invariants: a number has one route, a family one service, a name one service; a request runs
-//! only if its [`Guard`] let it pass; a request that waits is answered only if its token is still valid then;
-//! every request gets exactly one response.
+//! Invariants:
+//! - A request number has one route. A family and a name each have one service.
+//! - A request runs only after the [`Guard`] has allowed it.
+//! - A long poll is answered only if its token is still valid.
+//! - Every request gets exactly one response.
 
 mod interceptor;
 mod member;

@@ -1,4 +1,4 @@
-//! The replicated store as services, clients and tests hold it.
+//! [`KeyValueStore`]: the interface of the replicated store for services, clients and tests.
 
 use core::future::Future;
 

@@ -1,7 +1,7 @@
-//! The team that a task works for. The store counts the rows that the task writes for this team.
+//! The current team, as a task-local value. The store charges the task's writes to this team's quota.
 //!
-//! The registry sets the caller's team around each handler, so a system cannot forget it. Doors with
-//! credentials of their own set it with [`scope`]. A spawned task begins without a team.
+//! The registry sets the caller's team around each handler, so a system cannot forget it. Listeners with their
+//! own credentials set it with [`scope`]. A spawned task starts without a team.
 
 use core::cell::RefCell;
 use core::fmt;

@@ -1,4 +1,4 @@
-//! What tests of services and doors share. No program uses it.
+//! Helpers for tests of services and listeners. No program uses them.
 //!
 //! It is always compiled: a feature for tests would compile this crate, and all above it, twice.
 

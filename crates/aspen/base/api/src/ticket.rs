@@ -1,4 +1,5 @@
-//! The text that lets a client in: `aspen` and lower-case base32 of a checksummed record.
+//! The cluster ticket, which a client needs to connect: `aspen`, then a checksummed record in lower-case
+//! base32.
 //!
 //! Record: `version u8 = 1 · cluster id [32] · mesh key [32] · mesh ticket record (see
 //! `net_wire::MeshTicket`) · checksum u32`, the checksum being the low half of xxh3-64 of

@@ -1,4 +1,4 @@
-//! Whether a token's capabilities cover what a request needs.
+//! Checks that a token's capabilities cover the permissions that a request needs.
 
 use std::sync::Arc;
 

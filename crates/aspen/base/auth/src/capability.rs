@@ -1,4 +1,4 @@
-//! What a token allows, and which capability contains which.
+//! Capabilities: the permissions in a token, their text form, and which capability implies which.
 
 use core::fmt;
 use core::str::FromStr;

@@ -1,10 +1,9 @@
-//! Capability tokens: who may do what, without asking anybody.
+//! Capability tokens: signed permissions that a node verifies offline.
 //!
-//! A token ([`Token`]) is a list of [`Capability`] that an identity has signed, for one identity or
-//! for any bearer. Its holder may hand on a narrower one; the chain ends at an issuer that the
-//! verifier trusts as a root ([`Verifier`]). What a request needs stands at its declaration, and
-//! [`Grant::permits`] compares the two. Nothing here reads a clock or remembers anything, and only
-//! [`has_ended`] reads the store.
+//! A [`Token`] is a signed list of [`Capability`] values, for one identity or for any bearer. Its holder may
+//! delegate a narrower token. The chain must end at an issuer that the [`Verifier`] trusts. Each request
+//! declares the rights that it needs, and [`Grant::permits`] checks them. This crate reads no clock and keeps
+//! no state. Only [`has_ended`] reads the store.
 //!
 //! The design follows macaroons and biscuits in that a token is verified offline and delegated by
 //! its holder, with signatures in place of shared keys.

@@ -1,4 +1,4 @@
-//! The [`Lineage`] of a caller, the one check of it, and the row that revokes a key.
+//! Computes a caller's [`Lineage`], checks it for revoked keys, and builds the row that revokes a key.
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{BatchRead, Consistency, Item};

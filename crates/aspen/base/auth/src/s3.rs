@@ -1,4 +1,4 @@
-//! Access keys of the S3 door, as the store keeps them, and the requests that change them.
+//! Access keys of the S3 API: their stored form, and the requests that create and revoke them.
 
 use aspen_api::cluster::Done;
 use aspen_api::{Key, KeyError, Kind, Lineage, Needs, Prefix, SecretText, family, record, request};

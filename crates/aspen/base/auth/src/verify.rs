@@ -1,4 +1,5 @@
-//! Whether a token holds: signatures, times, audience, and a chain that only narrows, up to a root.
+//! Verifies a token: its signatures, lifetime and audience, and that its chain only narrows from a trusted
+//! root.
 
 use aspen_api::Lineage;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
-//! Access to what members offer beside requests, such as blobs and logs.
+//! Obtains and renews access to a member's mesh services, such as blobs and logs.
 //!
-//! A member knows the client's node, but no tokens, there. So the client asks for access with a request, and
-//! repeats it before the access ends. If the member is lost, the client asks the others.
+//! These services know the client's node identity, but no tokens. So the client shows its token in a request,
+//! and repeats the request before the grant expires. If the member fails, the client tries the other members.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
-//! What the attempts at one request have shown so far, and which error they add up to.
+//! Tracks the attempts of one request, and chooses the final error.
 //!
-//! Invariant: once an attempt may have been carried out, the request is open until an answer that
-//! speaks for all attempts settles it.
+//! Invariant: once an attempt may have been applied, the outcome is unknown until a reply covers all attempts.
 
 use std::time::Duration;
 

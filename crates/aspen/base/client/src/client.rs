@@ -1,4 +1,4 @@
-//! The client as a program holds it.
+//! [`Client`]: connects to a cluster and sends requests.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;

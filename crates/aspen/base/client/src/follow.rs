@@ -1,4 +1,4 @@
-//! Keeping up with the members of the cluster, so that a client outlives all that its ticket names.
+//! Refreshes the client's list of members, so that it still works after all members in its ticket are replaced.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! What a request asks for, and what a failed attempt says about it.
+//! Classifies requests and failed attempts: who may answer, whether an error is final, and whether the request
+//! may have run.
 
 use aspen_api::{ApiError, ErrorCode, Kind};
 use net_node::{RpcError, Status};

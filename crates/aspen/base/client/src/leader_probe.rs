@@ -1,9 +1,7 @@
-//! What a request does while the peer that it asked is silent: it looks for a better one, without
-//! giving up the first.
+//! Looks for the leader while the current peer does not answer. The pending attempt keeps running.
 //!
-//! The others are asked who leads, one after the other without waiting for their answers, as RFC
-//! 8305 races connections: members that are gone cost one short pause each. Only the question is
-//! repeated, never the request; it moves to another peer once one is known to be the better.
+//! The client asks the other peers who leads. It staggers these probes as RFC 8305 staggers connections, so
+//! each offline member costs one short delay. The request itself moves only once a better peer is known.
 
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;

@@ -1,9 +1,8 @@
-//! A client of a cluster.
+//! The client library of a cluster.
 //!
-//! [`Client`] speaks every request of `aspen-api`, finds the leader, rotates over the members that
-//! its ticket names and repeats what failed, so that a caller sees an answer or a final error. A
-//! repeated write is applied once: its id stays the same through all attempts. `rotation` holds
-//! the decisions, without I/O.
+//! [`Client`] sends any request of `aspen-api`. It finds the leader, fails over between members and retries, so
+//! the caller gets a reply or a final error. A retried write is applied once, because all attempts have the
+//! same request id. `rotation` holds the retry policy, without I/O.
 
 mod access;
 mod attempts;

@@ -1,4 +1,4 @@
-//! Answers that come in pages.
+//! Iterates over paginated replies.
 
 use aspen_api::kv::{Consistency, ReadChanges};
 use aspen_api::{ApiError, EncodedReply, Kind, Request, RequestId};

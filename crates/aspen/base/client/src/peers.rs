@@ -1,9 +1,10 @@
-//! The members a client knows, and which of them it has sessions with.
+//! The members that a client knows, and its sessions with them.
 //!
-//! The members of the ticket stay, as a last resort, whatever becomes of the cluster. The others follow
-//! its members. Invariants: an index names one member until the cluster no longer has that member and
-//! another one needs the place; an identity has one session at most, and there are at most
-//! `MAX_CLIENT_SESSIONS`.
+//! The members in the ticket always stay, as a last resort. The other entries follow the cluster's membership.
+//!
+//! Invariants:
+//! - An index names the same member until that member has left and another member needs the slot.
+//! - An identity has at most one session, and there are at most `MAX_CLIENT_SESSIONS`.
 
 use aspen_api::Revision;
 use net_types::limits::{MAX_PEER_ADDRS, MAX_TICKET_PEERS};

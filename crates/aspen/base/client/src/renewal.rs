@@ -1,7 +1,7 @@
-//! Keeping something that ends unless it is renewed, such as a lock.
+//! Renews a lock or another expiring resource, and reports when it is lost.
 //!
-//! Invariant: the end is judged by this process's own clock, from before the request for the last renewal left.
-//! So a process that was suspended, or cut off, stops before another one may hold the same.
+//! Invariant: expiry is measured on this process's clock, from before the last renewal was sent. So a suspended
+//! or partitioned process stops before another process can acquire the resource.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,11 +1,9 @@
-//! Ids of writes, so that a repeated one is answered instead of applied again.
+//! Allocates request ids, which let the cluster deduplicate retried writes.
 //!
-//! A cluster remembers the last 128 answers of a client. Ids are therefore drawn from lanes, each
-//! a client of its own to the cluster, and a lane is full while the span from its oldest open
-//! request to its next one would exceed the window.
+//! The cluster remembers the last 128 replies of each client id. So ids come from *lanes*, each with its own
+//! client id. A lane is full when its next number would be too far ahead of its oldest pending request.
 //!
-//! Invariants: a number is given once in its lane; open numbers of a lane lie within one window of
-//! 128.
+//! Invariants: a lane issues each number once; the pending numbers of a lane lie within a window of 128.
 
 use aspen_api::limits::DEDUP_WINDOW_REQUESTS;
 use aspen_api::{ClientId, RequestId, Revision};

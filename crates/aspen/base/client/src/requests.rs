@@ -1,8 +1,9 @@
-//! One request, carried out in as many attempts as it takes.
+//! The retry loop of one request.
 //!
-//! Invariants: a write has one id through all its attempts, or a new one only if none of them can
-//! have been carried out; what must not be repeated is sent again only if no member can have carried it
-//! out; no more requests are under way than a node takes from one client.
+//! Invariants:
+//! - A write keeps its request id across attempts. It gets a new id only if no attempt can have been applied.
+//! - A request that is unsafe to repeat is sent again only if no member can have run it.
+//! - No more requests are in flight than a node accepts from one client.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Where to ask next: the decisions of one request's retries, without I/O or a clock.
+//! The retry policy: which peer to try next, and after what backoff. It has no I/O and no clock.
 //!
 //! | Answer | Next |
 //! |---|---|

@@ -1,6 +1,6 @@
-//! Which member is asked, and one call to one of them.
+//! Chooses the member to ask first, and sends one call to a member.
 //!
-//! Invariant: the choices of whom to ask first are indexes of known members.
+//! Invariant: each preferred member is the index of a known member.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

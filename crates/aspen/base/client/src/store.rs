@@ -1,4 +1,4 @@
-//! The store over a client: what is written over `KeyValueStore` runs in any program.
+//! Implements `KeyValueStore` for the client, so that code written for the store also runs outside a node.
 
 use aspen_api::kv::{
     BatchRead, BatchReadResult, ChangesResult, ReadChanges, ReadKey, ReadResult, ScanKeys,

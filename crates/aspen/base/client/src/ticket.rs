@@ -1,4 +1,4 @@
-//! A client outlives a change of its cluster's mesh secret: it reads its ticket again.
+//! Reloads the client's ticket periodically, so that the client survives a rotation of the mesh secret.
 
 use std::sync::Arc;
 use std::time::Duration;

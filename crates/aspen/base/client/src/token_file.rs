@@ -1,4 +1,4 @@
-//! Access tokens as programs are given them: as text, or in a private file.
+//! Reads an access token from an argument or from a private file.
 
 use std::path::{Path, PathBuf};
 

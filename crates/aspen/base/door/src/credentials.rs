@@ -1,7 +1,7 @@
-//! Credentials of foreign protocols and the capability tokens that they stand for.
+//! Maps the credentials of foreign protocols, such as HTTP's `Authorization`, to capability tokens.
 //!
-//! A door picks the mapping of its protocol. A credential that cannot be mapped is an error and never
-//! counts as none.
+//! Each listener picks the mapping for its protocol. An invalid credential is an error, and never counts as
+//! anonymous access.
 
 use core::str::FromStr;
 

@@ -1,6 +1,8 @@
-//! What doors of a cluster node need beside [`net_door`]: TLS from PEM files ([`Tls`]), the capability tokens
-//! of their callers ([`Credentials`]), one HTTP port for the pages of all systems ([`Web`]), and a place among
-//! the parts of the node ([`WebPart`]).
+//! Support for a cluster node's TCP listeners, on top of [`net_door`]:
+//! - [`Tls`] loads certificates from PEM files.
+//! - [`Credentials`] finds the caller's capability token.
+//! - [`Web`] serves the pages of all systems on one HTTP port.
+//! - [`WebPart`] lets a system add pages and listeners to the node.
 
 mod credentials;
 pub mod limits;

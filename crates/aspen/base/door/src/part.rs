@@ -1,4 +1,4 @@
-//! Parts of a node that have doors or pages.
+//! [`WebPart`]: a system's part of the node, with its HTTP pages and its own listeners.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Errors of requests as HTTP has them.
+//! Converts API errors to HTTP responses.
 
 use aspen_api::{ApiError, ErrorCode};
 use axum::http::{StatusCode, header};

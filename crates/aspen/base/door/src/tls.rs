@@ -1,4 +1,4 @@
-//! TLS of a door: certificate chain and private key from PEM files, which can change while the door is open.
+//! TLS for listeners. Loads the certificate chain and private key from PEM files, and reloads them at run time.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,10 @@
-//! The time since a cluster was restored from a backup, or recovered from one member.
+//! Records that a cluster was restored from a backup or recovered from one member. Each such event starts an
+//! *era*.
 //!
-//! A restored cluster is quiet: it starts no work that others notice, since the old cluster may still run, or
-//! may have done that work already.
+//! A restored cluster is *quiet*: it starts no work with outside effects. The old cluster may still run, or may
+//! have done that work already.
 //!
-//! Invariant: a cluster becomes quiet only before its first request, so work that has begun never has to stop.
+//! Invariant: a cluster becomes quiet only before its first request, so running work never has to stop.
 
 use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, KeyValueStore, Revision};

@@ -1,10 +1,10 @@
-//! A system of the cluster, such as locks, plugins or the blobs of clients, is one part of a node.
+//! The interface between a node and its systems, such as locks, plugins or blobs.
 //!
-//! Its crate has a function `part`, which takes the [`Site`] and the system's settings and returns a [`Part`].
-//! `aspen-node` lists these functions and knows nothing else about the systems.
+//! Each system's crate has a function `part`. It takes the [`Site`] and the system's settings, and returns a
+//! [`Part`]. `aspen-node` lists these functions and knows nothing else about the systems.
 //!
-//! A part with doors or web pages is a `WebPart` of `aspen-door`. That is another crate so that programs which
-//! use the requests of a system link no HTTP server.
+//! A system with listeners or web pages returns a `WebPart` of `aspen-door`. That is a separate crate, so that
+//! programs which only send a system's requests link no HTTP server.
 
 mod era;
 mod part;

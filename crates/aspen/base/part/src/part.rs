@@ -1,4 +1,4 @@
-//! What a system adds to its node.
+//! [`Part`]: the services, tables and background tasks that a system adds to its node.
 
 use std::sync::{Arc, OnceLock};
 

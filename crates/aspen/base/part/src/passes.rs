@@ -1,10 +1,11 @@
-//! The clients that a node has let use a service of the mesh, such as blobs, logs or git.
+//! Temporary grants (*passes*) that let clients use a mesh service, such as blobs, logs or git.
 //!
-//! A client shows its token in a request, and the node then knows it by its identity for some time. Identities
-//! cost nothing, so the table has a share for each team.
+//! A client shows its token in a request. The node then accepts the client's identity for some time. Anyone can
+//! create identities, so each team has a quota of slots in the table.
 //!
-//! Invariants: a team has at most [`SHARE_FACTOR`] times the places that stay free; all that a pass allows was
-//! allowed by one token, and ends when that token is revoked.
+//! Invariants:
+//! - A team holds at most [`SHARE_FACTOR`] times the number of free slots.
+//! - A pass allows only what one token allowed, and ends when that token is revoked.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

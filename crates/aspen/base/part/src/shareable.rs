@@ -1,10 +1,11 @@
-//! Named things that other clusters can follow, such as repositories and documents.
+//! The trait for items that other clusters can replicate, such as repositories and documents.
 //!
-//! The federation checks rights, waits for changes, signs and transfers. A system only says what a copy lacks,
-//! and merges it.
+//! The federation checks rights, waits for changes, signs and transfers. A system only computes what a copy
+//! lacks, and merges it.
 //!
-//! Invariants: an import loses no local change; an import that adds nothing leaves the thing's row unchanged,
-//! so two clusters can follow each other; an import can be repeated.
+//! Invariants:
+//! - An import loses no local change, and can be repeated.
+//! - An import that adds nothing leaves the item's row unchanged, so two clusters can follow each other.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! What a system gets from its node.
+//! [`Site`]: the handles that a system gets from its node, such as the store, blobs, the mesh and a data
+//! folder.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

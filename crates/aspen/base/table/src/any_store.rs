@@ -1,4 +1,4 @@
-//! A store whose type is hidden. Systems that use it need no type parameter, and compile in their own crates.
+//! A type-erased store. Systems that use it need no type parameter, and compile in their own crates.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! The cluster's audit: who logged in, changed rights or members, or deleted something.
+//! The cluster's audit log: who logged in, changed rights or members, or deleted something.
 //!
-//! The lines are rows, and no events of a log: only the store is sure to work while the members change.
+//! Audit lines are rows and not events of a mesh log, because only the store is sure to work during a
+//! membership change.
 
 use aspen_api::{numbers, record};
 

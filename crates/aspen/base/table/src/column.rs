@@ -1,4 +1,4 @@
-//! What people and queries see of a table, and who may see it.
+//! The columns that a table exposes to people and SQL queries, and who may read them.
 //!
 //! Invariant: a row leaves its table only as the cells of declared columns, and only for a declared reader.
 

@@ -1,4 +1,4 @@
-//! Finds and deletes the credentials of all systems that end with a key or a name.
+//! Finds and deletes, across all systems, the credentials that depend on a revoked key or a removed name.
 
 use aspen_api::cluster::EndedCredentials;
 use aspen_api::kv::{ScanKeys, WriteOperation};

@@ -1,4 +1,4 @@
-//! Many rows of a table.
+//! Range scans over a table, with pagination.
 
 use aspen_api::kv::{Consistency, Item, KeyValue, Order, ScanKeys};
 use aspen_api::limits::MAX_SCAN_LIMIT;

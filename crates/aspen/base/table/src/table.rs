@@ -1,4 +1,4 @@
-//! The declaration of a table, and its single rows.
+//! [`Table`]: declares a table, and reads and writes single rows.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! Repeats a transaction until it commits, and carries out a request once.
+//! Retries an optimistic transaction until it commits, and deduplicates retried requests.
 //!
-//! Invariant: each result, also an error, is based on rows that existed together at one revision.
+//! Invariant: each result, even an error, is based on rows that existed together at one revision.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Follows rows: all of them first, then each change.
+//! Watches a table: delivers all rows first, then each change.
 //!
 //! Invariant: a reader that applies all updates in order has the rows of the last [`Update::Current`].
 

@@ -1,4 +1,4 @@
-//! A cluster and its keys.
+//! [`Cluster`]: the SDK's connection to a cluster, and its key-value operations.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

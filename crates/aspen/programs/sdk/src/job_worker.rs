@@ -1,4 +1,4 @@
-//! A worker whose jobs are functions of another language.
+//! A job worker whose handlers are functions of another language.
 //!
 //! The language asks for the next job, runs its function, and reports how it has ended. Timeouts and the
 //! stop of the worker are decided here, so that they also work while the language is blocked.

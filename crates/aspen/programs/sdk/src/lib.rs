@@ -1,4 +1,4 @@
-//! What the SDKs of all languages share: the keys, locks, leases, queues and jobs of a cluster.
+//! The Rust core of the SDKs for all languages: a cluster's keys, locks, leases, queues and jobs.
 //!
 //! [`Cluster::connect`] finds the development cluster of this machine, or takes a ticket. Keys are text, values
 //! are bytes. Errors are `net-sdk` errors with the cluster's own code. Bindings begin with [`Engine`].

@@ -1,4 +1,4 @@
-//! Schedules that a program sets, such as at its start.
+//! Lets a program create job schedules, for example at its start.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! SQL.
+//! Runs SQL queries for the SDKs.
 
 use std::time::Duration;
 

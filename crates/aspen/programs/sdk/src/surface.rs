@@ -1,4 +1,4 @@
-//! What languages can do with a cluster, and where they begin.
+//! The table of operations that language bindings can call, and their entry point.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

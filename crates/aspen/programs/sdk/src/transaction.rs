@@ -1,4 +1,4 @@
-//! Several reads and writes as one step, under conditions.
+//! Transactions for the SDKs: several reads and writes as one atomic step, under conditions.
 
 use aspen_api::kv::{
     Compare, CompareTarget, Item, NumberRange, ReadKey, Relation, Transact, TransactionOperation,

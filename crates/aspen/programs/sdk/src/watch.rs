@@ -1,4 +1,4 @@
-//! Changes of keys as they happen.
+//! Watches for the SDKs: a stream of changes of keys.
 
 use std::collections::VecDeque;
 use std::iter::repeat;

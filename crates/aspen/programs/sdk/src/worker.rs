@@ -1,4 +1,4 @@
-//! Taking one message of a queue after the other, and keeping each as long as the program works on it.
+//! A queue consumer: takes one message at a time, and extends its visibility timeout while the program works.
 //!
 //! Invariants: a worker has one message at a time; its visibility timeout is extended until the message is
 //! acknowledged or given back, the worker asks for the next one, or it is dropped.

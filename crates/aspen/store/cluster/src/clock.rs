@@ -1,4 +1,4 @@
-//! Time as a node reads it from its machine.
+//! The clocks of a node, behind a trait so that simulations can replace them.
 
 use net_types::{Instant, UnixMillis};
 

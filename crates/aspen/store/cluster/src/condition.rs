@@ -1,6 +1,7 @@
-//! What a node can still do: which requests it serves, and whether it votes.
+//! A node's operating state, such as damaged, stopping or out of disk space. It decides which requests the node
+//! serves, and whether it votes.
 //!
-//! A condition that is damaged or stopping stays so; a full disk can have room again.
+//! Damaged and stopping are final. A node with a full disk recovers when space is freed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,13 +1,13 @@
-//! Consensus: openraft on Net with a durable log and state.
+//! A Raft cluster member: openraft over the Net mesh, with a durable log and state machine.
 //!
-//! [`ClusterNode`] is a member: it opens its data folder ([`disk`]), keeps the replicated log
-//! ([`log`]) and the state that the log leads to ([`StoreView`]), takes part in consensus over a
-//! [`Transport`], and answers the requests of [`aspen_api`].
+//! [`ClusterNode`] opens its data folder ([`disk`]) and keeps the replicated log ([`log`]) and the applied
+//! state ([`StoreView`]). It runs Raft over a [`Transport`], and answers the requests of [`aspen_api`].
 //!
-//! What makes a write durable is one synced append to the log of each member of a quorum; the state
-//! is checkpointed from time to time, so that the log before it can go. `docs/format-log.md` describes
-//! the log's bytes. Everything that touches time, randomness, the network or a disk is an argument,
-//! so that a whole cluster runs on one thread from one seed ([`seed_this_thread`]).
+//! A write is durable once a quorum has appended it to the log and synced. Periodic checkpoints save the state,
+//! so that older log entries can be purged. `docs/format-log.md` describes the log's format.
+//!
+//! Time, randomness, the network and the disk are all injected. So a whole cluster can run on one thread from
+//! one seed ([`seed_this_thread`]).
 
 pub mod clock;
 mod condition;

@@ -1,4 +1,5 @@
-//! The file `member` of a data folder: whose folder it is, and what ties its parts together.
+//! The file `member` in a data folder. It names the node that owns the folder, and ties the log and the state
+//! to that node.
 //!
 //! ```text
 //! magic "ASPENMBR" · version u32 = 6 · record · CRC-32 of everything before it

@@ -1,7 +1,8 @@
-//! What the data disks have room for, and which commands are refused while that is little.
+//! Classifies the free space on the data disks, and decides which commands to reject when space is low.
 //!
-//! Invariants: what frees space is refused last; a disk that was almost full has room again only when it
-//! has clearly more than it had when it was found full, and its reserve is whole.
+//! Invariants:
+//! - Commands that free space are rejected last.
+//! - A disk leaves the low state only when it has twice the threshold free, and its reserve is complete.
 
 use std::sync::Mutex;
 

@@ -1,4 +1,4 @@
-//! The tables in which the cluster keeps notes about its members.
+//! The tables in which the cluster stores facts about its members, such as their signing keys.
 
 use aspen_api::{Lineage, MemberId, record};
 use aspen_table::{AnyTable, Only, Table};

@@ -1,10 +1,11 @@
-//! The runtime that consensus runs on: tokio, with three differences.
+//! The async runtime for openraft. It is tokio, with these differences:
+//! - Watch channels wake their waiters in a fixed order ([`watch`]).
+//! - A sleep below tokio's timer resolution only yields, instead of taking a millisecond. openraft sleeps for
+//!   one microsecond to batch disk completions.
+//! - Random numbers come from a seed after [`seed_this_thread`]. So a cluster on one thread with a paused clock
+//!   is deterministic.
 //!
-//! Watch channels wake their waiters in a fixed order ([`watch`]). Sleeps shorter than tokio's timer
-//! can tell apart end in the next turn instead of a millisecond later; consensus asks for one
-//! microsecond to gather disk completions. And random numbers come from a seed once
-//! [`seed_this_thread`] was called, so that a cluster on one thread with a paused clock behaves
-//! the same on every run. Work that blocks goes where [`Blocking`] says.
+//! [`Blocking`] decides where blocking work runs.
 
 pub(crate) mod watch;
 

@@ -1,4 +1,4 @@
-//! What unit tests of several modules share: members by number, and a transport without peers.
+//! Helpers for unit tests: numbered members, and a transport without peers.
 
 mod held_disk;
 

@@ -1,4 +1,4 @@
-//! The types that consensus is made of here, and how entries and memberships are written.
+//! The type configuration for openraft, and the encoding of log entries and memberships.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

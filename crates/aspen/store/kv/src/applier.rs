@@ -1,16 +1,16 @@
-//! Applying log entries, in order, as a pure function of the tables and the entry.
+//! Applies log entries to the tables, in order and deterministically.
 //!
 //! Invariants:
-//! - The same entries on the same tables leave the same bytes, on every backend.
-//! - A command is judged whole before its first write: a refused command changes nothing.
-//! - Everything that an entry changes is in its row of changes.
-//! - Log time never goes back; an entry that carries an older stamp is applied at the newest one.
-//! - Beside its own work an entry removes at most [`EXPIRED_PER_ENTRY`] expired rows, a
-//!   [`Command::Tick`] at most [`REMOVED_PER_TICK`] rows, and either [`ENDED_PER_ENTRY`] keys of ended leases.
+//! - The same entries on the same tables give the same bytes, on every backend.
+//! - A rejected command changes nothing.
+//! - Every change of an entry is listed in that entry's row in the table `Changes`.
+//! - Log time never goes back. An entry with an older timestamp is applied at the newest one.
+//! - Cleanup is bounded. An entry removes at most [`EXPIRED_PER_ENTRY`] expired rows, and a [`Command::Tick`]
+//!   at most [`REMOVED_PER_TICK`] rows. Both remove at most [`ENDED_PER_ENTRY`] keys of ended leases.
 //!
-//! Expired rows are removed both by ordinary entries, so that a busy store needs no extra entry,
-//! and by ticks, which a leader proposes when a deadline passes in a quiet store (see
-//! [`crate::maintenance`]). Neither affects what readers see: that follows from log time alone.
+//! Ordinary entries remove expired rows, so a busy store needs no extra entries. In an idle store, the leader
+//! proposes a tick when a deadline passes (see [`crate::maintenance`]). Removal does not affect readers: log
+//! time alone decides whether a key has expired.
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{CompactResult, Lifetime};

@@ -1,4 +1,4 @@
-//! What stands in the log: one command for one entry, with its stamp, its level and its request id.
+//! The content of a Raft log entry: one command with its timestamp, feature level and request id.
 //!
 //! The set of commands is closed. Services build on transactions and leases; they add none.
 //!

@@ -1,7 +1,7 @@
-//! The comparisons of transactions.
+//! Evaluates the conditions (comparisons) of a transaction.
 //!
-//! Invariants: comparisons change nothing; the comparisons of ranges visit a bounded number of rows, the same
-//! on every member.
+//! Invariants: comparisons change nothing; a range comparison visits a bounded number of rows, the same on
+//! every member.
 
 use std::cmp::Ordering;
 

@@ -1,6 +1,6 @@
-//! What every backend must do, as checks to call from its tests.
+//! A conformance suite for storage backends. Each backend calls it from its tests.
 //!
-//! Each check takes empty tables and panics with what differs.
+//! Each check takes empty tables, and panics with the difference that it finds.
 
 use aspen_api::kv::{
     Compact, Compare, CompareTarget, Lifetime, NumberRange, Order, Relation, ScanKeys, Transact,

@@ -1,23 +1,24 @@
-//! Answers to writes that were already applied.
+//! Deduplicates retried writes: stores each reply, and returns it when the request id comes again.
 //!
-//! Each client has 128 slots; the answer to its request `n` stands in slot `n mod 128`. A request
-//! whose slot holds a later number is too old to be judged and is refused.
+//! Each client has 128 slots. The reply to request `n` is in slot `n mod 128`. If the slot holds a later
+//! number, the request id has expired and the request is rejected.
 //!
-//! Whole clients are forgotten when they were silent for long, as log time has it, and when there are too many.
-//! The store keeps the newest revision whose answer was forgotten, and every request id says after which
-//! revision it was given. An id without an answer that is older than the forgotten ids is refused: it cannot be
-//! told from an id that was carried out. So no request is ever carried out twice, however many clients come,
-//! however far log time jumps and however late a copy arrives; what a client loses is the answer.
+//! The store evicts a client that has been idle for long in log time, or when there are too many clients. It
+//! remembers the newest revision whose reply it has evicted. Each request id names the revision after which it
+//! was issued. An older id without a stored reply is rejected, because it may have been applied. So a request
+//! never runs twice, however many clients come, however far log time jumps and however late a duplicate
+//! arrives. At worst, the client loses the reply.
 //!
-//! Refusals and failed comparisons are recorded as well: a copy of the request may still be on its
-//! way, and must not be carried out once its sender was told that it failed. The exception is
-//! `DISK_FULL`, which clients do not take as final.
+//! Rejections and failed comparisons are stored too. A duplicate may still be in flight, and must not succeed
+//! after the client saw a failure. The exception is `DISK_FULL`, which clients do not treat as final.
 //!
-//! A client's age is kept to the minute, so that a busy client does not move in the age table with
-//! every write; it is forgotten a minute later than the window promises.
+//! A client's last activity is rounded to the minute, so a busy client does not rewrite its row in the age
+//! table with each write. Eviction comes a minute later to make up for that.
 //!
-//! Invariants: a request is carried out at most once; a slot holds the answer with the largest
-//! number that fell to it; each client has one row in the age table.
+//! Invariants:
+//! - A request is applied at most once.
+//! - A slot holds the reply with the largest number that maps to it.
+//! - Each client has one row in the age table.
 
 use aspen_api::codec::{Wire, put_varint};
 use aspen_api::{ClientId, ErrorCode, RequestId, Revision};

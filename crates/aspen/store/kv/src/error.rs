@@ -1,4 +1,4 @@
-//! What can go wrong in the state machine.
+//! Errors of the state machine.
 
 use std::convert::Infallible;
 

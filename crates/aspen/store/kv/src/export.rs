@@ -1,4 +1,4 @@
-//! The rows of a store at one revision, for a backup. They are as the store has them, without the history.
+//! Exports the raw rows of a store at one revision for a backup, without the history.
 //!
 //! Invariant: these rows with the [restored](Header::restored) header are a valid store.
 

@@ -1,4 +1,4 @@
-//! Reading changes as they happen.
+//! Long-polls for changes of keys. Watches are built on this.
 //!
 //! Invariant: a request that waits is never told `COMPACTED` for revisions in which its range did not change.
 

@@ -1,4 +1,4 @@
-//! Keys that something else than the store answers for.
+//! Wraps the replicated state, so that interceptors such as plugins can answer requests for some keys.
 
 use core::any::Any;
 use core::future::Future;

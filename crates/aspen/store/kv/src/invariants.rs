@@ -1,4 +1,4 @@
-//! The invariants of the stored rows, for tests and simulations: a walk over all tables.
+//! Checks the invariants of the stored rows by scanning all tables. Tests and simulations use it.
 
 use std::collections::BTreeMap;
 

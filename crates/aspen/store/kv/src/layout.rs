@@ -1,4 +1,4 @@
-//! The bytes of every row.
+//! The binary layout of the keys and values in each table.
 //!
 //! ```text
 //! Meta        "header"                                -> Header

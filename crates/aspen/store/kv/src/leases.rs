@@ -1,7 +1,6 @@
-//! Lease commands.
+//! Applies the lease commands: grant, revoke and keepalive.
 //!
-//! Invariants: a lease has one deadline row until it is removed; it ends at one revision for all
-//! its keys.
+//! Invariants: a lease has one deadline row until it is removed; all keys of a lease end at the same revision.
 
 use aspen_api::codec::Wire;
 use aspen_api::lease::{LeaseGrantResult, LeaseRevokeResult};

@@ -1,11 +1,13 @@
-//! The multi-version key-value store as a pure function of its log.
+//! The multi-version (MVCC) key-value store: the deterministic state machine behind Raft.
 //!
-//! [`Applier`] turns log entries into changes of ordered tables, [`View`] reads them at any
-//! revision that is still kept. Tables are behind a trait ([`ReadTables`], [`WriteTables`]), so that
-//! the same code runs over memory and over a file. No clock, no randomness, no I/O of its own: time
-//! is the log's, and the index of a log entry is the store's revision, one command to an entry.
+//! [`Applier`] applies log entries to ordered tables. [`View`] reads the tables at any revision that is not
+//! compacted. The tables are behind traits ([`ReadTables`], [`WriteTables`]), so the same code runs in memory
+//! and on disk.
 //!
-//! Layouts are in `layout.rs`; the log's content in [`Proposal`]; the snapshot's in [`snapshot`].
+//! The state machine has no clock, randomness or I/O of its own. Time comes from the log. Each entry holds one
+//! command, and its log index is the store's revision.
+//!
+//! For the formats, see `layout.rs` (rows), [`Proposal`] (log entries) and [`snapshot`].
 
 mod applier;
 mod command;

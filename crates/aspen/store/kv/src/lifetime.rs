@@ -1,8 +1,7 @@
-//! When a stored value's life ends.
+//! Computes the revision at which a key with a TTL or a lease expires.
 //!
-//! A value with a deadline is gone for every reader from the first log entry whose time has reached
-//! the deadline: that entry's revision is where its life ends in history, although the row may be
-//! removed later. While removals lag behind, a mark for each entry's time remembers that revision.
+//! A value expires at the first log entry whose time reaches its deadline. Its row may be removed later. While
+//! removal lags, the table `Marks` maps each entry's time to its revision, so that the history stays exact.
 
 use aspen_api::{LeaseId, Revision};
 

@@ -1,12 +1,11 @@
-//! The clock by which a leader stamps its entries.
+//! The clock from which a leader timestamps its log entries.
 //!
-//! While something has a deadline, log time continues from the newest stamp at the rate of the
-//! monotonic clock: a new leader whose wall clock is ahead never shortens a lease, and lengthens it
-//! by no more than the time for which it cannot tell how long ago that stamp was made. While nothing
-//! has one, log time catches up with the wall clock.
+//! While any key or lease has a deadline, log time continues from the newest timestamp at the rate of the
+//! monotonic clock. So a new leader whose wall clock is ahead never shortens a lease. It extends a lease by at
+//! most its uncertainty about the age of that timestamp. While nothing has a deadline, log time catches up with
+//! the wall clock.
 //!
-//! Invariants: log time never goes back; while something has a deadline it runs at the monotonic
-//! rate.
+//! Invariants: log time never goes back; while a deadline exists, log time runs at the monotonic rate.
 
 use net_types::{Instant, UnixMillis};
 

@@ -1,6 +1,7 @@
-//! What a leader proposes on its own: removal of what has ended, stamps of log time, and compaction.
+//! Decides when the leader proposes maintenance commands: removing expired rows, advancing log time, and
+//! compaction.
 //!
-//! A follower proposes nothing, and nothing that readers see depends on when a leader does.
+//! Followers propose nothing. What readers see does not depend on when the leader proposes them.
 
 use core::time::Duration;
 

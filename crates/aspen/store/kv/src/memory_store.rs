@@ -1,6 +1,6 @@
-//! A replica of one process, for testing what is written over the store.
+//! An in-memory store without Raft, for testing code that uses the store.
 //!
-//! Invariant: an entry is applied under the lock that gave it its revision.
+//! Invariant: an entry gets its revision and is applied under the same lock.
 
 use core::future::Future;
 use core::time::Duration;

@@ -1,17 +1,17 @@
-//! Whether a caller may touch the keys that live with a lease.
+//! Authorizes lease operations: checks that the caller has rights over all keys attached to a lease.
 //!
-//! Who ends, renews or lists a lease, or hangs a key on it, acts on all of its keys. Which these are
-//! changes with every entry, so rights cannot be judged before the request is in the log: the entry
-//! carries the keys over which its caller has the right, and applying it decides. The set is part of the
-//! entry, since replicas of different versions may reserve different prefixes.
+//! Revoking, renewing or listing a lease, or attaching a key to it, affects all its keys. Any entry can change
+//! these keys, so the check must run when the entry is applied. The entry therefore carries the caller's
+//! *reach*: the set of keys that the caller may access. Replicas cannot compute that set, since their versions
+//! may reserve different prefixes.
 //!
-//! A lease without keys is its owner's alone, and so is the right to hang keys on it. Otherwise others could
-//! hang theirs on it, and its owner could not renew it any more. Owners are known by their rights and not by
-//! their tokens, since tokens are replaced. Leases from before
-//! [`Level::LEASE_OWNERS`](aspen_api::Level::LEASE_OWNERS) have no owner.
+//! Only its owner may use a lease without keys, or attach keys to a lease. Otherwise others could attach their
+//! keys, and the owner could no longer renew it. Owners are identified by their rights, since tokens get
+//! replaced. Leases from before [`Level::LEASE_OWNERS`](aspen_api::Level::LEASE_OWNERS) have no owner.
 //!
-//! Invariants: it judges the keys that the lease has when the entry is applied; judging costs at most one
-//! lookup for each range of the set and two more, however many keys there are.
+//! Invariants:
+//! - The check covers the keys that the lease has when the entry is applied.
+//! - It costs at most one lookup for each range of the set, plus two, however many keys the lease has.
 
 use std::collections::BTreeSet;
 

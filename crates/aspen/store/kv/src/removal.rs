@@ -1,5 +1,5 @@
-//! Removing what has ended: expired keys, ended leases with their keys, compacted versions, old
-//! answers. Every call takes a budget of rows and leaves the rest for later entries.
+//! Garbage collection: removes expired keys, ended leases with their keys, compacted versions and old replies.
+//! Each call has a budget of rows, and leaves the rest to later entries.
 //!
 //! Invariants: a removal changes nothing that a reader sees; `next_deadline_ms` is never above the
 //! earliest deadline row.

@@ -1,7 +1,7 @@
-//! The replicated state machine as the services that stand directly on it see it.
+//! The interface between the key-value services and the replicated state machine.
 //!
-//! A node implements [`ReplicatedState`] over its log and its peers, a test over memory. Only the core
-//! services use it; everything else is written over [`KeyValueStore`], which [`Store`] provides.
+//! A node implements [`ReplicatedState`] with Raft, and tests implement it in memory. Only the core services
+//! use it. All other code uses [`KeyValueStore`], which [`Store`] implements.
 
 use core::future::Future;
 use core::time::Duration;

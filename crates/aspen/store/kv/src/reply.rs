@@ -1,4 +1,4 @@
-//! What applying a command answers, and how the answer is recorded for a repeated request.
+//! The result of applying a command, and its stored form for deduplication.
 
 use aspen_api::kv::{CompactResult, TransactResult, TransactionOutcome};
 use aspen_api::lease::{LeaseGrantResult, LeaseRevokeResult};

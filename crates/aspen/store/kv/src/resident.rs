@@ -1,8 +1,9 @@
-//! What can be done at once: work that is small, reads nothing from a medium, and leaves the head of a long
-//! queue alone, since the next row may be behind many removed rows.
+//! Estimates whether a command or a read is cheap enough to run inline, on the thread that sends Raft
+//! heartbeats.
 //!
-//! A node does such work on the thread that also keeps its peers informed, and everything else apart from
-//! it. Nothing but time depends on the answer.
+//! Cheap work is small and needs no disk read. It also does not touch the head of a long queue, where the next
+//! row may lie behind many tombstones. All other work runs on a blocking thread. The estimate affects only
+//! latency, never results.
 
 use aspen_api::kv::{
     BatchRead, CompareTarget, Lifetime, ReadKey, Transact, TransactionOperation, WriteOperation,

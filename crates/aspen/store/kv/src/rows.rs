@@ -1,4 +1,4 @@
-//! Tables as the state machine uses them: their errors are its own.
+//! Row access for the state machine. It wraps the backend's tables and converts their errors.
 
 use aspen_api::kv::Order;
 

@@ -1,13 +1,13 @@
-//! Scans: one page of keys in order, at one revision.
+//! Range scans: reads one page of keys in order, at one revision.
 //!
-//! The newest revision is a walk over the live rows. An older one merges live rows with the
-//! history: for each key the live row if it is old enough, otherwise the history row whose interval
-//! holds the revision. A page looks at a bounded number of rows, so that a stretch of rows which do
-//! not show ends a page early instead of holding up the node; such a page may even be empty, and
-//! its token leads on.
+//! A scan of the newest revision reads the live rows. A scan of an older revision merges the live rows with the
+//! history. For each key it takes the live row if that is old enough, or else the history row that covers the
+//! revision.
 //!
-//! Invariants: a page shows one revision; keys come in order, each once over all pages; the rows
-//! that a page looks at are bounded.
+//! A page examines a bounded number of rows, so that invisible rows cannot block the node. A page may therefore
+//! be short or empty, and still have a continuation token.
+//!
+//! Invariants: a page shows one revision; keys come in order, each once over all pages.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! The key-value and lease services.
+//! Request handlers of the key-value service and the lease service.
 
 use std::sync::Arc;
 

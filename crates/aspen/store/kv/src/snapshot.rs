@@ -1,8 +1,8 @@
-//! The whole store as a stream of bounded chunks, and back.
+//! Serializes the whole store as a stream of bounded chunks, and restores it.
 //!
-//! Rows travel as they are stored, in table and key order, so that the same state gives the same
-//! bytes from every backend. Tables restored from a stream are equal to those it was made from.
-//! A stream takes its own chunks as a receiver would, so that none is sent or kept that cannot be restored.
+//! Rows are written as stored, in table and key order. So equal states give equal bytes on every backend, and a
+//! restore gives equal tables. The writer validates its own chunks as a receiver would, so it never emits a
+//! chunk that cannot be restored.
 //!
 //! ```text
 //! chunk  version u8 = 1 · kind u8 · sequence u32 le, from 0 · body · xxh3-64 le of all before

@@ -1,8 +1,7 @@
-//! The ordered tables under the store, as any backend provides them.
+//! The traits that a storage backend implements: ordered tables of bytes.
 //!
-//! Keys and values are byte strings; keys order by bytes. A backend knows nothing of what they
-//! mean: their layouts are in [`crate::layout`]. Writes of one batch become durable together or
-//! not at all; when that happens is the backend's caller's business.
+//! Keys are ordered bytewise. A backend does not interpret keys or values: [`crate::layout`] defines them. The
+//! writes of one batch become durable atomically, and the backend's caller decides when.
 //!
 //! Invariants: a batch is visible to its own later reads; a scan sees a table in key order.
 

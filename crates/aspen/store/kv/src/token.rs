@@ -1,4 +1,4 @@
-//! Continuation tokens: where a page ended and which revision the scan shows.
+//! Continuation tokens for paginated scans. A token holds the last key and the scan's revision.
 //!
 //! ```text
 //! version u8 = 1 · revision LEB128 · last key to the end, less 8

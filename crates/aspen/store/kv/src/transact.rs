@@ -1,7 +1,9 @@
-//! Transactions: carried out whole or not at all.
+//! Applies a transaction atomically.
 //!
-//! Invariants: a transaction that is refused changes nothing; comparisons see the state before the
-//! first write; a step sees the effects of those before it.
+//! Invariants:
+//! - A rejected transaction changes nothing.
+//! - Comparisons see the state before the first write.
+//! - Each step sees the effects of earlier steps.
 
 use aspen_api::kv::{
     Item, KeyValue, NumberRange, Order, Transact, TransactResult, TransactionOperation,

@@ -1,12 +1,14 @@
-//! The primitives every command is made of: find, set and remove one key's newest version.
+//! The MVCC primitives that all commands use: find, set and delete the newest version of a key.
 //!
-//! A version that ends moves to the history, where its row names the half-open interval of
-//! revisions in which it was the value: from its mod revision up to the revision that ended it.
-//! A version that begins and ends in the same entry was never visible and leaves no row.
+//! A replaced version moves to the history table. Its row covers a half-open interval of revisions, from its
+//! mod revision to the revision that replaced it. A version that is created and replaced in one entry was never
+//! visible, and leaves no row.
 //!
-//! Invariants: a key has at most one live row; intervals of a key's history do not overlap and hold
-//! at least one revision; the rows that name a deadline or a lease change together with the live
-//! row; every change is in the list that becomes the entry's row of changes.
+//! Invariants:
+//! - A key has at most one live row.
+//! - The intervals of a key's history are not empty and do not overlap.
+//! - The index rows for deadlines and leases change together with the live row.
+//! - Every change is added to the entry's list of changes.
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{ChangeKind, Lifetime};

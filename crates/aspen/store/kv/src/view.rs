@@ -1,10 +1,11 @@
-//! Reading the tables at a revision.
+//! A read-only view of the store: gets, scans, changes and leases at a revision.
 //!
-//! Time: reads of the newest revision judge deadlines by the later of the view's time and the log
-//! time applied, so that a value is gone the moment its deadline passes. Reads of an older revision
-//! show what a reader saw then: history is not rewritten by expiry. A node that answers linearizable
-//! reads should judge by the applied log time alone (pass 0), since a later leader may otherwise
-//! still show what an earlier one did not.
+//! A read of the newest revision checks deadlines against the later of the view's time and the applied log
+//! time. So a value disappears as soon as its deadline passes. A read of an older revision shows what a reader
+//! saw then.
+//!
+//! For linearizable reads, pass 0 as the time, so that only the applied log time counts. Otherwise a later
+//! leader could still show a key that an earlier leader reported as expired.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Tasks that wait for changes of keys.
+//! The registry of tasks that wait for changes in a key range.
 //!
 //! A change of a key wakes the tasks whose range has the key, and no others. Finding them costs one lookup for
 //! the key, one for each length of prefix in use, and one comparison for each range of another form.

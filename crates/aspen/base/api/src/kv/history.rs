@@ -1,4 +1,4 @@
-//! What happened to keys, and how long that is kept.
+//! Requests that read the change history of keys, and that compact it.
 
 use super::{Consistency, Item};
 use crate::limits::MAX_CHANGES;

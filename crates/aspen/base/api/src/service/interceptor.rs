@@ -1,4 +1,4 @@
-//! What stands between clients and the store.
+//! A trait that lets plugins answer key-value requests for some keys instead of the store.
 
 use super::BoxFuture;
 use crate::kv::{ReadKey, ReadResult, Transact, TransactResult};

@@ -1,4 +1,4 @@
-//! What a service knows of its node's part in consensus.
+//! The node's Raft state and clocks as a service sees them, such as the current leader.
 
 use net_types::{EntityId, NodeId, UnixMillis};
 

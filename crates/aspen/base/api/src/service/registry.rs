@@ -1,4 +1,4 @@
-//! The table of all services of a node.
+//! The registry of a node's services: dispatches each request to its service.
 
 use core::future::ready;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! From the number of a request to its handler, with the frame around it.
+//! Maps a request number to its handler, and wraps the handler with authorization, auditing and metrics.
 //!
 //! Only decoding, the handler and the encoding of its reply are compiled for each type of request. Rights,
 //! waiting and the audit work on a [`Call`], so they are compiled once.

@@ -1,4 +1,4 @@
-//! How long requests took, told apart by what they do.
+//! Latency histograms of requests, by kind of request.
 
 use core::time::Duration;
 use std::sync::Mutex;

@@ -1,9 +1,11 @@
-//! Telling apart the histories that have grown from two copies of an only voter's data folder.
+//! Detects diverged histories after the data folder of a sole voter was copied.
 //!
-//! Each copy is a majority by itself, and both give out the same terms and indexes, so consensus takes their
-//! entries for the same. An only voter therefore draws a number before it lets others vote, like a timeline
-//! of PostgreSQL, and every message carries the last ones. Invariant: a node has its leader's branch durably
-//! before it takes that leader's entries, so no leader or candidate has an older branch than the cluster.
+//! Each copy is a majority by itself, and both issue the same terms and indexes. Raft would treat their entries
+//! as equal. So a sole voter draws a random number before it adds voters, like a timeline id of PostgreSQL.
+//! Every Raft message carries the latest numbers, called the *branch*.
+//!
+//! Invariant: a node stores its leader's branch durably before it accepts that leader's entries. So no leader
+//! or candidate has an older branch than the cluster.
 
 use aspen_api::record;
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! The asking end: openraft's calls to one member, turned into messages. Messages leave in the order in
-//! which their futures are first polled.
+//! The Raft RPC client: sends openraft's calls to one member. Messages leave in the order in which their
+//! futures are first polled.
 
 use std::future::Future;
 use std::io;

@@ -1,11 +1,13 @@
-//! The wall clock that most members agree on.
+//! The cluster's wall clock: the time that most members agree on.
 //!
-//! Each answer of a member has its wall clock. The node lets these readings run on by its monotonic clock, so
-//! it notices a jump of its own wall clock at once.
+//! Each reply from a member carries that member's wall clock. The node advances these readings with its
+//! monotonic clock, so it notices at once if its own wall clock jumps.
 //!
-//! Invariants: among three or more clocks, one wrong clock never decides the time; between two clocks, a clock
-//! that jumps loses; a node uses its own clock while that is within [`CLOCK_TOLERANCE`] of the agreed time; a
-//! member that hears no other never goes back before the last agreed time, also after a restart.
+//! Invariants:
+//! - Among three or more clocks, one wrong clock never decides the time.
+//! - Between two clocks, the clock that jumps loses.
+//! - A node uses its own clock while that is within [`CLOCK_TOLERANCE`] of the agreed time.
+//! - An isolated member never goes back before the last agreed time, even after a restart.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

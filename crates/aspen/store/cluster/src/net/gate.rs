@@ -1,4 +1,7 @@
-//! Whether a node takes part in consensus. Invariant: a node that was refused never takes part again.
+//! A latch that decides whether this node takes part in Raft. It opens when the voters accept the node's start,
+//! and shuts if the node is rejected as a stale or duplicate copy.
+//!
+//! Invariant: a rejected process never takes part again.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};

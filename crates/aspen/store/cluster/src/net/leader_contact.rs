@@ -1,6 +1,6 @@
-//! When the leader spoke to this node, and how long it was silent between two messages.
+//! Tracks when this node last heard from the leader, and the gaps between the leader's messages.
 //!
-//! Invariant: the time between the messages of two leaders counts as no silence; it is an election.
+//! Invariant: the time between messages of two different leaders is an election, and does not count as a gap.
 
 use std::sync::Mutex;
 use std::time::Duration;

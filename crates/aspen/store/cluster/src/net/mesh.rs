@@ -1,4 +1,4 @@
-//! The mesh as the transport.
+//! Implements the Raft transport over the mesh's RPC.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Messages of the service `raft`.
+//! The wire format of Raft messages (the RPC service `raft`).
 //!
 //! ```text
 //! request  version u8 = 1 · sender LEB128 · sender's wall clock LEB128 ms · its cluster LEB128

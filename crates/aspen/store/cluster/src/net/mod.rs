@@ -1,4 +1,4 @@
-//! Consensus between members: the messages, and both ends of them over a transport.
+//! Raft's network layer: messages, RPC client and server, and the checks of who may take part.
 
 mod branch;
 mod client;

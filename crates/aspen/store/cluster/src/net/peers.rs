@@ -1,6 +1,6 @@
-//! Other nodes as this one reaches them, and what it learns of them from their messages.
+//! Sends Raft messages to other nodes, and caches what they report, such as their feature level and disk space.
 //!
-//! Invariant: what is learned is advice, which may be old; membership comes from consensus alone.
+//! Invariant: these reports are hints and may be stale. Only Raft decides the membership.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,15 +1,14 @@
-//! Appends under way to one member, answered in the order they were sent.
+//! Pipelines `AppendEntries` calls to one follower, and returns the results in the order of sending.
 //!
-//! openraft sends a follower each advance of the commit point, in an append without entries if there
-//! are none to send. While writes flow, entries that can carry the commit point follow soon, so an
-//! append without entries is held back for up to [`COMMIT_HOLD`]. When a later append succeeds,
-//! the earlier one counts as a success too: it asked for less.
-//! After a lone write the commit point leaves at once, for the watchers of that follower. So it does for a
-//! while after a hold that no entries ended: writers at a follower wait for it before their next write.
+//! openraft announces each new commit index, in an empty append if it has no entries to send. Under load, the
+//! next entries can carry the commit index. So an empty append is delayed for up to [`COMMIT_HOLD`]. If a later
+//! append succeeds, the delayed append counts as successful too.
 //!
-//! An append that overtakes the one before it on the way finds its predecessor missing. openraft
-//! would take that for a follower that has lost entries; here it counts as a failed call, after
-//! which openraft sends again what was not answered.
+//! After an isolated write, the commit index is sent at once, for the follower's watchers. The same holds for a
+//! while after a delay expired without new entries, because writers at a follower wait for the commit index.
+//!
+//! A reordered append finds its predecessor missing. openraft would conclude that the follower has lost
+//! entries. This module reports a failed call instead, so openraft resends the unacknowledged entries.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

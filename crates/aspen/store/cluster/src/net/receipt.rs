@@ -1,9 +1,11 @@
-//! A member's own word on how new its data folder is.
+//! Receipts, with which a member detects that it runs on an old copy of its own data folder.
 //!
-//! An old copy of a folder may know none of today's members, and cannot believe them: a former member could
-//! then stop every node. So each greeting carries a receipt that only the sender's folder can make. Voters keep
-//! the newest one and send it back. Invariant: a receipt is given out only after the file `member` has its
-//! index, so only an older copy of that file ever sees a higher one.
+//! An old copy may know none of the current members. It cannot trust unknown nodes, or a former member could
+//! stop every node. So each greeting carries a receipt: a membership's log index with a keyed hash that only
+//! the sender's folder can compute. Voters keep the newest receipt and send it back.
+//!
+//! Invariant: a receipt is issued only after the file `member` stores its index. So only an older copy of that
+//! file ever sees a higher index.
 
 use aspen_api::record;
 

@@ -1,5 +1,6 @@
-//! The answering end: messages of other members, turned into calls of openraft. Invariant: openraft
-//! hears only of members, and only what a correct member can send.
+//! The Raft RPC server: validates messages from other members and passes them to openraft.
+//!
+//! Invariant: openraft gets only messages from members, and only messages that a correct member can send.
 
 use std::io;
 use std::sync::Arc;

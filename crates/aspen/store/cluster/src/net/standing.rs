@@ -1,9 +1,10 @@
-//! Whose messages are heard, as a function of the membership and of what members have said.
+//! Decides which peers may send Raft messages. It has no I/O: `trust.rs` asks the other members.
 //!
-//! A sender that the membership lists is heard. A sender that it does not list is in question: an identity is
-//! asked about once at a time, and not again while the answer holds, so that strangers cannot have the members
-//! asked without end. Invariants: at most [`MAX_SENDERS_IN_QUESTION`] identities are in question, and all of
-//! them in the same membership.
+//! A sender in the membership is accepted. An unknown sender is looked up, with one lookup at a time for each
+//! identity. The result is cached, so unknown nodes cannot flood the members with lookups.
+//!
+//! Invariants: at most [`MAX_SENDERS_IN_QUESTION`] identities are pending or cached; a membership change clears
+//! them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

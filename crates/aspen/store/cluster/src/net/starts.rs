@@ -1,11 +1,15 @@
-//! Which process is a member: what its starts so far say of the next one.
+//! Tracks the last known start of each member, to detect stale data folders and duplicate processes.
 //!
-//! A data folder counts the starts of its node, and each process draws a number of its own. A process that is
-//! not the one known of a member succeeds it if it is a later start whose folder remembers the known one, and
-//! if the known one is gone: it had the same address, or has been silent for a while. Any other runs on a copy
-//! of the folder. A copy that was made since the last start is known by the entries that it lacks. Invariant:
-//! the entries that the accepted starts of one identity have only rise, and so do their counts, unless a
-//! process withdraws because another voter has refused it.
+//! A data folder counts its node's starts, and each process draws a random boot id. A new process replaces the
+//! known process only if all of these hold:
+//! - Its start count is higher, and its folder remembers the known boot id.
+//! - It has all log entries that the known process surely had.
+//! - The known process is gone: it had the same address, or has been silent for a while.
+//!
+//! Any other process runs on a copy of the folder.
+//!
+//! Invariant: the entries and start counts accepted for one identity only rise. The exception is a process that
+//! withdraws its start because another voter has rejected it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,10 +1,12 @@
-//! Log time as members tell it to each other, so that a new leader continues where the one before was.
+//! Estimates the leader's log time on every member, so that a new leader continues the old leader's clock.
 //!
-//! Every message between members says what its sender knows: the leader its own clock, others what they heard,
-//! and how long ago. A reported time advances with the receiver's monotonic clock. No wall clock is compared.
+//! Every message between members carries the sender's estimate: the leader sends its own clock, and others send
+//! the last time that they heard. The receiver advances the estimate with its monotonic clock. Wall clocks are
+//! not used.
 //!
-//! Invariants: what is known of a leader's clock is never ahead of it; what a later leader says replaces
-//! what is known of earlier ones, whose last stamps may have led nowhere.
+//! Invariants:
+//! - An estimate is never ahead of the leader's clock.
+//! - A later leader's time replaces that of earlier leaders, whose last entries may never have committed.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How a node reaches others.
+//! The [`Transport`] trait, through which a node calls other nodes.
 
 use std::future::Future;
 use std::pin::Pin;

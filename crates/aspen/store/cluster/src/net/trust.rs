@@ -1,17 +1,17 @@
-//! Which sender may speak for which member: asking the members about senders that are not listed.
+//! Authenticates Raft senders that this node's membership does not list, by asking the other members.
 //!
-//! Consensus believes what a member says, so only members are heard: their number must come from the identity
-//! that the membership holds for it. The membership that a node knows can be old, though, and the leader a
-//! member that it does not know. So it asks the members that it knows about an unknown sender. One voter that
-//! counts the sender among the members is enough; the sender is refused if a majority of the voters, this node
-//! included, does not.
+//! Raft trusts its peers. So a sender's node id must belong to the identity that the membership stores for it.
+//! But this node's membership may be stale, and may not list the current leader. So the node asks the members
+//! that it knows:
+//! - If one voter lists the sender, the sender is accepted.
+//! - If a majority of the voters, this node included, does not list it, the sender is rejected.
+//! - If too few answer, the mesh secret is enough. Otherwise a quorum could wait forever for an offline member
+//!   to introduce them. This does not apply if clients need tokens: a client with only the secret could silence
+//!   the voters and become leader.
 //!
-//! Where fewer answer, the mesh's secret is enough: without this rule, members that together form a quorum
-//! could wait without end to be introduced by a member that is gone. Where clients need tokens it is not
-//! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
-//! that has just joined follows the first leader that finds it: it has nothing to lose. It trusts
-//! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
-//! Until then it also asks the voters of its join, and the members that an invitation has named.
+//! A node that has just joined has nothing to lose, and follows the first leader that contacts it. It trusts
+//! that leader until its log reaches the entry that added it, because earlier members may all be gone. Until
+//! then it also asks the voters from its join, and the members named in its invitation.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,7 @@
-//! Writes the lines of the cluster's audit.
+//! Writes the cluster's audit log.
 //!
-//! Invariant: a change has a line before it begins, and the line says "done" only after its success.
+//! Invariant: a change has an audit line before it starts, and the line says "done" only after the change
+//! succeeds.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,16 +1,14 @@
-//! Which caller may do what, decided before anything is done.
+//! Authenticates and authorizes each request before it runs.
 //!
-//! Members are trusted in each other's requests by the identity of their sessions. Any other caller
-//! shows a capability token (`aspen-auth`), or is trusted for holding the mesh's secret where tokens
-//! are not required.
+//! Members trust each other by the identity of their sessions. Any other caller shows a capability token
+//! (`aspen-auth`). If tokens are not required, the mesh secret is enough.
 //!
-//! A recorded answer belongs to who asked, since it may hold what others may not read. So where a caller
-//! enters the cluster, its identity becomes part of the request id, and a member that passes the request
-//! on says that this is done.
+//! A cached reply may contain data that only its caller may read. So the first member that gets a request binds
+//! the request id to the caller's identity, and marks it as bound when it forwards the request.
 //!
-//! Invariants: a token is remembered only for the identity that it was checked for; a request that a
-//! caller repeats has the same id in the log whichever members it goes through, also while these join or
-//! leave.
+//! Invariants:
+//! - A verified token is cached only for the identity that it was checked for.
+//! - A retried request has the same id in the log, whichever members forward it, even while they join or leave.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! What a node needs to start.
+//! The configuration of a node, including its Raft timeouts and checkpoint policy.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What callers hear when consensus fails: codes and hints, never the inner text.
+//! Converts Raft errors to API errors with codes and hints. Callers never see openraft's own text.
 
 use aspen_api::{ApiError, ErrorCode};
 use net_log::LogError;

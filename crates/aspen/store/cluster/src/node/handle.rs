@@ -1,4 +1,4 @@
-//! The running node. Each method passes the call to the part that does it.
+//! [`ClusterNode`]: the public handle of a running node. Each method delegates to a component.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};

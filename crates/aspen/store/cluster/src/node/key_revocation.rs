@@ -1,8 +1,10 @@
-//! Revokes the key of a former member, with the keys and credentials that descend from it.
+//! Revokes a former member's signing key, and the keys and credentials that descend from it.
 //!
-//! Invariants: the rows that revoke keys decide, since each use of a credential reads them; deleting the
-//! credentials only cleans up; a member whose key is revoked is expunged before another node can join; a
-//! repetition finishes the work.
+//! Invariants:
+//! - The revocation rows decide, since each use of a credential reads them. Deleting credentials only cleans
+//!   up.
+//! - A member whose key is revoked is expunged before another node can join.
+//! - A retry finishes an interrupted revocation.
 
 use std::collections::{BTreeMap, BTreeSet};
 

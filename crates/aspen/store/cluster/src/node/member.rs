@@ -1,4 +1,4 @@
-//! The node as its services see it.
+//! Implements the traits through which services see their node: its leadership, members and clocks.
 
 use std::future::pending;
 

@@ -1,8 +1,8 @@
-//! A member of the cluster: log, state, consensus and the answers to clients.
+//! A cluster member: its log, state machine, Raft instance and request handling.
 //!
-//! [`ClusterNode`] is the handle of parts with one matter each, and each matter has a module. Pure functions
-//! make the decisions (`membership`, `level`, `health`, `checkpoint`, `log_time`); the parts that use them ask,
-//! wait and call openraft.
+//! [`ClusterNode`] is a handle to components that each have one job and one module. Pure functions make the
+//! decisions (`membership`, `level`, `health`, `checkpoint`, `log_time`). The components around them do the I/O
+//! and call openraft.
 //!
 //! Invariant: a module names only those before it, in the order `consensus`, `search`, `read`, `write`,
 //! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`,

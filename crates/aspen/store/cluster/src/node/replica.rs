@@ -1,5 +1,7 @@
-//! The store on this node: commands through the log, reads from the state, and a form that forwards
-//! what only the leader can answer. Invariant: a change is repeated only if it was not carried out.
+//! This node's replica of the store: writes go through the Raft log, and reads come from the local state.
+//! [`Forwarding`] also sends leader-only operations to the leader.
+//!
+//! Invariant: a write is retried only if it was not applied.
 
 use std::sync::Arc;
 use std::time::Duration;

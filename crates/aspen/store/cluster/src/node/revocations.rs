@@ -1,4 +1,5 @@
-//! Wakes the requests that wait with a token when a token is revoked. One watch serves all of them.
+//! Wakes long-polling requests when a token is revoked, so that they are authorized again. They share one
+//! watch.
 
 use aspen_api::Prefix;
 use aspen_api::kv::Consistency;

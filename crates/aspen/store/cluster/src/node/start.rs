@@ -1,4 +1,4 @@
-//! Opening a node's storage and starting consensus on it.
+//! Starts a node: opens its storage and starts Raft.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};

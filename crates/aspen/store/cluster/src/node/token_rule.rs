@@ -1,8 +1,8 @@
-//! Whether the cluster requires tokens, and which members do not obey yet.
+//! Enforces the cluster-wide rule that clients need tokens, and tracks the members that do not enforce it yet.
 //!
-//! Members trust each other, so one member that checks no tokens opens the data of all. The first member that
-//! requires tokens writes the rule. No node that can know of the rule starts without that setting, and each
-//! member counts as open until a row says that it has started with it.
+//! Members trust each other, so one member that checks no tokens exposes all data. The first member that
+//! requires tokens stores the rule. A node that can know of the rule refuses to start without that setting. A
+//! member counts as open until a row says that it started with the setting.
 //!
 //! Invariant: only a restore removes the rule, before the new cluster has a second member.
 

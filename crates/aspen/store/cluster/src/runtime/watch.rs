@@ -1,11 +1,10 @@
-//! A watch channel that wakes its waiters in the order in which they began to wait.
+//! A deterministic watch channel: it wakes waiters in the order in which they began to wait.
 //!
-//! tokio's own spreads its waiters over eight lists that it picks at random, without a seed, so
-//! tasks woken by one change run in another order every time. Consensus tells its tasks of progress
-//! through watch channels: on this one, equal runs on one thread stay equal. It also takes one lock
-//! for a change where tokio's takes nine.
+//! tokio's watch channel spreads waiters over eight lists at random, so tasks wake in a different order on each
+//! run. openraft signals progress through watch channels, so simulations need a fixed order. This channel also
+//! takes one lock for each change, where tokio's takes nine.
 //!
-//! The value and its version change under one lock. Versions only grow; a receiver has seen the
+//! Invariants: the value and its version change under one lock; versions only grow; a receiver has seen the
 //! value of the version that it remembers.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -1,10 +1,11 @@
-//! How many clients a node serves, how many requests of each at the same time, and how much memory
-//! all requests take.
+//! Admission control: limits the active clients, the concurrent requests of each client, and the memory of all
+//! requests.
 //!
-//! A client is an identity that the transport has authenticated. It has a place while a request of it is under
-//! way, so that thousands may be connected that ask now and then. Members of the cluster need none and pass the
-//! limits of a client, since they forward what they were asked; of the memory they get no more than others.
-//! Invariant: what is counted in is counted out once.
+//! A client is an identity that the transport has authenticated. It holds a slot only while it has a request in
+//! flight, so thousands of idle clients can stay connected. Members forward the requests of others, so they
+//! need no slot and have no per-client limit. The memory limit applies to them too.
+//!
+//! Invariant: each admitted request is released exactly once.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

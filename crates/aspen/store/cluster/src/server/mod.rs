@@ -1,4 +1,4 @@
-//! The services of a node on the mesh: consensus, and the requests of clients and other nodes.
+//! The RPC services that a node offers on the mesh: Raft, and requests from clients and other nodes.
 
 mod admission;
 mod requests;

@@ -1,8 +1,10 @@
-//! The RPC service `aspen` of a node: requests of clients and of other nodes.
+//! The RPC service `aspen`, which serves requests from clients and other nodes.
 //!
-//! A request passes the limits of its client ([`Admission`]), then the node's [`Registry`] carries it
-//! out. Invariants: what was admitted is counted out exactly once; a node that drains admits nothing
-//! more, and is drained once nothing is under way.
+//! A request passes admission control ([`Admission`]), and then the node's [`Registry`] runs it.
+//!
+//! Invariants:
+//! - Each admitted request is released exactly once.
+//! - A draining node admits no new requests, and is drained once none is in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,6 +1,6 @@
-//! Every change of the members that a client asks for passes the node's guard, whatever its request.
+//! A safety check ([`MemberGuard`]) that runs before every membership change that a client requests.
 //!
-//! Consensus knows only the store. The guard knows what else the members have.
+//! Raft knows only the store. The guard also knows the members' other data, such as blobs and logs.
 
 use aspen_api::cluster::{
     AddLearner, ChangeMembership, ClusterMember, ClusterStateResult, ExpungeNode, PromoteLearner,

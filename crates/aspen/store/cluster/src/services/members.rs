@@ -1,4 +1,4 @@
-//! The members of the cluster, as requests.
+//! Handlers for the requests that list and change the cluster's members.
 
 use std::sync::Arc;
 

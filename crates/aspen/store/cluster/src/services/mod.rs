@@ -1,4 +1,4 @@
-//! The services of a node that see consensus itself: the node and its membership.
+//! The two services with direct access to Raft: node status and membership.
 
 mod guard;
 mod members;

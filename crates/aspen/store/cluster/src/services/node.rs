@@ -1,4 +1,4 @@
-//! What a node tells of itself.
+//! Handlers for the requests about this node, such as ping, health and metrics.
 
 use std::sync::Arc;
 

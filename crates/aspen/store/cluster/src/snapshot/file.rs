@@ -1,4 +1,6 @@
-//! Snapshot files and the folder that holds them. Invariant: a file with its final name is whole.
+//! Writes, hashes and caches the snapshot files that are sent to followers.
+//!
+//! Invariant: a file with its final name is complete.
 
 use std::fmt;
 use std::io;

@@ -1,9 +1,8 @@
-//! Snapshots: the whole state as bytes, for nodes that are new or too far behind for the log.
+//! Raft snapshots: the whole state as a file, for nodes that are new or too far behind the log.
 //!
-//! A node's snapshot is its state itself; only when a follower needs one is it written to a file,
-//! from one read transaction, while writes continue. The same state gives the same bytes, so a
-//! transfer that broke off continues where it stopped, even from another leader. The receiver checks
-//! the whole file against its hash before anything of its own state changes.
+//! A node writes a snapshot file only when a follower needs one. It reads one consistent view while writes
+//! continue. Equal states give equal bytes, so an interrupted transfer can resume, even from another leader.
+//! The receiver verifies the file's hash before it changes its own state.
 //!
 //! ```text
 //! file   magic "ASPENSNP" · version u32 = 4 · chunks, each length u32 and bytes

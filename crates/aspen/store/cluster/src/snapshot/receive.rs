@@ -1,7 +1,7 @@
-//! The receiving side of a snapshot transfer.
+//! Receives a snapshot from the leader, one transfer at a time.
 //!
-//! One transfer at a time. Its file is named by the content's hash and stays until the snapshot is installed.
-//! So a transfer that is offered again continues at the offset reached, also after the receiver has restarted.
+//! The file is named by the snapshot's hash, and stays until the snapshot is installed. So an interrupted
+//! transfer resumes at its last offset, even after the receiver restarts.
 
 use std::io;
 use std::sync::Arc;

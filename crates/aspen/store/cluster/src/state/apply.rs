@@ -1,8 +1,8 @@
-//! Applying entries of the log to the newest state.
+//! Applies batches of committed log entries to the state.
 //!
-//! A batch changes the state as a whole or ends it: after an error the state takes no more entries. Small
-//! changes in memory are applied in place; everything else to a copy, so that readers, and with them the thread
-//! that keeps peers informed, never wait for a disk.
+//! A batch is atomic. After an error, the state accepts no more entries. A small batch whose rows are in memory
+//! is applied in place. Any other batch is applied to a copy, so that readers and the heartbeat thread never
+//! wait for the disk.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;

@@ -1,5 +1,6 @@
-//! Writing the state to its files: checkpoints, and snapshots that replace it. Invariant: one task
-//! writes at a time, and the files hold the state as of one entry.
+//! Writes the state to disk: checkpoints, and the installation of snapshots.
+//!
+//! Invariants: one task writes at a time; the files hold the state as of one log entry.
 
 use std::sync::atomic::Ordering;
 

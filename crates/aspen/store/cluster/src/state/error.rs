@@ -1,4 +1,4 @@
-//! Why the state's storage fails: the medium, damage, or a format of another version.
+//! Errors of the state's storage: I/O failures, corruption and unsupported format versions.
 
 use std::io;
 

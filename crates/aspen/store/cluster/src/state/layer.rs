@@ -1,7 +1,9 @@
-//! Rows in memory that the files do not hold yet.
+//! A layer (memtable): the changed rows that no checkpoint has written yet.
 //!
-//! A layer is cheap to copy: copies share their rows until one of them changes. So a reader keeps
-//! its rows while later batches are applied. Invariant: `bytes` is the cost of the rows.
+//! A layer is a copy-on-write map, so cloning it is cheap. A reader keeps its view while later batches are
+//! applied.
+//!
+//! Invariant: `bytes` is the memory cost of the rows.
 
 use std::iter::Peekable;
 use std::ops::Bound;

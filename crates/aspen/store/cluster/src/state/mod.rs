@@ -1,10 +1,9 @@
-//! The state that the log leads to: the store's tables, how far the log is applied, and the members.
+//! The Raft state machine's storage: the store's tables, the last applied entry and the membership.
 //!
-//! Entries are applied in memory, on top of files that hold the last checkpoint; the log is what
-//! makes them durable. From time to time a checkpoint adds what memory holds to the files,
-//! whole and durable, and only then may the log before it be dropped. After a crash the state
-//! is that of the last checkpoint and the log is applied again from there. Reads see the state as
-//! of the last whole batch and never wait.
+//! Entries are applied in memory, on top of the files of the last checkpoint. The log makes them durable. A
+//! periodic checkpoint writes the changes atomically to the files, and only then may older log entries be
+//! purged. After a crash, the node replays the log from the last checkpoint. Reads see the state after the last
+//! complete batch, and never wait.
 
 mod apply;
 mod checkpoint;

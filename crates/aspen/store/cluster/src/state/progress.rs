@@ -1,4 +1,4 @@
-//! How far the log is applied in a state, and the members there: the note of the state's files.
+//! The metadata stored with each checkpoint: the last applied entry and the membership at that entry.
 
 use aspen_api::codec::{DecodeError, Input, Wire, put_varint};
 use bytes::Bytes;

@@ -1,5 +1,4 @@
-//! Keys of rows in memory. Short ones stand in the nodes of the map, so that a search follows no pointer
-//! for each comparison.
+//! The key type of in-memory rows. Short keys are stored inline, so that a comparison follows no pointer.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;

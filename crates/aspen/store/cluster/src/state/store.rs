@@ -1,9 +1,11 @@
-//! The newest state, and the views that readers take of it.
+//! Holds the current state, and gives readers consistent views of it.
 //!
-//! One lock guards the newest state, for as long as a small batch is applied in memory, never while a disk
-//! is read or written. Another, taken first, is held by what changes the state: a large batch, and the
-//! two ends of a checkpoint. It is only waited for apart from the thread that keeps peers informed. A state
-//! that failed to apply a batch is neither read nor applied to.
+//! There are two locks:
+//! - The state lock is held while a small batch is applied in memory, and never during disk I/O.
+//! - The writer lock is taken first. It is held for a large batch, and at the start and end of a checkpoint.
+//!   The heartbeat thread never waits for it.
+//!
+//! Invariant: after a batch fails to apply, the state rejects all reads and batches.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};

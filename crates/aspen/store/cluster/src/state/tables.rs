@@ -1,7 +1,7 @@
-//! The store's tables: changes in memory over the files of the last checkpoint.
+//! The store's tables: in-memory layers of changes over the LSM files of the last checkpoint.
 //!
-//! The newest layer takes the writes. While a checkpoint is being written, the layer that goes to
-//! the files is between the two.
+//! Writes go to the newest layer. During a checkpoint, a frozen layer lies between the newest layer and the
+//! files.
 
 mod gaps;
 

@@ -1,4 +1,6 @@
-//! The log of a node, and what waits for its disk. Invariant: each append is completed once.
+//! A node's Raft log, and the callbacks that wait for its writes to become durable.
+//!
+//! Invariant: each append is completed exactly once.
 
 use std::io;
 

@@ -1,4 +1,6 @@
-//! The log as openraft's storage. Invariant: no entry is purged that the state's file does not hold.
+//! Implements openraft's log storage.
+//!
+//! Invariant: an entry is purged only after a checkpoint contains it.
 
 use std::fmt::Debug;
 use std::io;

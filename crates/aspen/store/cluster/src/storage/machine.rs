@@ -1,4 +1,4 @@
-//! The state as openraft's state machine.
+//! Implements openraft's state machine.
 //!
 //! Invariants: entries are applied in the order of the log; a checkpoint or a snapshot holds no entry that
 //! the log could still lose.

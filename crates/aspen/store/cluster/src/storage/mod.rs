@@ -1,4 +1,4 @@
-//! The log and the state as openraft's storage.
+//! Adapts the log and the state to openraft's storage traits.
 
 mod durable;
 mod log;

@@ -1,4 +1,4 @@
-//! A disk whose reads take as long as a test wants, or fail.
+//! A disk for tests, which can block or fail its reads.
 
 use std::io;
 use std::sync::{Arc, Condvar, Mutex};

@@ -1,4 +1,4 @@
-//! Restores some keys, or one thing such as a bucket, into a running cluster.
+//! Restores selected keys, or one resource such as a bucket, into a running cluster.
 //!
 //! Invariants: a row is written after its blobs; rows that the backup lacks stay, unless the caller says
 //! otherwise; a second run completes an interrupted one.

@@ -1,4 +1,4 @@
-//! The leader's side of rows: it reads all for a backup, and writes some for a restore.
+//! The leader's handlers that read all rows for a backup, and write selected rows for a restore.
 
 use std::sync::Arc;
 

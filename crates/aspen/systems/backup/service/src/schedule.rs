@@ -1,5 +1,5 @@
-//! Backups that the leader makes by itself. It needs no token, and reads the credentials of the server from
-//! their secret each time.
+//! Scheduled backups, which the leader runs. They need no token, and read the S3 server's credentials from a
+//! secret each time.
 //!
 //! Invariant: a backup stays due until it has ended, so the next leader continues it.
 

@@ -1,4 +1,4 @@
-//! The service of backups, and what it tells health.
+//! The backup service: its request handlers and health reports.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

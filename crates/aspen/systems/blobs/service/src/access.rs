@@ -1,4 +1,4 @@
-//! Which clients may use the blobs of a node, and for how long.
+//! Time-limited grants that let clients use a node's blobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

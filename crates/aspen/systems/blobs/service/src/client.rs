@@ -1,4 +1,4 @@
-//! The blobs of a cluster, for its clients.
+//! The client for a cluster's blobs.
 
 use std::ops::Deref;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The blobs that rows need, under the names that users know: objects, repositories, large values.
+//! Lists the blobs that rows refer to, by the names that users know: objects, repositories and large values.
 //!
 //! Invariant: the rows say what exists, so a blob that no member has is listed too.
 

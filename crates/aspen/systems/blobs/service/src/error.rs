@@ -1,4 +1,4 @@
-//! Why a client could not use the blobs of a cluster.
+//! Errors of the blob client.
 
 use aspen_api::{ApiError, ErrorCode};
 use net_blobs::BlobError;

@@ -1,4 +1,4 @@
-//! Values that are too large for the replicated log. The key has a reference, and a blob the bytes.
+//! Stores values that are too large for the Raft log as blobs. The key holds a reference to the blob.
 //!
 //! A reference is the text `__blob:HASH:BYTES`. A value that begins like one is stored as a blob too, so that
 //! nothing else is taken for a reference.

@@ -1,4 +1,5 @@
-//! The files of `blob put` and `blob pin`, as rows. So the cluster knows of a file whose disks are all gone.
+//! Records the files of `blob put` and `blob pin` as rows, so that the cluster can report a file whose copies
+//! are all lost.
 //!
 //! Invariant: a row exists only while its name keeps the blob, or kept it when the blob was lost.
 

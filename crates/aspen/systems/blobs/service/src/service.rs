@@ -1,4 +1,4 @@
-//! The part of a node that lets clients use its blobs, and releases blobs that no row needs any more.
+//! The blob service: grants clients access to the node's blobs, and starts their garbage collection.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Releases blobs that no row needs any more, for all parts of the node.
+//! Garbage collection of blobs: releases the blobs that no row of any system refers to.
 
 use std::time::Duration;
 

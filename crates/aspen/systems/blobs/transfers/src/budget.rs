@@ -1,7 +1,9 @@
-//! Shares the memory for uploads and downloads between clients.
+//! Divides the memory for uploads and downloads fairly between clients.
 //!
-//! Invariants: transfers stay within their budget, and so do the threads of uploads; addresses take turns;
-//! while a transfer waits, no stalled client keeps its memory.
+//! Invariants:
+//! - Transfers stay within the memory budget, and uploads within their number of threads.
+//! - Client addresses are served in turn.
+//! - While a transfer waits, no stalled client keeps its memory.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

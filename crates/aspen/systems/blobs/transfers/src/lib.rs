@@ -1,5 +1,5 @@
-//! Moves blobs between the clients of doors and the cluster, within a budget of memory. The S3 door and Nix
-//! caches use it.
+//! Streams blobs between HTTP clients and the cluster, within a memory budget. The S3 API and Nix caches use
+//! it.
 
 mod budget;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! Bodies of requests as readers, and blobs as the bodies of answers.
+//! Adapters that turn request bodies into readers, and blobs into response bodies.
 
 use std::io::{self, Read};
 use std::ops::Range;

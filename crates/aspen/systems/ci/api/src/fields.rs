@@ -1,4 +1,4 @@
-//! Reads JSON values and notes each error with its place, so that one pass finds all errors.
+//! Reads JSON values and records each error with its path, so that one pass finds all errors.
 //!
 //! A reader returns `None` for a value that is absent or wrong.
 

@@ -1,4 +1,4 @@
-//! What users ask about pipelines. The leader answers.
+//! The requests about pipelines and their runs. The leader answers them.
 //!
 //! The repository's rights apply, as in `aspen_forge::requests`. Reading needs the role `read`, and no right to
 //! jobs or blobs. A run that does not exist, or is no longer kept, is `NOT_FOUND`.

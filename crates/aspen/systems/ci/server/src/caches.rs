@@ -1,4 +1,4 @@
-//! Which cache a job reads, and which it writes.
+//! Chooses the caches that a CI job reads and writes.
 //!
 //! Invariants:
 //! - A run writes only the caches of its own ref and level. It reads those, or else the caches of its base or

@@ -1,4 +1,4 @@
-//! What pipelines read from a commit.
+//! Reads the pipeline definition and the changed paths from a commit.
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_ci::limits::{MAX_PIPELINE_BYTES, MAX_RUN_NOTE_BYTES};

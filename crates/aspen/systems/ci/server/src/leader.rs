@@ -1,5 +1,5 @@
-//! What the leader does: a task for each repository with events, a task for each unfinished run, and the
-//! removal of runs whose repository is gone. All wait for changes of the store.
+//! The leader's CI tasks: one for each repository with events, one for each unfinished run, and one that
+//! removes the runs of deleted repositories. All of them watch the store.
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;

@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Request handlers of the CI service.
 
 use std::sync::Arc;
 

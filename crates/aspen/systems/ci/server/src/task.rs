@@ -1,4 +1,5 @@
-//! One job of a run as a job of the job service: its submit, its progress, and what it leaves.
+//! Runs one job of a pipeline through the job service: submits it, follows its progress and collects its
+//! results.
 
 use std::io::Cursor;
 

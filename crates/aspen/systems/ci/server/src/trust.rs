@@ -1,6 +1,7 @@
-//! Which runs get secrets and trusted pools. Every way to start a run asks here.
+//! Decides which runs get secrets and trusted worker pools. Every way to start a run uses this check.
 //!
-//! Invariant: unless an administrator has chosen otherwise, only commits that a ref had while it was protected.
+//! Invariant: by default, a run is trusted only for a commit that a ref had while the ref was protected. An
+//! administrator can change that.
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_forge::SecretsFor;

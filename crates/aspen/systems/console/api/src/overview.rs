@@ -1,4 +1,4 @@
-//! What members record about themselves, for the map and the charts of the overview.
+//! The metrics that members record about themselves, for the map and the charts of the overview page.
 
 use aspen_api::status::StatusResult;
 use aspen_api::{MemberId, record};

@@ -1,4 +1,4 @@
-//! Who did what, the newest first: the rows of the cluster's audit, merged with the entries of the [`mesh`].
+//! The audit page: merges the cluster's audit rows with the entries of the [`mesh`], newest first.
 
 mod mesh;
 

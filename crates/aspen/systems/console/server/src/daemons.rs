@@ -1,4 +1,4 @@
-//! Daemons: their list, and the state, output and messages of each.
+//! The pages that list daemons, and show a daemon's state, output and messages.
 
 mod orders;
 

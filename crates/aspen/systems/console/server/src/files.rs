@@ -1,5 +1,5 @@
-//! The files of `blob put`. As there, the hash of a file lets a person read it, and only administrators list
-//! files.
+//! The page for the files of `blob put`. As on the command line, knowing a file's hash allows reading it, and
+//! only administrators list files.
 
 mod transfer;
 

@@ -1,4 +1,4 @@
-//! Jobs: the counts of each type, the newest jobs, and pauses.
+//! The jobs page: counts for each type, the newest jobs, and pausing.
 
 mod job;
 

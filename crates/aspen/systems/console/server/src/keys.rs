@@ -1,4 +1,4 @@
-//! Keys: one key with its history.
+//! The page of one key, with its history.
 
 mod edit;
 mod list;

@@ -1,4 +1,4 @@
-//! The pages of the web console, but for those of the forge. `aspen-console-ui` has their rules.
+//! The pages of the web console, except the forge's. `aspen-console-ui` has the framework that they use.
 
 mod audit;
 mod daemons;

@@ -1,4 +1,4 @@
-//! Logs: their list, their events as they come, and a form that appends.
+//! The pages that list logs, show their events live, and append to them.
 
 mod events;
 

@@ -1,5 +1,7 @@
-//! Blobs, logs and daemons know nodes and no tokens, and this node may do everything with them. So pages get
-//! them only here, after the check of the request with which `aspen-cli` asks for access.
+//! Authorizes the console's access to blobs, logs and daemons.
+//!
+//! These mesh services check node identities and not tokens, and this node has all rights there. So pages get
+//! their handles only from this module, which applies the same check as for `aspen-cli`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! People and programs, and their tokens.
+//! The pages that manage people, programs and their tokens.
 //!
 //! Invariant: the text of a token is only in the answer to the `POST` that has created it.
 

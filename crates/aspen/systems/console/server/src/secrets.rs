@@ -1,4 +1,6 @@
-//! Secrets with versions. Invariant: only the answer to a `POST` has a value, so no address reveals one.
+//! The pages for versioned secrets.
+//!
+//! Invariant: only the response to a `POST` contains a value, so no URL reveals one.
 
 mod calls;
 mod edit;

@@ -1,4 +1,4 @@
-//! The frame around each page, with the one navigation.
+//! The layout around each page, with the navigation.
 
 use maud::{DOCTYPE, Markup, html};
 

@@ -1,4 +1,4 @@
-//! Stands before and after each handler: finds the person, and adds the frame and the protecting headers.
+//! Middleware around each handler: authenticates the user, and adds the layout and the security headers.
 
 use std::sync::Arc;
 

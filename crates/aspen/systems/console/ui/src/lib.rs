@@ -1,4 +1,4 @@
-//! What all pages of the web console share. `docs/design/console.md` gives the reasons.
+//! The framework for the pages of the web console. `docs/design/console.md` explains the design.
 //!
 //! ```ignore
 //! async fn show(visit: Visit) -> PageResult {

@@ -1,4 +1,4 @@
-//! What handlers answer with. The guard puts the frame around it.
+//! The response type of page handlers. The middleware adds the layout.
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_door::Refusal;

@@ -1,8 +1,8 @@
-//! Secrets that stand for a token: the cookie of a session, and the code of a link.
+//! Session cookies and login-link codes. Each is a random secret that stands for a token.
 //!
-//! The secret names a row and encrypts it, so the store and its backups reveal no token. Without a majority no
-//! row can be written, and people need the console most. The secret then holds the record itself, encrypted for
-//! one member.
+//! The secret identifies a row and encrypts it, so the store and its backups reveal no token. Without a quorum
+//! no row can be written, but people need the console most then. In that case the secret holds the record
+//! itself, encrypted for one member.
 
 use std::time::Duration;
 

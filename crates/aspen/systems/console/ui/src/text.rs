@@ -1,4 +1,4 @@
-//! Names, dates and amounts as people read them.
+//! Formats names, dates and amounts for people.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Who looks at a page, and the requests that the page sends for that person.
+//! [`Visit`]: the user behind a page request. It sends API requests with that user's token.
 
 use std::sync::Arc;
 

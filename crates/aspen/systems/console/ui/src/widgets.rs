@@ -1,4 +1,4 @@
-//! Parts of pages. `assets/base.css` has the classes for everything else.
+//! HTML components, such as tables, tabs and buttons. `assets/base.css` has the classes for everything else.
 
 use aspen_api::ApiError;
 use maud::{Markup, html};

@@ -1,4 +1,5 @@
-//! The objects that are in use at a node. Each counts for the team that began to use it.
+//! Tracks the locks, queues and other objects in use on a node. Each counts against the quota of the team that
+//! first used it.
 
 use std::collections::HashMap;
 

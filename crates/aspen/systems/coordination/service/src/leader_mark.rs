@@ -1,4 +1,4 @@
-//! The row that says which node carries out operations.
+//! A fencing row that names the node which currently runs coordination operations.
 //!
 //! A node may believe that it leads after another one has taken over: it was suspended, or cut off. The store
 //! would forward its transactions to the new leader, and so carry out what was answered long ago. Therefore a

@@ -1,4 +1,4 @@
-//! Rate limiters: buckets that tokens are taken from, and that fill up again at a steady rate.
+//! Rate limiters, as token buckets that refill at a steady rate.
 //!
 //! A bucket starts full. All times are log times, so the clocks of callers do not matter, and a change of
 //! leader fills no bucket. Requests that wait are served in order of arrival.

@@ -1,4 +1,4 @@
-//! What a coordination primitive is: a pure function of its state, an operation and the log time.
+//! The trait of a coordination primitive: a pure function of its state, an operation and the log time.
 
 use aspen_api::LogTime;
 use aspen_api::Revision;

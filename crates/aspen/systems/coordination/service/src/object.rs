@@ -1,4 +1,4 @@
-//! One object in use: its state, and the operations that wait for it.
+//! One active lock, queue or other object: its state, and the operations that wait for it.
 
 mod load;
 mod payer;

@@ -1,4 +1,4 @@
-//! The service registry: where the instances of services are, and how they are.
+//! The service registry: the addresses and health of service instances.
 //!
 //! Each instance is one row. It lives as long as its instance sends
 //! heartbeats, or as long as a lease. The revision that created the key is the fencing token of the

@@ -1,4 +1,4 @@
-//! The last answers, for requests that are repeated because their answer was lost on its way.
+//! Caches recent replies, for clients that retry after a lost reply.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Routes coordination requests to their handlers.
 
 use std::sync::Arc;
 

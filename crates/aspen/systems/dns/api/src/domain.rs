@@ -1,4 +1,4 @@
-//! Domain names.
+//! Parses and validates domain names.
 
 use core::fmt;
 use core::str::FromStr;

@@ -1,4 +1,4 @@
-//! What the requests about records do.
+//! Request handlers for DNS records.
 //!
 //! Invariants: a name with an alias has no other records; every change of a record raises the serial number of
 //! its zone.

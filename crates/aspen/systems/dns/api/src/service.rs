@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Routes DNS requests to their handlers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What the requests about zones do.
+//! Request handlers for DNS zones.
 
 use std::sync::Arc;
 

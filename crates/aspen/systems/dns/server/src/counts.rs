@@ -1,4 +1,4 @@
-//! How many queries there were, for metrics.
+//! Query counters for metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

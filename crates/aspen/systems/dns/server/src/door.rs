@@ -1,4 +1,4 @@
-//! The sockets: UDP and TCP at one port.
+//! The DNS listener: UDP and TCP on one port.
 //!
 //! Invariants: a query that has to wait delays no other; the number of waiting queries is bounded; no packet
 //! ends the server.

@@ -1,4 +1,4 @@
-//! The DNS door: `dig` and resolvers find the cluster's records, services and nodes.
+//! The DNS server: `dig` and resolvers find the cluster's records, services and nodes.
 //!
 //! Records are in memory and follow the store ([`aspen_dns::Names`]), services come from the registry as this
 //! node has it. So any member answers, also without a leader. `hickory-proto` reads and writes packets.

@@ -1,4 +1,4 @@
-//! DNS as a part of a node.
+//! The settings of the DNS server, and the function that adds it to a node.
 
 use std::net::IpAddr;
 use std::sync::Arc;

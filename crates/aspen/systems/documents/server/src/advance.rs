@@ -1,4 +1,4 @@
-//! From one version of a document to the next. This is the leader's work for Automerge, without I/O.
+//! Applies changes to an Automerge document to get its next version. The leader runs this, and it has no I/O.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! The documents in a member's memory.
+//! The cache of loaded documents in a member.
 //!
 //! Invariant: a slot holds only a document that equals a stored version. Work takes the document out, and puts
 //! it back when it has succeeded. So an error, a panic or a cancellation costs a reload and nothing else.

@@ -1,4 +1,4 @@
-//! Measures Automerge's bytes without expanding them.
+//! Estimates the memory that encoded Automerge data needs, without decoding it.
 //!
 //! Columns are run-length encoded and may be deflated, so twenty bytes can stand for a billion operations.
 //! Automerge has no limits of its own. The format: <https://automerge.org/automerge-binary-format-spec>.

@@ -1,4 +1,4 @@
-//! Documents in the store.
+//! The tables that store documents.
 //!
 //! Invariants: the segments `first..next` of a document exist, and are together a file that Automerge loads; a
 //! segment is only ever replaced by a snapshot of all segments up to it; a document's numbers begin at random,

@@ -1,4 +1,4 @@
-//! What the requests about documents do.
+//! Request handlers for documents.
 
 use core::future::ready;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! Documents for other clusters.
+//! Exports and imports documents for federation with other clusters.
 //!
 //! A summary is a list of hashes of changes. An export is the document's id, then Automerge's bytes.
 //!

@@ -1,4 +1,4 @@
-//! The page `/documents`: connections of automerge-repo.
+//! The WebSocket endpoint `/documents`, for automerge-repo clients.
 //!
 //! Invariants: rights belong to the connection's token, never to a peer id; the token is checked for each
 //! message in both directions; no log and no error has the URL.

@@ -1,4 +1,4 @@
-//! The rules of changes that Automerge assumes, but does not check.
+//! Validates the rules for changes that Automerge assumes but does not check.
 //!
 //! Invariants: an operation fits the type of its object, and refers only to earlier operations that its change
 //! depends on; a change depends on all earlier operations of its actor; numbers stay far from an overflow.

@@ -1,4 +1,4 @@
-//! Changes of documents, on the leader.
+//! Validates and stores changes of documents, on the leader.
 //!
 //! Invariants: a change is stored only after Automerge has applied it to the stored version, with all its
 //! dependencies; a snapshot replaces segments only after it was loaded again; an import that adds nothing

@@ -1,4 +1,4 @@
-//! Members, the state of the node, and tokens.
+//! etcd's calls for members, node status, maintenance and authentication.
 
 use aspen_api::cluster::{
     GetClusterState, GetHealth, GetLeader, GetMetrics, HealthCheck, TransferLeader, TriggerSnapshot,

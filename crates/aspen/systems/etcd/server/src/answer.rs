@@ -1,4 +1,4 @@
-//! Answers over HTTP: a message, an error, or a stream of messages.
+//! Builds HTTP responses: one message, an error, or a stream of messages.
 //!
 //! gRPC sends the status after the last message, in trailers. The JSON gateway uses the HTTP status. A stream
 //! that fails ends with a line that contains the error.

@@ -1,4 +1,4 @@
-//! The etcd door: programs that speak the etcd v3 API use the cluster's keys, leases and watches.
+//! The etcd v3 API: etcd clients use the cluster's keys, leases and watches.
 //!
 //! One port serves gRPC (HTTP/2) and the JSON gateway (HTTP/1.1 or HTTP/2). Each call becomes requests of the
 //! node's services, with the capability token that the client shows. `docs/etcd.md` says what differs from

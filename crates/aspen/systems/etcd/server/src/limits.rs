@@ -1,4 +1,4 @@
-//! Limits of the etcd door.
+//! Limits of the etcd API.
 
 use core::time::Duration;
 

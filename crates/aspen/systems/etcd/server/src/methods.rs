@@ -1,4 +1,4 @@
-//! The list of all calls.
+//! The table of all etcd methods and their handlers.
 
 use crate::routes::Routes;
 use crate::{admin, coordination, kv, lease, watch};

@@ -1,4 +1,4 @@
-//! The etcd door as a part of a node.
+//! The settings of the etcd API, and the function that adds it to a node.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

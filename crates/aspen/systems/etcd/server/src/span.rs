@@ -1,4 +1,4 @@
-//! The keys that a request names, as ranges of the store.
+//! Converts the key range of an etcd request to ranges of the store.
 //!
 //! Keys under a reserved prefix belong to services of Aspen. A range shows them only if all of it lies under
 //! such a prefix, so a client that reads or deletes "everything" gets only its own keys.

@@ -1,5 +1,5 @@
-//! The text with which a cluster begins to follow another: `aspen-share-`, then a record and its checksum in
-//! base32.
+//! The invitation with which a cluster starts to follow another: `aspen-share-`, then a record and its checksum
+//! in base32.
 
 use core::fmt;
 use core::str::FromStr;

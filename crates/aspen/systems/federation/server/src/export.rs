@@ -1,4 +1,4 @@
-//! The keys of a source, as its followers see them.
+//! Reads a source's shared keys for its followers.
 //!
 //! Invariants: a page has only keys within the prefixes; a key that came from another cluster appears absent,
 //! so no key travels in a circle; a page of changes ends between two revisions.

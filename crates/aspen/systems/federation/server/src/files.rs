@@ -1,4 +1,4 @@
-//! Answers that are too large for memory. They pass through a file on both sides.
+//! Temporary files for responses that are too large for memory, on both sides.
 
 use std::io;
 use std::path::{Path, PathBuf};

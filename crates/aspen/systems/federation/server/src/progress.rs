@@ -1,4 +1,4 @@
-//! How the leader is doing with one source. It is in memory, since it changes with each answer.
+//! The leader's replication status for one source. It stays in memory, since it changes with each response.
 //!
 //! Invariant: a failure is shown until the failed work has succeeded, not merely until it is tried again.
 

@@ -1,4 +1,4 @@
-//! The federation as a part of a node, and what this cluster tells others about itself.
+//! Adds the federation to a node, and builds this cluster's announcement to other clusters.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

@@ -1,6 +1,6 @@
-//! Follows the repositories and documents of one source, through [`Shareable`].
+//! Replicates the repositories and documents of one source, through [`Shareable`].
 //!
-//! A copy describes itself, so no position is stored. A thing that fails does not hold up the others.
+//! A copy describes its own state, so no cursor is stored. A failing item does not block the others.
 
 use std::sync::Arc;
 

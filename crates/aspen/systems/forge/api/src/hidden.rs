@@ -1,4 +1,4 @@
-//! Characters that a reader cannot see. Pages and the command line escape the same ones.
+//! Detects invisible Unicode characters, which pages and the command line both escape.
 
 use core::fmt::Write;
 

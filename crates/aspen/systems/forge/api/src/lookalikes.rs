@@ -1,4 +1,4 @@
-//! Names of refs that git could take for protected ones.
+//! Detects ref names that git could confuse with protected refs.
 //!
 //! Git looks for a short name below `refs/`, `refs/tags/`, `refs/heads/` and `refs/remotes/`, in this order
 //! (`gitrevisions`). Clones store refs as files, and the file systems of macOS and Windows treat several

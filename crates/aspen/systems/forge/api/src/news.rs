@@ -1,4 +1,4 @@
-//! What a repository tells hooks.
+//! The repository events that hooks receive.
 //!
 //! The transaction that changes a repository also writes the row `forge:news/TEAM/NAME`. Hooks read these
 //! writes in the history of the store, so they miss none when the leader changes. The row itself expires.

@@ -1,4 +1,4 @@
-//! What users ask the forge. The leader answers. Git itself speaks HTTP, to any member.
+//! The requests of the forge. The leader answers them. Git itself speaks HTTP, to any member.
 //!
 //! Roles count also on a node that needs no tokens: a request with a token may do only what the
 //! token allows. A request without a token, where the node takes one, may read and administer. Changes of

@@ -1,4 +1,5 @@
-//! Other titles, texts and comments. The edited change replaces its row, so a pasted password leaves the store.
+//! Edits titles, descriptions and comments. An edit replaces the stored row, so a pasted password leaves the
+//! store.
 
 use aspen_api::codec::Wire;
 use aspen_api::{ApiError, ErrorCode};

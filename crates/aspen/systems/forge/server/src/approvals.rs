@@ -1,4 +1,4 @@
-//! Approvals end with the token that gave the reviewer the role.
+//! Invalidates an approval when the token that gave the reviewer the role ends.
 //!
 //! Another token of the same person does not keep an approval alive: the revoked token may have been stolen.
 

@@ -1,4 +1,5 @@
-//! Open patches follow their bases: they move when the base is deleted, and end when it gets their commits.
+//! Updates open patches when their base branch changes. A patch is retargeted if its base is deleted, and ends
+//! when the base gets its commits.
 //!
 //! An edit reads reviews as they were before it. So these steps leave out patches whose own branch changes in
 //! the same edit.

@@ -1,4 +1,4 @@
-//! Refuses folders that lie too deep. Git accepts them in a pack, and then fails in each clone.
+//! Rejects trees that are nested too deeply. Git accepts them in a pack, and then fails in each clone.
 //!
 //! Git's own walk reads a tree only once, so it misses a known tree that a commit puts deeper. This walk reads
 //! a tree again whenever it meets the tree at a greater depth.

@@ -1,7 +1,7 @@
-//! One change of a repository: read its row, collect writes, and commit them if the row is still the same.
+//! The transaction that changes a repository: read its row, collect writes, and commit if the row is unchanged.
 //!
-//! Every change writes the row, so the changes of a repository happen one after the other, whichever nodes make
-//! them. On one node they also take turns, so that they do not overtake each other.
+//! Every change writes the row, so the changes of a repository are serialized across all nodes. On one node
+//! they also take a lock, which avoids conflicts.
 //!
 //! Invariant: a change with a nonce is committed at most once.
 

@@ -1,4 +1,4 @@
-//! What the forge tells pipelines.
+//! The events that start CI pipelines.
 //!
 //! An event is a row, written by the transaction that causes it. So no push is missed when the leader changes.
 //! The service that starts pipelines deletes the row.

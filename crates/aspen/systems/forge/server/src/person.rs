@@ -1,4 +1,4 @@
-//! Who asks, and what they may do with a repository.
+//! Identifies the caller, and checks the caller's role in a repository.
 
 use aspen_api::service::{Caller, Origin};
 use aspen_api::{ApiError, ErrorCode, Scope, record};

@@ -1,4 +1,5 @@
-//! What a merge would change. Diffs, path triggers and the merge itself all use it, so they cannot differ.
+//! Computes the result of a merge without committing it. Diffs, path triggers and the merge all use it, so they
+//! cannot differ.
 
 use std::sync::Arc;
 

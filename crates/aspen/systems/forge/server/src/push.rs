@@ -1,4 +1,4 @@
-//! What a push may do, and the transaction that does it.
+//! Checks the ref updates of a push, and commits them in one transaction.
 //!
 //! Invariants: a ref changes only if it still has the object that the client saw; a protected branch or tag
 //! never changes, and no ref looks like one; an atomic push changes all of its refs or none; an open patch

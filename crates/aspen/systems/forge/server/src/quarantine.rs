@@ -1,4 +1,4 @@
-//! Objects that the cluster does not have yet.
+//! Holds pushed git objects until the cluster has stored them.
 //!
 //! A quarantine is a folder of objects that also sees the objects of a cache. It disappears when it is dropped.
 

@@ -1,4 +1,4 @@
-//! What a patch needs before it is merged. The merge, the page and `patch show` ask the same function.
+//! The requirements for merging a patch. The merge, the web page and `patch show` use the same function.
 //!
 //! Invariant: approvals count only while a merge makes the change that reviewers could see.
 

@@ -1,4 +1,4 @@
-//! Whether a merge makes the change that reviewers saw.
+//! Checks that a merge makes only the changes that reviewers saw.
 //!
 //! The diff of a patch depends on its base, and a reviewer may have read it at any time. So each diff that the
 //! patch has had since it got its head must have shown all that the merge changes now.

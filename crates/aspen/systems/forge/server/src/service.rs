@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Routes the forge's requests to their handlers.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Counts the forge's files on this node for the shares of teams.
+//! Charges the forge's files on this node to the disk quotas of teams.
 //!
-//! A cache counts for the group of its repository, with the bytes of the repository's packs. So do the
-//! temporary files of merges. A push counts for the team of its token while it is checked. All are copies of
-//! blobs or become blobs, so they have the larger share of copies.
+//! A cache is charged to its repository's group, with the size of the repository's packs. So are the temporary
+//! files of merges. A push is charged to its token's team while it is checked. All these files are copies of
+//! blobs or become blobs, so the larger quota for copies applies.
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! What a change of an issue or a patch adds to an edit.
+//! The writes that each change of an issue or a patch adds to the repository's transaction.
 //!
 //! Invariant: the summary of a review, the index of open patches and the counts of the repository change in the
 //! transaction that stores the change.

@@ -1,4 +1,4 @@
-//! The names inside annotated tags. `git describe` prints that name, and not the name of the ref.
+//! Reads the names inside annotated tags. `git describe` prints that name, and not the name of the ref.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! LFS objects and Pijul changes on their way between HTTP and blobs. They are never whole in memory.
+//! Streams LFS objects and Pijul changes between HTTP and blobs. They are never fully in memory.
 
 use std::io::{self, Read};
 

@@ -1,5 +1,5 @@
-//! Work in the background: keeping caches quick, keeping the number of packs small, and deleting what removed
-//! repositories leave. A node without repositories only waits.
+//! Background maintenance: optimizes caches, combines small packs, and deletes the data of removed
+//! repositories.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};

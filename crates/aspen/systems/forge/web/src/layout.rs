@@ -1,4 +1,4 @@
-//! What all pages of a repository share.
+//! The layout that all pages of a repository share.
 
 pub(crate) use aspen_console_ui::{Page, commands, notice, pager};
 use maud::{Markup, html};

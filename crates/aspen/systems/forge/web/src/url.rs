@@ -1,4 +1,4 @@
-//! Addresses of pages: how they are written and read.
+//! Builds and parses the URLs of pages.
 //!
 //! Invariant: an address that is written here starts with `/repos/`, and has only characters that mean nothing
 //! in HTML.

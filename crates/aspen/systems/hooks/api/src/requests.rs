@@ -1,4 +1,4 @@
-//! What users ask about hooks. The leader answers.
+//! The requests about hooks. The leader answers them.
 //!
 //! Every request needs an administrator. A hook reads and submits with the rights of the node, and it keeps
 //! doing so after the token that added it has expired. Others get a URL that triggers one hook

@@ -1,4 +1,4 @@
-//! What a hook watches.
+//! The event sources that a hook can watch.
 
 use core::fmt;
 use core::str::FromStr;

@@ -1,4 +1,4 @@
-//! What the leader tells monitoring about hooks. The metrics of the jobs `hook:NAME` count their deliveries.
+//! The leader's metrics for hooks. The metrics of the jobs `hook:NAME` count their deliveries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Request handlers for hooks.
 
 use std::sync::Arc;
 

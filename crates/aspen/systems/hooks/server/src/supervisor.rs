@@ -1,4 +1,4 @@
-//! Keeps the leader's tasks in line with the hooks in the store.
+//! Starts and stops the leader's tasks to match the hooks in the store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};

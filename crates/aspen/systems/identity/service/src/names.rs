@@ -1,4 +1,4 @@
-//! Adds and removes names.
+//! Adds and removes names: the accounts of people and programs.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Routes the requests about names and tokens to their handlers.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! The folder from which all virtual machines of a worker boot.
+//! Prepares the folder from which all virtual machines of a worker boot.
 
 use std::fs::{self, File};
 use std::io;

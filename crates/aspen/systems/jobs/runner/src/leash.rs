@@ -1,4 +1,4 @@
-//! The worker's side of a keeper: it starts the keeper, reads the job's output, and says when to stop.
+//! The worker's handle to a keeper process: starts it, reads the job's output, and tells it to stop.
 
 use std::io;
 use std::process::Stdio;

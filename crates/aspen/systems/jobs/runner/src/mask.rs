@@ -1,4 +1,4 @@
-//! Hides the values of secrets in output that comes in parts.
+//! Masks the values of secrets in a job's output, even across chunk boundaries.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};

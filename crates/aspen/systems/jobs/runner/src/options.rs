@@ -1,4 +1,4 @@
-//! The decisions of a worker's operator.
+//! The runner's configuration: sandbox, mounts and resource limits.
 
 use std::path::PathBuf;
 use std::str::FromStr;

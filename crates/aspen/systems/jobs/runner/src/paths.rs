@@ -1,4 +1,4 @@
-//! Paths in folders whose contents come from strangers.
+//! Resolves paths safely inside folders with untrusted contents.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder};

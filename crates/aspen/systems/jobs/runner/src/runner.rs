@@ -1,4 +1,4 @@
-//! The runner: what it finds out about the machine at its start, and how it sets up each keeper.
+//! The runner: detects the machine's features at startup, and configures each keeper process.
 
 use std::collections::BTreeMap;
 use std::io;

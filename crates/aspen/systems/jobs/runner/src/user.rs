@@ -1,4 +1,4 @@
-//! The user of a job, and work with only that user's rights.
+//! The Unix user of a job, and how to run work with only that user's rights.
 
 use std::io;
 use std::process::Command;

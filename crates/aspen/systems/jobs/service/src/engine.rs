@@ -1,4 +1,4 @@
-//! The leader's task that changes jobs.
+//! The job engine: the one task on the leader that changes jobs.
 //!
 //! In one *turn* the task takes the requests that wait, reads the rows that they need, applies them to the
 //! [`JobTable`], stores the result in one transaction, and then answers. So many callers share a round of

@@ -1,4 +1,4 @@
-//! What the leader tells monitoring about jobs.
+//! The leader's metrics for jobs.
 
 use net_metrics::Families;
 

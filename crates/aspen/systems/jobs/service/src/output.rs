@@ -1,4 +1,5 @@
-//! The way of a job's output: from its worker into blobs, and to readers. `job_table/log.rs` keeps the books.
+//! Moves a job's output from its worker into blobs, and serves it to readers. `job_table/log.rs` tracks the
+//! offsets.
 //!
 //! Invariants: a blob is held until the rows of its pages are written; trouble with blobs neither stops a job
 //! nor loses its output, since the rows then take the bytes.

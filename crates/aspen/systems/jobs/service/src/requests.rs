@@ -1,4 +1,4 @@
-//! What users ask about jobs. The leader answers.
+//! The requests that users send about jobs. The leader answers them.
 //!
 //! In a [shared](JobType::is_shared) type, a team reaches only its own jobs: lists leave the others out, and
 //! requests that name one fail with `FORBIDDEN`.

@@ -1,4 +1,4 @@
-//! What a team may not do although it may use a type, because it would harm others.
+//! Isolates teams from each other within a job type that they share.
 //!
 //! A token names the types that its team may use, and teams with the same type work together. But one
 //! capability opens a [shared](JobType::is_shared) type to every team. There, each team has its own jobs and

@@ -1,4 +1,4 @@
-//! What holds jobs of a type back: a pause, and limits over all workers.
+//! The rules that hold back the jobs of a type: a pause, and concurrency and rate limits across all workers.
 
 use aspen_api::{ApiError, record};
 

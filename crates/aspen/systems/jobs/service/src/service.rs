@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Routes job requests to their handlers.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};

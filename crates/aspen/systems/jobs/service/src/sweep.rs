@@ -1,4 +1,4 @@
-//! Removes finished jobs once they have been kept long enough, or once their hook needs the room.
+//! Removes finished jobs after their retention time, or earlier if their hook is short of quota.
 
 use std::time::Duration;
 

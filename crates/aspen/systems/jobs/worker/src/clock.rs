@@ -1,5 +1,4 @@
-//! The time that counts against the limit of an attempt. It stands still while the attempt waits for the
-//! cluster.
+//! The clock for an attempt's timeout. It pauses while the attempt waits for the cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How a worker reaches the jobs of a cluster.
+//! The connection through which a worker sends job requests to a cluster.
 
 use std::io::Cursor;
 use std::time::Duration;

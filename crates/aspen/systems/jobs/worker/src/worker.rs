@@ -1,4 +1,4 @@
-//! Taking jobs, and keeping them with heartbeats.
+//! The worker loop: takes jobs, and renews their leases with heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

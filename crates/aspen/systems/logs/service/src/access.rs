@@ -1,4 +1,4 @@
-//! Which clients may use which logs and daemons of a member, and for how long.
+//! Time-limited grants that let clients use a member's logs and daemons.
 //!
 //! The histories of daemons are logs too (`daemon/NAME`). Who may use a daemon may read its history; only
 //! members write it.

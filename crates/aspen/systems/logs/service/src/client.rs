@@ -1,4 +1,4 @@
-//! Logs and daemons of a cluster, for its clients.
+//! The client for a cluster's logs and daemons.
 
 use std::ops::Deref;
 

@@ -1,4 +1,4 @@
-//! How members store logs and run daemons together.
+//! The options with which cluster members store logs and run daemons.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The part of a member that lets clients use logs and daemons.
+//! The log service: grants clients access to a member's logs and daemons.
 
 use std::sync::Arc;
 

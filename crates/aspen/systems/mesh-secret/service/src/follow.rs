@@ -1,4 +1,4 @@
-//! Has a member use the secrets in the store.
+//! Watches the mesh secrets in the store, and applies them to this member.
 
 use std::time::Duration;
 

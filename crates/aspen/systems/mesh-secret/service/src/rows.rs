@@ -1,4 +1,4 @@
-//! The rows in the store.
+//! The tables that store the mesh secrets.
 
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, MemberId, Revision};
 use aspen_part::Site;

@@ -1,4 +1,4 @@
-//! The service that changes the secret.
+//! Request handlers that rotate the mesh secret.
 
 use std::sync::Arc;
 

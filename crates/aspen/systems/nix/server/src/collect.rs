@@ -1,4 +1,4 @@
-//! Removes paths, while uploads go on.
+//! Garbage collection of store paths, concurrent with uploads.
 //!
 //! A collection reads a cache at one revision, and removes each path before its dependencies. A later upload
 //! writes the rows of uses of its dependencies. The collection compares these rows, and keeps a changed path

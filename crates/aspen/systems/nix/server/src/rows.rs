@@ -1,4 +1,4 @@
-//! Caches in the store.
+//! The tables that store Nix caches.
 //!
 //! Invariants: a cache has all dependencies of each of its paths, and they have lower numbers; a path has a row
 //! in both [`PATHS`] and [`USES`]; each transaction that adds or removes a path also writes its cache's row.

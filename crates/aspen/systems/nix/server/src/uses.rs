@@ -1,4 +1,4 @@
-//! Notes when paths are used, so that collections keep them.
+//! Records when store paths are used, so that garbage collection keeps them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

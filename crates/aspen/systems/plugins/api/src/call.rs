@@ -1,4 +1,5 @@
-//! Requests to plugins as they travel: with keys of their own type, so that rights over them are checked.
+//! The wire form of requests to plugins. Keys have their own type in it, so the node can check rights over
+//! them.
 
 use aspen_api::kv::Lifetime;
 use aspen_api::limits::MAX_VALUE_BYTES;

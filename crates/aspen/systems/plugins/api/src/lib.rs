@@ -1,4 +1,4 @@
-//! What nodes, clients and authors of plugins share.
+//! The plugin types that nodes, clients and plugin authors share.
 //!
 //! An author writes a [`Manifest`] (`plugin.json`) and signs it with the module ([`Signature`]). `plugin
 //! install` sends both as an [`InstalledManifest`], which nodes keep and follow. The [`requests`] install, call

@@ -1,4 +1,4 @@
-//! What an author says about a plugin, and what an installation adds.
+//! A plugin's manifest (`plugin.json`), and the fields that an installation adds.
 
 use std::collections::BTreeSet;
 

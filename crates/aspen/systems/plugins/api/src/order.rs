@@ -1,4 +1,4 @@
-//! In which order plugins start, and which cannot.
+//! Orders plugins by their dependencies, and finds the plugins that cannot start.
 
 use std::collections::{BTreeMap, BTreeSet};
 

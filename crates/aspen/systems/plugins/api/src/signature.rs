@@ -1,4 +1,4 @@
-//! Who vouches for a plugin.
+//! Signatures of plugin authors.
 //!
 //! The signed message is the BLAKE3 hash of the module and that of the manifest as JSON, so that neither can be
 //! changed later. `cargo aspen-plugin sign` writes the signature into a file beside the module: in the manifest

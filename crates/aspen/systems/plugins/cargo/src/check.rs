@@ -1,4 +1,4 @@
-//! `check`: everything that is wrong with a project, at once.
+//! `check`: reports all problems of a plugin project at once.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! `build`.
+//! `build`: compiles a plugin project to a WebAssembly module.
 
 use std::path::Path;
 use std::process::Command;

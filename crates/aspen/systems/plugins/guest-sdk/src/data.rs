@@ -1,4 +1,4 @@
-//! Bytes in JSON.
+//! The JSON encoding of byte strings.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a plugin may ask of the node that runs it.
+//! The host functions that a plugin can call on its node.
 //!
 //! Each function needs the permission that its documentation names; a node answers `PERMISSION_DENIED` if the
 //! plugin's manifest lacks it or the administrator has not granted it. Keys must begin with one of the plugin's

@@ -1,4 +1,4 @@
-//! What plugins are asked, and what they answer.
+//! The requests that plugins handle, and their responses.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! What administrators do with plugins.
+//! Handlers for the requests that install and manage plugins.
 //!
 //! A request reads the catalog, decides on a copy of it in memory (`install.rs`, `change.rs`, `trust.rs`), and
 //! writes what differs in one transaction, unless another change came first.

@@ -1,4 +1,4 @@
-//! Blobs by the text of their hashes, as plugins and manifests have them.
+//! Accesses blobs by the text form of their hashes, which plugins and manifests use.
 
 use std::io::Cursor;
 

@@ -1,4 +1,4 @@
-//! The plugins of the cluster, as its store has them.
+//! The catalog of installed plugins, and its rows in the store.
 //!
 //! Invariant: [`Catalog::read`] gives what [`Catalog::write`] wrote, so that a change of a catalog in memory is
 //! a change of the store.

@@ -1,4 +1,4 @@
-//! Events for plugins: what happens to the keys of the cluster.
+//! Delivers changes of keys to the plugins that subscribe to them.
 //!
 //! The leader reads the changes of the store for each plugin that has subscribed, and hands them over one by
 //! one. The history of the store is the queue, so a slow plugin loses nothing until that is compacted. How far

@@ -1,4 +1,4 @@
-//! Plugins in the place of the store, for the keys that are theirs.
+//! Routes key-value requests to the plugin that owns the key's prefix.
 //!
 //! A read of one key, and a transaction that changes one key, go to the plugin that has declared the key's
 //! prefix and lists the request. Everything else goes to the store.

@@ -1,4 +1,4 @@
-//! From a manifest to a plugin that runs: the module is fetched, checked and compiled.
+//! Loads a plugin: fetches, verifies and compiles its module.
 //!
 //! Invariant: a module runs only if its bytes have the hash of the manifest. A file that was changed on the
 //! disk is fetched again.

@@ -1,4 +1,4 @@
-//! All plugins of a node: which it runs, and where requests find them.
+//! The set of plugins that a node runs, and the routing of requests to them.
 //!
 //! The node follows its own copy of the store, so it needs no leader for it: after a restart or a change of
 //! leader the same plugins run.

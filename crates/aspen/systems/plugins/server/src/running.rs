@@ -1,4 +1,4 @@
-//! A plugin that runs: its instances, and how they are called.
+//! A running plugin: its pool of instances, and the calls to them.
 //!
 //! An instance takes one call at a time, on a thread that may block. There are up to as many as the manifest
 //! says, started when they are needed.

@@ -1,4 +1,4 @@
-//! The plugins of a node as a service.
+//! Request handlers of the plugin service.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! What all plugins of a node share.
+//! The settings and state that all plugins of a node share.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, RwLock};

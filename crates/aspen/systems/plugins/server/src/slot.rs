@@ -1,4 +1,4 @@
-//! A plugin on this node over its whole life: versions come and go, and failures are tried again.
+//! Supervises one plugin on this node: switches between versions, and restarts it after failures.
 //!
 //! Invariants: a new version takes over only once it serves, so some version always answers; calls of the old
 //! version end there.

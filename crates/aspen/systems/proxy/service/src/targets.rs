@@ -1,4 +1,4 @@
-//! Which targets a node connects to.
+//! The allow-list of targets that a node connects to.
 
 use core::str::FromStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The requests of programs.
+//! The requests with which programs register in the roster and find their peers.
 
 use aspen_api::kv::Consistency;
 use aspen_api::limits::MAX_TOKEN_CAPABILITIES;

@@ -1,4 +1,4 @@
-//! The part of a node that keeps the roster while it leads.
+//! The roster service: keeps the list of running programs while this node leads.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

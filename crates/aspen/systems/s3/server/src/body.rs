@@ -1,4 +1,4 @@
-//! Bodies of requests on their way into blobs, and blobs on their way into answers.
+//! Streams request bodies into blobs, and blobs into responses.
 //!
 //! Invariant: bytes whose digest or checksum is wrong never become an object.
 

@@ -1,4 +1,4 @@
-//! Reading and writing rows of the replicated store.
+//! Reads and writes the rows of buckets and objects.
 //!
 //! Invariant: a row is written only if what the writer knew still holds, in one transaction.
 

@@ -1,4 +1,4 @@
-//! What a request passes before the crate `s3s` answers it, and what its answer passes afterwards.
+//! Middleware around the crate `s3s`: checks requests before it, and completes its responses.
 //!
 //! Invariant: no body is read before the signature is checked.
 

@@ -1,4 +1,4 @@
-//! The node through which new objects are stored: this one, unless its disk is almost full.
+//! Chooses the node that stores new objects: this node, unless its disk is almost full.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

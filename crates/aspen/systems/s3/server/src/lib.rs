@@ -1,4 +1,4 @@
-//! The S3 door: programs that speak S3 keep their objects in the cluster.
+//! The S3 API: S3 clients store their objects in the cluster.
 //!
 //! Names, properties and keys are rows of the replicated store; the bytes are blobs. The crate `s3s` reads
 //! requests, checks signatures and writes answers.

@@ -1,4 +1,4 @@
-//! Limits of the S3 door.
+//! Limits of the S3 API.
 
 use core::time::Duration;
 

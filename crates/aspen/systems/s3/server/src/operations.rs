@@ -1,4 +1,4 @@
-//! The operations of the door, and the options that each one understands.
+//! The supported S3 operations, and the options that each one accepts.
 //!
 //! Invariant: a request with an option that is not in these tables fails. No option is ignored, so that no
 //! client relies on a lock, a version or a condition that does not exist.

@@ -1,4 +1,4 @@
-//! S3 as a part of a node.
+//! The settings of the S3 API, and the function that adds it to a node.
 
 use aspen_door::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};

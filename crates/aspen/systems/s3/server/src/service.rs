@@ -1,4 +1,4 @@
-//! What the door does for each operation of S3.
+//! The handler of each S3 operation.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Repairs what is left behind if a node fails while it removes a bucket: restores buckets that have objects,
-//! and removes unfinished uploads without a bucket.
+//! Cleans up after a node fails while it removes a bucket. Restores buckets that still have objects, and
+//! removes unfinished uploads without a bucket.
 
 use std::time::Duration;
 

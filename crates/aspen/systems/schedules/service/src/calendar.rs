@@ -1,4 +1,4 @@
-//! The times of a schedule. No clock is read here.
+//! Computes when a schedule is due. It reads no clock.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What the leader tells monitoring about schedules. There may be thousands, so no metric names one.
+//! The leader's metrics for schedules. There may be thousands of schedules, so no metric names one.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

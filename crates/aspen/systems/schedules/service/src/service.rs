@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Request handlers for schedules.
 //!
 //! Invariant: a caller reads, replaces and removes a schedule only if it may use the schedule's jobs. In a
 //! type that all teams share, only the schedule's team and administrators change or run it.

@@ -1,4 +1,4 @@
-//! The requests of secrets.
+//! The requests of the secrets system.
 
 use aspen_api::cluster::Done;
 use aspen_api::limits::MAX_CONTINUATION_TOKEN_BYTES;

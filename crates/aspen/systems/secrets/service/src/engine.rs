@@ -1,4 +1,4 @@
-//! What answers the calls of a mount.
+//! The trait of a secrets engine, which serves the calls below one mount.
 
 use core::fmt;
 

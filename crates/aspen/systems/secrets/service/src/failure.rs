@@ -1,4 +1,4 @@
-//! The failures that engines have in common.
+//! Errors that all secrets engines share.
 
 use crate::Failure;
 

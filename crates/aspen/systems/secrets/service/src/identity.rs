@@ -1,4 +1,4 @@
-//! Who calls: the token of a call, and what it allows.
+//! Identifies the caller: finds the token of a call and its policies.
 
 use aspen_api::service::Origin;
 use aspen_api::{ErrorCode, Lineage, SecretText};

@@ -1,4 +1,4 @@
-//! Bytes of keys.
+//! A wrapper for the bytes of secret keys.
 
 use core::fmt;
 

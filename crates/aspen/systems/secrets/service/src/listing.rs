@@ -1,4 +1,4 @@
-//! Lists of names as folders show them.
+//! Lists names like the entries of a folder.
 
 use aspen_table::{RowKey, Table};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! The seal key on its way between members. The mesh encrypts it, and knows who asks.
+//! Sends the seal key between members. The mesh encrypts it and authenticates the peer.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Names and tokens that cannot be guessed.
+//! Generates random ids and tokens.
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use rand_core::{OsRng, RngCore};

@@ -1,4 +1,4 @@
-//! The answers of the system as Vault writes them.
+//! Builds responses in Vault's format.
 
 use aspen_api::SecretText;
 use data_encoding::BASE64;

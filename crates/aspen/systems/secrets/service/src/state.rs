@@ -1,4 +1,4 @@
-//! What the system keeps of itself in the store, beside tokens: mounts and policies.
+//! Loads and caches the mounts and policies of the secrets system.
 //!
 //! Each call reads the rows. Their contents are decoded again only when they have changed.
 

@@ -1,4 +1,4 @@
-//! What happens to a call: who calls, whether the policies allow it, and which part of the system answers.
+//! Dispatches a call: authenticates the caller, checks the policies, and routes the call to its endpoint.
 //!
 //! Invariant: nothing is read for a caller, and nothing changed, before its token and the policies allow it.
 //! The few paths without a token are in [`System::public`].

@@ -1,4 +1,4 @@
-//! How a node gets the key that seals the cluster's secrets, and how a cluster gets its first one.
+//! Unseals a node: obtains the key that encrypts the cluster's secrets, or creates the cluster's first key.
 //!
 //! The key of all rows is in the store, sealed with the seal key. A node reads the seal key from its file, or
 //! asks another member. If the cluster has no secrets yet, a node with a key file creates them; the row in the

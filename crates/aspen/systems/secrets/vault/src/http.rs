@@ -1,4 +1,4 @@
-//! From an HTTP request to a call, and back.
+//! Converts HTTP requests to calls of the secrets system, and replies to HTTP responses.
 
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, SecretText};

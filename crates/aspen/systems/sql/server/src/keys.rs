@@ -1,4 +1,4 @@
-//! The table `kv`.
+//! The SQL table `kv`, which shows the store's keys and values.
 
 use std::sync::Arc;
 

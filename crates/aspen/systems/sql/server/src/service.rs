@@ -1,4 +1,4 @@
-//! The part of a node: its settings, requests and background work.
+//! Adds SQL to a node: its settings, request handlers and background tasks.
 
 use std::sync::Arc;
 

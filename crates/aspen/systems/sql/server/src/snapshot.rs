@@ -1,4 +1,4 @@
-//! The store at the revision of one query.
+//! Reads the store at the fixed revision of one query.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

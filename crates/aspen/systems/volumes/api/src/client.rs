@@ -1,4 +1,4 @@
-//! One volume, as a program holds it.
+//! The client for one volume.
 //!
 //! Invariant: during an outage a call waits for the client's deadline. Once a call has done so in vain, further
 //! calls fail sooner, since the kernel queues some calls behind others.

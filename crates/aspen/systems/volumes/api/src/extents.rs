@@ -1,4 +1,5 @@
-//! Which bytes stand where in a file. Rows, the buffers of mounts and reads all use this one map.
+//! The extent map of a file: where each range of bytes is stored. Rows, the buffers of mounts and reads all use
+//! it.
 //!
 //! Invariant: the extents of a map are not empty and do not overlap. Gaps read as zeros.
 

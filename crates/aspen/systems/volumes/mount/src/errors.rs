@@ -1,4 +1,4 @@
-//! The cluster's errors as the numbers that programs know.
+//! Converts the cluster's errors to errno values.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The kernel's requests, translated. `fallocate` is missing on purpose: the cluster cannot reserve room.
+//! Translates the kernel's FUSE requests. `fallocate` is missing on purpose: the cluster cannot reserve space.
 
 use std::ffi::{OsStr, OsString};
 use std::io;

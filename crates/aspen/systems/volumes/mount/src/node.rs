@@ -1,4 +1,4 @@
-//! What a mount knows of each inode that the kernel holds.
+//! The mount's cached state for each inode that the kernel holds.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Keeps the row of a chunk small. The write that exceeds a limit pays for it, so no work can pile up.
+//! Compacts the extents of a chunk to keep its row small. The write that exceeds a limit does the work, so none
+//! piles up.
 
 use std::io::Cursor;
 use std::pin::pin;

@@ -1,4 +1,4 @@
-//! Changes of names, with the rules of POSIX.
+//! Creates, links, renames and removes directory entries, with the rules of POSIX.
 
 use std::sync::atomic::Ordering;
 

@@ -1,10 +1,11 @@
-//! Greeting the voters: a node learns whether it is the process that the others know, and they learn
-//! that it is there.
+//! The startup handshake and heartbeat (*greeting*) that each member sends to the voters.
 //!
-//! A node that has promised something takes part only once enough others have welcomed its start: what it
-//! remembers may be an older copy of its folder, or another process may run on the folder it was copied from. A
-//! process that any voter refuses no longer takes part. Invariant: a voter that has welcomed a binding greeting
-//! keeps its start durably, unless its disk takes no writes; it then tries again with each greeting.
+//! Raft is unsafe if a node forgets its votes or entries. That happens if the node starts from an old copy of
+//! its data folder, or if two processes use the same identity. So a node with Raft state takes part only after
+//! enough voters have accepted (*welcomed*) its start. If any voter rejects the process, it stops taking part.
+//!
+//! Invariant: a voter durably stores each start that it accepts in a binding greeting. If that write fails, the
+//! voter retries with each greeting.
 
 mod rounds;
 

@@ -1,7 +1,7 @@
-//! Asking for welcomes.
+//! Sends rounds of greetings until enough voters accept this node's start.
 //!
-//! A voter holds a start that it has welcomed against each folder that does not remember it. So a process first
-//! asks without binding the voters, as a pre-vote does, and an old copy that finds no majority leaves no trace.
+//! Once a voter has accepted a start, it rejects every folder that does not remember that start. So the first
+//! round is not binding, like Raft's pre-vote. A stale copy that finds no majority then leaves no trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! What the newest applied batch says, for parts that ask often and take no lock of the store.
+//! Caches the revision, log time and feature level of the last applied batch, for readers that avoid the
+//! store's lock.
 //!
-//! Invariant: all values are of the same batch or of a later one than what was read before, since
-//! one task applies.
+//! Invariant: one task applies batches, so each value read is from the same batch as the previous read, or a
+//! later batch.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};

@@ -1,6 +1,7 @@
-//! When the state is made durable: what has gathered since the last checkpoint, and the member's turn.
+//! Decides when a checkpoint is due: by size, by age or by number of entries. Members stagger their
+//! checkpoints.
 //!
-//! A checkpoint that is due by number or by memory is announced once; the next one is announced after
+//! A checkpoint that is due by entries or memory is signalled once. The next signal comes after
 //! [`CheckpointTrigger::begin`].
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,7 +1,6 @@
-//! A node's part in consensus: what openraft knows of leader, terms and members, changes of the members,
-//! and what the state has applied and made durable.
+//! Wraps openraft: the leader, terms and membership, membership changes, and the applied and durable indexes.
 //!
-//! These functions return this node's view; the leader or the members may have changed since.
+//! These functions return this node's view, which may be stale.
 
 mod applied;
 mod checkpoint;

@@ -1,9 +1,10 @@
-//! The parts of a data folder, whether they belong together, and what is made of them when a cluster is lost.
+//! Opens a data folder, and checks that its log, state and file `member` belong together.
 //!
-//! What a node has promised to others, votes and acknowledged entries, is in its log; what the log has
-//! dropped is in the state. The file `member` ties both to the node and counts the log's openings. A
-//! node that forgot a promise could take part in undoing an acknowledged write, so a folder in which
-//! a part is missing, damaged or older than the others is refused, and none of it is changed.
+//! The log holds the node's votes and acknowledged entries. The state holds the effects of purged entries. The
+//! file `member` ties both to the node, and counts how often the log was opened.
+//!
+//! A node that forgets a vote or an entry could help to undo an acknowledged write. So if a part is missing,
+//! damaged or older than the others, the node rejects the folder and changes nothing in it.
 
 mod rescue;
 

@@ -1,6 +1,6 @@
-//! Ways out when a cluster is lost: a new cluster from a backup, and a cluster of one from a survivor.
+//! Disaster recovery: restores a new cluster from a backup, or turns a surviving member into a cluster of one.
 //!
-//! Invariant: neither gives out a revision again that the old cluster may have given out for something else.
+//! Invariant: neither reuses a revision that the old cluster may have issued.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,4 +1,6 @@
-//! Adding a learner. Invariant: its folder names this cluster before the membership names the node.
+//! Adds a learner to the cluster.
+//!
+//! Invariant: the new node stores the cluster's id before the membership lists the node.
 
 use std::collections::BTreeMap;
 

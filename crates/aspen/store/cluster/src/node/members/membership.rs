@@ -1,5 +1,5 @@
-//! What changes of the members are allowed and what they lead to, as functions of the membership and
-//! of what was learned about a node.
+//! The rules for membership changes, as pure functions: whether a change is allowed, and the resulting
+//! membership.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,6 +1,8 @@
-//! The members of the cluster: starting it, adding, promoting and removing members, handing leadership on, and
-//! following what others change. [`membership`] decides which changes are allowed. Only a leader that is a
-//! member changes the members.
+//! Membership operations: initializes the cluster, adds, promotes and removes members, and transfers
+//! leadership.
+//!
+//! [`membership`] decides which changes are allowed. Only a leader that is itself a member changes the
+//! membership.
 
 mod joining;
 mod membership;

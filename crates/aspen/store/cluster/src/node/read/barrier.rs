@@ -1,15 +1,15 @@
-//! One confirmation of leadership for all reads that wait for it.
+//! Batches the leadership confirmations of linearizable reads (Raft's ReadIndex).
 //!
-//! A linearizable read must see everything that was committed when it came, so it needs a
-//! confirmation that began after it came. All reads that come while one confirmation is under way
-//! share the next.
+//! A linearizable read must see every write that was committed before it arrived. So it needs a confirmation
+//! round that starts after its arrival. All reads that arrive during one round share the next round.
 //!
-//! A round costs each voter more than several reads do. On the runtime of consensus, the reads that are ready
-//! run before the round's task, and so join it. A read on the pool would start the round at once, on another
-//! thread. So the first such read lets the other tasks of the pool run before it calls for the round.
+//! A round costs each voter more than several reads. On the consensus runtime, ready reads run before the
+//! round's task, and so join the round. A read on the thread pool would start the round at once, on another
+//! thread. So the first such read yields to the pool's other tasks first.
 //!
-//! Invariants: at most one round runs, and one more waits for its end; a read on the runtime of consensus never
-//! waits for a task of the pool.
+//! Invariants:
+//! - At most one round runs, and at most one more waits.
+//! - A read on the consensus runtime never waits for a task of the pool.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Revisions that paged scans still read, so that the leader does not compact them.
+//! Pins the revisions of paginated scans in progress, so that the leader does not compact them.
 //!
 //! Invariant: a revision is kept for [`SCAN_HOLD`] after its last page, and only for that long.
 

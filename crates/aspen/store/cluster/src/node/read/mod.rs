@@ -1,5 +1,6 @@
-//! Reading: how fresh the state must be, and how that is known. Invariant: a linearizable read sees all
-//! that was acknowledged before it began.
+//! The read path: waits until the local state is fresh enough for the requested consistency.
+//!
+//! Invariant: a linearizable read sees every write that was acknowledged before the read began.
 
 mod barrier;
 mod held_scans;

@@ -1,4 +1,4 @@
-//! A node's judgement of its cluster, as a function of what it knows.
+//! Computes a node's health status, and the reasons for it, from what the node observes. It has no I/O.
 
 use aspen_api::cluster::{HealthCheck, HealthReason, HealthStatus};
 

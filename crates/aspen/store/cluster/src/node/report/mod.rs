@@ -1,5 +1,6 @@
-//! What a node says about itself and its cluster, and what it measures. Invariant: a report changes
-//! nothing and waits for no other node.
+//! Reports a node's status, health and metrics.
+//!
+//! Invariant: a report changes nothing and waits for no other node.
 
 mod health;
 

@@ -1,8 +1,9 @@
-//! Where the other members are: as the membership has it, and as an operator, they themselves or another
-//! member have said since. The membership learns of a move from the leader, and while most members have
-//! moved there is none.
+//! Overrides for the members' addresses, learned from an operator or from other members.
 //!
-//! Invariant: only addresses of members are kept, the last that was said of each.
+//! Only a leader can update an address in the membership. If most members have moved, there is no leader until
+//! they find each other.
+//!
+//! Invariant: only members have an override, and the latest report wins.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,6 @@
-//! Finding the other members without a leader's help: who they are, where they are, and which are silent.
+//! Discovers the other members without a leader: their identities, their addresses, and which are offline.
 //!
-//! Invariant: consensus does not depend on what is found here.
+//! Invariant: Raft's safety does not depend on these results.
 
 mod addresses;
 mod voter_probe;

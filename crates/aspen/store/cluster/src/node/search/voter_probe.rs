@@ -1,8 +1,8 @@
-//! What a node finds out by asking the voters while no leader speaks to it: which of them are silent
-//! and since when, and whether the cluster has gone on without this node.
+//! Polls the voters while this node hears from no leader. It learns which voters are offline and since when,
+//! and whether this node was removed.
 //!
-//! Invariant: what is found is for callers and operators; consensus does not depend on it. It is
-//! forgotten once a leader speaks again.
+//! Invariant: the results only inform callers and operators, and Raft does not depend on them. They are cleared
+//! when a leader makes contact.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -1,12 +1,11 @@
-//! Comparing the states of the members in the background.
+//! The background consistency check: detects replicas whose state has diverged through a bug or a bad disk.
 //!
-//! Equal logs make equal states, unless a defect or a bad medium has changed one of them. The leader hashes
-//! the keys of one revision page by page and asks each member for the hash of the same keys. A member that
-//! differs from most gets a key in the store, so that all members know of it, also after a restart: it is
-//! named in their health, hands leadership on, does not stand for election and answers no reads. The key
-//! goes once the member's state is that of the others again.
+//! The leader hashes the keys of one revision page by page, and asks each member for the hash of the same keys.
+//! If a member differs from the majority, the leader marks it in the store, so the mark survives restarts. A
+//! marked member appears in health reports, gives up leadership, does not stand for election and serves no
+//! reads. The mark is removed when its state matches again.
 //!
-//! Invariant: a member is named only for keys that it has answered for at the revision of the others.
+//! Invariant: a member is marked only for keys that it hashed at the same revision as the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! What a leader does whose state or log is damaged: it lets a healthy voter lead.
+//! Transfers leadership to a healthy voter if this node's state or log is damaged.
 //!
-//! It first asks the voters for their health: a damaged voter would hand leadership back. If no voter is
-//! healthy, this node continues to lead and serves what it can read.
+//! The leader first checks the voters' health, because a damaged voter would hand leadership back. If no voter
+//! is healthy, this node stays leader and serves what it can read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

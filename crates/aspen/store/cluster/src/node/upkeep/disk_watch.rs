@@ -1,7 +1,8 @@
-//! What a node does about a data disk that fills: it looks often, keeps a reserve, and lets another lead.
+//! Monitors free space on the data disk, maintains the disk's reserve, and transfers leadership when the disk
+//! fills.
 //!
-//! [`crate::room`] makes the decisions. Nothing here has to be asked for: a disk that has room again is noticed
-//! by the next look.
+//! [`crate::room`] makes the decisions. The next check notices freed space, so an operator need not restart
+//! anything.
 
 use std::sync::Arc;
 use std::time::Duration;

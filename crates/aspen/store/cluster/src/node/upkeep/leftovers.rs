@@ -1,4 +1,4 @@
-//! Removes files of transfers that have ended or do not continue: each is as large as the state.
+//! Deletes the files of finished or abandoned snapshot transfers. Each is as large as the state.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
-//! What a node does without being asked: propose what is due, make the state durable, watch the log and
-//! the followers. Invariant: nothing of it runs once the node has stopped.
+//! A node's background maintenance: proposes expiry and compaction, writes checkpoints, and monitors the log
+//! and the followers.
+//!
+//! Invariant: none of these tasks runs after the node has stopped.
 
 mod compare;
 mod damage;

@@ -1,5 +1,5 @@
-//! Followers that store nothing although others do, whatever the reason: a disk that hangs, a transfer
-//! that repeats, a log that does not fit. A function of their progress and the time.
+//! Detects stalled followers: they lag behind the commit index and make no progress. Causes include a hung
+//! disk, a snapshot transfer that keeps restarting, and a full disk. It has no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Group commit without a batching delay.
 //!
-//! A proposal that finds a free slot goes at once. While all slots are taken, proposals gather; when a slot
-//! comes free, all that have gathered go together as one group. So a lone client does not wait, and many
-//! clients share appends, messages and syncs. Of the large ones only some go with a group, so that small
-//! writers do not wait until the bytes of all others are written.
+//! A fixed number of groups (*slots*) can be in flight. A proposal that finds a free slot is sent at once.
+//! Otherwise it queues, and the queued proposals are sent together when a slot frees up. So a single client
+//! never waits, and many clients share appends, messages and syncs. A group takes only a few large proposals,
+//! so small writes do not wait behind them all.
 //!
 //! Invariant: while a proposal waits, all slots are taken.
 

@@ -1,7 +1,7 @@
-//! Keepalives that come within a short time are one entry of the log, if their callers may touch the
-//! same keys.
+//! Batches lease keepalives into one log entry, if they arrive close together and their callers have the same
+//! rights over keys.
 //!
-//! Invariant: who waits is answered, also if the caller that came first is gone.
+//! Invariant: every waiter gets a reply, even if the first caller has gone.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

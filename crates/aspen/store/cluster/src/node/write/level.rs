@@ -1,8 +1,8 @@
-//! The upgrade gate: which feature level the cluster may step to, and what the present one allows.
+//! The upgrade gate: decides when the cluster's feature level may rise, and what the current level allows.
 //!
-//! Members report the highest level that they understand with each answer to the leader. The leader
-//! proposes the next level once every member, voter or learner, has reported one at least as high.
-//! Nothing above the level that is applied is proposed, so no member meets what it cannot read.
+//! Members report their highest supported level in each reply to the leader. The leader proposes the next level
+//! once every voter and learner supports it. It proposes no entry above the applied level, so every member can
+//! read every entry.
 
 use aspen_api::{ApiError, ErrorCode, Level};
 use aspen_kv::Command;

@@ -1,19 +1,18 @@
-//! Log time: the stamps of a leader, as a function of its clocks, of what it has applied and of what it
-//! has heard of the leader before ([`TimeEstimate`]).
+//! Computes the timestamp (*log time*) that the leader puts on each entry. TTLs and leases expire by log time.
+//!
+//! The inputs are the leader's clocks, its applied state, and its estimate of the previous leader's clock
+//! ([`TimeEstimate`]).
 //!
 //! Invariants:
-//! - Stamps of one leader never fall, and none is below one that this node has applied.
-//! - The wall is followed only while nothing expires, so that its jumps neither shorten nor lengthen a
-//!   life.
-//! - No leader ends a life early: it is never ahead of the clock of the leader before, but for the rates of
-//!   their clocks.
-//! - A change of leader lengthens lives by no more than the time that the newest message of the leader
-//!   before was under way. If the new leader restarted and learns the time from others, a hundredth of
-//!   the time without a leader comes on top.
-//! - If no member is left that has heard a leader, as after a power cut of all, log time continues from the
-//!   last stamp in the log. Lives are then longer by the time without a leader and up to
-//!   [`STAMP_INTERVAL`](aspen_kv::limits::STAMP_INTERVAL). Only a wall clock could tell that time, and
-//!   one that was set meanwhile would end lives early.
+//! - A leader's timestamps never decrease, and are never below a timestamp that it has applied.
+//! - Log time follows the wall clock only while nothing has a deadline. So clock jumps change no TTL.
+//! - Nothing expires early: a new leader is never ahead of the previous leader's clock, apart from clock drift.
+//! - A leader change extends TTLs by at most the network delay of the previous leader's last message. If the
+//!   new leader restarted and learns the time from others, add 1% of the time without a leader.
+//! - If no running member has heard a leader, as after a total power failure, log time continues from the last
+//!   timestamp in the log. TTLs then grow by the time without a leader, plus up to
+//!   [`STAMP_INTERVAL`](aspen_kv::limits::STAMP_INTERVAL). Only a wall clock could measure the outage, and a
+//!   wrong one would expire keys early.
 
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_kv::LogClock;

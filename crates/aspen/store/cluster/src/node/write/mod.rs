@@ -1,7 +1,6 @@
-//! Writing: commands on their way into the log, each stamped with log time, and many to a sync.
+//! The write path: timestamps commands, batches them and proposes them to Raft.
 //!
-//! Invariant: a command enters the log through [`Proposer`] alone, which refuses what the feature level or the
-//! disks forbid.
+//! Invariant: every command enters the log through [`Proposer`], which checks the feature level and disk space.
 
 mod group_commit;
 mod keepalives;

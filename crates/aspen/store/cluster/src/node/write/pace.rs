@@ -1,9 +1,9 @@
-//! Slows writers down while the disk is behind, so that they never have to stop for it.
+//! Write throttling: delays writers while the disk falls behind, to avoid a full write stall.
 //!
-//! Checkpoints and merges run beside writes. If writes come in faster, memory fills and files gather. From half
-//! of what would stop all writers, each write waits. The wait grows with the strain and with the size of the
-//! write, so the pace settles where the disk keeps up, however fast it is. A small write waits little,
-//! whatever others write.
+//! Checkpoints and merges run alongside writes. If writes arrive faster, memory fills and unmerged files pile
+//! up. Throttling starts at half of the backlog that would stall all writers. The delay grows with the backlog
+//! and with the size of the write. So the write rate settles at what the disk can sustain, and small writes
+//! wait little.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Proposing commands: admitted, stamped, grouped, and answered once they are applied. Invariant: only
-//! an error with the code `TIMEOUT` leaves open whether a command is applied.
+//! Proposes a command: admits it, timestamps it, adds it to a group commit, and replies once it is applied.
+//!
+//! Invariant: only a `TIMEOUT` error leaves it unknown whether the command was applied.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

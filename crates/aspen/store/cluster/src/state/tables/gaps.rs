@@ -1,8 +1,10 @@
-//! Stretches of a table without a row.
+//! Caches key ranges that contain no live row (*gaps*), so that scans skip tombstones.
 //!
-//! Rows that were removed hide the files' until these are merged, and a walk passes each of them. What one walk
-//! has passed at its beginning is remembered here, and the next is spared it: queues are read from an end with
-//! every entry. Invariants: no key of a stretch has a row; stretches do not overlap.
+//! A deleted row leaves a tombstone until the files are merged, and a scan must step over each one. Queues are
+//! read from one end for every log entry, and would cross the same tombstones each time. So a scan records the
+//! empty range at its start.
+//!
+//! Invariants: no key in a gap has a row; gaps do not overlap.
 
 use std::sync::{Mutex, PoisonError};
 

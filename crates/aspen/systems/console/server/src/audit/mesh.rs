@@ -1,5 +1,4 @@
-//! The half of the audit that the logs of the mesh hold: commands of operators, and changes of logs, blobs and
-//! daemons.
+//! Reads the audit entries in the mesh's logs: operators' commands, and changes of logs, blobs and daemons.
 //!
 //! To check their signatures takes up to a second. So one task follows the logs while somebody looks, and pages
 //! read its copy. Invariant: only administrators get that copy, as with `aspen-cli audit`.

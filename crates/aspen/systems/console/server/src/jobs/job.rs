@@ -1,4 +1,4 @@
-//! One job with its error, its data and the end of its log.
+//! The page of one job, with its error, its data and the end of its log.
 
 use aspen_console_ui::text::{visible, visible_lines, when};
 use aspen_console_ui::{Form, Page, PageResult, Stop, Visit, alert, button, done, facts, notice};

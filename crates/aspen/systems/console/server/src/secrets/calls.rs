@@ -1,4 +1,4 @@
-//! Calls of the secrets system, whose policies decide about each of them.
+//! Calls the secrets system for the console. Its policies authorize each call.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! Reads an object from the store, with the answers that other leaders have given.
+//! Loads an object from the store, with the replies that earlier leaders have recorded.
 
 use aspen_api::kv::{Consistency, KeyValue, ReadChanges, ScanKeys};
 use aspen_api::limits::MAX_SCAN_LIMIT;

@@ -1,7 +1,7 @@
-//! Which team pays for the transaction of an object.
+//! Decides which team's quota pays for an object's transaction.
 //!
-//! Operations of many teams share a transaction, but the store counts it for one team. So a transaction has
-//! the data of only one team, and a full share fails only the operations of that team.
+//! Operations of many teams share a transaction, but the store charges it to one team. So a transaction holds
+//! the data of only one team, and a full quota fails only that team's operations.
 
 use aspen_api::team::TeamName;
 use aspen_api::{ApiError, KeyValueStore, LogTime};

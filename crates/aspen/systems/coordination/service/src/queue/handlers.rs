@@ -1,4 +1,4 @@
-//! What the requests about queues do.
+//! Request handlers for queues.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What can be asked of a queue, and what it answers.
+//! The state machine of a queue: its operations and their replies.
 
 use aspen_api::LogTime;
 use aspen_api::choice;

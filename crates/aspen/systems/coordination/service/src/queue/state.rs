@@ -1,4 +1,4 @@
-//! The state of a queue, and what can happen to its items.
+//! The state of a queue, and the transitions of its items.
 //!
 //! The record has the settings and totals, each item a small row and its payload another one, which is not
 //! loaded. Time alone writes nothing: what it does to an item follows from the item's row, so that each

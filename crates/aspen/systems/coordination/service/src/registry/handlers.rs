@@ -1,4 +1,4 @@
-//! What the requests about services do.
+//! Request handlers for the service registry.
 
 use std::sync::Arc;
 

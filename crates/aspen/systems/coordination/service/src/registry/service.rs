@@ -1,4 +1,4 @@
-//! The service: which request means what.
+//! Routes the requests of the service registry to their handlers.
 
 use std::sync::Arc;
 

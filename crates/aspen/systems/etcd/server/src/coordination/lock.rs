@@ -1,4 +1,4 @@
-//! Locks.
+//! etcd's `Lock` and `Unlock` calls.
 
 use super::turn::QueueSlot;
 use crate::kv::delete_range;

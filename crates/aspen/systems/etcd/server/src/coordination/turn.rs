@@ -1,4 +1,4 @@
-//! Waiting in order of arrival.
+//! The queue of waiters for a lock or an election, in order of arrival.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Keys: reads, writes and transactions.
+//! etcd's `KV` service: reads, writes and transactions.
 
 mod check;
 mod commit;

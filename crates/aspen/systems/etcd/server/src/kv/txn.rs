@@ -1,4 +1,4 @@
-//! Transactions.
+//! Runs etcd transactions on the store.
 //!
 //! Most are one transaction of the store. The store has no nested transactions, and it cannot keep a part of an
 //! item. Where a transaction needs those, the door reads what they depend on at one revision, chooses the

@@ -1,4 +1,4 @@
-//! Comparisons of transactions.
+//! Evaluates the comparisons of etcd transactions.
 //!
 //! An absent key has no value, so that a comparison with its value is false; every other field of it is 0.
 

@@ -1,4 +1,4 @@
-//! A stream of watches.
+//! One client's watch stream, which multiplexes many watches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

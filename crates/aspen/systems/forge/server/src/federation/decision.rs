@@ -1,4 +1,4 @@
-//! What an import does with one ref.
+//! Decides how an import from another cluster updates one ref.
 //!
 //! Invariants: only the source that gave a ref all its values rewinds or deletes it; a value that the source
 //! got from this copy never undoes a local change.

@@ -1,4 +1,4 @@
-//! Files as they are.
+//! Serves the raw contents of files.
 //!
 //! Invariant: a browser shows a file only as plain text or as an image without scripts, and in a sandbox, which
 //! has an origin of its own. It downloads all other files.

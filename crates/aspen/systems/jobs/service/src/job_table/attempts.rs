@@ -1,4 +1,4 @@
-//! Attempts: how they begin, log and end.
+//! Starts, logs and finishes the attempts of jobs.
 //!
 //! Invariant: a request of a worker counts only if it names the running attempt and that attempt's worker.
 

@@ -1,4 +1,4 @@
-//! When parked jobs return to the leader's memory.
+//! Loads parked jobs back into the leader's memory. A parked job exists only in the store.
 //!
 //! The job table does no I/O. At the start of a turn it names the parts of indexes that it needs, and the
 //! engine reads them: first the jobs to load, and then the first entries of lines.

@@ -1,4 +1,4 @@
-//! What users do with jobs, and what happens to jobs that wait for others.
+//! Submits, cancels, retries and removes jobs, and updates the jobs that depend on them.
 
 use std::collections::BTreeSet;
 

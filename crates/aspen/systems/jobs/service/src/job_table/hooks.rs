@@ -1,9 +1,9 @@
-//! Room for the events of hooks.
+//! Frees quota for new hook events by trimming old hook jobs.
 //!
-//! No user removes the finished jobs of a hook, and a hook that waits too long loses events. So a hook
-//! that uses more than half of its share loses its oldest completed and cancelled jobs before their time.
+//! No user removes a hook's finished jobs, and a hook that waits too long loses events. So when a hook uses
+//! more than half of its quota, its oldest completed and cancelled jobs are removed early.
 //!
-//! Invariants: such jobs never keep a hook from submitting; failed jobs stay, as they are undelivered.
+//! Invariants: these jobs never keep a hook from submitting; failed jobs stay, since they are undelivered.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Whether the job table has room for a team's jobs.
+//! Checks a team's quotas of unfinished jobs and job types.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The bytes that each team's jobs take in the store and in blobs, until the jobs are removed.
+//! Storage quotas: counts the bytes of each team's jobs in the store and in blobs, until the jobs are removed.
 //!
 //! The sizes of unfinished jobs follow from their rows. For finished jobs each team has a row with the sum,
 //! which changes in the transaction that finishes, retries or removes a job.

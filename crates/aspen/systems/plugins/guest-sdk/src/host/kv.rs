@@ -1,4 +1,4 @@
-//! Keys and values.
+//! Host functions that read and write keys.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The keys of a test.
+//! The in-memory key-value store of the test host.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

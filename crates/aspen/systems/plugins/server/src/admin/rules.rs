@@ -1,4 +1,4 @@
-//! What every version must fulfil before nodes run it.
+//! Validates a plugin version before nodes run it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Whose plugins the cluster trusts.
+//! Manages the list of trusted plugin authors.
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_plugin_api::limits::MAX_TRUSTED_KEYS;

@@ -1,4 +1,4 @@
-//! `kv_execute`: keys with all that the store knows of them.
+//! `kv_execute`: key-value operations with versions, revisions and lifetimes.
 
 use aspen_api::KeyValueStore;
 use aspen_api::kv::{

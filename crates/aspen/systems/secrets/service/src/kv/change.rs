@@ -1,4 +1,4 @@
-//! Changes of a secret that write no version.
+//! Deletes, restores and destroys versions of a secret. These changes write no new version.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Reads of versions.
+//! Reads versions of a secret.
 
 use serde_json::{Map, Value, json};
 

@@ -1,4 +1,4 @@
-//! New versions of a secret.
+//! Writes new versions of a secret.
 
 use serde_json::{Map, Value, json};
 

@@ -1,4 +1,4 @@
-//! The little of DER that the library for certificates does not offer.
+//! A few DER helpers that the certificate library lacks.
 
 use x509_parser::asn1_rs::{Any, FromDer};
 

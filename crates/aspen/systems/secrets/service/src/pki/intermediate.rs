@@ -1,4 +1,4 @@
-//! Authorities below another one, here or elsewhere.
+//! Intermediate certificate authorities, in this cluster or outside.
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, PublicKeyData};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Certificates of programs.
+//! Issues leaf certificates.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Signing requests of programs that have a key.
+//! Parses certificate signing requests (CSRs).
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, PKCS_ECDSA_P256_SHA256,

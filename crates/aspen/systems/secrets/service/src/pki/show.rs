@@ -1,4 +1,4 @@
-//! Certificates and lists as programs fetch them, also without a token.
+//! Serves certificates and revocation lists, even without a token.
 
 use serde_json::json;
 use x509_parser::pem::Pem;

@@ -1,4 +1,4 @@
-//! Who a certificate is for.
+//! The subject name of a certificate.
 
 use rcgen::{DistinguishedName, DnType, DnValue};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! What the key of a certificate may be used for.
+//! The key usage and extended key usage of a certificate.
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose as Extended, KeyUsagePurpose as Basic};
 use serde::{Deserialize, Serialize};

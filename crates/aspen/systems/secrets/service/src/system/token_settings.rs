@@ -1,4 +1,4 @@
-//! What a role says about the tokens of its logins, whatever the method of the login is.
+//! The settings that a role gives to the tokens of its logins, for all login methods.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Wrapped answers: a token that reads an answer once, so that it can pass through the hands of others.
+//! Response wrapping: a single-use token that reads one response, so that others can pass it on without seeing
+//! it.
 
 use aspen_api::SecretText;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Calls with one item or with many.
+//! Handles Transit calls with one item or with a batch.
 
 use serde_json::{Value, json};
 

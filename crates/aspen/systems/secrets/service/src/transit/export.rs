@@ -1,4 +1,4 @@
-//! Keys that may leave the cluster.
+//! Exports, backs up and restores Transit keys that allow it.
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};

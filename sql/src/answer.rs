@@ -70,7 +70,7 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
     Ok(Output::End(statement.notices()))
 }
 
-/// Gives the parameters their values. A text takes the type that its place needs.
+/// Gives the parameters their values. A text takes the type that its position needs.
 async fn bind(session: &Session, plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
     let types = plan.get_parameter_types()?;
     let given = serde_json::from_str::<Vec<Value>>(parameters).ok();

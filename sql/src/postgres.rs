@@ -1,4 +1,4 @@
-//! PostgreSQL's protocol for one client. The node's door has done TLS and the login.
+//! PostgreSQL's protocol for one client. The node's listener has done TLS and the login.
 //!
 //! `datafusion-postgres` gives the messages, the types and `pg_catalog`. Its own handlers are not used to run
 //! statements, since they run all kinds, and accept settings that they ignore.

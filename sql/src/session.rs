@@ -160,7 +160,7 @@ impl Session {
         }
     }
 
-    /// The value that a text has in quotes, at a place for this type.
+    /// The value that a text has in quotes, at a position for this type.
     pub(crate) async fn read(&self, text: String, of: &DataType) -> Result<ScalarValue> {
         let query = LogicalPlanBuilder::empty(true).project([cast(lit(text), of.clone())])?;
         let value = self.analyse(query.build()?).await?.0.expressions().remove(0);

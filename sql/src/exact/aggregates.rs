@@ -1,8 +1,8 @@
 //! Aggregates of floats without two shortcuts of DataFusion.
 //!
-//! A moving window subtracts the rows that leave it, which keeps their rounding errors, and NaN for good. `min` and
-//! `max` of groups start from the largest finite float, and lose their result at a NaN. Statistics such as `var_pop`
-//! may turn NaN or infinity into an ordinary number, so they refuse both.
+//! A moving window subtracts the rows that leave it, which keeps their rounding errors, and NaN forever. `min`
+//! and `max` of groups start from the largest finite float, and lose their result at a NaN. Statistics such as
+//! `var_pop` may turn NaN or infinity into an ordinary number, so they refuse both.
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ numbers! {
 
     /// What a node can do for clients. Each needs those before it.
     pub enum HealthCheck {
-        /// Its consensus runs and its log takes writes. If not, a restart may mend it, and nothing else
+        /// Its consensus runs and its log takes writes. If not, a restart may fix it, and nothing else
         /// does.
         Alive = 1 as "alive",
         /// It answers reads that see all that was acknowledged, or leads to who does.
@@ -165,7 +165,7 @@ record! {
         /// The highest feature level that it understands, as far as the answering node knows. The
         /// leader knows it of all members that answer.
         pub top_level: Option<Level>,
-        /// Whether its data disk lacks room for more data, as far as the answering node knows.
+        /// Whether its data disk lacks space for more data, as far as the answering node knows.
         pub lacks_room: bool,
     }
 
@@ -270,7 +270,7 @@ impl EndedCredentials {
         Self { kind: kind.to_owned(), count: 0, named: Vec::new() }
     }
 
-    /// Counts a credential that ends with a sponsor, and names it if there is room.
+    /// Counts a credential that ends with a sponsor, and names it if the list is not full.
     pub fn add(&mut self, mut name: String, sponsor: &crate::Sponsor) {
         self.count += 1;
         if self.named.len() < MAX_NAMED_CREDENTIALS {
@@ -463,7 +463,7 @@ request! {
     kind: |_| Kind::Node;
     needs: |_| Needs::Admin("change the cluster");
 
-    /// Removes a member for good: its identity is refused from now on. A node with an empty data
+    /// Removes a member permanently: its identity is refused from now on. A node with an empty data
     /// folder has a new one.
     pub struct ExpungeNode {
         /// The member. It leaves as with [`RemoveMember`].

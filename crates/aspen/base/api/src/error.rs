@@ -58,10 +58,10 @@ numbers! {
         /// So many voters do not answer that no leader can act. Another member may see more of them;
         /// if none does, asking again is of no use until they are back.
         NoQuorum = 20 as "NO_QUORUM",
-        /// The node serves as many clients as it may. Another member may have room.
+        /// The node serves as many clients as it may. Another member may have capacity.
         AtCapacity = 21 as "AT_CAPACITY",
-        /// The data disks lack room for what was to be written. What frees space is still carried out, and
-        /// other writes as soon as there is room.
+        /// The data disks lack space for what was to be written. What frees space is still carried out, and
+        /// other writes as soon as there is space.
         DiskFull = 22 as "DISK_FULL",
         /// The members do not change yet, since some hand over their data first. They continue while the
         /// request is repeated.

@@ -135,7 +135,7 @@ impl Number {
         self.0 / FAMILY_REQUESTS
     }
 
-    /// Its place within the family, below 64.
+    /// Its position within the family, below 64.
     pub const fn index(self) -> u16 {
         self.0 % FAMILY_REQUESTS
     }

@@ -125,7 +125,7 @@ pub enum Origin {
     Process,
     /// A peer, whose identity its session has authenticated.
     Mesh(EntityId),
-    /// A client of a door, who shows nothing but a token.
+    /// A client of a listener, who shows nothing but a token.
     Door(&'static str),
 }
 
@@ -142,7 +142,7 @@ pub struct Caller {
     pub reach: Option<KeySet>,
     /// The caller's rights over named things; `None` means all. See [`Caller::may`].
     pub rights: Option<Arc<[NamedRight]>>,
-    /// The team whose share of common limits the caller uses. `None` for an administrator, and where no tokens
+    /// The team whose quotas the caller uses. `None` for an administrator, and where no tokens
     /// are checked.
     pub team: Option<String>,
     /// Whether a service of another member asks. It sees the store itself, without plugins before it.
@@ -223,8 +223,8 @@ pub trait Guard: Send + Sync + 'static {
         Instant::ZERO
     }
 
-    /// Passes a request of a door on to the leader, which judges the caller's token again. Gives the frame of
-    /// the response; `None` if this node knows no other leader.
+    /// Passes a request of a listener on to the leader, which judges the caller's token again. Gives the frame
+    /// of the response; `None` if this node knows no other leader.
     fn pass_on(&self, _frame: &Bytes) -> Option<BoxFuture<'static, Bytes>> {
         None
     }

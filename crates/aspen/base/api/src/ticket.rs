@@ -80,7 +80,7 @@ impl ClusterTicket {
     /// The label of a ticket for guests.
     const GUEST: &str = "guest";
 
-    /// The same members, with the mesh's guest key in the place of its secret.
+    /// The same members, with the mesh's guest key instead of its secret.
     #[must_use]
     pub fn for_guests(mut self, guest_key: MeshKey) -> Self {
         (self.mesh_key, self.mesh.label) = (guest_key, Self::GUEST.to_owned());

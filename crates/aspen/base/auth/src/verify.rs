@@ -13,7 +13,7 @@ use crate::{Audience, Capability, Grant, Token, TokenError, TokenId};
 /// Why a token is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Rejection {
-    /// It, or one that it rests on, is none.
+    /// The token, or a token in its chain, is malformed.
     #[error(transparent)]
     Token(#[from] TokenError),
     /// It begins later than now.
@@ -56,8 +56,8 @@ pub struct Verified {
     /// Who holds it: the name that the trusted issuer gave, or `token-` and the start of that token's id. Names
     /// in delegated tokens follow after `/`, so a holder cannot take the name of another person.
     pub holder: String,
-    /// Whose share of common limits it uses: the name or the id of the widest token in its chain that is no
-    /// administrator's. So a holder gets no further share by handing its token on. `None` for an administrator.
+    /// The team whose quotas it uses: the name or the id of the widest token in its chain that is no
+    /// administrator's. So a holder gets no further quota by handing its token on. `None` for an administrator.
     pub team: Option<String>,
     /// The lineage of the caller for whom a member has signed it; empty for other tokens.
     pub sponsors: Lineage,
@@ -82,7 +82,7 @@ pub struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    /// Checks the record of a token and all that it rests on. Whether one of them was revoked is the
+    /// Checks the record of a token and all tokens in its chain. Whether one of them was revoked is the
     /// caller's to look up, by [`Verified::chain`] and [`Verified::sponsors`].
     ///
     /// Signatures come last, the root's first: a forged chain costs one signature check, however long it is.

@@ -16,7 +16,7 @@ const MAX_IDS: u32 = 4;
 /// Time for the others to do better than a member that cannot serve yet.
 const BETTER_WITHIN: Duration = Duration::from_secs(1);
 
-/// Time for a member that works for all the clients it may to have a place for one more. Places are free
+/// Time for a member at its client limit to free a slot. Slots are free
 /// again within milliseconds, unless something is stuck.
 const PLACE_WITHIN: Duration = Duration::from_secs(10);
 
@@ -27,7 +27,7 @@ pub(crate) struct QuorumlessMembers {
     peers: Vec<usize>,
     /// Until when the others may do better.
     until: Option<Instant>,
-    /// Until when a member may have a place for this client.
+    /// Until when a member may have a slot for this client.
     place_until: Option<Instant>,
 }
 
@@ -97,7 +97,7 @@ impl Attempts {
         is_unheard && error.code == ErrorCode::SessionExpired
     }
 
-    /// The error of a request that was refused for good, perhaps after other attempts.
+    /// The error of a request that was refused permanently, perhaps after other attempts.
     pub(crate) fn refusal(self, error: ApiError) -> ApiError {
         // Members that still hand over have not left, whatever became of an earlier attempt.
         let speaks_for_all =

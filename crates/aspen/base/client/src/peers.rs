@@ -50,7 +50,7 @@ impl Peers {
     }
 
     /// The index of a member that another one named. A known peer gets the named addresses in addition to the
-    /// ticket's; an unknown peer is added if the caller wants that and there is room.
+    /// ticket's; an unknown peer is added if the caller wants that and there is capacity.
     pub(crate) fn learn(&mut self, mut named: PeerAddr, may_add: bool) -> Option<usize> {
         if let Some(at) = self.peers.iter().position(|peer| peer.entity_id == named.entity_id) {
             if !named.addrs.is_empty() {
@@ -99,7 +99,7 @@ impl Peers {
         (!self.has_session(peer)).then(|| self.peers[peer].clone())
     }
 
-    /// Notes that a session with a peer is used, and returns the session that ends to make room. A session in
+    /// Notes that a session with a peer is used, and returns the session that ends to free a slot. A session in
     /// its handshake does not count: nothing was sent on it.
     pub(crate) fn use_session(&mut self, entity: EntityId) -> Option<NodeId> {
         if self.sessions.last() == Some(&entity) {

@@ -35,7 +35,7 @@ const LOOK_AFTER: Duration = Duration::from_millis(50);
 /// Makes the frame of a request, once the request has its id.
 type Encode = Box<dyn FnOnce(&Routing, RequestId) -> Bytes + Send>;
 
-/// Waits for a place among so many requests.
+/// Waits for a slot among so many requests.
 async fn take_turn(
     turns: &Semaphore,
     count: usize,
@@ -71,7 +71,7 @@ pub(crate) struct Requests {
 enum Attempt {
     Answer(Bytes),
     Failed(Failure),
-    /// Refused for a reason that rotation cannot mend.
+    /// Refused for a reason that rotation cannot fix.
     Refused(ApiError),
 }
 
@@ -206,7 +206,7 @@ impl Requests {
         }
     }
 
-    /// Waits until one more request may be under way. The questions about the leader need no turn:
+    /// Waits until one more request may be under way. The questions about the leader need no permit:
     /// each is asked for a request that waits elsewhere.
     pub(crate) async fn turn(&self, until: Instant) -> Result<SemaphorePermit<'_>, ApiError> {
         take_turn(&self.turns, MAX_REQUESTS_PER_CLIENT, until).await
@@ -321,7 +321,7 @@ impl Requests {
             | ErrorCode::Conflict
             | ErrorCode::HandingOver
             | ErrorCode::SessionExpired
-            // The leader speaks for all, and waiting does not make room.
+            // The leader speaks for all, and waiting does not make capacity.
             | ErrorCode::DiskFull
             | ErrorCode::FeatureDisabled
             | ErrorCode::Unsupported

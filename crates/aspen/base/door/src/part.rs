@@ -9,7 +9,7 @@ use net_door::{Door, DoorConfig, Doors, Encrypt, OpenError};
 
 use crate::{ClientAuthority, Tls, Web};
 
-/// A part with doors or pages.
+/// A part with listeners or pages.
 #[derive(Default)]
 pub struct WebPart {
     /// Services and the like.
@@ -32,13 +32,13 @@ pub struct PartDoor {
 type Open = dyn for<'d> FnOnce(&'d mut Doors, Opening) -> Opened<'d> + Send;
 type Opened<'d> = BoxFuture<'d, Result<SocketAddr, OpenError>>;
 
-/// What a door gets from the node when it opens.
+/// What a listener gets from the node when it opens.
 pub struct Opening {
-    /// How the door listens. It begins as a copy of the node's HTTP port, with another port number.
+    /// How the listener listens. It begins as a copy of the node's HTTP port, with another port number.
     pub config: DoorConfig,
     /// The certificate of the node's HTTP port.
     pub tls: Option<Tls>,
-    /// The address at which other machines reach a door that listens on all addresses.
+    /// The address at which other machines reach a listener that listens on all addresses.
     pub outer_host: IpAddr,
     /// The node's services with all rights.
     pub services: Services,
@@ -65,7 +65,7 @@ impl WebPart {
         self
     }
 
-    /// The part with one more door. `make` may change how the door listens.
+    /// The part with one more listener. `make` may change how the listener listens.
     #[must_use]
     pub fn door<D: Door>(
         mut self,
@@ -82,7 +82,7 @@ impl WebPart {
 }
 
 impl PartDoor {
-    /// Opens the door and returns the address that it listens on.
+    /// Opens the listener and returns the address that it listens on.
     #[net_task::boxed]
     pub async fn open(self, doors: &mut Doors, opening: Opening) -> Result<SocketAddr, OpenError> {
         (self.open)(doors, opening).await
@@ -97,7 +97,7 @@ impl Opening {
         self.config.tls = tls.map(|tls| Arc::new(tls) as Arc<dyn Encrypt>);
     }
 
-    /// The address at which clients reach the door.
+    /// The address at which clients reach the listener.
     pub fn host(&self) -> IpAddr {
         Some(self.config.addr.ip()).filter(|ip| !ip.is_unspecified()).unwrap_or(self.outer_host)
     }

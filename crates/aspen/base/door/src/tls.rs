@@ -18,7 +18,7 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::time_provider::TimeProvider;
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 
-/// The certificate of a door, and how the door speaks TLS 1.2 and 1.3.
+/// The certificate of a listener, and how the listener speaks TLS 1.2 and 1.3.
 #[derive(Clone)]
 pub struct Tls(TlsAcceptor, Arc<Files>);
 
@@ -42,7 +42,7 @@ impl ResolvesServerCert for Files {
     }
 }
 
-/// The certificate authorities whose clients a door trusts.
+/// The certificate authorities whose clients a listener trusts.
 #[derive(Clone, Debug)]
 pub struct ClientAuthority {
     verifier: Arc<dyn ClientCertVerifier>,
@@ -176,8 +176,8 @@ impl Tls {
         Self(Self::acceptor(files.clone(), &[], None), files)
     }
 
-    /// Reads the files again, and returns whether the certificates have changed. New connections of all doors
-    /// get them. After an error, the former certificates stay.
+    /// Reads the files again, and returns whether the certificates have changed. New connections of all
+    /// listeners get them. After an error, the former certificates stay.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let Files { certificate, key, pair: current } = &*self.1;
         let chain = certificates(certificate)?;
@@ -200,8 +200,8 @@ impl Tls {
         self.1.pair().iter().flat_map(|pair| &pair.cert).map(|der| der.to_vec()).collect()
     }
 
-    /// The same certificate for a door that speaks these protocols (ALPN), the preferred protocol first, and
-    /// accepts the client certificates of an authority. Clients of gRPC insist on `h2`.
+    /// The same certificate for a listener that speaks these protocols (ALPN), the preferred protocol first,
+    /// and accepts the client certificates of an authority. Clients of gRPC insist on `h2`.
     #[must_use]
     pub fn with(&self, protocols: &[&str], clients: Option<&ClientAuthority>) -> Self {
         Self(Self::acceptor(self.1.clone(), protocols, clients), self.1.clone())

@@ -85,7 +85,7 @@ pub struct WebServices {
     pub callers: Services,
     /// For other pages: callers on this machine need no token.
     pub machine: Services,
-    /// Tells known clients from strangers. `None` if callers need no token.
+    /// Tells authenticated clients from unauthenticated ones. `None` if callers need no token.
     pub check_token: Option<TokenCheck>,
 }
 
@@ -168,7 +168,8 @@ async fn admit(services: &Services, request: Request, next: Next) -> Response {
     }
 }
 
-/// Tells the door that a client is no stranger, whichever page it asks for. The page still checks its rights.
+/// Tells the listener that a client is authenticated, whichever page it asks for. The page still checks its
+/// rights.
 async fn recognize(check_token: Option<TokenCheck>, request: Request, next: Next) -> Response {
     let Some(client) = request.extensions().get::<Client>().cloned() else {
         return next.run(request).await;
@@ -223,7 +224,7 @@ async fn take_url_token(
 pub struct HttpDoor(Router, UrlTokens);
 
 impl HttpDoor {
-    /// A door with these pages.
+    /// A listener with these pages.
     pub fn new(pages: Vec<Web>, services: &WebServices) -> Result<Self, WebError> {
         let mut all = Router::new();
         let mut known: Vec<(&str, &Location<'_>)> = Vec::new();

@@ -14,7 +14,7 @@ pub struct Part {
     pub work: Vec<BoxFuture<'static, ()>>,
     /// Answer requests.
     pub services: Vec<Arc<dyn Service>>,
-    /// Answer clients about some keys in the place of the store.
+    /// Answer clients about some keys instead of the store.
     pub interceptors: Vec<Arc<dyn Interceptor>>,
     /// All rows that the system stores. The leader releases the blobs that no row needs.
     pub tables: Vec<&'static dyn AnyTable>,

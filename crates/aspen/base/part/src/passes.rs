@@ -20,10 +20,10 @@ use tokio::time::Instant;
 
 use crate::Site;
 
-/// A team alone gets four fifths of the places.
+/// A team alone gets four fifths of the slots.
 const SHARE_FACTOR: usize = 4;
 
-/// Whether a table with `used` of `capacity` places takes another client. `own` counts the places of its team;
+/// Whether a table with `used` of `capacity` slots takes another client. `own` counts the slots of its team;
 /// `None` for an administrator.
 pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
     let free = capacity.checked_sub(used + 1);
@@ -113,7 +113,7 @@ impl<K: Ord, V> Passes<K, V> {
     }
 
     /// Keeps a client until a time. `renew` makes its value from the former one. It counts for its team;
-    /// `AT_CAPACITY` if that team has its share, or the table is full.
+    /// `AT_CAPACITY` if that team has its quota, or the table is full.
     pub fn admit<'c>(
         &self,
         client: K,
@@ -185,7 +185,7 @@ impl<K: Ord, V> Passes<K, V> {
         lock(&self.state).passes.get(client)?.name.clone()
     }
 
-    /// Reads the value of a client. A pass that has ended stays until its place is needed, so the value must
+    /// Reads the value of a client. A pass that has ended stays until its slot is needed, so the value must
     /// say for how long it holds.
     pub fn read<T>(&self, client: &K, read: impl FnOnce(&V) -> T) -> Option<T> {
         lock(&self.state).passes.get(client).map(|pass| read(&pass.value))

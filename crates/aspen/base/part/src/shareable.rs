@@ -28,7 +28,7 @@ pub struct SourceId<'a> {
     pub since: u64,
 }
 
-/// A kind of things that clusters share. All bytes from the other cluster may be hostile.
+/// A kind of item that clusters share. All bytes from the other cluster may be hostile.
 pub trait Shareable: Send + Sync + 'static {
     /// The scope of the names.
     fn scope(&self) -> Scope;

@@ -33,7 +33,7 @@ pub type TokenCheck =
 pub type Freezer =
     Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn FrozenRows>, ApiError>> + Send + Sync>;
 
-/// Which callers of a door need a token.
+/// Which callers of a listener need a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenPolicy {
     /// The node checks no tokens, and every caller may do everything.
@@ -45,9 +45,9 @@ pub enum TokenPolicy {
 }
 
 impl TokenPolicy {
-    /// The policy of a door at `host`, if this is the policy for callers on the node's machine. `None` if other
-    /// machines reach the door and the node checks no tokens: a door without credentials of its own must not
-    /// open then.
+    /// The policy of a listener at `host`, if this is the policy for callers on the node's machine. `None` if
+    /// other machines reach the listener and the node checks no tokens: a listener without credentials of its
+    /// own must not open then.
     pub fn at(self, host: IpAddr) -> Option<Self> {
         match (self, host.is_loopback()) {
             (_, true) => Some(self),
@@ -57,7 +57,7 @@ impl TokenPolicy {
     }
 }
 
-/// How the node's ports listen, unless a door has settings of its own.
+/// How the node's ports listen, unless a listener has settings of its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Ports {
     /// The address of the HTTP port.
@@ -84,10 +84,10 @@ pub struct Site {
     /// The key that encrypts the blobs on this node's disk, if they are encrypted. The system that has the seal
     /// key sets it.
     pub blob_key: Option<BlobKey>,
-    /// The room on this node's disk. Count the files of a team in an account, so that they stay within its
-    /// share.
+    /// The disk quotas of this node's disk. Count the files of a team in an account, so that they stay within
+    /// its quota.
     pub room: Room,
-    /// A runtime with several threads, beside the thread of consensus and the mesh. Doors and
+    /// A runtime with several threads, beside the thread of consensus and the mesh. Listeners and
     /// [`Part::work`](crate::Part::work) run on it. Requests from the mesh do not: spawn their long work here.
     pub pool: Handle,
     /// How the node's ports listen.

@@ -57,7 +57,7 @@ impl AnyStore {
         Self(Arc::new(store), None)
     }
 
-    /// The same store, whose writes count for the share of a team. A handler of a request needs this only if
+    /// The same store, whose writes count for the quota of a team. A handler of a request needs this only if
     /// another team than its caller's is to pay.
     #[must_use]
     pub fn for_team(&self, team: Option<&str>) -> Self {

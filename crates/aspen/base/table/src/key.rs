@@ -135,7 +135,7 @@ impl FromStr for Hex {
 /// A key that is being filled with its parts.
 pub struct KeyWriter {
     bytes: Vec<u8>,
-    /// The pattern from the place of the next part on.
+    /// The pattern from the next `{}` on.
     rest: &'static str,
     error: Option<ApiError>,
 }
@@ -155,7 +155,7 @@ impl KeyWriter {
     }
 }
 
-/// Splits a pattern before the place of its first part.
+/// Splits a pattern before its first `{}`.
 fn before_part(pattern: &str) -> (&str, &str) {
     pattern.split_at(find(pattern.as_bytes(), "{}").unwrap_or(pattern.len()))
 }
@@ -166,7 +166,7 @@ fn find(bytes: &[u8], separator: &str) -> Option<usize> {
     (0..bytes.len()).find(|at| bytes[*at] == *first && bytes[at + 1..].starts_with(rest))
 }
 
-/// A key with `{}` in the place of each part.
+/// A key with `{}` for each part.
 #[derive(Clone, Copy)]
 pub(crate) struct Pattern(pub(crate) &'static str);
 

@@ -333,7 +333,7 @@ pub trait AnyTable: Send + Sync {
     /// The start of all its keys.
     fn prefix(&self) -> &'static str;
 
-    /// Whether its pattern has a place for each part of its keys.
+    /// Whether its pattern has a `{}` for each part of its keys.
     fn is_well_formed(&self) -> bool;
 
     /// The name that keeps the blobs of its rows, if they need blobs.

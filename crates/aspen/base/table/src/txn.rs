@@ -64,7 +64,7 @@ impl State {
         }
     }
 
-    /// Whether the writes need more room than the rows that they are known to replace.
+    /// Whether the writes need more space than the rows that they are known to replace.
     fn grows(&self) -> bool {
         let mut added = 0;
         let mut freed = MAX_FULL_DISK_GROWTH_BYTES;
@@ -207,7 +207,7 @@ impl Txn {
         !state.writes.is_empty() || state.error.is_some()
     }
 
-    /// `DISK_FULL` if the writes need room that the cluster lacks.
+    /// `DISK_FULL` if the writes need space that the cluster lacks.
     pub(crate) fn check_disk_space(&self) -> Result<(), ApiError> {
         let state = lock(&self.0.state);
         let needs_room = !state.is_allowed_on_full_disk && state.grows();

@@ -147,7 +147,7 @@ async fn stored_reply(store: &AnyStore, name: &String) -> Result<Option<Bytes>, 
 
 #[net_task::boxed]
 async fn commit_with_reply(txn: &Txn, name: &String, reply: &Bytes) -> Result<bool, ApiError> {
-    // The writes have passed the check. A request that frees room needs its reply too.
+    // The writes have passed the check. A request that frees space needs its reply too.
     txn.allow_on_full_disk();
     txn.expect(&REPLIES, name, Revision(0));
     txn.set_with_lifetime(&REPLIES, name, reply, Lifetime::Ttl { ttl_ms: KEEP_REPLY_MS });

@@ -30,7 +30,7 @@ pub(crate) struct Condition {
     is_damaged: AtomicBool,
     is_different: AtomicBool,
     is_stopping: AtomicBool,
-    /// What the data disks have room for.
+    /// The free space on the data disks.
     pub(crate) rooms: Known<QuorumSpace>,
     /// How much of them teams may fill with rows.
     pub(crate) row_limits: Known<RowLimits>,

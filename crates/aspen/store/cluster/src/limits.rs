@@ -35,7 +35,7 @@ pub const MAX_REQUEST_BYTES_PER_CLIENT: usize = MAX_REQUEST_BYTES / 2;
 
 const _: () = assert!(DEFAULT_MAX_CLIENTS < MAX_SESSIONS);
 const _: () = assert!(MAX_UNARY_BODY_BYTES < MAX_REQUEST_BYTES_PER_CLIENT);
-// All clients with all of their requests leave a member as many places as it may take, for forwarded requests.
+// All clients with all of their requests leave a member as many slots as it may take, for forwarded requests.
 const _: () = assert!(
     DEFAULT_MAX_CLIENTS * MAX_REQUESTS_PER_CLIENT + FREE_PLACES_PER_CALL * MAX_IN_FLIGHT_PER_CALLER
         < MAX_IN_FLIGHT_PER_SERVICE
@@ -45,7 +45,7 @@ const _: () = assert!(
 /// and a checkpoint beyond it waits for a merge.
 pub const MAX_UNMERGED_RUNS: usize = 32;
 /// Bytes of a snapshot, history included: what a node that is new or far behind receives, and writes to its
-/// disk twice, as a file and as its state. Disks without that room refuse it; 1 TiB takes hours to send.
+/// disk twice, as a file and as its state. Disks without that space refuse it; 1 TiB takes hours to send.
 pub const MAX_SNAPSHOT_BYTES: u64 = 1 << 40;
 /// Time before a snapshot is tried again that could not be written: each try reads the state.
 pub const SNAPSHOT_RETRY: Duration = Duration::from_secs(60);
@@ -97,7 +97,7 @@ pub const READ_LEASE: Duration = Duration::from_millis(140);
 /// Time for which the answer to a change waits until the member that the client asked has applied the change
 /// too.
 pub const APPLY_PATIENCE: Duration = Duration::from_secs(1);
-/// History takes at most one of so many parts of the free room on the leader's disk. Otherwise a writer that
+/// History takes at most one of so many parts of the free space on the leader's disk. Otherwise a writer that
 /// only replaces its own data, such as the log of a job, could fill a small disk.
 pub const HISTORY_DISK_PARTS: u64 = 8;
 /// Bytes of history that are kept while the data disk is almost full.
@@ -112,5 +112,5 @@ const _: () = assert!(SNAPSHOT_PART_BYTES + (64 << 10) < MAX_RAFT_MESSAGE_BYTES)
 const _: () = assert!(MAX_RAFT_MESSAGE_BYTES < MAX_UNARY_BODY_BYTES);
 
 const _: () = assert!(aspen_api::limits::MAX_TREE_KEY_BYTES <= net_lsm::limits::MAX_TREE_KEY_BYTES);
-/// Time for which the audit keeps a line, of about 150 bytes. A team's lines count for its share of the store.
+/// Time for which the audit keeps a line, of about 150 bytes. A team's lines count for its quota of the store.
 pub const AUDIT_LIFE: Duration = Duration::from_secs(400 * 86_400);

@@ -17,7 +17,7 @@ use net_types::lock;
 use crate::condition::ensure;
 use crate::limits::SPENT_DISK_COMMAND_BYTES;
 
-/// What a disk has room for.
+/// The writes that a disk still has space for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DiskSpace {
     /// Everything.
@@ -43,7 +43,7 @@ pub(crate) enum Kept {
 }
 
 impl DiskSpace {
-    /// The room on a disk that had `self`.
+    /// The next state of a disk whose state was `self`.
     pub(crate) fn next(self, usage: DiskUsage, kept: Kept, is_log_waiting: bool) -> Self {
         let needed = if self == Self::Ample { 1 } else { 2 } * usage.low_bytes();
         match kept {
@@ -62,7 +62,7 @@ impl DiskSpace {
 pub(crate) struct QuorumSpace {
     /// On this node.
     pub(crate) own: DiskSpace,
-    /// Whether so many other voters lack room that no majority has any.
+    /// Whether so many other voters lack space that no majority has any.
     pub(crate) is_majority_full: bool,
 }
 
@@ -73,7 +73,7 @@ fn full(text: &str) -> ApiError {
 /// What frees space, in the words of the command line.
 const WAY_OUT: &str = "what frees space still works: \"aspen-cli kv delete PREFIX --prefix --yes\", \
                        \"aspen-cli lease revoke ID\", \"aspen-cli kv compact REVISION\"; so does \
-                       removing other files. Writes are accepted again as soon as there is room";
+                       removing other files. Writes are accepted again as soon as there is space";
 
 impl QuorumSpace {
     /// Whether commands that add data are refused.
@@ -81,7 +81,7 @@ impl QuorumSpace {
         *self != Self::default()
     }
 
-    /// `DISK_FULL` for a command that there is no room for.
+    /// `DISK_FULL` for a command that there is no space for.
     pub(crate) fn ensure_for(&self, command: &Command) -> Result<(), ApiError> {
         let fits = match self.own {
             DiskSpace::Ample | DiskSpace::Scarce => true,
@@ -91,18 +91,18 @@ impl QuorumSpace {
         ensure(fits, || {
             full(
                 "the data disk of the leader is full, and its reserve is used up: remove other files \
-                 from it or make it larger. Writes are accepted again as soon as there is room",
+                 from it or make it larger. Writes are accepted again as soon as there is space",
             )
         })?;
         if self.is_low() && adds_data(command) { self.ensure_ample(true) } else { Ok(()) }
     }
 
-    /// `DISK_FULL` while writes that add data are refused. Doors of a follower ask this too.
+    /// `DISK_FULL` while writes that add data are refused. Listeners of a follower ask this too.
     pub(crate) fn ensure_ample(&self, leads: bool) -> Result<(), ApiError> {
         ensure(!self.is_low(), || {
             let whose = match self.own {
                 DiskSpace::Ample => "the data disks of too many voters are",
-                _ if !leads => "other members may have room, but the data disk of this member is",
+                _ if !leads => "other members may have space, but the data disk of this member is",
                 DiskSpace::Scarce | DiskSpace::Spent | DiskSpace::Full => {
                     "the data disk of the leader is"
                 }

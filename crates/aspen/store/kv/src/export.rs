@@ -56,7 +56,7 @@ pub trait FrozenRows: Send + Sync {
     ) -> Result<Vec<RawRow>, String>;
 }
 
-/// The rows after a place, in order, until they reach a number or a size in bytes. Empty after the last row.
+/// The rows after a cursor, in order, until they reach a number or a size in bytes. Empty after the last row.
 pub fn export<T: ReadTables>(
     tables: &T,
     after: Option<(TableId, &[u8])>,

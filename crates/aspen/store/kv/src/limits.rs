@@ -34,7 +34,7 @@ pub const FULL_SHARE_STEP_BYTES: u64 = 512;
 pub const REPLY_SHARE_PARTS: u64 = 4;
 /// Rows that such a change may create for each row that it deletes: a system may leave an event and a reply.
 pub const FULL_SHARE_NEW_ROWS: u64 = 3;
-/// Bytes that a row counts beside its key and value: its place in indexes, filters and the list of changes.
+/// Bytes that a row counts beside its key and value: its entries in indexes, filters and the list of changes.
 pub const ROW_OVERHEAD_BYTES: u64 = 64;
 /// Bytes of what a lease knows of its owner: the ranges of the longest token.
 pub const MAX_LEASE_OWNER_BYTES: usize = MAX_KEY_SET_RANGES * (2 * MAX_SERVICE_KEY_BYTES + 8) + 2;

@@ -91,7 +91,7 @@ pub trait ReplicatedState: Clone + Send + Sync + 'static {
     }
 }
 
-/// The answer to the keepalive at place `at` of a command, in the reply to the command.
+/// The answer to the keepalive at position `at` of a command, in the reply to the command.
 pub fn kept_alive(
     lease_id: LeaseId,
     reply: &Reply,

@@ -54,7 +54,7 @@ pub(crate) trait Rows: ReadTables {
         self.insert(table, key, value).map_err(StateError::Tables)
     }
 
-    /// Sets the value at a place to that at another.
+    /// Copies the value of one row to another row.
     fn copy_row(&mut self, from: (TableId, &[u8]), to: (TableId, &[u8])) -> Result<(), Fault<Self>>
     where
         Self: WriteTables,

@@ -88,7 +88,7 @@ pub trait WriteTables: ReadTables + Clone {
     /// Sets the value at `key`, replacing the previous value.
     fn insert(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), Self::Error>;
 
-    /// Sets the value at a place to that at another, if there is one; backends may share its bytes.
+    /// Copies the value of one row, if it exists, to another row; backends may share its bytes.
     fn copy(&mut self, from: (TableId, &[u8]), to: (TableId, &[u8])) -> Result<(), Self::Error>;
 
     /// Removes the row at `key`, if there is one.

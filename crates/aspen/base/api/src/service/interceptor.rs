@@ -4,7 +4,7 @@ use super::BoxFuture;
 use crate::kv::{ReadKey, ReadResult, Transact, TransactResult};
 use crate::{ApiError, KeySet};
 
-/// Answers clients about some keys in the place of the store.
+/// Answers clients about some keys instead of the store.
 pub trait Interceptor: Send + Sync + 'static {
     /// Reads a key; `None` if the store answers.
     fn read(&self, read: &ReadKey) -> Option<BoxFuture<'_, Result<ReadResult, ApiError>>>;

@@ -52,7 +52,7 @@ pub enum RegistryError {
 struct Entry {
     family: Family,
     service: Arc<dyn Service>,
-    /// By place in the family.
+    /// By position in the family.
     routes: [Option<Route>; FAMILY_REQUESTS as usize],
 }
 
@@ -190,7 +190,7 @@ impl Registry {
     }
 }
 
-/// The services of a node as a door sees them.
+/// The services of a node as a listener sees them.
 #[derive(Clone)]
 pub struct Services {
     registry: Arc<Registry>,
@@ -285,7 +285,7 @@ impl Others {
         self.services()?.ask(None, request).await
     }
 
-    /// Like [`Others::ask`], but the request uses the shares of the [current](crate::team::current) team, also
+    /// Like [`Others::ask`], but the request uses the quotas of the [current](crate::team::current) team, also
     /// if the leader answers it.
     pub async fn ask_for_team<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
         request.check()?;

@@ -1,4 +1,4 @@
-//! Doors that speak TLS, and files that cannot be used for it.
+//! Listeners that speak TLS, and files that cannot be used for it.
 
 use std::path::PathBuf;
 use std::sync::Arc;

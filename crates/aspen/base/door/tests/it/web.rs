@@ -22,7 +22,7 @@ use net_door::{DoorConfig, Doors};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Lets callers of doors in who show this token.
+/// Lets callers of listeners in who show this token.
 struct OneToken(Bytes);
 
 impl Guard for OneToken {

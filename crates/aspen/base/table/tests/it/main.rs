@@ -258,7 +258,7 @@ async fn a_full_disk_refuses_only_what_enlarges_rows() {
     assert_eq!(full.once(id(1), store(100)).await.unwrap_err().code, ErrorCode::DiskFull);
     assert_eq!(roomy.once(id(1), store(100)).await, Ok(100));
     assert_eq!(full.once(id(2), store(50)).await, Ok(50));
-    assert_eq!(full.once(id(1), store(100)).await, Ok(100), "a repetition needs no room");
+    assert_eq!(full.once(id(1), store(100)).await, Ok(100), "a repetition needs no space");
     assert_eq!(full.run(store(100)).await.unwrap_err().code, ErrorCode::DiskFull);
 }
 

@@ -278,7 +278,7 @@ impl RaftClient {
         self.exchange(RPCTypes::Vote, Class::Realtime, request, deadline, read).await
     }
 
-    /// Writes a snapshot to a file. A snapshot that cannot be written, for want of room or because it is too
+    /// Writes a snapshot to a file. A snapshot that cannot be written, for lack of space or because it is too
     /// large, must not end the leader, but be tried again later.
     async fn write_snapshot(
         &self,

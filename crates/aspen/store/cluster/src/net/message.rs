@@ -4,7 +4,7 @@
 //! request  version u8 = 1 · sender LEB128 · sender's wall clock LEB128 ms · its cluster LEB128
 //!          · its branch · log time · number u8 · body
 //! reply    version u8 = 1 · receiver's wall clock LEB128 ms · its highest feature level LEB128
-//!          · log time · whether its disk has room u8 · number u8 · body
+//!          · log time · whether its disk has space u8 · number u8 · body
 //! log time term of the leader whose clock the sender knows LEB128 · that clock LEB128 ms
 //! ```
 //!
@@ -234,7 +234,7 @@ pub(crate) struct RaftReplyFrame {
     pub top_level: Level,
     /// What the sender knows of log time.
     pub log_time: TimeReport,
-    /// Whether the sender's disk has room for more data.
+    /// Whether the sender's disk has space for more data.
     pub has_room: bool,
     /// Bytes of rows that teams may have on the sender's disk.
     pub row_limit: net_disk::RowLimit,

@@ -30,7 +30,7 @@ pub(super) const REPORT_COUNTS: Duration = Duration::from_secs(3);
 struct Report {
     /// The highest feature level that it understands.
     top_level: Level,
-    /// Whether its disk has room for more data.
+    /// Whether its disk has space for more data.
     has_room: bool,
     /// Bytes of rows that teams may have on its disk.
     row_limit: RowLimit,
@@ -152,7 +152,7 @@ impl Peers {
         lock(&self.reports).get(&peer).is_some_and(|report| now.since(report.at) < within)
     }
 
-    /// Whether the disk of `peer` has room for more data, if it said so lately.
+    /// Whether the disk of `peer` has space for more data, if it said so lately.
     pub(crate) fn has_room(&self, peer: u64) -> Option<bool> {
         self.report_of(peer).map(|report| report.has_room)
     }

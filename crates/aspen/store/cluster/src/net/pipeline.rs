@@ -31,7 +31,7 @@ use crate::types::{LogId, Types};
 /// later when none follow.
 const COMMIT_HOLD: Duration = Duration::from_millis(5);
 
-/// Commit points that leave at once after a hold in vain.
+/// Commit points that leave at once after a hold that no entries ended.
 const UNHELD_COMMITS: u32 = 32;
 
 /// Predicts whether entries follow a commit point soon.

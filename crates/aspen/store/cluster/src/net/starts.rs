@@ -124,7 +124,7 @@ pub(crate) struct Starts(BTreeMap<u64, Known>);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct GreetingReply {
     pub(crate) greeting: Greeting,
-    /// If the process is welcome, a process that was refused in its place; otherwise the known process.
+    /// If the process is welcome, a process that was refused as its duplicate; otherwise the known process.
     pub(crate) other: Option<Start>,
     /// Whether this process or its refusal was not known before.
     pub(crate) is_news: bool,

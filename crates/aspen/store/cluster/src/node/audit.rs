@@ -39,9 +39,9 @@ impl ClusterNode {
         let line = AuditLine::new(self.wall().0, by, what);
         let store = self.store();
         match store.write(vec![set(&key, &line, AUDIT_LIFE)?]).await {
-            // New members and deletions are the ways out of full disks and of a full share.
+            // New members and deletions are the ways out of full disks and of a full quota.
             Err(error) if error.code == ErrorCode::DiskFull => {
-                tracing::warn!(?line, "the store has no room for this line of the audit");
+                tracing::warn!(?line, "the store has no space for this line of the audit");
             }
             written => drop(written?),
         }

@@ -63,7 +63,7 @@ pub struct Permit {
     pub tokens: Vec<TokenId>,
     /// See [`Verified::sponsors`].
     pub sponsors: Lineage,
-    /// The team whose shares the caller uses; `None` for an administrator.
+    /// The team whose quotas the caller uses; `None` for an administrator.
     pub team: Option<String>,
 }
 
@@ -115,7 +115,7 @@ impl Authorizer for TrustMesh {
         needs: &dyn Fn() -> Needs<'r>,
     ) -> Result<Permit, ApiError> {
         match call.origin {
-            // It passes on what a client of its door has asked for, and this node could not limit that.
+            // It passes on what a client of its listener has asked for, and this node could not limit that.
             Origin::Mesh(caller) if call.token.is_some() && call.is_member(caller) => {
                 Err(unauthorized(
                     "the leader checks no tokens; start all nodes with --enable-token-auth",
@@ -210,7 +210,7 @@ impl Authorizer for CheckTokens {
     ) -> Result<Permit, ApiError> {
         let caller = match call.origin {
             Origin::Process => return Ok(Permit::default()),
-            // A member that shows a token passes on what a client of its door has asked for.
+            // A member that shows a token passes on what a client of its listener has asked for.
             Origin::Mesh(caller) if call.is_member(caller) && call.token.is_some() => None,
             Origin::Mesh(caller) if call.is_member(caller) => return Ok(Permit::default()),
             Origin::Mesh(caller) => Some(caller),
@@ -289,7 +289,7 @@ impl AuthContext<'_> {
         is_recorded || key == self.own || self.is_member(key)
     }
 
-    /// Refuses what would let a caller in for good if `lacks_new_secret` says that it has only a mesh secret
+    /// Refuses what would let a caller in permanently if `lacks_new_secret` says that it has only a mesh secret
     /// that is about to end: its ticket may be stolen.
     pub(super) fn ensure_may_stay<'r>(
         &self,
@@ -334,7 +334,7 @@ impl AuthContext<'_> {
         let (kind, caller) = match self.origin {
             Origin::Process => (0, [0; 32]),
             Origin::Mesh(entity) => (1, entity.0),
-            // Who comes through a door is known by the token alone.
+            // Who comes through a listener is known by the token alone.
             Origin::Door(_) => (2, self.token.map_or([0; 32], |token| blake3::hash(token).into())),
         };
         let mut name = [0; 16];

@@ -151,8 +151,8 @@ pub struct ClusterConfig {
     pub top_level: Level,
     /// Its data folder, locked by the caller.
     pub disk: Arc<dyn Disk>,
-    /// How the store and the files of teams divide that disk. Teams have shares of the store if they have
-    /// shares of this room.
+    /// How the store and the files of teams divide that disk. Teams have quotas of the store if they have
+    /// quotas on this disk.
     pub room: Room,
     /// Whether it is known to have run on this folder before, which is then not empty.
     pub has_run: bool,

@@ -328,7 +328,7 @@ impl ClusterNode {
         }
         let mut tasks = std::mem::take(&mut *lock(&self.0.upkeep.tasks));
         tasks.shutdown().await;
-        // What waits for room on the disk would keep the node from its end.
+        // What waits for space on the disk would keep the node from its end.
         self.0.consensus.log.stop_waiting_for_space();
         if let Err(error) = self.0.consensus.raft.shutdown().await {
             tracing::error!(%error, "consensus did not stop cleanly");

@@ -37,7 +37,7 @@ impl Member for ClusterNode {
     ) -> BoxFuture<'static, Result<(), aspen_api::ApiError>> {
         let node = self.clone();
         Box::pin(async move {
-            // Nothing waits for these lines, so they do not take the last room of the disks.
+            // Nothing waits for these lines, so they do not take the last space of the disks.
             Member::check_disk_space(&node)?;
             node.write_audit(lines, life).await
         })

@@ -51,7 +51,7 @@ struct ClientLoad {
 /// Why a request is not let in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// Too many clients have a place.
+    /// Too many clients have a slot.
     Clients,
     /// Too many requests of the same client are under way.
     Requests,
@@ -60,7 +60,7 @@ pub(super) enum Refusal {
 }
 
 impl Clients {
-    /// Counts a request in, if its client has a place or gets one of `max_clients`.
+    /// Counts a request in, if its client has a slot or gets one of `max_clients`.
     fn count(
         &mut self,
         client: EntityId,
@@ -90,19 +90,19 @@ impl Clients {
 }
 
 impl Admission {
-    /// Places for `max_clients`.
+    /// Slots for `max_clients`.
     pub(super) fn new(max_clients: usize) -> Self {
         Self { max_clients, max_requests: MAX_REQUESTS_PER_CLIENT, clients: Mutex::default() }
     }
 
-    /// Places for requests that wait for something and take next to no work.
+    /// Slots for long polls, which take almost no work.
     pub(super) fn of_waits() -> Self {
         let max_clients = MAX_WATCHERS;
         let max_requests = MAX_WAITS_PER_CLIENT;
         Self { max_clients, max_requests, clients: Mutex::default() }
     }
 
-    /// Clients that have a place, and requests that were refused, by [`Refusal`].
+    /// Clients that have a slot, and requests that were refused, by [`Refusal`].
     pub(super) fn counts(&self) -> (usize, [u64; 3]) {
         let clients = lock(&self.clients);
         (clients.places.len(), clients.refused)
@@ -113,7 +113,7 @@ impl Admission {
         lock(&self.clients).count(client, bytes, self)
     }
 
-    /// Counts a request of a member in, which needs no place.
+    /// Counts a request of a member in, which needs no slot.
     pub(super) fn enter_member(&self, bytes: usize) -> Result<(), Refusal> {
         let mut clients = lock(&self.clients);
         if clients.bytes + bytes > MAX_REQUEST_BYTES {
@@ -139,7 +139,7 @@ impl Admission {
         }
     }
 
-    /// Counts a refusal, and says what it is. The log tells of the first client that finds no place, and
+    /// Counts a refusal, and says what it is. The log tells of the first client that finds no slot, and
     /// not of each.
     pub(super) fn refuse(&self, refusal: Refusal, now: Instant) -> ApiError {
         let max = self.max_clients;

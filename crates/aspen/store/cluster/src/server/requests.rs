@@ -60,7 +60,7 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// One request of a client that has room; its room is free again when this is dropped.
+/// An admitted request of a client. Dropping it frees its slot.
 struct Admitted {
     server: Arc<Inner>,
     admission: fn(&Inner) -> &Admission,
@@ -172,7 +172,7 @@ impl RequestServer {
         for (name, help, refusal) in [
             (
                 "aspen_clients_refused_total",
-                "Requests of clients without a place.",
+                "Requests of clients without a slot.",
                 Refusal::Clients,
             ),
             (

@@ -254,7 +254,7 @@ impl Spool {
         let mut hasher = blake3::Hasher::new();
         let mut len = 0u64;
         let mut put = |bytes: &[u8]| -> io::Result<()> {
-            // Writes of clients need the room more.
+            // Writes of clients need the space more.
             self.disk.usage()?.check_disk_space(bytes.len() as u64)?;
             ensure_allowed(len + bytes.len() as u64)?;
             file.write_at(bytes, len)?;

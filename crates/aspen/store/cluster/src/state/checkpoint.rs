@@ -42,7 +42,7 @@ impl Store {
         if self.tree.view().unmerged_runs() >= MAX_UNMERGED_RUNS
             && let Err(error) = self.merge_next()
         {
-            // The checkpoint itself may still have room.
+            // The checkpoint itself may still have space.
             tracing::warn!(%error, "the files of the state are not merged");
         }
         let written = self.commit(frozen);

@@ -110,7 +110,7 @@ impl Current {
     }
 }
 
-/// How much more than usual memory holds of deleted values for which the disk has no room, until a
+/// How much more than usual memory holds of deleted values for which the disk has no space, until a
 /// compaction gives them up.
 const DELETED_SHARE: usize = 4;
 /// The part of a disk that is less than what a checkpoint may take of its reserve.
@@ -136,7 +136,7 @@ pub(crate) struct Store {
     /// Why a read of the files failed, once one has.
     damage: OnceLock<String>,
     is_low: AtomicBool,
-    /// Memory for rows that a checkpoint on a full disk surely has room for.
+    /// Memory for rows that a checkpoint on a full disk surely has space for.
     calm_bytes: usize,
     /// See [`Store::strain`].
     strain: AtomicU32,
@@ -263,13 +263,13 @@ impl Store {
         (self.tree.view().bytes(), self.tree.written())
     }
 
-    /// Whether the disk has room for a checkpoint, with what it may take from the reserve.
+    /// Whether the disk has space for a checkpoint, with what it may take from the reserve.
     pub(crate) fn has_room(&self) -> bool {
         self.tree.available_bytes() >= self.memory_bytes() as u64
     }
 
     /// Whether nothing more is to be applied before a checkpoint. On a small disk that is so early that its
-    /// reserve has room for one; without room, what is applied next may be what frees some.
+    /// reserve has space for one; without space, what is applied next may be what frees some.
     pub(crate) fn is_memory_full(&self) -> bool {
         let memory = self.memory_bytes();
         if memory < self.calm_bytes {

@@ -24,7 +24,7 @@ const BATCH_ENTRIES: usize = 512;
 /// Bytes of commands after which a batch ends.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Wait before what found no room on the disk is tried again.
+/// Wait before what found no space on the disk is tried again.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
 type RaftSnapshot = openraft::alias::SnapshotOf<Types, SnapshotData>;
@@ -84,7 +84,7 @@ impl StateMachine {
         self.with_room(|| self.write_checkpoint()).await
     }
 
-    /// Tries to write until there is room.
+    /// Tries to write until there is space.
     async fn with_room<T, F: Future<Output = io::Result<T>>>(
         &self,
         write: impl Fn() -> F,
@@ -92,7 +92,7 @@ impl StateMachine {
         loop {
             match write().await {
                 Err(error) if is_full(&error) && self.log.waits_for_space() => {
-                    tracing::warn!(%error, "the state is written once there is room");
+                    tracing::warn!(%error, "the state is written once there is space");
                     tokio::time::sleep(ROOM_PAUSE).await;
                 }
                 result => return result,

@@ -32,7 +32,7 @@ async fn grown() -> (TestCluster, MemoryDisk) {
     (cluster, old)
 }
 
-/// A node with the need for tokens. It believes no stranger.
+/// A node with the need for tokens. It believes no unknown node.
 async fn start_guarded(cluster: &TestCluster, n: u64, disk: &MemoryDisk) -> ClusterNode {
     let authorizer = Arc::new(CheckTokens::new(Vec::new(), true));
     let guarded = ClusterConfig { authorizer, ..config(n, Arc::new(disk.clone())) };

@@ -1,4 +1,4 @@
-//! Requests from the mesh finish while the pool, which runs the requests of doors, runs nothing.
+//! Requests from the mesh finish while the pool, which runs the requests of listeners, runs nothing.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ fn call<R: Request>(services: &Services, request: R) -> Call {
     maybe_done(async move { drop(services.call(None, request).await.expect(R::NAME)) }.boxed())
 }
 
-/// One request for each thing that callers share: rounds of reads, turns of scans, slots of writes, batches of
-/// keepalives and the task of a lock.
+/// One request for each thing that callers share: rounds of reads, permits of scans, slots of writes, batches
+/// of keepalives and the task of a lock.
 fn calls(services: &Services) -> [Call; 5] {
     let consistency = Consistency::Linearizable;
     let name = key("lock");

@@ -37,7 +37,7 @@ record! {
         pub blobs: Vec<NeededBlob> [MAX_ROW_BLOBS],
     }
 
-    /// The place of a row.
+    /// The position of a row.
     pub struct RowCursor {
         /// Its table.
         pub table: TableId,

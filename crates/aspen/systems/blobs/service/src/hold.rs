@@ -152,7 +152,7 @@ impl RowBlobs {
         }
     }
 
-    /// Stores within a team's share of the room: see [`Blobs::for_team`].
+    /// Stores within a team's disk quota: see [`Blobs::for_team`].
     pub fn for_team(self, team: Option<&str>) -> Self {
         Self { blobs: self.blobs.for_team(team), ..self }
     }

@@ -3,7 +3,7 @@
 //! A reference is the text `__blob:HASH:BYTES`. A value that begins like one is stored as a blob too, so that
 //! nothing else is taken for a reference.
 //!
-//! The writer states the size. A false size gains no room, since nodes count the bytes that they store, and no
+//! The writer states the size. A false size gains no quota, since nodes count the bytes that they store, and no
 //! reader takes more bytes than the reference states.
 
 use std::io::{Cursor, Read};
@@ -61,7 +61,7 @@ pub async fn stored(client: &Client, value: Bytes, hold: &mut Hold) -> Result<By
     stored_for(client, None, value, hold).await
 }
 
-/// The same for an administrator that stores within a team's share: see [`Blobs::for_team`].
+/// The same for an administrator that stores within a team's quota: see [`Blobs::for_team`].
 #[net_task::boxed]
 pub async fn stored_for(
     client: &Client,

@@ -14,8 +14,8 @@ use net_disk::DiskUsage;
 use crate::{Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, hold, sweep};
 
 /// A member with a full disk answers writers so much later. A client uses the first member that answers, so it
-/// finds one with room. It is not refused, since the member may have the pieces of its upload already. A member
-/// that lacks the key of its blobs answers late too.
+/// finds one with space. It is not refused, since the member may have the pieces of its upload already. A
+/// member that lacks the key of its blobs answers late too.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
 /// The blobs of clients and the large values of keys, as a part of a node. `clients` decides who may use the

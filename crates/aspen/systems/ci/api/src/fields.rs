@@ -14,7 +14,7 @@ use crate::limits::{
 };
 use crate::{FileError, cut};
 
-/// A place in the file, with the value that it may have.
+/// A location in the file, with the value that it may have.
 #[derive(Clone)]
 pub(crate) struct Field<'f> {
     value: Option<&'f Value>,

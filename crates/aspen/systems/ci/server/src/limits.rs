@@ -23,9 +23,9 @@ pub const MAX_CHECKOUT_BYTES: u64 = 4 << 30;
 pub const MAX_CHANGED_PATH_BYTES: usize = 128 << 10;
 /// Events that the leader handles at once; each runs one git process at a time.
 pub const MAX_HANDLED_EVENTS: usize = 8;
-/// Time for one attempt to handle an event. Other repositories get its turn afterwards.
+/// Time for one attempt to handle an event. Other repositories get its permit afterwards.
 pub const EVENT_ATTEMPT_TIME: Duration = Duration::from_secs(30);
-/// Runs whose files are stored at once; each takes one of the node's turns for fetches.
+/// Runs whose files are stored at once; each takes one of the node's permits for fetches.
 pub const MAX_ARCHIVING_RUNS: usize = 4;
 /// Time for one attempt to store the files of a commit.
 pub const ARCHIVE_ATTEMPT_TIME: Duration = Duration::from_secs(600);

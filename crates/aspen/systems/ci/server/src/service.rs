@@ -48,7 +48,7 @@ pub(crate) async fn resolve(git: &Git, repo: &RepoName, name: &str) -> ApiResult
 }
 
 impl Pipelines {
-    /// A caller who starts a run. `DISK_FULL` if there is no room for it.
+    /// A caller who starts a run. `DISK_FULL` if there is no space for it.
     async fn starter(&self, caller: &Caller) -> ApiResult<Person> {
         self.site.member.check_disk_space()?;
         self.forge.caller(caller).await

@@ -20,7 +20,7 @@ use net_operators::words::Deed;
 
 use crate::limits::{LATEST_ACTIONS, MAX_SEARCHED_DEEDS};
 
-/// The place of a deed in one of the two sources.
+/// The position of a deed in one of the two sources.
 type Position = (u64, u64);
 const END: Position = (u64::MAX, u64::MAX);
 

@@ -33,7 +33,7 @@ pub fn part(site: &Site, (): Settings) -> Result<WebPart, InvalidSetting> {
     let mesh_audit = audit::MeshAudit::default();
     Ok(WebPart::from(part)
         .page(assets())
-        // Strangers also hear that an address has no page.
+        // Unauthenticated clients also hear that an address has no page.
         .page(open_pages(site, "/", overview::routes(mesh_audit.clone())))
         .page(pages(site, "/audit", audit::routes(mesh_audit)))
         .page(pages(site, "/people", people::routes()))

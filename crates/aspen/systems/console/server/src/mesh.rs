@@ -105,7 +105,7 @@ pub(crate) async fn audit(visit: &Visit, what: String) -> Result<(), ApiError> {
     match visit.site.member.audit(vec![line.clone()], MESH_AUDIT_LIFE).await {
         // As for requests: removing a file is a way out of full disks.
         Err(error) if error.code == ErrorCode::DiskFull => {
-            tracing::warn!(?line, "the store has no room for this line of the audit");
+            tracing::warn!(?line, "the store has no space for this line of the audit");
             Ok(())
         }
         written => written,

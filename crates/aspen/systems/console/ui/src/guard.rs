@@ -98,7 +98,7 @@ impl Guard {
         let Some(secret) = cookie(headers, cookie_name(&self.site)) else {
             return Ok((Person::Stranger, None));
         };
-        // The door has rejected all other origins.
+        // The listener has rejected all other origins.
         if !method.is_safe() && !headers.contains_key(header::ORIGIN) {
             return Err(ApiError::new(
                 ErrorCode::Forbidden,
@@ -118,7 +118,8 @@ impl Guard {
             Ok(found) => found,
             Err(error) => return (Person::Stranger, Stop::from(error).into_response()),
         };
-        // The door knows no cookies, so it has taken a new connection for that of a stranger.
+        // The listener knows no cookies, so it has taken a new connection for that of an unauthenticated
+        // client.
         let client =
             request.extensions().get::<Client>().filter(|it| session.is_some() && !it.is_known());
         let permit = client

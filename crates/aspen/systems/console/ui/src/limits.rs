@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Life of a session, unless its token ends first. Its row counts for the team's share.
+/// Life of a session, unless its token ends first. Its row counts for the team's quota.
 pub const SESSION_LIFE: Duration = Duration::from_secs(12 * 3_600);
 /// Life of a link that logs in.
 pub const LINK_LIFE: Duration = Duration::from_secs(600);

@@ -89,7 +89,7 @@ impl Pass {
             .then(|| Bytes::copy_from_slice(token))
     }
 
-    /// A new secret for a person. `UNAUTHORIZED` for a stranger.
+    /// A new secret for a person. `UNAUTHORIZED` for an unauthenticated client.
     #[net_task::boxed]
     pub async fn issue(self, site: &Site, person: &Person) -> Result<String, ApiError> {
         person.require_login()?;

@@ -48,12 +48,12 @@ impl Person {
         if let Self::Holder(token, _) = self { Some(token) } else { None }
     }
 
-    /// The team whose shares the person uses.
+    /// The team whose quotas the person uses.
     pub fn team(&self) -> Option<&str> {
         if let Self::Holder(_, verified) = self { verified.team.as_deref() } else { None }
     }
 
-    /// `UNAUTHORIZED` for a stranger.
+    /// `UNAUTHORIZED` for an unauthenticated client.
     pub fn require_login(&self) -> Result<(), ApiError> {
         match self {
             Self::Stranger => Err(ApiError::new(ErrorCode::Unauthorized, "")),
@@ -156,7 +156,7 @@ impl Visit {
         Admission { site, person, session, address: String::new() }.check_again().await
     }
 
-    /// As whom a request is sent. A node that checks no tokens refuses all doors.
+    /// As whom a request is sent. A node that checks no tokens refuses all listeners.
     fn sender(&self, needs: &Needs<'_>) -> Result<(Origin, Option<&Bytes>), ApiError> {
         self.person.require(needs)?;
         match self.person.token() {

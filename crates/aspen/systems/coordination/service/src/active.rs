@@ -25,7 +25,7 @@ impl<T> Active<T> {
         self.objects.get(key).map(|(value, _)| value)
     }
 
-    /// Adds a new object, or says why there is no room for it.
+    /// Adds a new object, or says why there is no capacity for it.
     pub(crate) fn insert(
         &mut self,
         key: Key,
@@ -39,7 +39,7 @@ impl<T> Active<T> {
             let own = self.counts.get(team.as_str()).copied().unwrap_or(0);
             if own >= MAX_TEAM_OBJECTS.saturating_sub(self.objects.len()) {
                 return Err(format!(
-                    "the team \"{team}\" has its share of objects of this kind in use: {own}"
+                    "the team \"{team}\" has reached its quota of objects of this kind in use: {own}"
                 ));
             }
             self.counts.insert(team.to_string(), own + 1);

@@ -93,7 +93,7 @@ pub(crate) trait Machine: Default + Send + Sync + 'static {
         false
     }
 
-    /// Whether an operation works stored data off, so that a full share must not refuse it. It may enlarge rows
+    /// Whether an operation works stored data off, so that a full quota must not refuse it. It may enlarge rows
     /// only a little, and only once; they still count for their owners.
     fn consumes(_operation: &Self::Operation) -> bool {
         false

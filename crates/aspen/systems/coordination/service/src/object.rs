@@ -69,7 +69,7 @@ enum Source {
     New,
     /// It was carried out before, and this is its first answer.
     Known,
-    /// It waited in vain.
+    /// Its wait timed out.
     Refused,
 }
 

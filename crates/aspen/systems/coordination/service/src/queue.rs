@@ -2,7 +2,7 @@
 //!
 //! An item is ready, delayed, in flight, a dead letter, or gone. Consumers get ready items in the order of
 //! their ids, which is the order of arrival. An item in flight belongs to one consumer, who has a receipt for
-//! it. If the consumer does not acknowledge it in time, the item returns to its place and the receipt is
+//! it. If the consumer does not acknowledge it in time, the item returns to its position and the receipt is
 //! worthless.
 //!
 //! Invariants: a receipt that works is that of the last delivery; of a group, one item at a time is in

@@ -176,7 +176,7 @@ impl RwLock {
         RwLockResult { is_success, is_write, held: held.cloned() }
     }
 
-    /// The place of a grant that has not ended.
+    /// The position of a grant that has not ended.
     fn position(&self, grant: &Held, now_ms: LogTime) -> Option<usize> {
         self.holders.iter().position(|held| {
             held.holder == grant.holder

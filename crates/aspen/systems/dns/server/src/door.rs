@@ -106,9 +106,9 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
     }
 }
 
-/// Answers the queries of a connection, one after the other, until its client or the door ends it.
+/// Answers the queries of a connection, one after the other, until its client or the listener ends it.
 async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: Stop) {
-    // DNS has no credentials, so each client stays a stranger.
+    // DNS has no credentials, so each client stays an unauthenticated client.
     let stranger = connection.client().clone();
     let client = stranger.peer();
     let mut connection = connection.stream;

@@ -4,7 +4,7 @@ use serde_json::{Number, Value};
 
 /// Like `serde_json::from_str`, but each float is the nearest one to its digits.
 pub fn parse_json(json: &str) -> serde_json::Result<Value> {
-    // Errors must name places in the original text.
+    // Errors must name locations in the original text.
     serde_json::from_str::<Value>(json)?;
     let mut indexed = String::new();
     let mut numbers = Vec::new();

@@ -4,7 +4,7 @@
 pub const MAX_DOCUMENT_NAME_BYTES: usize = 256;
 /// Bytes of a document with its history, as Automerge saves it.
 pub const MAX_DOCUMENT_BYTES: usize = 16 << 20;
-/// Bytes of one import. Single changes need more room than the saved document.
+/// Bytes of one import. Single changes need more space than the saved document.
 pub const MAX_IMPORT_BYTES: usize = 20 << 20;
 /// Bytes of an import or an export in one message.
 pub const MAX_FILE_PAGE_BYTES: usize = 8 << 20;

@@ -83,11 +83,11 @@ record! {
         pub before: Option<ChangeId>,
     }
 
-    /// A place in an export.
+    /// A position in an export.
     pub struct ExportCursor {
         /// The hash of the whole file.
         pub digest: Bytes [32],
-        /// The bytes before the place.
+        /// The bytes before the position.
         pub offset: u64,
     }
 
@@ -207,7 +207,7 @@ request! {
     pub struct ExportDocument {
         /// Its name.
         pub name: String [MAX_DOCUMENT_NAME_BYTES],
-        /// The place to continue at.
+        /// The position to continue at.
         pub from: Option<ExportCursor>,
     }
     number: family::DOCUMENT, 7;
@@ -240,7 +240,7 @@ request! {
         pub name: String [MAX_DOCUMENT_NAME_BYTES],
         /// A random number for all pieces of the import.
         pub upload: u64,
-        /// The place of the piece, from 0.
+        /// The position of the piece, from 0.
         pub index: u64,
         /// The piece.
         pub bytes: Bytes [MAX_PIECE_BYTES],

@@ -19,13 +19,13 @@ use crate::proto::{
 use crate::session::{Session, revision, signed};
 use crate::status::Status;
 
-/// The version of etcd that the door reports. Clients choose their calls by it.
+/// The version of etcd that the server reports. Clients choose their calls by it.
 pub(crate) const VERSION: &str = "3.5.13";
 
-/// The URLs of the doors, by the numbers of their members.
+/// The URLs of the servers, by the numbers of their members.
 pub(crate) const URLS: Table<String, Bytes> = Table::raw("etcd_urls", "_sys:etcd:{}");
 
-/// Lists the members with the URLs of their doors.
+/// Lists the members with the URLs of their servers.
 pub(crate) async fn member_list(session: Session, _: Empty) -> Result<MemberListResponse, Status> {
     let state = session.ask(&GetClusterState {}).await?;
     let mut scan = ScanKeys::newest(KeyRange::from(Prefix::new(URLS.prefix())?));
@@ -81,7 +81,7 @@ pub(crate) async fn status(session: Session, _: Empty) -> Result<StatusResponse,
     })
 }
 
-/// Lists the members whose disks are full. The alarms clear themselves once there is room.
+/// Lists the members whose disks are full. The alarms clear themselves once there is space.
 pub(crate) async fn alarm(
     session: Session,
     request: AlarmRequest,

@@ -29,20 +29,20 @@ use crate::status::{Code, Status};
 use crate::upload::Upload;
 use crate::wire::Format;
 
-/// Time between two attempts to publish the door's address.
+/// Time between two attempts to publish the server's address.
 const PUBLISH_AGAIN: Duration = Duration::from_secs(1);
 
 /// Serves the etcd v3 API.
 pub struct EtcdDoor {
     /// The services for callers with a token, and for callers who need one.
     pub judged: Services,
-    /// The node's services with all rights, for the door's own rows and for callers who need no token.
+    /// The node's services with all rights, for the server's own rows and for callers who need no token.
     pub own: Services,
     /// Which callers need a token.
     pub tokens: TokenPolicy,
     /// The token that stands for a trusted client certificate.
     pub certified: Option<Bytes>,
-    /// The URL that clients get for this member, from the address that the door listens on.
+    /// The URL that clients get for this member, from the address that the server listens on.
     pub url: Box<dyn FnOnce(SocketAddr) -> String + Send>,
 }
 
@@ -92,13 +92,13 @@ async fn publish(own: Services, url: String) {
         };
         match published.await {
             Ok(_) => return,
-            Err(error) => tracing::debug!(%error, "cannot publish the URL of the etcd door yet"),
+            Err(error) => tracing::debug!(%error, "cannot publish the URL of the etcd API yet"),
         }
         tokio::time::sleep(PUBLISH_AGAIN).await;
     }
 }
 
-/// Checks the first token of a connection, before the door reads a message.
+/// Checks the first token of a connection, before the server reads a message.
 async fn recognize(client: Option<&Client>, session: &Session) -> Result<(), Status> {
     let Some(client) = client.filter(|client| !client.is_known()) else { return Ok(()) };
     if session.node.tokens == TokenPolicy::Required {

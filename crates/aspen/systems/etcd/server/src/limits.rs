@@ -11,7 +11,7 @@ pub const MAX_ETCD_MESSAGE_BYTES: usize = 2 << 20;
 pub const MAX_ETCD_STRANGER_BYTES: usize = 16 << 10;
 /// Time from the first byte of a message to its last one.
 pub const ETCD_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time for which the door discards the rest of a request that it has answered.
+/// Time for which the server discards the rest of a request that it has answered.
 pub const ETCD_UNREAD_BODY_PATIENCE: Duration = Duration::from_secs(10);
 /// Open streams of one connection; about 4 KiB each without their messages.
 pub const MAX_ETCD_STREAMS: u32 = 10_000;
@@ -20,17 +20,17 @@ pub const MAX_ETCD_WATCHES: usize = 10_000;
 /// Memory for large answers and incomplete messages, in KiB. An answer exists twice while it is encoded, so
 /// the worst case is 512 MiB. Beyond the limit, reads wait for others, and other requests fail.
 pub const MAX_ETCD_MEMORY_KIB: usize = 256 << 10;
-/// Largest answer to a read that the door builds in memory, in bytes. It sends larger answers page by page.
+/// Largest answer to a read that the server builds in memory, in bytes. It sends larger answers page by page.
 pub const MAX_ETCD_WHOLE_ANSWER_BYTES: usize = 16 << 20;
 /// Largest answer that it sends so, in bytes. The same as in etcd.
 pub const MAX_ETCD_LONG_ANSWER_BYTES: usize = i32::MAX as usize;
 /// Such answers at the same time; each holds up to 32 MiB. Further reads wait.
 pub const MAX_ETCD_LONG_ANSWERS: usize = 4;
-/// Time for which such a read waits for its turn, and for its client to take a page.
+/// Time for which such a read waits for its permit, and for its client to take a page.
 pub const ETCD_LONG_ANSWER_PATIENCE: Duration = Duration::from_secs(60);
 /// Operations in each list of a transaction. The same as in etcd.
 pub const MAX_ETCD_OPERATIONS: usize = 128;
-/// Bytes that a client may send over HTTP/2 before the door has read them.
+/// Bytes that a client may send over HTTP/2 before the server has read them.
 pub const ETCD_WINDOW_BYTES: u32 = 256 << 10;
 /// Time for which a large answer waits for memory that others hold.
 pub const ETCD_MEMORY_PATIENCE: Duration = Duration::from_secs(10);
@@ -42,6 +42,6 @@ pub const MAX_ETCD_PARTS: usize = 8 * MAX_ETCD_ALL_OPERATIONS;
 pub const MAX_ETCD_ATTEMPTS: usize = 32;
 /// Time for which a request waits for a new leader.
 pub const ETCD_LEADER_PATIENCE: Duration = Duration::from_secs(2);
-/// Time after which the door pings an idle HTTP/2 client. Without an answer within the same time, it closes the
-/// connection.
+/// Time after which the server pings an idle HTTP/2 client. Without an answer within the same time, it closes
+/// the connection.
 pub const ETCD_KEEPALIVE: Duration = Duration::from_secs(20);

@@ -12,7 +12,7 @@ pub(crate) const OPEN: [&str; 5] = [
     "/grpc.health.v1.Health/Check",
 ];
 
-/// Every call that the door knows.
+/// Every call that the server knows.
 pub(crate) fn routes() -> Routes {
     let routes = Routes::default()
         .on_unbuffered("/etcdserverpb.KV/Range", &["kv/range"], kv::answer_range)

@@ -59,7 +59,7 @@ struct Certified {
     token: Bytes,
 }
 
-/// The etcd door as a part of a node.
+/// The etcd API as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
     let part = WebPart::from(aspen_part::Part::default().tables(&[&crate::admin::URLS]));
     let Some(port) = settings.etcd_port else {
@@ -135,7 +135,7 @@ fn door(
     certified: Option<Certified>,
     advertised: Option<String>,
 ) -> EtcdDoor {
-    // Watches are silent while nothing changes. The door finds out by itself which clients are gone.
+    // Watches are silent while nothing changes. The server finds out by itself which clients are gone.
     opening.config.limits.idle = None;
     opening.speak(&["h2", "http/1.1"], certified.as_ref().map(|clients| &clients.authority));
     let host =

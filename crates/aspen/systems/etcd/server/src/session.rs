@@ -1,7 +1,7 @@
 //! The caller of a call, and its access to the node.
 //!
 //! Invariant: every request of a client goes through the node's services with the client's token, so the
-//! node checks its rights. Only the door's own rows and the headers of answers are read without one.
+//! node checks its rights. Only the server's own rows and the headers of answers are read without one.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ use crate::status::Status;
 
 /// Time between two retries while there is no leader.
 const LOOK: Duration = Duration::from_millis(50);
-/// Time for which the door caches the Raft term.
+/// Time for which the server caches the Raft term.
 const TERM_AGE: Duration = Duration::from_secs(1);
 /// Answers below this size need no memory permits.
 const SMALL_ANSWER: usize = 64 << 10;
@@ -77,7 +77,7 @@ impl Node {
         }
     }
 
-    /// Returns when the door closes. Calls that wait then end with this error.
+    /// Returns when the server closes. Calls that wait then end with this error.
     pub(crate) async fn stopping(&self) -> Status {
         self.stop.clone().requested().await;
         Status::STOPPED

@@ -5,10 +5,10 @@
 //! JSON   one value after the other
 //! ```
 //!
-//! Invariants: no message is larger than [`MAX_ETCD_MESSAGE_BYTES`], and no message of a stranger larger than
-//! [`MAX_ETCD_STRANGER_BYTES`]; each byte is looked at once before a message is complete; an incomplete message
-//! ends after [`ETCD_MESSAGE_TIMEOUT`]. Incomplete messages of known clients share one limit of memory, of
-//! which strangers take nothing.
+//! Invariants: no message is larger than [`MAX_ETCD_MESSAGE_BYTES`], and no message of an unauthenticated
+//! client larger than [`MAX_ETCD_STRANGER_BYTES`]; each byte is looked at once before a message is complete; an
+//! incomplete message ends after [`ETCD_MESSAGE_TIMEOUT`]. Incomplete messages of known clients share one limit
+//! of memory, of which unauthenticated clients take nothing.
 
 use core::marker::PhantomData;
 use std::sync::Arc;
@@ -138,7 +138,7 @@ pub(crate) struct Messages<M> {
     scan: Scan,
     /// Largest message, in bytes.
     max: usize,
-    /// Permits for each KiB of incomplete messages. Strangers have none.
+    /// Permits for each KiB of incomplete messages. Unauthenticated clients have none.
     memory: Option<Arc<Semaphore>>,
     /// Memory permits for an incomplete message.
     room: Option<OwnedSemaphorePermit>,

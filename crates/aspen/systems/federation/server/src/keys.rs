@@ -1,7 +1,7 @@
 //! Follows the keys of one source: a full copy, and then its changes.
 //!
 //! Invariants: each page is checked against the accepted prefixes before any of it is applied; a key is deleted
-//! only for a deletion at the source, or because a signed page that covers its place lacks it.
+//! only for a deletion at the source, or because a signed page that covers its range lacks it.
 
 use std::pin::pin;
 

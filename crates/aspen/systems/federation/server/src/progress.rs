@@ -92,7 +92,7 @@ impl Progress {
         read(&lock(&self.state))
     }
 
-    /// Keeps a new leader from giving a source new patience that has been silent for long.
+    /// Keeps a new leader from restarting the timeout of a source that has long been silent.
     pub(crate) fn continue_from(&self, contact_ms: u64) {
         if self.member.wall().0.saturating_sub(contact_ms)
             > (SAVE_INTERVAL + PATIENCE).as_millis() as u64

@@ -1,6 +1,6 @@
 //! A member as a relay to clusters that cannot be dialled. It passes packets on that it cannot read.
 //!
-//! Invariant: the mesh relays for exactly the sessions that are listed here, and each must renew its place.
+//! Invariant: the mesh relays for exactly the sessions that are listed here, and each must renew its slot.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -53,7 +53,7 @@ impl Relays {
         if target.sessions.len() >= MAX_RELAYED && !target.sessions.contains_key(&session) {
             return Err(unavailable("too many sessions lead to the source"));
         }
-        // The cluster renews its own place only with its share.
+        // The cluster renews its own slot only with its share.
         if session != target.own.0 {
             target.sessions.insert(session, Instant::now());
         }

@@ -1,7 +1,7 @@
 //! The tables of the federation.
 //!
 //! Invariant: a key comes from a source exactly if the source's claim on it has the key's revision. Any other
-//! write gives the key a new revision and so makes it local, through whichever door it comes.
+//! write gives the key a new revision and so makes it local, through whichever API it comes.
 
 use aspen_api::kv::{BatchRead, Consistency, Item as Stored};
 use aspen_api::limits::MAX_BATCH_OPERATIONS;

@@ -39,7 +39,7 @@ fn file(scratch: &Scratch) -> Result<Body> {
     Ok(Box::new(tokio::fs::File::from_std(scratch.open()?)))
 }
 
-/// The same answer for every reason, so that strangers learn no names.
+/// The same answer for every reason, so that unauthenticated clients learn no names.
 fn no_share() -> ApiError {
     let text = "the share has ended, or its invitation has expired or was used by another cluster. Ask its operator to run \"federation unshare\" if the share is still listed, and to share again";
     ApiError::new(ErrorCode::Unauthorized, text)
@@ -149,7 +149,7 @@ impl Federation {
         }
     }
 
-    /// Each follower has places of its own. Calls have others than copies, so that neither waits for the other.
+    /// Each follower has slots of its own. Calls have others than copies, so that neither waits for the other.
     async fn place(&self, letter: &Letter) -> Result<OwnedSemaphorePermit> {
         let is_call = matches!(letter.question, Question::Call { .. });
         let places = {
@@ -213,7 +213,7 @@ impl Federation {
                 if call.call.lease().is_some() {
                     return Err(forbidden("leases do not count in another cluster"));
                 }
-                // The call may have waited for its place. The plugin service does not forward a node's own
+                // The call may have waited for its slot. The plugin service does not forward a node's own
                 // calls.
                 self.admit(letter).await?;
                 return Ok(body(&site.others.ask(&call).await?));

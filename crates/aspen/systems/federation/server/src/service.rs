@@ -38,7 +38,7 @@ pub(crate) struct Federation {
     pub(crate) progress: Arc<Tasks>,
     pub(crate) relays: Relays,
     pub(crate) unchecked: Semaphore,
-    /// The places of each share, for calls and for other questions.
+    /// The slots of each share, for calls and for other questions.
     pub(crate) places: Mutex<BTreeMap<(String, bool), Arc<Semaphore>>>,
 }
 

@@ -4,7 +4,7 @@
 //! change. The id of a change is the BLAKE3 hash of the same bytes. A change names its repository and its
 //! review, so it counts nowhere else.
 //!
-//! An edited change takes the id and the place of the original, so that the store can forget the old text.
+//! An edited change takes the id and the position of the original, so that the store can forget the old text.
 
 use core::fmt;
 

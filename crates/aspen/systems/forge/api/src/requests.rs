@@ -70,7 +70,7 @@ choice! {
         } = 5,
         /// Replaces the text of a comment. Only its author and administrators may do that.
         EditComment {
-            /// The place of the comment among the comments of the review, from 1.
+            /// The position of the comment among the comments of the review, from 1.
             comment: u64,
             /// Markdown; absent removes the comment.
             text: Option<String> [MAX_COMMENT_BYTES],

@@ -272,7 +272,7 @@ impl Review {
         self.timeline.iter().any(|entry| matches!(entry.action, Action::Retarget { .. }))
     }
 
-    /// The comments, also the removed ones. Users name a comment by its place here, from 1.
+    /// The comments, also the removed ones. Users name a comment by its position here, from 1.
     pub fn comments(&self) -> impl Iterator<Item = &Entry> {
         self.timeline.iter().filter(|entry| matches!(entry.action, Action::Comment { .. }))
     }

@@ -97,7 +97,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Runs a call once it has a turn. A slow call gives its turn away, so that it holds up no other key.
+/// Runs a call once it has a permit. A slow call gives its permit away, so that it holds up no other key.
 async fn in_turn<T>(turns: &Semaphore, call: impl Future<Output = T>) -> T {
     let turn = turns.acquire().await;
     let mut call = pin!(call);
@@ -124,7 +124,7 @@ async fn attempt(
         if task.job().failures > 0 && health.failures.load(Ordering::Relaxed) >= DOWN.0 {
             tokio::time::sleep(DOWN.1).await;
         }
-        // The time for the call begins with its turn.
+        // The time for the call begins with its permit.
         let call = async {
             tokio::time::timeout(MAX_HOOK_CALL_TIME, call(&hooks, &stored, id, task.data())).await
         };

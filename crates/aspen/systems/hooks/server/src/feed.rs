@@ -52,7 +52,7 @@ pub(crate) fn backlog(stats: &JobStats, job_type: &JobType) -> u64 {
     stats.types.iter().find(|counts| counts.job_type == *job_type).map_or(0, unfinished)
 }
 
-/// Whether jobs were refused because the hook has no room for them.
+/// Whether jobs were refused because the hook has no capacity for them.
 pub(crate) fn is_about_room(error: &ApiError) -> bool {
     matches!(error.code, ErrorCode::RateLimited | ErrorCode::TooLarge)
 }
@@ -78,8 +78,8 @@ impl Feed {
         })
     }
 
-    /// Submits the events that the hook wants, in order. A batch without room is halved. A single event waits
-    /// for room, and becomes a gap if it is larger than the hook's whole share.
+    /// Submits the events that the hook wants, in order. A batch without capacity is halved. A single event
+    /// waits for room, and becomes a gap if it is larger than the hook's whole quota.
     pub(crate) async fn submit(&mut self, mut events: Vec<Event>) -> ApiResult<()> {
         let is_last = |event: &Event| Some(&event.position) == self.cursor.submitted.as_ref();
         events.drain(..events.iter().position(is_last).map_or(0, |last| last + 1));
@@ -139,7 +139,7 @@ impl Feed {
             .collect()
     }
 
-    /// Stores how far a batch is submitted. A hook that is short of room loses its completed jobs, so their
+    /// Stores how far a batch is submitted. A hook that is short of capacity loses its completed jobs, so their
     /// idempotency keys would not keep the next leader from submitting the events again.
     async fn save_submitted(&mut self, last: &Event) -> ApiResult<()> {
         match (self.page, &self.cursor.place) {
@@ -188,7 +188,7 @@ impl Feed {
         self.cursor.last_gap = Some(shortened(format!("{now}: {text}")));
     }
 
-    /// Stores the cursor at a place. All events before the place were submitted.
+    /// Stores the cursor at a position. All events before the position were submitted.
     pub(crate) async fn save(&mut self, place: SourcePosition) -> ApiResult<()> {
         (self.cursor.place, self.cursor.submitted) = (place, None);
         self.store().await

@@ -17,8 +17,8 @@ pub const MAX_HOOK_CALLS: u32 = 64;
 pub const MAX_QUICK_HOOK_CALLS: usize = 8;
 /// Time after which a call is slow, and lets the call of another key begin.
 pub const SLOW_HOOK_CALL_TIME: Duration = Duration::from_secs(1);
-/// Time for which a hook that waits for room keeps the store from compacting the changes that it has not read.
-/// The history may then grow to four times its limit on bytes, unless the disk is almost full.
+/// Time for which a hook that waits for capacity keeps the store from compacting the changes that it has not
+/// read. The history may then grow to four times its limit on bytes, unless the disk is almost full.
 pub const MAX_HOOK_HISTORY_HOLD: Duration = Duration::from_secs(86_400);
 /// Time for which a hook may read no events before the health of the node reports it.
 pub const MAX_QUIET_HOOK_WAIT: Duration = Duration::from_secs(30);
@@ -34,5 +34,5 @@ pub const MAX_HOOK_URL_BURST: u32 = 60;
 pub const MAX_WEBHOOK_RETRY_AFTER: Duration = Duration::from_secs(6 * 3_600);
 
 const _: () = assert!((MAX_RUNNING_HOOK_RETRIES as usize) < MAX_QUICK_HOOK_CALLS);
-// Stuck hooks leave each other hook its least share.
+// Stuck hooks leave each other hook its least quota.
 const _: () = assert!(MAX_OPEN_JOBS / 5 + MAX_HOOKS * (MAX_OPEN_JOBS / 500) <= MAX_OPEN_JOBS / 2);

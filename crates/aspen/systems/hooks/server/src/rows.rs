@@ -105,13 +105,13 @@ record! {
     pub struct Cursor {
         /// Where it continues.
         pub place: SourcePosition,
-        /// Events before that place.
+        /// Events before that position.
         pub event_count: u64,
-        /// Gaps before that place.
+        /// Gaps before that position.
         pub gap_count: u64,
         /// A description of the last gap.
         pub last_gap: Option<String> [MAX_HOOK_TEXT_BYTES],
-        /// The position of the last event after that place that is already submitted.
+        /// The position of the last event after that position that is already submitted.
         pub submitted: Option<String> [MAX_HOOK_TEXT_BYTES] = None,
     }
 }

@@ -141,7 +141,7 @@ fn start_clean_up(site: Site, name: HookName, revision: Revision) -> JoinSet<()>
 }
 
 /// Ends and removes the deliveries of a removed hook, and then deletes the row that asks for that. Their type
-/// would otherwise keep its place in the reserve of the hooks.
+/// would otherwise keep its slot in the reserve of the hooks.
 async fn clean_up(site: &Site, name: &HookName, revision: Revision) -> ApiResult<()> {
     end_deliveries(site, name, &UNFINISHED).await?;
     // The hook's tasks may have submitted or taken a job while they stopped.

@@ -144,8 +144,8 @@ impl Page {
                 None => Ok(false),
             }
         };
-        // Strangers cost only a local read once their bucket is empty. Until then the leader is asked, because
-        // this node may not have applied a new URL yet.
+        // Unauthenticated clients cost only a local read once their bucket is empty. Until then the leader is
+        // asked, because this node may not have applied a new URL yet.
         let is_known = is_valid(Consistency::Stale).await?;
         if !lock(&self.rates).take(is_known.then(|| name.clone()), Instant::now()) {
             return Err(if is_known { too_many("too many requests") } else { unknown() });

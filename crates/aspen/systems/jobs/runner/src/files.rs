@@ -49,7 +49,7 @@ pub(crate) async fn fetch(
         out.check().map_err(|error| BlobError::Invalid(error.to_string())).and(got)
     };
     let get = || async { with_blobs(client, Rights::Read, &get).await.map_err(ApiError::from) };
-    // A job does not wait for its cache, which may be lost for good.
+    // A job does not wait for its cache, which may be lost permanently.
     let get = || async { if is_cache { get().await } else { task.persist(&get).await } };
     task.read_with_retry(get).await.map(|_| file).map_err(|error| error.message)
 }
@@ -121,7 +121,7 @@ impl Files {
                 if !(*is_cache && task.job().is_of_pipeline()) {
                     task.reserve(client, bytes).await?;
                 }
-                // A job does not wait for room for its cache.
+                // A job does not wait for space for its cache.
                 if *is_cache {
                     store_archive(client, task.team().name(), file).await
                 } else {

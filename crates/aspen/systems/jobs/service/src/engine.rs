@@ -1,8 +1,8 @@
 //! The job engine: the one task on the leader that changes jobs.
 //!
-//! In one *turn* the task takes the requests that wait, reads the rows that they need, applies them to the
-//! [`JobTable`], stores the result in one transaction, and then answers. So many callers share a round of
-//! consensus.
+//! In one *turn* of its loop, the task takes the requests that wait, reads the rows that they need, applies
+//! them to the [`JobTable`], stores the result in one transaction, and then answers. So many callers share a
+//! round of consensus.
 //!
 //! Invariants: each transaction compares and writes the head row, so that it fails if another leader has
 //! written since the job table was loaded; an answer leaves only once the job table is known to be current;

@@ -24,7 +24,7 @@ use crate::{Link, persist};
 const REPORT_PAUSE: Duration = Duration::from_millis(200);
 /// Time after which output that is not stored yet is sent again. A new leader does not have it.
 const REPEAT_PAUSE: Duration = Duration::from_secs(3);
-/// Time for which a job waits for room in its log. After that its output is dropped, so that an outage of the
+/// Time for which a job waits for space in its log. After that its output is dropped, so that an outage of the
 /// cluster stops no job.
 const ROOM_TIME: Duration = Duration::from_secs(5);
 
@@ -50,7 +50,7 @@ struct Unsent {
     log: Vec<u8>,
     dropped_bytes: u64,
     progress: Option<Progress>,
-    /// Whether the job has waited for room in vain since the last report.
+    /// Whether the job has timed out waiting for space since the last report.
     is_stuck: bool,
 }
 
@@ -189,7 +189,7 @@ impl Task {
         self.shared.has_news.notify_one();
     }
 
-    /// Waits until the log has room for 512 KiB, unless the cluster takes nothing for five seconds.
+    /// Waits until the log has space for 512 KiB, unless the cluster takes nothing for five seconds.
     pub async fn log_room(&self) {
         loop {
             let sent = self.shared.has_room.notified();
@@ -255,8 +255,8 @@ impl Task {
         read().await
     }
 
-    /// Counts a blob against the share of the job's team. Call it before you store a blob for the job, one call
-    /// at a time. Waits like [`Task::persist`]; `TOO_LARGE` if the share has no room.
+    /// Counts a blob against the quota of the job's team. Call it before you store a blob for the job, one call
+    /// at a time. Waits like [`Task::persist`]; `TOO_LARGE` if the quota is full.
     pub async fn reserve(&self, link: &impl Link, bytes: u64) -> Result<(), ApiError> {
         self.shared.reserve(link, bytes, |_| true).await
     }
@@ -439,7 +439,7 @@ impl<L: Link> Reporter<L> {
             };
             let answer = tokio::select! {
                 answer = persist_and_tell(&self.link, report, tell) => answer,
-                // The outcome must not wait for room for the log: finishing jobs frees room.
+                // The outcome must not wait for space for the log: finishing jobs frees space.
                 () = is_full.notified() => return,
             };
             let stored = match answer.map(|reported| reported.stored_bytes) {

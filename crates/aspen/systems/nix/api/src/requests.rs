@@ -107,7 +107,7 @@ record! {
     pub struct NixAccess {
         /// Whether the caller may upload.
         pub may_write: bool,
-        /// The team whose share its uploads use.
+        /// The team whose quota its uploads use.
         pub team: Option<String> [MAX_TOKEN_BYTES],
     }
 

@@ -441,7 +441,7 @@ impl Rights {
     }
 }
 
-/// The fields that were written but not understood, with their place.
+/// The fields that were written but not understood, with their location.
 fn unknown_fields(at: &str, written: &serde_json::Value, known: &serde_json::Value) -> Vec<String> {
     let (Some(written), Some(known)) = (written.as_object(), known.as_object()) else {
         return Vec::new();

@@ -22,7 +22,7 @@ pub(crate) struct Init {
     /// What the plugin is for.
     #[arg(long, default_value = "A plugin for Aspen", hide_default_value = true)]
     description: String,
-    /// Its place among plugins that handle the same request, 900 to 999: the lowest gets it.
+    /// Its position among plugins that handle the same request, 900 to 999: the lowest gets it.
     #[arg(long, default_value_t = 950)]
     priority: u32,
     /// The new folder. By default the name of the plugin.

@@ -1,7 +1,7 @@
 //! The operations of `service_execute`: JSON of a plugin becomes a request for a counter, a lock or the like.
 //!
 //! Invariants: an operation reaches only the name that the plugin's host has checked; it uses the plugin's
-//! shares; an unknown parameter is an error.
+//! quotas; an unknown parameter is an error.
 
 use aspen_api::service::Others;
 use aspen_api::{ApiError, Key, invalid};

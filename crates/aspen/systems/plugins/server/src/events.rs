@@ -39,7 +39,7 @@ const OWN: [&str; 3] = [PREFIX, "_system:", "_sys:reply/"];
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time that a read waits for changes.
 const WAIT: Duration = Duration::from_secs(5);
-/// Time after which the place of a plugin is written to the store.
+/// Time after which the cursor of a plugin is written to the store.
 const SAVE: Duration = Duration::from_secs(1);
 /// Revisions after which it is written in any case.
 const SAVED_REVISIONS: u64 = 10_000;
@@ -135,7 +135,7 @@ impl Cursor {
     }
 
     async fn save(&mut self, running: &Running, is_due: bool) -> Result<(), ApiError> {
-        // Also without news, so that the place stays within the history that is kept.
+        // Also without news, so that the cursor stays within the history that is kept.
         let is_old = self.reached.0 >= self.saved.0 + SAVED_REVISIONS;
         if !is_old && (!self.has_news || !(is_due || self.saved_at.elapsed() >= SAVE)) {
             return Ok(());

@@ -80,7 +80,7 @@ pub(crate) struct InstanceHost {
     lease: Mutex<Option<LeaseId>>,
 }
 
-/// The team whose shares a plugin uses.
+/// The team whose quotas a plugin uses.
 pub(crate) fn team_of(plugin: &str) -> String {
     format!("of the plugin {plugin}")
 }
@@ -109,7 +109,7 @@ fn refused(error: &ApiError) -> Reply {
     fault(error.code.name(), error.message.clone())
 }
 
-/// Why a blob was not stored. A retry does not help against a full share.
+/// Why a blob was not stored. A retry does not help against a full quota.
 fn unstored(error: &BlobError) -> Reply {
     let is_full = matches!(error, BlobError::ShareFull { .. });
     fault(if is_full { "TOO_LARGE" } else { "SERVICE_UNAVAILABLE" }, error.to_string())
@@ -252,7 +252,7 @@ impl InstanceHost {
         }
     }
 
-    /// Asks another system, with all rights and the plugin's shares. Check the plugin's rights first.
+    /// Asks another system, with all rights and the plugin's quotas. Check the plugin's rights first.
     fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, Reply> {
         self.wait(ask_leader(&self.context.site.node.others, request))
     }

@@ -4,7 +4,7 @@
 //! and 1 before the text of an error. The module can log, and reaches nothing else.
 //!
 //! Invariants: a node is a worker only while the cluster keeps such jobs; a module that cannot be loaded fails
-//! its job for good, and trouble of the node uses up no retry.
+//! its job permanently, and trouble of the node uses up no retry.
 
 use std::sync::Arc;
 use std::time::Duration;

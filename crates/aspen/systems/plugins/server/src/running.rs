@@ -248,7 +248,7 @@ impl Running {
         blocking(work).await.unwrap_or_else(lost)
     }
 
-    /// Places for calls, one for each instance.
+    /// Slots for calls, one for each instance.
     #[cfg(test)]
     pub(crate) fn places(&self) -> Arc<Semaphore> {
         self.places.clone()
@@ -387,7 +387,7 @@ impl Running {
 
     async fn shut_down(&self) {
         let all = self.plugin.installed.manifest.max_instances.unwrap_or(PLUGIN_INSTANCES);
-        // The places are never closed.
+        // The slots are never closed.
         let _places = self.places.acquire_many(all).await;
         let workers = std::mem::take(&mut *lock(&self.idle));
         if self.has_export("plugin_shutdown") {
@@ -407,7 +407,7 @@ impl Running {
     }
 }
 
-/// A place in the queue of a plugin.
+/// A slot in the queue of a plugin.
 struct Queued<'q>(&'q AtomicUsize);
 
 impl<'q> Queued<'q> {

@@ -236,7 +236,7 @@ impl Slot {
         self.set_state(state, text);
     }
 
-    /// Puts another version in the place of the present one, which finishes its calls.
+    /// Replaces the current version, which finishes its calls.
     async fn retire(&self, new: Option<Arc<Running>>) {
         let is_replaced = new.is_some();
         let Some(old) = self.replace(new) else { return };

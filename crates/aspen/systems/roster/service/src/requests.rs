@@ -99,7 +99,7 @@ request! {
 
     /// Enters the caller into the roster or keeps it there, and waits for changes of its peers.
     ///
-    /// `FORBIDDEN` if it announces a service without the right, `AT_CAPACITY` if its team has its share.
+    /// `FORBIDDEN` if it announces a service without the right, `AT_CAPACITY` if its team has its quota.
     pub struct SyncProgram {
         /// Rises with each request, so that a late request changes nothing.
         pub sequence: u64,

@@ -3,8 +3,8 @@
 //! An access key has capabilities like a token. They are about names `BUCKET/KEY`, so `read:films/2024/` reads
 //! the objects of the bucket `films` whose keys begin with `2024/`.
 //!
-//! Invariants: a request without a signature is refused, and so is a request with an option that the door does
-//! not support; a revoked key is refused as soon as the node has applied the revocation.
+//! Invariants: a request without a signature is refused, and so is a request with an option that the server
+//! does not support; a revoked key is refused as soon as the node has applied the revocation.
 
 use aspen_part::AnyStore;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(crate) struct Access(pub(crate) AnyStore);
 #[derive(Clone, Debug)]
 struct Rights(Vec<Capability>);
 
-/// The team whose share of the room for blobs an access key uses: the key's name, or else its id.
+/// The team whose blob quota an access key uses: the key's name, or else its id.
 #[derive(Clone, Debug)]
 struct Team(String);
 

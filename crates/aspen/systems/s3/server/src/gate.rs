@@ -6,7 +6,7 @@ use std::time::Duration;
 use net_blobs::Blobs;
 use tokio::time::Instant;
 
-/// Time between two looks at the room.
+/// Time between two checks of the free space.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// Chooses the node that stores new objects.

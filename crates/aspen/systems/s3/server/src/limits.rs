@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-/// Bytes of an XML document, such as a list of 1,000 objects to delete. The door reads it into memory once the
-/// signature is checked.
+/// Bytes of an XML document, such as a list of 1,000 objects to delete. The server reads it into memory once
+/// the signature is checked.
 pub const MAX_S3_DOCUMENT_BYTES: usize = 4 << 20;
 /// Time for joining the parts of an upload, after which the answer begins. An error is then part of the answer,
 /// which some clients overlook.

@@ -8,7 +8,7 @@ use s3s::{S3Result, s3_error};
 
 use crate::options::Options;
 
-/// An operation of S3 that the door offers.
+/// An operation of S3 that the server offers.
 pub(crate) struct Operation {
     name: &'static str,
     pub(crate) action: Action,
@@ -130,7 +130,7 @@ const OPERATIONS: [Operation; 22] = [
     of("UploadPartCopy", Action::Write, &[PART, SOURCE, &["x-amz-copy-source-range"]]),
 ];
 
-/// Options of which some values ask for nothing more than the door does anyway.
+/// Options of which some values ask for nothing more than the server does anyway.
 const VALUES: [(&str, &[&str]); 8] = [
     ("versionId", &["null"]),
     ("x-amz-acl", &["private", "bucket-owner-full-control"]),

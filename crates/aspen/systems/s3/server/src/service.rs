@@ -45,12 +45,12 @@ impl Objects {
         Transfer { all: self.transfers.clone(), client: request.extensions.get().cloned() }
     }
 
-    /// The rows for storing, within the share of the request's key.
+    /// The rows for storing, within the quota of the request's key.
     fn catalog_of<T>(&self, request: &Request<T>) -> Catalog {
         Catalog(self.catalog.0.for_team(access::team(request)), self.catalog.1.clone())
     }
 
-    /// The blobs for storing, within the share of the request's key.
+    /// The blobs for storing, within the quota of the request's key.
     async fn storing<T: Sync>(&self, request: &Request<T>) -> Blobs {
         self.gate.with_room().await.for_team(access::team(request))
     }

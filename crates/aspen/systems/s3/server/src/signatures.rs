@@ -1,6 +1,6 @@
 //! The dates of signatures, checked by the cluster's clock.
 //!
-//! The crate `s3s` knows only the machine's clock. The door turns off its check of signatures in headers, and
+//! The crate `s3s` knows only the machine's clock. The server turns off its check of signatures in headers, and
 //! moves the signature of a presigned URL into headers. Both forms sign the same text, so `s3s` still checks
 //! the signature itself, which covers the dates.
 //!

@@ -111,7 +111,7 @@ request! {
         pub arguments: SecretText,
         /// Store the answer, and return a token that reads it once within so many seconds.
         pub wrap_seconds: Option<u64>,
-        /// The IP address and port of an HTTP client. The node believes only its own doors.
+        /// The IP address and port of an HTTP client. The node believes only its own listeners.
         pub client: Option<String> [64],
     }
     number: family::SECRETS, 0;
@@ -140,7 +140,7 @@ request! {
         token.map(|token| format!("revoke the token {:.12}", token.id().to_string()))
     };
 
-    /// Succeeds if a token is valid, and does not count as a use of it. Only the node's own doors may ask.
+    /// Succeeds if a token is valid, and does not count as a use of it. Only the node's own listeners may ask.
     pub struct CheckToken {
         /// The text of the token.
         pub token: SecretText,

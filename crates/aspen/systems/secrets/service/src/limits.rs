@@ -85,19 +85,19 @@ pub const MAX_REPORTED_ACCESSES: usize = 2_000;
 /// The same for calls that fail, or are about tokens and settings.
 pub const MAX_REPORTED_SIDE_CALLS: usize = 200;
 
-/// Keys of the issuer of JWTs. A stranger's login may cost two checks of a signature for each.
+/// Keys of the issuer of JWTs. An unauthenticated client's login may cost two checks of a signature for each.
 pub const MAX_JWT_KEYS: usize = 32;
 /// Bytes of a document of that issuer. A node reads one at a time for logins.
 pub const MAX_ISSUER_BYTES: u64 = 256 << 10;
 /// Time for each of its two documents.
 pub const ISSUER_TIME: core::time::Duration = core::time::Duration::from_secs(4);
-/// Milliseconds between two fetches of its keys by one node, whatever strangers send.
+/// Milliseconds between two fetches of its keys by one node, whatever unauthenticated clients send.
 pub const JWT_FETCH_PAUSE_MS: u64 = 5_000;
 /// Milliseconds after which a node fetches the keys again. A withdrawn key works for so long.
 pub const JWT_KEYS_FRESH_MS: u64 = 300_000;
 /// Milliseconds for which a node uses the keys while the issuer does not answer.
 pub const JWT_KEYS_LIFE_MS: u64 = 3_600_000;
-/// Bytes of the settings or of a role for JWTs. A stranger's login reads both.
+/// Bytes of the settings or of a role for JWTs. An unauthenticated client's login reads both.
 pub const MAX_JWT_ROW_BYTES: usize = 64 << 10;
 /// Bytes of the claim that names the user. Each token and each line of the audit has it.
 pub const MAX_JWT_USER_BYTES: usize = 512;

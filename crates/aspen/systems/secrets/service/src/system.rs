@@ -74,7 +74,7 @@ pub(crate) struct Task<'c> {
     guard: &'c Arc<CallGuard>,
     /// The lineage of the credentials that the call creates, once the caller is known.
     lineage: OnceLock<Lineage>,
-    /// The team whose share of the store the call uses, once the caller is known. Root has none.
+    /// The team whose store quota the call uses, once the caller is known. Root has none.
     team: OnceLock<Option<TeamName>>,
     pub(crate) now_ms: u64,
 }
@@ -126,7 +126,7 @@ impl<'c> Task<'c> {
         self.team.get_or_init(|| (!who.is_root()).then(team));
     }
 
-    /// Runs work within the share of the caller's team.
+    /// Runs work within the quota of the caller's team.
     fn in_share<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
         team::scope(self.team.get().cloned().flatten(), Box::pin(work))
     }

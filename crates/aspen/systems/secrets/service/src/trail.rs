@@ -27,7 +27,8 @@ use crate::{Failure, Operation, SecretsCall, SecretsReply};
 /// The audit logs of a node.
 pub(crate) struct Logs {
     pub(crate) audit: Audit,
-    /// For callers without valid credentials, so that strangers do not push out the lines of others.
+    /// For callers without valid credentials, so that unauthenticated clients do not push out the lines of
+    /// others.
     refused: Audit,
     pub(crate) accesses: Accesses,
     member: u64,
@@ -141,7 +142,7 @@ pub(crate) struct AuditTrail {
 impl AuditTrail {
     pub(crate) fn new(logs: Arc<Logs>, call: &SecretsCall, origin: Origin, now_ms: u64) -> Self {
         let (address, client) = match origin {
-            // Only the doors of this process know an address. A client could claim any.
+            // Only the listeners of this process know an address. A client could claim any.
             Origin::Mesh(entity) => (None, Some(format!("node:{entity}"))),
             Origin::Process | Origin::Door(_) => {
                 let address = call.client.as_deref().and_then(|text| text.parse().ok());

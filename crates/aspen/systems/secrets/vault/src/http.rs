@@ -39,7 +39,7 @@ impl FromRequestParts<Services> for Admitted {
     async fn from_request_parts(parts: &mut Parts, services: &Services) -> Result<Self, Response> {
         let unknown = || error(StatusCode::INTERNAL_SERVER_ERROR, "the request has no client");
         let client = parts.extensions.get::<Client>().cloned().ok_or_else(unknown)?;
-        // Strangers have little memory, so a token counts before a large body is read.
+        // Unauthenticated clients have little memory, so a token counts before a large body is read.
         if !client.is_known()
             && has_large_body(&parts.headers)
             && let Ok(Some(token)) = token(&parts.headers)

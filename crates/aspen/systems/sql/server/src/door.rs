@@ -1,6 +1,6 @@
 //! The SQL port. The node does TLS, the login and cancellation, and relays all later messages to an engine.
 //!
-//! Invariant: no engine starts for a stranger.
+//! Invariant: no engine starts for an unauthenticated client.
 
 mod login;
 

@@ -1,6 +1,6 @@
 //! The client for one volume.
 //!
-//! Invariant: during an outage a call waits for the client's deadline. Once a call has done so in vain, further
+//! Invariant: during an outage a call waits for the client's deadline. Once a call has timed out, further
 //! calls fail sooner, since the kernel queues some calls behind others.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -89,7 +89,7 @@ impl Extent {
         }
     }
 
-    /// Its place in the file.
+    /// Its offset in the file.
     pub fn range(&self) -> Range<u64> {
         self.start..self.start.saturating_add(self.length())
     }

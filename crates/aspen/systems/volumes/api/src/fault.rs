@@ -42,7 +42,7 @@ faults! {
     TooLarge: "EFBIG", InvalidRequest, "a file has at most 16 TiB";
     OverQuota: "EDQUOT", Conflict, "the volume is full. Delete files, or run \"aspen-cli volume set NAME --quota SIZE\"";
     NoXattr: "ENODATA", NotFound, "the file lacks this extended attribute";
-    XattrsFull: "ENOSPC", Conflict, "the file has no room for further extended attributes";
+    XattrsFull: "ENOSPC", Conflict, "the file has no space for further extended attributes";
     TooManyLocks: "ENOLCK", Conflict, "too many mounts lock this file";
     Gone: "ESTALE", NotFound, "the file, its folder or its volume was removed";
     SessionEnded: "EIO", Conflict, "the mount was silent for too long, and has lost its locks";

@@ -23,7 +23,7 @@ pub fn errno(error: &ApiError) -> Errno {
     }
     match error.code {
         ErrorCode::DiskFull => Errno::ENOSPC,
-        // Mounts check sizes themselves, so this is the team's full share of the blobs.
+        // Mounts check sizes themselves, so this is the team's full blob quota.
         ErrorCode::TooLarge => Errno::EDQUOT,
         ErrorCode::Forbidden | ErrorCode::Unauthorized => Errno::EACCES,
         ErrorCode::InvalidRequest => Errno::EINVAL,

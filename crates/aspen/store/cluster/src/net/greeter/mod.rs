@@ -41,7 +41,7 @@ pub(crate) struct Greeter {
     blocking: Blocking,
     pub(crate) gate: Gate,
     starts: Mutex<Starts>,
-    /// A process that was refused in this one's place, and when that was last heard.
+    /// A process that was refused as a duplicate of this one, and when that was last heard.
     rival: Mutex<Option<(Start, Instant)>>,
     /// A report of the last node that took this one for a member, and is none here.
     stranger: Mutex<Option<(String, Instant)>>,
@@ -304,7 +304,7 @@ impl Greeter {
         refusals
     }
 
-    /// Has the health of this node show `report`, as long as the calls of a stranger go on.
+    /// Has the health of this node show `report`, as long as the calls of a unknown node go on.
     pub(in crate::net) fn note_stranger(&self, report: String) {
         let now = self.dialer.peers.clock.now();
         let before = lock(&self.stranger).replace((report.clone(), now));

@@ -136,7 +136,7 @@ impl Greeter {
                 self.gate.open();
             }
             let Some((peer, reply)) = replies.next().await else { return };
-            // A stranger may be a former member. Members know better.
+            // An unknown node may be a former member. Members know better.
             let is_welcome = (peer.is_member || welcomed.is_empty()) && self.hear(reply);
             if is_welcome && peer.is_member {
                 welcomed.insert(peer.id);

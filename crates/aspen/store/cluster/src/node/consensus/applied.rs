@@ -98,7 +98,7 @@ impl AppliedState {
         self.due.notified().await;
     }
 
-    /// How much history is kept at present: superseded versions are the first that is given up for room.
+    /// How much history is kept at present: superseded versions are the first that is given up for space.
     pub(crate) fn history(&self) -> HistoryPolicy {
         let room = if self.is_low.load(Ordering::Relaxed) {
             0

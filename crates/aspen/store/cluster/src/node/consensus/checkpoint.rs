@@ -25,7 +25,7 @@ pub(crate) struct Backlog {
 }
 
 impl CheckpointPolicy {
-    /// Whether a checkpoint is due by size or age. By number it is due at the member's turn.
+    /// Whether a checkpoint is due by size or age. By number it is due at the member's staggered index.
     pub(crate) fn is_due(&self, backlog: &Backlog) -> bool {
         backlog.log_bytes >= self.log_bytes
             || backlog.memory_bytes >= self.memory_bytes

@@ -124,7 +124,7 @@ pub struct Recovered {
     pub last: EntryId,
 }
 
-/// Makes the node of a data folder the only member of its cluster, for when a majority is lost for good.
+/// Makes the node of a data folder the only member of its cluster, for when a majority is lost permanently.
 /// The node must not run.
 #[net_task::boxed]
 pub async fn recover(config: ClusterConfig) -> Result<Recovered, StartError> {

@@ -77,8 +77,8 @@ pub(super) fn ensure_fits(id: MemberId, info: &NodeInfoResult, level: Level) -> 
     })
 }
 
-/// A member that requires no tokens would show all data at its doors. One member that requires them would
-/// close an open cluster for good.
+/// A member that requires no tokens would show all data at its listeners. One member that requires them would
+/// close an open cluster permanently.
 pub(super) fn ensure_same_token_rule(
     id: MemberId,
     info: &NodeInfoResult,
@@ -135,7 +135,7 @@ fn ensure_member(all: &Membership, id: MemberId) -> Allowed {
     })
 }
 
-/// The voters once `id` votes, in the place of `old` if there is one.
+/// The voters once `id` votes, instead of `old` if there is one.
 pub(super) fn promoted(all: &Membership, id: MemberId, old: Option<MemberId>) -> Voters {
     ensure_member(all, id)?;
     let mut voters: BTreeSet<u64> = all.voter_ids().collect();
@@ -187,7 +187,7 @@ pub(super) fn removed(all: &Membership, id: MemberId) -> Result<EntityId, ApiErr
     Ok(member.0.entity_id)
 }
 
-/// The identity of a member that the leader `own` is to remove for good.
+/// The identity of a member that the leader `own` is to remove permanently.
 pub(super) fn expunged(
     all: &Membership,
     own: MemberId,
@@ -249,7 +249,7 @@ pub(super) fn unfinished(stored: &StoredMembership, term: u64) -> Option<Unfinis
     Some(UnfinishedChange { is_own, voters })
 }
 
-/// `entry` with the addresses `new` in the place of `old`; its other addresses stay.
+/// `entry` with the addresses `new` instead of `old`; its other addresses stay.
 pub(super) fn moved(entry: &PeerAddr, old: SocketAddr, new: &[SocketAddr]) -> PeerAddr {
     let mut addrs = new.to_vec();
     addrs.extend(entry.addrs.iter().filter(|addr| **addr != old && !new.contains(addr)));

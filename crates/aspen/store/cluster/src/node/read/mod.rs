@@ -44,7 +44,7 @@ pub(super) struct Reader {
     pub(super) held_scans: HeldScans,
     /// Turns for reads that take long or read the disk, on the runtime of consensus.
     turns: Semaphore,
-    /// The same for other runtimes. A task keeps its turn until it runs again, which a busy pool delays.
+    /// The same for other runtimes. A task keeps its permit until it runs again, which a busy pool delays.
     pool_turns: Semaphore,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Observed {
     /// Why a part of the state cannot be read.
     pub(super) unreadable: Option<String>,
     pub(super) has_log_failed: bool,
-    /// What the data disks have room for.
+    /// The free space on the data disks.
     pub(super) rooms: QuorumSpace,
     /// Whether consensus runs.
     pub(super) is_running: bool,
@@ -59,7 +59,7 @@ fn odd_clock(clock: &OddClock, node: String) -> String {
     )
 }
 
-/// What a node cannot do for want of room on the data disks, and why.
+/// What a node cannot do for lack of space on the data disks, and why.
 fn lack_of_room(rooms: QuorumSpace, leads: bool) -> Option<(Option<HealthCheck>, &'static str)> {
     let writable = Some(HealthCheck::Writable);
     match (rooms.own, leads) {

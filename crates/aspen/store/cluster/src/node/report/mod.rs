@@ -285,7 +285,7 @@ impl ClusterNode {
         let reserve = self.0.upkeep.reserve.bytes() as f64;
         out.gauge("aspen_disk_reserve_bytes", "Bytes kept back for a full data disk.", reserve);
         let is_low = f64::from(self.0.condition.rooms.get().own != DiskSpace::Ample);
-        out.gauge("aspen_disk_is_low", "Whether the data disk lacks room for more data.", is_low);
+        out.gauge("aspen_disk_is_low", "Whether the data disk lacks space for more data.", is_low);
         let Ok(view) = self.local_view() else { return };
         let header = view.header();
         for (name, help, value) in [

@@ -65,7 +65,7 @@ impl PeerAddresses {
         self.consensus.peers.transport.add_peer(&peer);
     }
 
-    /// Puts where members are now in the place of where the membership has them.
+    /// Replaces the addresses in the membership with the members' current addresses.
     pub(super) fn correct(&self, nodes: &mut [ClusterMember]) {
         let own = &self.consensus.config.addr;
         let said = lock(&self.said);

@@ -61,7 +61,7 @@ fn differing(leader: u64, sums: &BTreeMap<u64, Sum>) -> Vec<u64> {
     sums.iter().filter(|(_, sum)| *sum != right).map(|(id, _)| *id).collect()
 }
 
-/// Compares the members' states while this node leads, and heeds what the leader found.
+/// Compares the members' states while this node leads, and acts on the leader's result.
 pub(crate) struct Comparison {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) condition: Arc<Condition>,

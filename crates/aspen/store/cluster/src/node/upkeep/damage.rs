@@ -44,7 +44,7 @@ impl Upkeep {
         }
     }
 
-    /// Prefers a voter with room on its disk: one without hands leadership on.
+    /// Prefers a voter with space on its disk: one without hands leadership on.
     async fn hand_to_healthy(&self) -> Result<(), ApiError> {
         let healthy = self.healthy_voters().await;
         let has_room = |id| self.consensus.peers.has_room(id) == Some(true);

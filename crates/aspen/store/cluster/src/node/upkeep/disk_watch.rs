@@ -17,10 +17,10 @@ use crate::types::Membership;
 /// Time between two looks at the disk. What takes from the reserve brings the next look forward.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looks that a leader without room waits for, since the disks of members often fill together.
+/// Looks that a leader without space waits for, since the disks of members often fill together.
 const PATIENT_LOOKS: u32 = 3;
 
-/// Whether the voters that say that they lack room leave no majority that has any. A silent member counts as
+/// Whether the voters that say that they lack space leave no majority that has any. A silent member counts as
 /// full once another member reports a full disk.
 fn is_majority_full(members: &Membership, has_room: impl Fn(u64) -> Option<bool>) -> bool {
     let is_one_full = members.voter_ids().any(|id| has_room(id) == Some(false));
@@ -43,7 +43,7 @@ fn majority_limit(members: &Membership, limit_of: impl Fn(u64) -> Option<u64>) -
 }
 
 impl Upkeep {
-    /// Follows what the disk has room for.
+    /// Monitors the disk's free space.
     pub(super) async fn watch_disk(self: Arc<Self>) {
         loop {
             self.check_disk().await;
@@ -84,7 +84,7 @@ impl Upkeep {
         applied.set_available(usage.available_bytes);
         applied.set_low(now.is_low());
         if now.is_low() && !before.is_low() {
-            // What memory holds is written while there is room for it: the reserve may be taken by others.
+            // What memory holds is written while there is space for it: the reserve may be taken by others.
             applied.checkpoint.announce();
             store.check_files();
         }
@@ -106,7 +106,7 @@ impl Upkeep {
     }
 
     /// Frees what nothing reads any more, and makes what is missing of the reserve, unless the log needs the
-    /// room.
+    /// space.
     async fn keep_reserve(&self) -> Kept {
         let Consensus { config, log, store, .. } = &*self.consensus;
         let store = store.clone();
@@ -120,7 +120,7 @@ impl Upkeep {
             Ok(true) => return Kept::Whole,
             Ok(false) => {}
             Err(error) => {
-                // Not for want of room: writes do without.
+                // Not for lack of space: writes do without.
                 tracing::debug!(%error, "the disk has no reserve");
                 return Kept::Whole;
             }
@@ -128,13 +128,13 @@ impl Upkeep {
         if self.reserve.is_spent() { Kept::Last } else { Kept::Part }
     }
 
-    /// While the disk lacks room, lets a voter lead that has some.
+    /// While the disk lacks space, lets a voter lead that has some.
     pub(super) async fn step_aside(self: Arc<Self>) {
         let mut looks = 0;
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let QuorumSpace { own, is_majority_full } = self.condition.rooms.get();
-            // Without a majority that has room, another leader could do no more.
+            // Without a majority that has space, another leader could do no more.
             let is_of_use = match own {
                 DiskSpace::Ample => false,
                 DiskSpace::Scarce => !is_majority_full,
@@ -149,9 +149,9 @@ impl Upkeep {
             let healthy = self.healthy_voters().await;
             let has_room = |id| self.consensus.peers.has_room(id) == Some(true);
             match self.members.transfer_to_any(|id| healthy.contains(&id) && has_room(id)).await {
-                Ok(()) => tracing::warn!("another node leads, since the data disk here lacks room"),
+                Ok(()) => tracing::warn!("another node leads, since the data disk here lacks space"),
                 Err(error) => {
-                    tracing::debug!(%error, "this node leads on without room on its disk");
+                    tracing::debug!(%error, "this node stays leader although its disk is full");
                 }
             }
         }
@@ -160,9 +160,9 @@ impl Upkeep {
 
 fn report(room: DiskSpace) {
     match room {
-        DiskSpace::Ample => tracing::info!("the data disk has room again; writes are accepted"),
+        DiskSpace::Ample => tracing::info!("the data disk has space again; writes are accepted"),
         DiskSpace::Scarce => tracing::error!(
-            "the data disk is almost full: writes that add data are refused until there is room; \
+            "the data disk is almost full: writes that add data are refused until there is space; \
              delete keys or other files, or make it larger"
         ),
         DiskSpace::Spent => tracing::error!(

@@ -186,7 +186,7 @@ impl Upkeep {
         let next_ms = next_maintenance_ms(view.header());
         let now_ms = self.replica.proposer.log_now_ms(false);
         let Consensus { config, .. } = &*self.consensus;
-        // Room for writes is worth more than a scan, which then begins again.
+        // Space for writes is worth more than a scan, which then begins again.
         let held = if self.condition.rooms.get().is_low() {
             None
         } else {
@@ -260,7 +260,7 @@ impl Upkeep {
                 entries: applied.map_or(0, |id| id.index + 1).saturating_sub(store.durable_next()),
                 age: now.since(since),
             };
-            // The log holds everything until there is room.
+            // The log holds everything until there is space.
             let may_begin = store.has_room() && !store.awaits_compaction();
             let is_due = std::mem::take(&mut is_turn) || policy.is_due(&backlog);
             if may_begin && is_due {
@@ -308,7 +308,7 @@ impl Upkeep {
         followers.into_iter().chain(self.spool.first_needed()).min()
     }
 
-    /// When the state is made durable, and how much of the log is kept, with the present room.
+    /// When the state is made durable, and how much of the log is kept, given the current free space.
     fn policy(&self) -> CheckpointPolicy {
         let usual = self.consensus.config.checkpoint;
         if self.condition.rooms.get().is_low() { usual.on_full_disk() } else { usual }

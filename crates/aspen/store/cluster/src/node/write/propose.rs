@@ -127,7 +127,7 @@ impl Proposer {
         team: Option<TeamName>,
     ) -> Result<Reply, ApiError> {
         ensure_level(&command, self.consensus.applied.level())?;
-        // The disk of a follower decides nothing: the leader may have room.
+        // The disk of a follower decides nothing: the leader may have space.
         let room = self.condition.rooms.get().ensure_for(&command);
         room.or_else(|full| self.consensus.ensure_leader().and(Err(full)))?;
         if let Some(reply) = self.known_answer(request_id).await {

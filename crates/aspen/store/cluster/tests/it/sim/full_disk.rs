@@ -1,4 +1,4 @@
-//! Disks without room: what is refused and what is not, and that there is a way out.
+//! Disks without space: what is refused and what is not, and that there is a way out.
 
 use std::time::Duration;
 
@@ -123,7 +123,7 @@ fn nodes_on_disks_without_a_free_byte_start_and_find_the_way_out() {
     });
 }
 
-/// Writes until there is no room; how many keys there are then.
+/// Writes until there is no space; how many keys there are then.
 async fn write_until_full(world: &World, value_bytes: usize) -> u32 {
     let value = "v".repeat(value_bytes);
     let mut count = 0;
@@ -150,7 +150,7 @@ fn disks_full_of_data_have_room_again_once_half_of_it_is_deleted() {
                 let value_bytes = 16 << (10 + seed % 5);
                 let count = write_until_full(world, value_bytes).await;
                 assert!(count as usize * value_bytes > 4 << 20, "{count} of {value_bytes} bytes");
-                // What can be given up has been given up: it is the data that takes the room.
+                // What can be given up has been given up: it is the data that takes the space.
                 tokio::time::sleep(Duration::from_secs(60)).await;
                 let before = write_until_full(world, value_bytes).await;
                 assert!(before <= count);
@@ -195,7 +195,7 @@ fn a_leader_without_room_lets_another_lead_and_writes_go_on() {
                 let behind = world.node(full).unwrap();
                 assert!(behind.can(HealthCheck::Alive));
                 until(|| (!behind.can(HealthCheck::Readable)).then_some(())).await;
-                // Its doors and services write through the leader.
+                // Its listeners and services write through the leader.
                 behind.store().set(key("passed on"), "v").await.unwrap();
                 world.clear_disk(full);
                 all_are(world, HealthStatus::Healthy).await;

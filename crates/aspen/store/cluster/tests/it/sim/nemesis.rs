@@ -31,7 +31,7 @@ pub(crate) enum Trouble {
     Stall,
     /// A disk reports an error, and the node ends for it.
     DiskError,
-    /// Other programs fill a disk, and later it has room again.
+    /// Other programs fill a disk, and later it has space again.
     FullDisk,
     /// A disk takes no more writes at all, for a while or until the node starts again.
     NoSpace,

@@ -116,7 +116,7 @@ impl Row {
         }
     }
 
-    /// Returns it to its place, unless it was delivered too often or for too long.
+    /// Returns it to its position, unless it was delivered too often or for too long.
     pub(super) fn give_back(&mut self, now_ms: LogTime, max_attempts: u32) {
         let reason = match max_attempts {
             _ if self.has_expired(now_ms) => Some(DeadReason::ExpiredWhilePending),

@@ -283,7 +283,7 @@ request! {
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |queue| Needs::right(Action::Read, Over::Name(&queue.name));
 
-    /// Returns dead letters to the queue, each to its place and as if it had never been delivered.
+    /// Returns dead letters to the queue, each to its position and as if it had never been delivered.
     pub struct QueueRedrive {
         /// The queue's name.
         pub name: Key,

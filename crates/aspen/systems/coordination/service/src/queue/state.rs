@@ -101,7 +101,7 @@ impl Queue {
         }
     }
 
-    /// Stores an item and puts it in its place.
+    /// Stores an item and puts it in its position.
     pub(super) fn save(&mut self, id: u64, row: Row) {
         self.changes.push(RowChange::set(row_name(ITEM, id), row.to_bytes()));
         self.items.put(id, row);

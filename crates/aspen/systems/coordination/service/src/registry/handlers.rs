@@ -75,7 +75,7 @@ fn instance(row: Row<Id, Stored>) -> ServiceInstance {
     }
 }
 
-/// `CONFLICT` if a service has no room for a further instance.
+/// `CONFLICT` if a service has no capacity for a further instance.
 async fn check_count(store: &AnyStore, id @ (service, _): &Id) -> Result<(), ApiError> {
     let all = INSTANCES.scan().under(service).consistency(Consistency::Stale);
     let most = MAX_SERVICE_INSTANCES as usize;

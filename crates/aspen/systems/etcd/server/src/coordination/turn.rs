@@ -22,7 +22,7 @@ const DEFAULT_TTL: u64 = 60;
 /// Time between two retries while the node cannot read.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A place in the queue of a name.
+/// A position in the queue of a name.
 pub(super) struct QueueSlot {
     session: Session,
     pub(super) key: Bytes,
@@ -105,14 +105,14 @@ async fn deleted(session: &Session, key: &Key, mut after: Revision) -> Result<()
 }
 
 impl QueueSlot {
-    /// Joins the queue of a name. A lease that is in the queue keeps its place.
+    /// Joins the queue of a name. A lease that is in the queue keeps its position.
     pub(super) async fn join(
         session: &Session,
         name: &Bytes,
         lease: i64,
         value: Bytes,
     ) -> Result<Self, Status> {
-        // If the caller gives up meanwhile, the task drops the place, which deletes the key.
+        // If the caller gives up meanwhile, the task drops the position, which deletes the key.
         let enter = net_task::spawn(Self::enter(session.clone(), name.clone(), lease, value));
         enter.await.map_err(|_| Status::STOPPED)?
     }

@@ -1,6 +1,6 @@
 //! Streams range responses that are too large for memory.
 //!
-//! gRPC sends the length of a message before its bytes. So the door reads the range twice at one revision: it
+//! gRPC sends the length of a message before its bytes. So the server reads the range twice at one revision: it
 //! measures the answer, and then sends it page by page. The keys come after the other fields.
 //!
 //! Invariants: an answer holds a few pages in memory, whatever its size; an answer that fails half-way is an

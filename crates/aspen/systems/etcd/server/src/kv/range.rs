@@ -224,7 +224,7 @@ async fn in_memory(
     if !matches!(&answer, Err(status) if *status == Status::TOO_MANY_REQUESTS) {
         return answer;
     }
-    // Large answers share the memory. Requests that find too little memory release their share and take turns.
+    // Large answers share the memory. Requests that find too little memory release their memory and queue.
     drop(session.take_room());
     let _turn = session.node.turn.lock().await;
     let again = async {

@@ -1,7 +1,7 @@
 //! Runs etcd transactions on the store.
 //!
 //! Most are one transaction of the store. The store has no nested transactions, and it cannot keep a part of an
-//! item. Where a transaction needs those, the door reads what they depend on at one revision, chooses the
+//! item. Where a transaction needs those, the server reads what they depend on at one revision, chooses the
 //! branches, and writes on the condition that the keys and ranges it has read have not changed. It repeats all
 //! of that if they have.
 //!
@@ -340,7 +340,7 @@ impl Known {
             return Ok(None);
         };
         let mut answers = steps.answers(of_store, outcomes, revision)?;
-        // They come in ascending order, so each place exists.
+        // They come in ascending order, so each position exists.
         of_past.into_iter().for_each(|(at, answer)| answers.insert(at, answer));
         Ok(Some((revision, answers)))
     }

@@ -24,7 +24,7 @@ messages! {
         raft_term: uint64 = 4;
     }
 
-    /// A request without fields, or with fields that the door ignores.
+    /// A request without fields, or with fields that the server ignores.
     Empty {}
 
     /// A response that only has a header.

@@ -65,7 +65,7 @@ pub(crate) async fn watch(
     mut requests: Messages<WatchRequest>,
     answers: Arc<ResponseSender>,
 ) -> Result<(), End> {
-    // With one place, a client that does not read holds back all watches of its stream.
+    // With one slot, a client that does not read holds back all watches of its stream.
     let (news, mut told) = mpsc::channel(1);
     let mut stream = Stream {
         session,

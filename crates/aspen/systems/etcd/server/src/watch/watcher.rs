@@ -65,7 +65,7 @@ pub(super) struct Watcher {
     pub(super) goal: watch::Receiver<ProgressTarget>,
 }
 
-/// Sends a message, by the place that is reserved if there is one: the channel may have no other. Returns
+/// Sends a message, by the slot that is reserved if there is one: the channel may have no other. Returns
 /// whether the stream is still there.
 async fn send(
     news: &mpsc::Sender<(u64, WatchMessage)>,
@@ -158,7 +158,7 @@ impl Watcher {
             page = &mut waiting => return page,
             true = async { self.goal.wait_for(|goal| goal.round > reached).await.is_ok() } => {}
         }
-        // The waiting read may hold a place among the node's reads, so it is polled as well.
+        // The waiting read may hold a slot among the node's reads, so it is polled as well.
         let page = tokio::select! {
             page = &mut waiting => return page,
             page = self.session.try_ask(&request) => page,

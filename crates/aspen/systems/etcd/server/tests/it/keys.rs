@@ -119,7 +119,7 @@ async fn a_transaction_that_compares_a_range_has_one_winner() {
         let clients = (0..3).map(|client| {
             let put = json!({ "request_put": { "key": text(&format!("p{round}/{client}")) } });
             let flat = json!({ "compare": is_empty, "success": [put] });
-            // The door decides about a nested transaction, and the store about a flat one.
+            // The server decides about a nested transaction, and the store about a flat one.
             let txn =
                 if round % 2 == 0 { flat } else { json!({ "success": [{ "request_txn": flat }] }) };
             let server = server.clone();

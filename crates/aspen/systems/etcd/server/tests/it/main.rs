@@ -1,4 +1,4 @@
-//! The door over a store in memory, asked as programs ask it.
+//! The server over a store in memory, asked as programs ask it.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! A door over a store in memory.
+//! A server over a store in memory.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl Service for Node {
     }
 }
 
-/// An open door and its store.
+/// An open server and its store.
 pub(crate) struct Server {
     pub(crate) store: Arc<MemoryStore>,
     _doors: Doors,
@@ -59,7 +59,7 @@ impl Server {
         Self::with(TokenPolicy::Ignored).await
     }
 
-    /// A door for which these callers need a token.
+    /// A server for which these callers need a token.
     pub(crate) async fn with(tokens: TokenPolicy) -> Self {
         let store = Arc::new(MemoryStore::new());
         let registry = Registry::new(Arc::new(OpenGuard))

@@ -19,10 +19,10 @@ async fn begin(server: &Server, call: &str, len: usize, part: &str) -> TcpStream
     tcp
 }
 
-/// What the door says until it closes the connection.
+/// What the server says until it closes the connection.
 async fn all_of(mut tcp: TcpStream) -> String {
     let mut answer = Vec::new();
-    // The door may reset a connection on which it has read nothing but the head.
+    // The server may reset a connection on which it has read nothing but the head.
     let _ = tcp.read_to_end(&mut answer).await;
     String::from_utf8(answer).unwrap()
 }

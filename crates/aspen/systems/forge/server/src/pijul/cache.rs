@@ -4,7 +4,7 @@
 //! - Its channels have only changes that the cluster has committed, and the states that the log names.
 //! - `pijul` never writes a working copy, whose files and settings a pusher would choose. It would do so for
 //!   the current channel, which stays empty, and at the regular end of a session that applies a change.
-//! - It is used only in the repository's turn, by work that runs to its end.
+//! - It is used only under the repository's lock, by work that runs to its end.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};

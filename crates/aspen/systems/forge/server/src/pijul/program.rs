@@ -1,7 +1,7 @@
 //! Runs the installed `pijul`. Its licence, the GPL, rules out linking.
 //!
 //! Invariants: it reads no settings of the machine's user, and no variable of the node; its memory, files, time
-//! and output are bounded; its caller has the turn of a fetch or a push.
+//! and output are bounded; its caller has the permit of a fetch or a push.
 
 use std::fs::File;
 use std::io;

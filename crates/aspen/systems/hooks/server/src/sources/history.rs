@@ -198,7 +198,7 @@ async fn next_page(
         page = &mut waiting => return page,
         () = others => {}
     }
-    // The waiting read may hold a place among the node's reads, so it is polled as well.
+    // The waiting read may hold a slot among the node's reads, so it is polled as well.
     let page = tokio::select! {
         page = &mut waiting => return page,
         page = store.changes(read) => page,

@@ -1,4 +1,4 @@
-//! Hooks whose share of the room for jobs is small.
+//! Hooks whose job quota is small.
 
 use aspen_hooks::requests::ListHooks;
 use aspen_jobs::work::{Offer, Outcome};

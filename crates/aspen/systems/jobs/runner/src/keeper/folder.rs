@@ -101,7 +101,7 @@ impl Folder {
         }
     }
 
-    /// Whether the file system of the folder has no room left.
+    /// Whether the file system of the folder has no space left.
     pub(super) fn is_full(&self) -> bool {
         fstatvfs(&self.root).is_ok_and(|found| found.f_bavail == 0)
     }
@@ -125,7 +125,7 @@ impl Folder {
             .ok_or(format!("$ASPEN_RESULT is not a file of the job with text of at most {limit}"))
     }
 
-    /// The job may have put anything in the place of its file, such as a link to a file of root.
+    /// The job may have put anything in place of its file, such as a link to a file of root.
     fn text(&self, launch: &Launch, name: &str) -> Option<String> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
         let file = match openat(&self.job, name, flags, Mode::empty()) {

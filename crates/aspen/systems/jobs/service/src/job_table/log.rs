@@ -3,7 +3,7 @@
 //! Readers see live bytes at once. The worker keeps them until they are stored, so that they outlast either the
 //! worker or the leader.
 //!
-//! Invariant: a stored log loses only its oldest bytes, so the place of a byte never changes.
+//! Invariant: a stored log loses only its oldest bytes, so the offset of a byte never changes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

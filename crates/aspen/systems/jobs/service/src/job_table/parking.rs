@@ -2,7 +2,7 @@
 //!
 //! A type with few jobs parks none, so it pays for no index.
 //!
-//! Invariants: a running job is loaded; counts and shares include parked jobs; a job is parked behind another
+//! Invariants: a running job is loaded; counts and quotas include parked jobs; a job is parked behind another
 //! job only while that job is unfinished, so the end of that job loads it again.
 
 use aspen_table::Hex;

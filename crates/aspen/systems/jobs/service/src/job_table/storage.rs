@@ -3,16 +3,16 @@
 //! The sizes of unfinished jobs follow from their rows. For finished jobs each team has a row with the sum,
 //! which changes in the transaction that finishes, retries or removes a job.
 //!
-//! | Write | In a full share |
+//! | Write | With a full quota |
 //! |---|---|
 //! | a new job with its values and its idempotency key; a retry by a user | is refused |
 //! | an error, progress, the worker's name, the log's end, a small result | comes out of the job's reserve |
 //! | more log | replaces the job's oldest log |
 //! | a larger result | fails the job |
 //! | an archive, or a result in a blob | is refused before the worker stores it |
-//! | the answer for a repeated request | has a share of its own |
+//! | the answer for a repeated request | has a quota of its own |
 //!
-//! Invariants: no write takes a team above its share. A job that is stored can always run and end.
+//! Invariants: no write takes a team above its quota. A job that is stored can always run and end.
 
 use std::collections::BTreeMap;
 

@@ -68,7 +68,7 @@ fn read(request: &InstallPlugin) -> Result<InstalledManifest, ApiError> {
     Ok(version)
 }
 
-/// Puts a version in its place. Nothing changes if it is there already.
+/// Stores a version. Nothing changes if it is there already.
 fn put(catalog: &mut Catalog, version: InstalledManifest, must_wait: bool) {
     let name = version.manifest.name.clone();
     let Some(present) = catalog.plugins.get_mut(&name) else {

@@ -1,4 +1,4 @@
-//! Functions about followed clusters. They show no followers, and no names of shared things.
+//! Functions about followed clusters. They show no followers, and no names of shared items.
 
 use aspen_federation::{GetFederation, GetKeyOrigin};
 use aspen_wasm_guest_sdk::host::FederationSource;

@@ -16,7 +16,7 @@ use crate::Failure;
 use crate::failure::{internal, invalid};
 use crate::key_bytes::pem;
 
-/// The place of the issuer among the signed fields of a certificate, and of a list (RFC 5280, 4.1 and 5.1).
+/// The position of the issuer among the signed fields of a certificate, and of a list (RFC 5280, 4.1 and 5.1).
 const NAME_IN_CERTIFICATE: usize = 3;
 const NAME_IN_LIST: usize = 2;
 

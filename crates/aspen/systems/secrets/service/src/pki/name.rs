@@ -103,7 +103,7 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let Some(rest) = text.strip_prefix(first) else { return false };
     let Some(last) = last else { return rest.is_empty() };
     let Some(mut rest) = rest.strip_suffix(last) else { return false };
-    // Taking the first place for each part leaves the most for the others.
+    // Taking the first position for each part leaves the most for the others.
     parts.all(|part| match rest.find(part) {
         Some(at) => {
             rest = &rest[at + part.len()..];

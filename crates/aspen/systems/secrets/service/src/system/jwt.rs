@@ -151,7 +151,7 @@ impl System {
         let config = self.in_force(&CONFIG, &Only).await?;
         let config =
             config.ok_or_else(|| invalid("no issuer of JWTs is trusted: write auth/jwt/config"))?;
-        // The signature comes first, so that strangers learn nothing about roles.
+        // The signature comes first, so that unauthenticated clients learn nothing about roles.
         let claims = config.settings.verify(jwt, &self.issuer_keys, task.now_ms).await?;
         let role = self.in_force(&ROLES, &name).await?;
         let role = role.ok_or_else(|| invalid(format!("role {name:?} could not be found")))?;

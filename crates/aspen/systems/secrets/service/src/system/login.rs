@@ -62,7 +62,7 @@ impl System {
         name: &str,
         task: &Task<'_>,
     ) -> Result<Outcome, Failure> {
-        // Logins have a share of their own, so that a team with too many secrets can log in and delete some.
+        // Logins have a quota of their own, so that a team with too many secrets can log in and delete some.
         task.team.get_or_init(|| Some(TeamName::new(&format!("of the logins of {name}"))));
         task.in_share(self.issue(token, task)).await
     }

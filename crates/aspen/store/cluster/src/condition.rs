@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_api::{ApiError, ErrorCode};
 
-use crate::room::{Known, QuorumSpace, RowLimits};
+use crate::disk_space::{Known, QuorumSpace, RowLimits};
 
 /// The request was not carried out, and another node or a later try may do better.
 pub(crate) fn unavailable(text: &str) -> ApiError {
@@ -31,7 +31,7 @@ pub(crate) struct Condition {
     is_different: AtomicBool,
     is_stopping: AtomicBool,
     /// The free space on the data disks.
-    pub(crate) rooms: Known<QuorumSpace>,
+    pub(crate) disk_space: Known<QuorumSpace>,
     /// How much of them teams may fill with rows.
     pub(crate) row_limits: Known<RowLimits>,
 }
@@ -62,7 +62,7 @@ impl Condition {
     }
 
     /// `SERVICE_UNAVAILABLE` if what the node holds is not what the others hold.
-    pub(crate) fn ensure_sound(&self) -> Result<(), ApiError> {
+    pub(crate) fn ensure_intact(&self) -> Result<(), ApiError> {
         ensure(!self.is_different.load(Ordering::Relaxed), || {
             unavailable(
                 "the state of this node differs from that of the others: ask another member",

@@ -11,11 +11,11 @@
 
 pub mod clock;
 mod condition;
+mod disk_space;
 pub mod limits;
 mod member_file;
 mod net;
 mod node;
-mod room;
 mod rows;
 mod runtime;
 mod server;

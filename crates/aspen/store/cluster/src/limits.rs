@@ -10,7 +10,7 @@ use net_types::limits::{
 use net_wire::limits::MAX_ENTRY_BYTES;
 
 /// Time for which keepalives wait for others, to be renewed by one entry.
-pub const KEEPALIVE_GATHERING: Duration = Duration::from_millis(50);
+pub const KEEPALIVE_BATCH_WINDOW: Duration = Duration::from_millis(50);
 /// Time without a further page after which a scan no longer keeps its revision from compaction.
 pub const SCAN_HOLD: Duration = Duration::from_secs(60);
 /// Reads that scan or wait for the disk at the same time; each holds a page of 6 MiB at most. Requests from the
@@ -63,7 +63,7 @@ pub const MAX_APPEND_ENTRIES: usize = 4_096;
 pub const MAX_PIPELINED_APPENDS: usize = 16;
 /// Time in which a learner that is promoted must have what the log holds at its beginning. Under load some
 /// entries are always on their way, however many.
-pub const PROMOTE_WITHIN: Duration = Duration::from_secs(5);
+pub const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two changes of the voters, unless forced.
 pub const MEMBERSHIP_COOLDOWN: Duration = Duration::from_secs(300);
 /// Time for a change of the members.
@@ -80,7 +80,7 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
 /// Time between two notes of the agreed time in a member's folder. Each note writes and syncs a small file.
 pub const CLOCK_NOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which a node that hears no member distrusts a forward jump of its own clock.
-pub const CLOCK_MEMORY: Duration = Duration::from_secs(24 * 3_600);
+pub const CLOCK_JUMP_DISTRUST: Duration = Duration::from_secs(24 * 3_600);
 /// Time for which the reading of a member's clock counts.
 pub const CLOCK_READING_LIFE: Duration = Duration::from_secs(10);
 /// Difference between two members' clocks from which on no lease is trusted.
@@ -96,7 +96,7 @@ pub const MIN_VOTE_PROMISE: Duration = Duration::from_millis(150);
 pub const READ_LEASE: Duration = Duration::from_millis(140);
 /// Time for which the answer to a change waits until the member that the client asked has applied the change
 /// too.
-pub const APPLY_PATIENCE: Duration = Duration::from_secs(1);
+pub const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// History takes at most one of so many parts of the free space on the leader's disk. Otherwise a writer that
 /// only replaces its own data, such as the log of a job, could fill a small disk.
 pub const HISTORY_DISK_PARTS: u64 = 8;

@@ -27,7 +27,7 @@ use openraft::{OptionalSend, RPCTypes};
 
 use super::branch::DIVERGED;
 use super::message::{RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal};
-use super::peers::{Peers, REPORT_COUNTS};
+use super::peers::{Peers, REPORT_TTL};
 use super::pipeline::{Pipeline, RpcError};
 use super::receipt::Receipt;
 use super::starts::{Greeting, Held, Start};
@@ -199,8 +199,8 @@ impl RaftClient {
             let bytes = call.await.map_err(CallError::Transport)?;
             let frame = RaftReplyFrame::from_bytes(bytes).map_err(|_| CallError::Malformed)?;
             peers.agreed.observe(target, sent_at, UnixMillis(frame.wall_ms));
-            peers.note_report(target, frame.top_level, frame.has_room, frame.row_limit);
-            peers.hear_log_time(frame.log_time, false);
+            peers.note_report(target, frame.top_level, frame.has_space, frame.row_limit);
+            peers.observe_log_time(frame.log_time, false);
             let RaftReply::Refused { reason } = frame.reply else { return Ok(frame.reply) };
             let complaint = match reason {
                 Refusal::NotMember => Some(
@@ -306,7 +306,7 @@ impl RaftClient {
         vote: RaftVote,
         data: SnapshotData,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        if !self.dialer.peers.has_answered(self.target, REPORT_COUNTS) {
+        if !self.dialer.peers.has_answered(self.target, REPORT_TTL) {
             // The whole state is not written, nor the log after it kept, for a member that is off.
             return Err(Unreachable::from_string("it does not answer").into());
         }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use net_types::{Instant, UnixMillis, lock};
 
 use crate::clock::Clock;
-use crate::limits::{CLOCK_DRIFT_ALERT, CLOCK_MEMORY, CLOCK_READING_LIFE, CLOCK_TOLERANCE};
+use crate::limits::{CLOCK_DRIFT_ALERT, CLOCK_JUMP_DISTRUST, CLOCK_READING_LIFE, CLOCK_TOLERANCE};
 
 const TOLERANCE_MS: u64 = CLOCK_TOLERANCE.as_millis() as u64;
 
@@ -37,7 +37,7 @@ impl Reading {
 
 /// A member whose clock differs from the agreed time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OddClock {
+pub(crate) struct SkewedClock {
     pub(crate) member: u64,
     /// Negative if the clock is behind.
     pub(crate) ahead_ms: i64,
@@ -47,7 +47,7 @@ pub(crate) struct OddClock {
 
 /// Times that a member knows from its folder when it starts. Each is 0 if it knows none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PassedTimes {
+pub(crate) struct StoredTimes {
     /// The newest time in its log. It comes from a single clock if the cluster once had a single member.
     pub(crate) logged: UnixMillis,
     /// The last time that most clocks showed.
@@ -116,7 +116,7 @@ impl Readings {
             (own_ms, own_ms)
         } else if error_ms.abs_diff(self.own_error_ms) <= TOLERANCE_MS.into() {
             (agreed_ms, agreed_ms)
-        } else if now.since(agreed.at) < CLOCK_MEMORY {
+        } else if now.since(agreed.at) < CLOCK_JUMP_DISTRUST {
             // The clock has jumped, or the machine was suspended.
             (own_ms.min(agreed_ms), own_ms.max(agreed_ms))
         } else if self.is_only_voter {
@@ -149,7 +149,7 @@ pub(crate) struct ClusterClock {
 }
 
 impl ClusterClock {
-    pub(crate) fn new(member: u64, own: Arc<dyn Clock>, passed: PassedTimes) -> Self {
+    pub(crate) fn new(member: u64, own: Arc<dyn Clock>, passed: StoredTimes) -> Self {
         let readings = Mutex::new(Readings {
             peers: BTreeMap::new(),
             agreed: None,
@@ -224,7 +224,7 @@ impl ClusterClock {
     }
 
     /// The members whose clocks are off, this node included.
-    pub(crate) fn odd(&self) -> Vec<OddClock> {
+    pub(crate) fn odd(&self) -> Vec<SkewedClock> {
         let now = self.own.now();
         let own_ms = self.own.wall().0;
         let mut readings = lock(&self.readings);
@@ -235,7 +235,7 @@ impl ClusterClock {
             // In a tie, each clock is off from the other.
             let wall_ms = if clock_ms.abs_diff(low) > TOLERANCE_MS { low } else { high };
             let ahead_ms = clock_ms.wrapping_sub(wall_ms).cast_signed();
-            let odd = OddClock { member, ahead_ms, is_outvoted };
+            let odd = SkewedClock { member, ahead_ms, is_outvoted };
             (clock_ms.abs_diff(wall_ms) > TOLERANCE_MS).then_some(odd)
         });
         odd.collect()
@@ -267,7 +267,7 @@ mod tests {
     fn member(own: u64, others: &[u64]) -> (Arc<Machine>, ClusterClock) {
         let machine = Arc::new(Machine(Mutex::new((0, own))));
         let passed =
-            PassedTimes { logged: UnixMillis(START - 3_600_000), ..PassedTimes::default() };
+            StoredTimes { logged: UnixMillis(START - 3_600_000), ..StoredTimes::default() };
         let clock = ClusterClock::new(1, machine.clone(), passed);
         for (member, wall) in (2..).zip(others) {
             clock.observe(member, machine.now(), UnixMillis(*wall));
@@ -275,8 +275,8 @@ mod tests {
         (machine, clock)
     }
 
-    fn odd(member: u64, ahead_ms: i64, is_outvoted: bool) -> [OddClock; 1] {
-        [OddClock { member, ahead_ms, is_outvoted }]
+    fn odd(member: u64, ahead_ms: i64, is_outvoted: bool) -> [SkewedClock; 1] {
+        [SkewedClock { member, ahead_ms, is_outvoted }]
     }
 
     #[test]
@@ -330,7 +330,7 @@ mod tests {
     #[test]
     fn a_member_that_starts_alone_revives_no_credential_and_ends_no_data_early() {
         let (_, before) = member(START - DAY, &[START, START]);
-        let passed = PassedTimes { agreed: before.last_agreed(), ..PassedTimes::default() };
+        let passed = StoredTimes { agreed: before.last_agreed(), ..StoredTimes::default() };
         let times = |own, is_only_voter| {
             let machine = Arc::new(Machine(Mutex::new((0, own))));
             let clock = ClusterClock::new(1, machine.clone(), passed);
@@ -347,7 +347,7 @@ mod tests {
 
     #[test]
     fn a_long_time_alone_revives_no_credential_and_ends_no_data_early() {
-        let passed = 2 * CLOCK_MEMORY.as_millis() as u64;
+        let passed = 2 * CLOCK_JUMP_DISTRUST.as_millis() as u64;
         let (machine, clock) = member(START, &[START, START]);
         *lock(&machine.0) = (passed, START - 9 * DAY);
         assert_eq!(clock.latest_wall().0, START + passed);

@@ -9,10 +9,10 @@ use net_types::{Instant, lock};
 
 /// The last contact with a leader.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderContact(Mutex<Heard>);
+pub(crate) struct LeaderContact(Mutex<LastContact>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct LastContact {
     /// The term of the last message, and when it came.
     last: Option<(u64, Instant)>,
     longest_silence: Duration,

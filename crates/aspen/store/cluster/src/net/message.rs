@@ -235,7 +235,7 @@ pub(crate) struct RaftReplyFrame {
     /// What the sender knows of log time.
     pub log_time: TimeReport,
     /// Whether the sender's disk has space for more data.
-    pub has_room: bool,
+    pub has_space: bool,
     /// Bytes of rows that teams may have on the sender's disk.
     pub row_limit: net_disk::RowLimit,
     pub reply: RaftReply,
@@ -283,7 +283,7 @@ impl Wire for RaftReplyFrame {
         put_varint(self.wall_ms, out);
         self.top_level.put(out);
         self.log_time.put(out);
-        self.has_room.put(out);
+        self.has_space.put(out);
         put_varint(self.row_limit.all_bytes, out);
         put_varint(self.row_limit.least_bytes, out);
         self.reply.put(out);
@@ -295,7 +295,7 @@ impl Wire for RaftReplyFrame {
             wall_ms: input.varint()?,
             top_level: Level::take(input)?,
             log_time: TimeReport::take(input)?,
-            has_room: bool::take(input)?,
+            has_space: bool::take(input)?,
             row_limit: net_disk::RowLimit {
                 all_bytes: input.varint()?,
                 least_bytes: input.varint()?,
@@ -467,7 +467,7 @@ mod tests {
                 wall_ms: 1_000,
                 top_level: Level(2),
                 log_time: LOG_TIME,
-                has_room: true,
+                has_space: true,
                 row_limit: net_disk::RowLimit { all_bytes: 5, least_bytes: 6 },
                 reply,
             };

@@ -11,8 +11,8 @@ mod message;
 mod peers;
 mod pipeline;
 mod receipt;
+mod sender_check;
 mod server;
-mod standing;
 mod starts;
 mod time_estimate;
 mod transport;
@@ -20,7 +20,7 @@ mod trust;
 
 pub(crate) use branch::Branch;
 pub(crate) use client::RaftDialer;
-pub(crate) use cluster_clock::{ClusterClock, OddClock, PassedTimes};
+pub(crate) use cluster_clock::{ClusterClock, SkewedClock, StoredTimes};
 pub use gate::Refused;
 pub(crate) use greeter::Greeter;
 pub use mesh::MeshTransport;

@@ -15,7 +15,7 @@ use net_wire::Class;
 use tokio::sync::Notify;
 
 use super::branch::Branch;
-use super::cluster_clock::{ClusterClock, PassedTimes};
+use super::cluster_clock::{ClusterClock, StoredTimes};
 use super::leader_contact::LeaderContact;
 use super::time_estimate::{TimeEstimate, TimeReport};
 use super::transport::Transport;
@@ -23,7 +23,7 @@ use crate::clock::Clock;
 
 /// How long a report of a member counts: longer than a leader is silent to it, shorter than it takes to
 /// start a node with another version.
-pub(super) const REPORT_COUNTS: Duration = Duration::from_secs(3);
+pub(super) const REPORT_TTL: Duration = Duration::from_secs(3);
 
 /// What a member says of itself with each answer.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ struct Report {
     /// The highest feature level that it understands.
     top_level: Level,
     /// Whether its disk has space for more data.
-    has_room: bool,
+    has_space: bool,
     /// Bytes of rows that teams may have on its disk.
     row_limit: RowLimit,
     at: Instant,
@@ -65,7 +65,7 @@ impl Peers {
         local: u64,
         transport: Arc<dyn Transport>,
         clock: Arc<dyn Clock>,
-        passed: PassedTimes,
+        passed: StoredTimes,
     ) -> Self {
         Self {
             local,
@@ -122,14 +122,13 @@ impl Peers {
         &self,
         peer: u64,
         top_level: Level,
-        has_room: bool,
+        has_space: bool,
         row_limit: RowLimit,
     ) {
-        let report = Report { top_level, has_room, row_limit, at: self.clock.now() };
+        let report = Report { top_level, has_space, row_limit, at: self.clock.now() };
         let before = lock(&self.reports).insert(peer, report);
-        let is_known = |known: Report| {
-            known.top_level == top_level && report.at.since(known.at) < REPORT_COUNTS
-        };
+        let is_known =
+            |known: Report| known.top_level == top_level && report.at.since(known.at) < REPORT_TTL;
         if !before.is_some_and(is_known) {
             self.level_changed.notify_one();
         }
@@ -138,7 +137,7 @@ impl Peers {
     /// The recent report of `peer`: a silent peer may come back as another version.
     fn report_of(&self, peer: u64) -> Option<Report> {
         let report = lock(&self.reports).get(&peer).copied()?;
-        (self.clock.now().since(report.at) < REPORT_COUNTS).then_some(report)
+        (self.clock.now().since(report.at) < REPORT_TTL).then_some(report)
     }
 
     /// The highest level that `peer` understands, if it said so lately.
@@ -153,8 +152,8 @@ impl Peers {
     }
 
     /// Whether the disk of `peer` has space for more data, if it said so lately.
-    pub(crate) fn has_room(&self, peer: u64) -> Option<bool> {
-        self.report_of(peer).map(|report| report.has_room)
+    pub(crate) fn has_space(&self, peer: u64) -> Option<bool> {
+        self.report_of(peer).map(|report| report.has_space)
     }
 
     /// Bytes of rows that teams may have on the disk of `peer`, if it said so lately.
@@ -188,7 +187,7 @@ impl Peers {
     }
 
     /// Takes in what a member says of log time; the leader, if entries come with it.
-    pub(super) fn hear_log_time(&self, told: TimeReport, has_entries: bool) {
+    pub(super) fn observe_log_time(&self, told: TimeReport, has_entries: bool) {
         let now = self.clock.now();
         let mut known = lock(&self.log_time);
         if has_entries { known.follow(told, now) } else { known.hear(told, now) }
@@ -217,7 +216,7 @@ mod tests {
         assert!(peers.level_changed().now_or_never().is_none());
         peers.note_report(2, Level(2), true, RowLimit::NONE);
         assert!(peers.level_changed().now_or_never().is_some());
-        tokio::time::advance(REPORT_COUNTS).await;
+        tokio::time::advance(REPORT_TTL).await;
         assert_eq!(peers.top_level_of(2), None, "it may be another version by now");
         peers.note_report(2, Level(2), true, RowLimit::NONE);
         assert!(peers.level_changed().now_or_never().is_some());

@@ -24,11 +24,11 @@ use super::message::{
     RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal, are_consecutive,
 };
 use super::peers::Peers;
-use super::standing::SenderVerdict;
+use super::sender_check::SenderVerdict;
 use super::starts::Greeting;
 use super::trust::Trust;
 use crate::condition::{Condition, ensure};
-use crate::room::DiskSpace;
+use crate::disk_space::DiskSpace;
 use crate::rows::{GUARDED_MEMBERS, TOKEN_KEYS, TOKENS_REQUIRED};
 use crate::runtime::Blocking;
 use crate::snapshot::{ReceiveError, Receiver, SnapshotData, SnapshotFile, SnapshotId};
@@ -97,15 +97,15 @@ impl RaftService {
         let log_time = self.peers.log_time().tell(clock.now());
         let wall_ms = clock.wall().0;
         let top_level = self.top_level;
-        let has_room = self.condition.rooms.get().own == DiskSpace::Ample;
+        let has_space = self.condition.disk_space.get().own == DiskSpace::Ample;
         let row_limit = self.condition.row_limits.get().own;
-        RaftReplyFrame { wall_ms, top_level, log_time, has_room, row_limit, reply }.to_bytes()
+        RaftReplyFrame { wall_ms, top_level, log_time, has_space, row_limit, reply }.to_bytes()
     }
 
     async fn hear(&self, frame: RaftRequestFrame, from: EntityId) -> Result<RaftReply, Refusal> {
         let is_ours = self.ensure_this_cluster(&frame).await;
         if matches!(is_ours, Err(Refusal::OtherCluster)) {
-            self.greeter.note_stranger(format!(
+            self.greeter.note_unknown_caller(format!(
                 "member {} of another cluster takes this node for a member of its own: if this cluster \
                  was recovered from that one, stop the nodes that were given up",
                 frame.sender
@@ -113,7 +113,7 @@ impl RaftService {
         }
         is_ours?;
         if self.peers.branch().diverges_from(&frame.branch) {
-            self.greeter.note_stranger(format!("node {} {DIVERGED}", frame.sender));
+            self.greeter.note_unknown_caller(format!("node {} {DIVERGED}", frame.sender));
             return Err(Refusal::Diverged);
         }
         if let RaftRequest::Join { .. } = frame.request {
@@ -153,7 +153,7 @@ impl RaftService {
         // It has missed a change of the voters, or runs on a copy of its folder from before that.
         let draws = self.peers.branch().draws;
         ensure(frame.branch.draws >= draws, || Refusal::TooEarly)?;
-        self.peers.hear_log_time(frame.log_time, has_entries);
+        self.peers.observe_log_time(frame.log_time, has_entries);
         self.greeter.ensure_open(frame.sender, from)?;
         if has_entries && frame.branch.draws > draws {
             self.follow(&frame.branch).await?;
@@ -197,7 +197,7 @@ impl RaftService {
     fn note_unknown(&self, sender: u64, from: EntityId) {
         self.greeter.note_unknown(sender, from);
         if self.raft.is_leader() && self.has_row(TOKEN_KEYS.key(&from.to_string())) == Some(false) {
-            self.greeter.note_stranger(format!(
+            self.greeter.note_unknown_caller(format!(
                 "node {sender} calls as a member, and is unknown here: if this node runs on an old copy of \
                  its data folder, stop it, since the other members will not get its writes"
             ));
@@ -320,7 +320,7 @@ impl RaftService {
         }
         // Consensus takes entries that cannot be written for the end of the node. It follows on without.
         let bytes = entries.iter().map(|entry| entry.payload.len().max(1)).sum();
-        ensure(self.condition.rooms.get().fits_append(bytes), || Refusal::Storage)?;
+        ensure(self.condition.disk_space.get().fits_append(bytes), || Refusal::Storage)?;
         let entries: io::Result<Vec<_>> = entries.into_iter().map(raft_entry).collect();
         let rpc = AppendEntriesRequest {
             vote: raft_vote(vote),

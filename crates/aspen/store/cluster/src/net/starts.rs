@@ -22,11 +22,11 @@ use super::receipt::Receipt;
 use crate::limits::GREETING_INTERVAL;
 
 /// After this long without a greeting, a process counts as gone.
-const SILENCE: Duration = GREETING_INTERVAL.saturating_mul(3);
+const GREETING_TIMEOUT: Duration = GREETING_INTERVAL.saturating_mul(3);
 /// A greeting that comes so much later than another process's first was sent after it.
-const ON_THE_WAY: Duration = Duration::from_secs(1);
+const MAX_GREETING_DELAY: Duration = Duration::from_secs(1);
 
-const _: () = assert!(ON_THE_WAY.as_millis() < GREETING_INTERVAL.as_millis());
+const _: () = assert!(MAX_GREETING_DELAY.as_millis() < GREETING_INTERVAL.as_millis());
 
 /// Starts that a folder remembers. Beyond them only the count tells a copy from a later start.
 pub(crate) const MAX_BOOTS: usize = 64;
@@ -35,7 +35,7 @@ pub(crate) const MAX_BOOTS: usize = 64;
 pub(super) const WITHDRAWN: u64 = 0;
 
 /// How long it is told that a process was refused.
-const TOLD: Duration = Duration::from_secs(300);
+const REFUSAL_REPORT_TIME: Duration = Duration::from_secs(300);
 
 record! {
     /// One start of a member.
@@ -101,7 +101,7 @@ impl Start {
 }
 
 /// A process that asked to be a member whose process is another.
-struct Rival {
+struct RivalProcess {
     start: Start,
     since: Instant,
     last: Instant,
@@ -114,7 +114,7 @@ struct Known {
     receipt: Option<Receipt>,
     is_durable: bool,
     heard_at: Instant,
-    rival: Option<Rival>,
+    rival: Option<RivalProcess>,
 }
 
 /// The members' starts as one node knows them.
@@ -182,7 +182,7 @@ impl Starts {
             let mut is_news = false;
             if let Some(rival) = &mut known.rival
                 && rival.refused.is_none()
-                && now >= rival.since + ON_THE_WAY
+                && now >= rival.since + MAX_GREETING_DELAY
             {
                 // Both live. The other one may not ask again, as another voter has refused it.
                 (rival.refused, is_news) = (Some(Greeting::Copied), true);
@@ -192,11 +192,11 @@ impl Starts {
             return Some(GreetingReply { greeting: Greeting::Welcome, other, is_news });
         }
         let rival = match known.rival.take().filter(|rival| rival.start.boot == start.boot) {
-            Some(rival) => Rival { last: now, ..rival },
-            None => Rival { start: start.clone(), since: now, last: now, refused: None },
+            Some(rival) => RivalProcess { last: now, ..rival },
+            None => RivalProcess { start: start.clone(), since: now, last: now, refused: None },
         };
-        let is_silent = now.since(known.heard_at) >= SILENCE;
-        let lives = known.heard_at >= rival.since + ON_THE_WAY;
+        let is_silent = now.since(known.heard_at) >= GREETING_TIMEOUT;
+        let lives = known.heard_at >= rival.since + MAX_GREETING_DELAY;
         let is_later = start.follows(&known.start, boots) && held.next >= known.settled;
         let greeting = if is_later {
             if lives {
@@ -213,7 +213,7 @@ impl Starts {
         };
         let refused = (greeting != Greeting::Wait).then_some(greeting);
         let is_news = refused.is_some() && rival.refused.is_none();
-        known.rival = Some(Rival { refused, ..rival });
+        known.rival = Some(RivalProcess { refused, ..rival });
         Some(GreetingReply { greeting, other: Some(known.start.clone()), is_news })
     }
 
@@ -284,9 +284,9 @@ impl Starts {
     }
 }
 
-impl Rival {
+impl RivalProcess {
     fn is_told(&self, now: Instant) -> bool {
-        self.refused.is_some() && now.since(self.last) < TOLD
+        self.refused.is_some() && now.since(self.last) < REFUSAL_REPORT_TIME
     }
 }
 
@@ -339,7 +339,7 @@ mod tests {
     #[test]
     fn a_later_start_succeeds_one_that_is_gone_and_nothing_else_does() {
         use Greeting::{Copied, Outdated, Wait, Welcome};
-        let silence = SILENCE.as_millis() as u64;
+        let silence = GREETING_TIMEOUT.as_millis() as u64;
         for (greetings, expected) in [
             (&[(0, 5, 1, 1)][..], Welcome),
             (&[(0, 5, 1, 1), (9, 5, 1, 1)], Welcome),
@@ -409,7 +409,7 @@ mod tests {
         assert_eq!(starts.greet(3, &third, NOTHING, at(9)).greeting, Greeting::Wait);
         let lives = starts.greet(3, &first, NOTHING, at(2_000));
         assert_eq!((lives.other, lives.is_news), (Some(third), true), "it need not ask again");
-        let later = at(9) + TOLD;
+        let later = at(9) + REFUSAL_REPORT_TIME;
         assert!(starts.refusals(later).is_empty());
         assert_eq!(starts.greet(3, &first, NOTHING, later).other, None);
     }

@@ -23,13 +23,13 @@ use net_types::{EntityId, PeerAddr, lock};
 use net_wire::Class;
 
 use super::peers::Peers;
-use super::standing::{Questions, SenderVerdict, is_denied, is_listed};
+use super::sender_check::{SenderLookups, SenderVerdict, is_denied, is_listed};
 use crate::types::{Membership, StoredMembership};
 
 /// Time for members to say whether they know another.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Members that are asked at the same time.
-const ASKED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// Decides whose messages are heard.
 pub(crate) struct Trust {
@@ -37,7 +37,7 @@ pub(crate) struct Trust {
     own: EntityId,
     /// Whether the mesh's secret is enough where no majority denies a sender.
     is_secret_enough: bool,
-    questions: Mutex<Questions>,
+    questions: Mutex<SenderLookups>,
     /// The leader that found this node when it belonged to no cluster, until the membership lists this node.
     finder: Mutex<Option<(u64, EntityId)>>,
     /// See [`crate::ClusterConfig::inviters`].
@@ -45,12 +45,12 @@ pub(crate) struct Trust {
 }
 
 /// Withdraws a question when the call that asks it is dropped without an answer.
-struct Asking<'a> {
+struct LookupGuard<'a> {
     trust: &'a Trust,
     from: EntityId,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for LookupGuard<'_> {
     fn drop(&mut self) {
         lock(&self.trust.questions).withdraw(self.from);
     }
@@ -102,7 +102,7 @@ impl Trust {
         sender: u64,
         from: EntityId,
     ) -> bool {
-        let _asking = Asking { trust: self, from };
+        let _asking = LookupGuard { trust: self, from };
         let is_member = self.is_known(stored.membership(), witnesses, sender, from).await;
         let now = self.peers.clock.now();
         lock(&self.questions).answer(stored, sender, from, is_member, now);
@@ -136,7 +136,7 @@ impl Trust {
             })
             .collect();
         let mut against = usize::from(!is_new && voters.contains(&self.peers.local));
-        let mut answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
+        let mut answers = stream::iter(calls).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
         while let Some((is_voter, answer)) = answers.next().await {
             match answer {
                 // A voter that knows better counts, also against a majority.
@@ -176,7 +176,7 @@ mod tests {
     use aspen_api::{Level, MemberId, Response, Revision};
 
     use crate::clock::SystemClock;
-    use crate::net::standing::ANSWER_LIFE;
+    use crate::net::sender_check::LOOKUP_TTL;
     use crate::net::transport::{Transport, TransportError, TransportFuture};
     use crate::testing::{entity, voters};
 
@@ -274,7 +274,7 @@ mod tests {
         }
         assert_eq!(asked(), first + 2, "an identity is asked about once");
         assert!(!is_heard(&trust, &members, 2, entity(8)).await, "the number is another's");
-        tokio::time::advance(ANSWER_LIFE).await;
+        tokio::time::advance(LOOKUP_TTL).await;
         assert!(!is_heard(&trust, &members, 9, entity(9)).await);
         assert_eq!(asked(), first + 6);
     }

@@ -22,12 +22,12 @@ use tokio::sync::{Notify, watch};
 
 use super::auth::{AuthContext, Issuers, Permit};
 use super::consensus::{Consensus, MembersWatch};
+use super::discovery::VoterProbe;
+use super::maintenance::Maintenance;
 use super::members::{Changed, Members};
 use super::replica::{Forwarding, NodeStore, Replica, ensure_none_revoked};
-use super::search::VoterProbe;
-use super::upkeep::Upkeep;
 use crate::condition::{Condition, ensure};
-use crate::limits::APPLY_PATIENCE;
+use crate::limits::APPLY_TIMEOUT;
 use crate::net::{RaftService, Refused};
 use crate::state::{StoreError, StoreView};
 
@@ -47,7 +47,7 @@ pub(super) struct Parts {
     pub(super) voter_probe: Arc<VoterProbe>,
     pub(super) replica: Replica,
     pub(super) members: Arc<Members>,
-    pub(super) upkeep: Arc<Upkeep>,
+    pub(super) upkeep: Arc<Maintenance>,
     pub(super) service: RaftService,
     /// Tells when the node begins to drain.
     pub(super) drains: Notify,
@@ -228,7 +228,7 @@ impl ClusterNode {
     }
 
     /// Takes note of where a member says that it is.
-    pub(crate) fn note_place(&self, addr: &PeerAddr) {
+    pub(crate) fn note_address(&self, addr: &PeerAddr) {
         self.0.voter_probe.addresses.note(addr);
     }
 
@@ -412,7 +412,7 @@ impl Guard for ClusterNode {
             }
             Kind::Read(_) | Kind::Write | Kind::Membership => {
                 self.ensure_initialized()?;
-                self.0.condition.ensure_sound()?;
+                self.0.condition.ensure_intact()?;
                 // What such a node holds is old, and stays so.
                 ensure(!self.0.voter_probe.is_removed(), || self.0.voter_probe.no_leader())?;
                 if !kind.is_for_leader() {
@@ -458,7 +458,7 @@ impl Guard for ClusterNode {
         Box::pin(async move {
             let reached = consensus.applied.reached(revision);
             // The change has happened, so its answer must not wait for a member that is far behind.
-            let _ = tokio::time::timeout(APPLY_PATIENCE, reached).await;
+            let _ = tokio::time::timeout(APPLY_TIMEOUT, reached).await;
         })
     }
 

@@ -44,7 +44,7 @@ impl Member for ClusterNode {
     }
 
     fn check_disk_space(&self) -> Result<(), aspen_api::ApiError> {
-        self.0.condition.rooms.get().ensure_ample(self.is_leader())
+        self.0.condition.disk_space.get().ensure_ample(self.is_leader())
     }
 
     fn leadership(&self, known: Option<u64>) -> BoxFuture<'static, Option<u64>> {

@@ -4,31 +4,31 @@
 //! decisions (`membership`, `level`, `health`, `checkpoint`, `log_time`). The components around them do the I/O
 //! and call openraft.
 //!
-//! Invariant: a module names only those before it, in the order `consensus`, `search`, `read`, `write`,
-//! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`,
+//! Invariant: a module names only those before it, in the order `consensus`, `discovery`, `read`, `write`,
+//! `replica`, `members`, `maintenance`, `handle`, `member`, `report`, `revocations`, `token_keys`,
 //! `token_rule`, `key_revocation`, `folder`, `start`.
 
 mod audit;
 mod auth;
 mod config;
 mod consensus;
+mod discovery;
 mod errors;
 mod folder;
 mod handle;
 mod key_revocation;
+mod maintenance;
 mod member;
 mod members;
 mod read;
 mod replica;
 mod report;
 mod revocations;
-mod search;
 mod start;
 #[cfg(test)]
 mod tests;
 mod token_keys;
 mod token_rule;
-mod upkeep;
 mod write;
 
 pub use auth::{AuthContext, Authorizer, CheckTokens, Permit, TrustMesh};

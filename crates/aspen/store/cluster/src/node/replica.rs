@@ -25,9 +25,9 @@ use super::write::{Keepalives, Proposer};
 use crate::condition::{ensure, unavailable};
 
 /// Time for the cluster to elect a leader.
-const ELECTION: Duration = Duration::from_secs(5);
+const ELECTION_WAIT: Duration = Duration::from_secs(5);
 /// Time between two looks at who leads.
-const LOOK: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The replicated store as this node holds it. Clones are handles of the same one.
 #[derive(Clone)]
@@ -174,7 +174,7 @@ impl Forwarding {
     /// Returns once a node does not lead any more, as far as this one knows.
     async fn replaced(&self, leader: EntityId) {
         while self.leads(leader) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 
@@ -184,7 +184,7 @@ impl Forwarding {
         is_read: bool,
         attempt: impl Fn() -> F,
     ) -> Result<T, ApiError> {
-        let until = Instant::now() + ELECTION;
+        let until = Instant::now() + ELECTION_WAIT;
         loop {
             let answer = attempt().await;
             let code = answer.as_ref().err().map(|error| error.code);
@@ -193,7 +193,7 @@ impl Forwarding {
             if !may_repeat || Instant::now() >= until {
                 return answer;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 }

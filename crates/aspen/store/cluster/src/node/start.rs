@@ -11,20 +11,20 @@ use openraft::{Config, Raft, SnapshotPolicy};
 
 use super::config::ClusterConfig;
 use super::consensus::{AppliedState, CheckpointTrigger, Consensus};
+use super::discovery::VoterProbe;
 use super::errors::{StartError, of_start};
 use super::folder::{self, Folder, SNAPSHOT_FOLDER};
 use super::handle::{ClusterNode, Parts};
+use super::maintenance::{Maintenance, SnapshotCleanup};
 use super::members::Members;
 use super::read::Reader;
 use super::replica::Replica;
-use super::search::VoterProbe;
 use super::token_rule;
-use super::upkeep::{Leftovers, Upkeep};
 use super::write::Proposer;
 use crate::condition::ensure;
 use crate::limits::{MAX_APPEND_ENTRIES, MIN_VOTE_PROMISE};
 use crate::net::{
-    Greeter, MAX_ENTRIES_BYTES, PassedTimes, Peers, RaftDialer, RaftService, Start, Transport,
+    Greeter, MAX_ENTRIES_BYTES, Peers, RaftDialer, RaftService, Start, StoredTimes, Transport,
     Trust,
 };
 use crate::snapshot::{Receiver, Spool};
@@ -111,7 +111,7 @@ async fn build(
     let state = StateMachine::new(store.clone(), log.clone(), spool.clone(), blocking);
     let read_bytes = config.log.read_bytes.min(MAX_ENTRIES_BYTES);
     let log_store = LogStore::new(log.clone(), read_bytes, state.clone(), blocking);
-    let passed = PassedTimes {
+    let passed = StoredTimes {
         logged: UnixMillis(store.view()?.header().log_time_ms),
         agreed: UnixMillis(file.inspect(|record| record.agreed_ms)),
     };
@@ -183,7 +183,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
     let reader = Arc::new(Reader::new(consensus.clone(), voter_probe.clone()));
     let replica = Replica { proposer, reader, keepalives: Arc::default() };
     let members = Arc::new(Members::new(consensus.clone(), replica.clone()));
-    let upkeep = Arc::new(Upkeep {
+    let upkeep = Arc::new(Maintenance {
         consensus: consensus.clone(),
         condition: condition.clone(),
         stalls: Mutex::default(),
@@ -243,7 +243,7 @@ impl ClusterNode {
         }
         let parts = assemble(consensus, service, reserve);
         parts.consensus.run().await?;
-        let leftovers = Leftovers {
+        let leftovers = SnapshotCleanup {
             spool: parts.upkeep.spool.clone(),
             receiver: parts.service.receiver.clone(),
             blocking: parts.service.blocking,

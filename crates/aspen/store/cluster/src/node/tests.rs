@@ -12,7 +12,7 @@ use net_log::WriterDrive;
 
 use super::config::ClusterConfig;
 use super::handle::{ClusterNode, Parts};
-use crate::room::{DiskSpace, QuorumSpace};
+use crate::disk_space::{DiskSpace, QuorumSpace};
 use crate::runtime::Blocking;
 use crate::testing::{HeldDisk, HeldFiles, NullTransport, addr};
 
@@ -46,10 +46,10 @@ async fn what_a_proposer_refuses_is_not_proposed() {
     let key = Key::new("k").unwrap();
     let proposals = || replica.proposer.proposals.load(std::sync::atomic::Ordering::Relaxed);
     let before = proposals();
-    condition.rooms.set(QuorumSpace { own: DiskSpace::Scarce, is_majority_full: false });
+    condition.disk_space.set(QuorumSpace { own: DiskSpace::Scarce, is_majority_full: false });
     let refused = replica.proposer.commit(set(&key), None).await.unwrap_err();
     assert_eq!((refused.code, proposals()), (ErrorCode::DiskFull, before));
-    condition.rooms.set(QuorumSpace::default());
+    condition.disk_space.set(QuorumSpace::default());
     let written = replica.proposer.commit(set(&key), None).await.unwrap();
     assert!(matches!(written, Reply::Transact { .. }), "{written:?}");
     assert_eq!(proposals(), before + 1);

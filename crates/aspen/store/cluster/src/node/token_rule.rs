@@ -28,7 +28,7 @@ use crate::rows::{GUARDED_MEMBERS, TOKENS_REQUIRED};
 use crate::state::StoreError;
 
 /// Wait before a node tries again to read or write the rows.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time for another member to say whether it has the rule.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -114,7 +114,7 @@ impl ClusterNode {
         loop {
             if let Err(error) = self.obey_token_rule(&store).await {
                 tracing::trace!(%error, "cannot follow the need for tokens yet");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             }
             tokio::select! {

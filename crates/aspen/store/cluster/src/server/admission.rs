@@ -20,7 +20,7 @@ use net_types::{EntityId, Instant, lock};
 use crate::limits::{MAX_REQUEST_BYTES, MAX_REQUEST_BYTES_PER_CLIENT};
 
 /// Shortest time between two lines of the log that say that clients are refused.
-const TELL_INTERVAL: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The clients with requests under way.
 pub(super) struct Admission {
@@ -96,7 +96,7 @@ impl Admission {
     }
 
     /// Slots for long polls, which take almost no work.
-    pub(super) fn of_waits() -> Self {
+    pub(super) fn for_long_polls() -> Self {
         let max_clients = MAX_WATCHERS;
         let max_requests = MAX_WAITS_PER_CLIENT;
         Self { max_clients, max_requests, clients: Mutex::default() }
@@ -170,7 +170,7 @@ impl Admission {
         let mut clients = lock(&self.clients);
         clients.refused[refusal as usize] += 1;
         let is_due = refusal == Refusal::Clients
-            && clients.told_at.is_none_or(|at| now.since(at) >= TELL_INTERVAL);
+            && clients.told_at.is_none_or(|at| now.since(at) >= LOG_INTERVAL);
         if is_due {
             clients.told_at = Some(now);
         }
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn the_log_tells_of_refused_clients_once_in_a_while() {
         let admission = Admission::new(1);
-        let interval = TELL_INTERVAL.as_millis() as u64;
+        let interval = LOG_INTERVAL.as_millis() as u64;
         let tells = |refusal, ms| admission.count_refusal(refusal, at(ms));
         assert!(!tells(Refusal::Requests, 0));
         assert!(tells(Refusal::Clients, 1));

@@ -81,7 +81,7 @@ impl RequestServer {
             node,
             registry: Arc::new(registry),
             admission: Admission::new(max_clients),
-            waits: Admission::of_waits(),
+            waits: Admission::for_long_polls(),
             under_way: AtomicU64::new(0),
             idle: Notify::new(),
             is_draining: AtomicBool::new(false),

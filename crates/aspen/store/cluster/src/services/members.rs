@@ -46,7 +46,7 @@ impl Service for MembersService {
                 let is_own = |addr: &PeerAddr| caller.origin == Origin::Mesh(addr.entity_id);
                 let asker = request.asker.filter(is_own);
                 if let Some(asker) = asker.filter(|a| s.0.consensus().is_member(a.entity_id)) {
-                    s.0.note_place(&asker);
+                    s.0.note_address(&asker);
                 }
                 Ok(s.0.members())
             })

@@ -81,7 +81,7 @@ impl Store {
     pub(crate) fn apply(&self, batch: &Batch, from: usize) -> Result<Vec<Applied>, StoreError> {
         let _changing = lock_for_disk(&self.changing);
         let mut current = lock(&self.current);
-        current.ensure_sound()?;
+        current.ensure_intact()?;
         // Rows that no reader has a view of are changed where they are.
         current.view = None;
         let applied = self.apply_all(&mut current.state, batch, from);
@@ -89,7 +89,7 @@ impl Store {
     }
 
     /// The same beside readers, who see the state before the batch until it is applied.
-    pub(crate) fn apply_apart(
+    pub(crate) fn apply_to_copy(
         &self,
         batch: &Batch,
         from: usize,
@@ -97,7 +97,7 @@ impl Store {
         let _changing = lock_for_disk(&self.changing);
         let mut state = {
             let current = lock(&self.current);
-            current.ensure_sound()?;
+            current.ensure_intact()?;
             current.state.clone()
         };
         let applied = self.apply_all(&mut state, batch, from);

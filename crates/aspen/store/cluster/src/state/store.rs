@@ -92,7 +92,7 @@ impl Current {
         Ok(Self { state: StoreView { tables, header, progress }, view: None, failure: None })
     }
 
-    pub(super) fn ensure_sound(&self) -> Result<(), StoreError> {
+    pub(super) fn ensure_intact(&self) -> Result<(), StoreError> {
         match &self.failure {
             None => Ok(()),
             Some(text) => Err(StoreError::Io(io::Error::other(text.clone()))),
@@ -112,10 +112,10 @@ impl Current {
 
 /// How much more than usual memory holds of deleted values for which the disk has no space, until a
 /// compaction gives them up.
-const DELETED_SHARE: usize = 4;
+const DELETED_MEMORY_FACTOR: usize = 4;
 /// The part of a disk that is less than what a checkpoint may take of its reserve.
-const CALM_SHARE: u64 = 12;
-const _: () = assert!(CALM_SHARE * 3 > DISK_RESERVE_SHARE * 4);
+const SAFE_CHECKPOINT_DISK_PARTS: u64 = 12;
+const _: () = assert!(SAFE_CHECKPOINT_DISK_PARTS * 3 > DISK_RESERVE_SHARE * 4);
 
 /// The state of a node.
 pub(crate) struct Store {
@@ -167,7 +167,8 @@ impl Store {
         top: Level,
     ) -> Result<Arc<Self>, StoreError> {
         let disk_bytes = disk.usage()?.total_bytes;
-        let calm_bytes = usize::try_from(disk_bytes / CALM_SHARE).unwrap_or(usize::MAX);
+        let calm_bytes =
+            usize::try_from(disk_bytes / SAFE_CHECKPOINT_DISK_PARTS).unwrap_or(usize::MAX);
         let calm_bytes = calm_bytes.min(MAX_STATE_MEMORY_BYTES);
         let tree = Tree::open(disk, TreeOptions { cache_bytes, ..TreeOptions::default() })?;
         let progress = Progress::of_note(tree.note())?;
@@ -198,7 +199,7 @@ impl Store {
     /// The newest state.
     pub(crate) fn view(&self) -> Result<Arc<StoreView>, StoreError> {
         let mut current = lock(&self.current);
-        current.ensure_sound()?;
+        current.ensure_intact()?;
         if let Some(view) = &current.view {
             return Ok(view.clone());
         }
@@ -264,7 +265,7 @@ impl Store {
     }
 
     /// Whether the disk has space for a checkpoint, with what it may take from the reserve.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.tree.available_bytes() >= self.memory_bytes() as u64
     }
 
@@ -275,8 +276,8 @@ impl Store {
         if memory < self.calm_bytes {
             return false;
         }
-        let bound = match (self.awaits_compaction(), self.has_room()) {
-            (true, false) => DELETED_SHARE * MAX_STATE_MEMORY_BYTES,
+        let bound = match (self.awaits_compaction(), self.has_space()) {
+            (true, false) => DELETED_MEMORY_FACTOR * MAX_STATE_MEMORY_BYTES,
             (true, true) | (false, false) => MAX_STATE_MEMORY_BYTES,
             (false, true) => self.calm_bytes,
         };

@@ -16,7 +16,7 @@ use super::row_key::RowKey;
 use gaps::{Gaps, KeySpan, next_of};
 
 /// Removed rows that a walk passes before the stretch is worth remembering.
-const PASSED_ROWS: usize = 64;
+const MIN_GAP_TOMBSTONES: usize = 64;
 
 /// The key of a row in the files: the table's number, and the row's key.
 pub(super) fn file_key(table: TableId, key: &[u8]) -> Vec<u8> {
@@ -200,7 +200,7 @@ impl<'a> Rows<'a> {
     /// Notes what was passed, once the first row is found, or that there is none.
     fn found(&mut self, key: Option<&[u8]>) {
         let Some((gaps, (from, to))) = self.range.take() else { return };
-        if self.passed >= PASSED_ROWS {
+        if self.passed >= MIN_GAP_TOMBSTONES {
             gaps.note(match (key, self.order) {
                 (None, _) => (from, to),
                 (Some(key), Order::Ascending) => (from, Some(key.into())),
@@ -270,7 +270,7 @@ impl ReadTables for StoreTables {
 
     fn is_small(&self, table: TableId) -> bool {
         let layers = [Some(&self.newest), self.frozen.as_ref()];
-        layers.into_iter().flatten().all(|layer| layer.len(table) <= PASSED_ROWS)
+        layers.into_iter().flatten().all(|layer| layer.len(table) <= MIN_GAP_TOMBSTONES)
             && self.files.is_range_resident(&[table as u8], &[table as u8 + 1])
     }
 

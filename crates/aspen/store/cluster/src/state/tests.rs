@@ -342,7 +342,7 @@ fn readers_see_the_state_before_a_batch_that_waits_for_the_disk() {
     assert!(!store.is_quick(&second, 0));
     files.hold(true);
     std::thread::scope(|scope| {
-        let applying = scope.spawn(|| store.apply_apart(&second, 0).unwrap());
+        let applying = scope.spawn(|| store.apply_to_copy(&second, 0).unwrap());
         assert_eq!(store.view().unwrap().header().applied_revision.0, 1);
         files.hold(false);
         assert_eq!(applying.join().unwrap().len(), 1);

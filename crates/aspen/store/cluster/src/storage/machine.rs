@@ -25,7 +25,7 @@ const BATCH_ENTRIES: usize = 512;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Wait before what found no space on the disk is tried again.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
+const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
 type RaftSnapshot = openraft::alias::SnapshotOf<Types, SnapshotData>;
 
@@ -81,11 +81,11 @@ impl StateMachine {
     /// Makes the state durable and says how far that is. Waits while the disk is full, as long as the log
     /// would: consensus takes a failure for the end of the node.
     pub(crate) async fn checkpoint(&self) -> io::Result<Progress> {
-        self.with_room(|| self.write_checkpoint()).await
+        self.retry_until_space(|| self.write_checkpoint()).await
     }
 
     /// Tries to write until there is space.
-    async fn with_room<T, F: Future<Output = io::Result<T>>>(
+    async fn retry_until_space<T, F: Future<Output = io::Result<T>>>(
         &self,
         write: impl Fn() -> F,
     ) -> io::Result<T> {
@@ -93,7 +93,7 @@ impl StateMachine {
             match write().await {
                 Err(error) if is_full(&error) && self.log.waits_for_space() => {
                     tracing::warn!(%error, "the state is written once there is space");
-                    tokio::time::sleep(ROOM_PAUSE).await;
+                    tokio::time::sleep(DISK_FULL_RETRY).await;
                 }
                 result => return result,
             }
@@ -159,7 +159,7 @@ impl StateMachine {
             } else {
                 let store = self.store.clone();
                 let batch = batch.clone();
-                self.blocking.run(move || store.apply_apart(&batch, done)).await?
+                self.blocking.run(move || store.apply_to_copy(&batch, done)).await?
             };
             let replies = replies.map_err(StoreError::into_io)?;
             done += replies.len();
@@ -231,7 +231,7 @@ impl RaftStateMachine<Types> for StateMachine {
             membership: meta.last_membership.clone(),
         };
         let snapshot = Arc::new(snapshot);
-        self.with_room(|| self.install(progress.clone(), snapshot.clone())).await
+        self.retry_until_space(|| self.install(progress.clone(), snapshot.clone())).await
     }
 
     /// The file that is being sent to followers while the log still continues it, so that a

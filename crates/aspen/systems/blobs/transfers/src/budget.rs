@@ -20,12 +20,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{
-    MAX_TRANSFER_MIB, MAX_UPLOADS, MIN_TRANSFER_BYTES_PER_SECOND, TRANSFER_PATIENCE,
-    TRANSFER_STALL_TIME,
+    MAX_TRANSFER_MIB, MAX_UPLOADS, MIN_TRANSFER_BYTES_PER_SECOND, TRANSFER_STALL_TIME,
+    TRANSFER_TIMEOUT,
 };
 
 /// Time between two checks whether a client stalls.
-const CHECK: Duration = Duration::from_millis(500);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a transfer gives way to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -42,12 +42,12 @@ pub enum TransferError {
 pub struct Transfers {
     budget: u32,
     free: Arc<Semaphore>,
-    shares: Mutex<HashMap<Option<IpAddr>, Weak<Share>>>,
+    shares: Mutex<HashMap<Option<IpAddr>, Weak<AddressQuota>>>,
     waiting: AtomicUsize,
 }
 
 /// The transfers of one address.
-struct Share {
+struct AddressQuota {
     free: Arc<Semaphore>,
     /// Only its holder waits for the common memory, so addresses take turns.
     turn: tokio::sync::Mutex<()>,
@@ -66,7 +66,7 @@ pub struct Reservation {
     transfer: Transfer,
     /// How far the client is behind the lowest rate.
     delay: Duration,
-    _held: (Arc<Share>, [OwnedSemaphorePermit; 2]),
+    _held: (Arc<AddressQuota>, [OwnedSemaphorePermit; 2]),
 }
 
 /// Counts a waiting transfer.
@@ -86,7 +86,7 @@ impl Transfers {
         Self { budget: budget_mib, free, shares, waiting }
     }
 
-    fn share(&self, address: Option<IpAddr>) -> Arc<Share> {
+    fn share(&self, address: Option<IpAddr>) -> Arc<AddressQuota> {
         let mut shares = lock(&self.shares);
         if let Some(share) = shares.get(&address).and_then(Weak::upgrade) {
             return share;
@@ -96,7 +96,7 @@ impl Transfers {
         }
         // One address leaves a quarter to the others.
         let free = Arc::new(Semaphore::new(self.budget as usize / 4 * 3));
-        let share = Arc::new(Share { free, turn: tokio::sync::Mutex::default() });
+        let share = Arc::new(AddressQuota { free, turn: tokio::sync::Mutex::default() });
         shares.insert(address, Arc::downgrade(&share));
         share
     }
@@ -128,7 +128,7 @@ impl Transfer {
             let _turn = share.turn.lock().await;
             Some([own, self.all.free.clone().acquire_many_owned(mib).await.ok()?])
         };
-        let permits = timeout(TRANSFER_PATIENCE, acquire).await.ok().flatten();
+        let permits = timeout(TRANSFER_TIMEOUT, acquire).await.ok().flatten();
         let permits = permits.ok_or(TransferError::Busy)?;
         Ok(Reservation { transfer: self, delay: Duration::ZERO, _held: (share, permits) })
     }
@@ -141,7 +141,7 @@ impl Reservation {
         let mut client = pin!(client);
         loop {
             let begun = Instant::now();
-            let outcome = timeout(CHECK, &mut client).await;
+            let outcome = timeout(STALL_CHECK_INTERVAL, &mut client).await;
             // An old delay must not count for ever.
             self.delay = (self.delay + begun.elapsed()).min(2 * TRANSFER_STALL_TIME);
             if self.delay > TRANSFER_STALL_TIME && self.transfer.all.waiting.load(Relaxed) > 0 {

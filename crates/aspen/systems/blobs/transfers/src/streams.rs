@@ -12,7 +12,7 @@ use thiserror::Error;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::limits::{FIRST_BYTES_PATIENCE, MAX_SMALL_TRANSFER_BYTES};
+use crate::limits::{FIRST_BYTES_TIMEOUT, MAX_SMALL_TRANSFER_BYTES};
 use crate::{Reservation, TransferError};
 
 /// Reads what a task sends.
@@ -115,7 +115,7 @@ impl Outgoing {
         let read = blobs.read_range(data, range);
         net_task::spawn(deliver(read, len, tell, reservation));
         let first =
-            timeout(FIRST_BYTES_PATIENCE, pieces.recv()).await.map_err(|_| SendError::Late)?;
+            timeout(FIRST_BYTES_TIMEOUT, pieces.recv()).await.map_err(|_| SendError::Late)?;
         let first = first.transpose().map_err(|error| match error {
             BlobError::NotFound(_) | BlobError::Incomplete(_) | BlobError::Malformed(_) => {
                 SendError::Lost(error)

@@ -20,7 +20,9 @@ pub(crate) struct Definition {
 }
 
 /// Does work whose time the author of a commit chooses, on a thread that may wait.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> ApiResult<T> {
+async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> ApiResult<T> {
     net_task::spawn_blocking(work).await.map_err(|_| unavailable("the node stops"))
 }
 
@@ -40,7 +42,11 @@ impl Definition {
         .await?;
         let title = cut(String::from_utf8_lossy(&title).trim().to_owned(), MAX_TITLE_BYTES);
         let copy = file.clone();
-        Ok(Some(Self { title, file, pipeline: aside(move || Pipeline::parse(&copy)).await? }))
+        Ok(Some(Self {
+            title,
+            file,
+            pipeline: run_blocking(move || Pipeline::parse(&copy)).await?,
+        }))
     }
 
     /// Stands for a pipeline that the node cannot read.
@@ -85,5 +91,5 @@ pub(crate) async fn changes_a_path(
         names => names?,
     };
     let triggers = triggers.clone();
-    aside(move || names.split_terminator('\0').any(|path| triggers.has_path(path))).await
+    run_blocking(move || names.split_terminator('\0').any(|path| triggers.has_path(path))).await
 }

@@ -38,7 +38,7 @@ pub(crate) struct NewRun {
 
 /// What must not create two runs.
 #[derive(Clone, Copy)]
-pub(crate) enum Once<'k> {
+pub(crate) enum DedupKey<'k> {
     /// The event with this key, which is deleted.
     Event(&'k EventId),
     /// A request that its caller may repeat.
@@ -134,13 +134,13 @@ impl Pipelines {
         &self,
         new: &NewRun,
         definition: &Definition,
-        once: Once<'_>,
+        once: DedupKey<'_>,
     ) -> ApiResult<u64> {
         let repo = new.repo.id;
         let name = &new.repo.name;
         let is_trusted = definition.pipeline.is_ok() && self.trusts(new).await?;
         let create = |txn: Txn| async move {
-            if let Once::Event(key) = once {
+            if let DedupKey::Event(key) = once {
                 txn.get(&EVENTS, key).await?.ok_or_else(|| not_found("the event is handled"))?;
                 txn.delete(&EVENTS, key);
             }
@@ -160,7 +160,7 @@ impl Pipelines {
             // The run of a newer commit changes the counter, which was read before this check.
             self.ensure_tip(new).await.map(|()| number)
         };
-        let request = if let Once::Request(request) = once { request } else { None };
+        let request = if let DedupKey::Request(request) = once { request } else { None };
         let team = TeamName::new(&crate::blobs::team_of(name));
         scope(Some(team), Box::pin(self.site.update(request, create))).await
     }

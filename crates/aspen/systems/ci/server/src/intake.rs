@@ -10,7 +10,7 @@ use aspen_table::Row;
 use tokio::time::timeout;
 
 use crate::commit::{Definition, changes_a_path};
-use crate::create::{NewRun, Once};
+use crate::create::{DedupKey, NewRun};
 use crate::leader::Attempts;
 use crate::limits::{EVENT_ATTEMPT_TIME, MAX_PIPELINE_ATTEMPTS};
 use crate::rows::{EventId, RunId};
@@ -38,7 +38,7 @@ fn new_run(repo: Repo, event: &Event) -> NewRun {
 
 impl Pipelines {
     /// Handles the events of one repository in their order.
-    pub(crate) async fn take_in(self: Arc<Self>, repo: RepoId) {
+    pub(crate) async fn process_events(self: Arc<Self>, repo: RepoId) {
         let events = EVENTS.scan().under(&repo).all(&self.site.store).await;
         let mut attempts = Attempts::new();
         let Some(events) = attempts.check(events).await else { return };
@@ -68,7 +68,7 @@ impl Pipelines {
                 self.supersede(key, event, patch).await?;
             }
             if let Some(definition) = definition {
-                let created = self.create(&new, &definition, Once::Event(key)).await;
+                let created = self.create(&new, &definition, DedupKey::Event(key)).await;
                 if if_found(created)?.is_some() {
                     return Ok(());
                 }

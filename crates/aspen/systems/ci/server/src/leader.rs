@@ -71,7 +71,7 @@ impl Pipelines {
             }
         };
         tokio::join!(
-            supervise(EVENTS.watch(store), with_events, |repo| self.clone().take_in(repo)),
+            supervise(EVENTS.watch(store), with_events, |repo| self.clone().process_events(repo)),
             supervise(ACTIVE.watch(store), || self.active(None), |id| self.clone().drive(id)),
             forget,
         );

@@ -13,14 +13,14 @@ use aspen_forge::{Holder, Oid, Patch, RefName, RepoName, ReviewKind, Role, State
 use aspen_forge_server::{ApiResult, Git, OpenRepo, PIPELINE_FILE, Person};
 
 use crate::commit::Definition;
-use crate::create::{NewRun, Once};
+use crate::create::{DedupKey, NewRun};
 use crate::{Pipelines, not_found};
 
 /// The name of a caller without a token, on a node that needs none.
-const NAMELESS: &str = "administrator";
+const ANONYMOUS: &str = "administrator";
 
 fn name_of(person: &Person) -> Holder {
-    person.holder().cloned().unwrap_or_else(|_| NAMELESS.parse().expect("a valid name"))
+    person.holder().cloned().unwrap_or_else(|_| ANONYMOUS.parse().expect("a valid name"))
 }
 
 /// The full name and the commit of a branch, or else of a tag.
@@ -122,7 +122,7 @@ impl Pipelines {
         let missing =
             || not_found(format!("the commit {:.8} has no file {PIPELINE_FILE}", new.commit));
         let definition = Definition::read(git, new.commit).await?.ok_or_else(missing)?;
-        let number = self.create(new, &definition, Once::Request(caller.request_id)).await?;
+        let number = self.create(new, &definition, DedupKey::Request(caller.request_id)).await?;
         Ok(self.find(&new.repo.name, number).await?.run)
     }
 

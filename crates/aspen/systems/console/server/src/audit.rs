@@ -18,7 +18,7 @@ use maud::{Markup, html};
 pub(crate) use mesh::MeshAudit;
 use net_operators::words::Deed;
 
-use crate::limits::{LATEST_ACTIONS, MAX_SEARCHED_DEEDS};
+use crate::limits::{LATEST_ACTIONS, MAX_SEARCHED_AUDIT_ENTRIES};
 
 /// The position of a deed in one of the two sources.
 type Position = (u64, u64);
@@ -85,8 +85,11 @@ async fn find(
     most: usize,
 ) -> Result<Found, ApiError> {
     let copied = mesh.read(visit).await?;
-    let searched =
-        if filter.who.is_empty() && filter.text.is_empty() { most } else { MAX_SEARCHED_DEEDS };
+    let searched = if filter.who.is_empty() && filter.text.is_empty() {
+        most
+    } else {
+        MAX_SEARCHED_AUDIT_ENTRIES
+    };
     let (rows, has_more_rows) = rows(visit, before[0], searched + 1).await?;
     let leader = visit.ask(GetLeader {}).await?.leader;
     let copied = copied.borrow();

@@ -21,7 +21,7 @@ use maud::{Markup, html};
 use net_blobs::{BlobError, BlobHash, BlobInfo};
 use net_console::size;
 
-use crate::limits::{MAX_SEARCHED_FILES, MESH_PATIENCE};
+use crate::limits::{MAX_SEARCHED_FILES, MESH_TIMEOUT};
 use crate::mesh::{Members, audit, blobs, failed};
 use crate::values::entry;
 pub(crate) use transfer::send_blob;
@@ -59,7 +59,7 @@ fn file_link(page: &str, hash: BlobHash, name: &str) -> String {
 }
 
 async fn info(visit: &Visit, hash: BlobHash) -> Result<BlobInfo, ApiError> {
-    let found = blobs(visit, Rights::Read)?.with_timeout(MESH_PATIENCE).info(hash).await;
+    let found = blobs(visit, Rights::Read)?.with_timeout(MESH_TIMEOUT).info(hash).await;
     found.and_then(|found| found.ok_or(BlobError::NotFound(hash))).map_err(failed)
 }
 

@@ -17,13 +17,13 @@ pub const SQL_PAGE_TIME_MS: u64 = 30_000;
 /// Actions on the overview.
 pub const LATEST_ACTIONS: usize = 5;
 /// Actions that one search of the audit reads. A link then continues the search.
-pub const MAX_SEARCHED_DEEDS: usize = 5_000;
+pub const MAX_SEARCHED_AUDIT_ENTRIES: usize = 5_000;
 /// Entries of the mesh's audit that a member holds while somebody looks. A usual one takes 200 bytes.
-pub const MAX_MESH_DEEDS: usize = 25_000;
+pub const MAX_MESH_AUDIT_ENTRIES: usize = 25_000;
 /// Time after the last look for which a member holds these entries, and follows their logs.
 pub const AUDIT_FOLLOW_TIME: Duration = Duration::from_secs(300);
 /// Time for each answer of these logs, and between two attempts to read them.
-pub const AUDIT_LOG_PATIENCE: Duration = Duration::from_secs(5);
+pub const AUDIT_LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a page waits for the first reading of these logs.
 pub const AUDIT_WAIT: Duration = Duration::from_millis(60);
 /// Bytes of a key's value on its page. The download has all.
@@ -47,6 +47,6 @@ pub const MAX_DAEMON_OUTPUTS: u64 = 20;
 /// Records of a daemon's history in which its page looks for messages.
 pub const MAX_DAEMON_RECORDS: u64 = 500;
 /// Time for an answer about a blob or a log.
-pub const MESH_PATIENCE: Duration = Duration::from_secs(10);
+pub const MESH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Life of a line of the audit about a blob, a log or a daemon.
 pub const MESH_AUDIT_LIFE: Duration = Duration::from_secs(400 * 86_400);

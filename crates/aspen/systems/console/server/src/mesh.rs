@@ -16,7 +16,7 @@ use net_daemons::{Daemons, history_of};
 use net_redex::{LogSummary, Logs};
 use net_types::{Exit, Failure, NodeId};
 
-use crate::limits::{MESH_AUDIT_LIFE, MESH_PATIENCE};
+use crate::limits::{MESH_AUDIT_LIFE, MESH_TIMEOUT};
 
 /// An error of the mesh as an error of a page.
 pub(crate) fn failed(error: impl Into<Failure>) -> ApiError {
@@ -54,7 +54,7 @@ fn all_logs(visit: &Visit) -> Result<Logs, ApiError> {
     let logs = visit.site.logs.get().ok_or_else(|| {
         ApiError::new(ErrorCode::ServiceUnavailable, "the member is starting. Try again")
     })?;
-    Ok(logs.for_team(visit.person.team()).with_timeout(MESH_PATIENCE))
+    Ok(logs.for_team(visit.person.team()).with_timeout(MESH_TIMEOUT))
 }
 
 /// Whether rights over names say nothing about a log: it is internal, or the name can be the id of any log.

@@ -41,7 +41,7 @@ async fn elsewhere(address: Uri) -> PageResult {
 }
 
 /// A member in the map and in the charts.
-struct Drawn<'o> {
+struct ChartedMember<'o> {
     status: &'o MemberStatus,
     report: &'o MemberReport,
     /// The class of its colour.
@@ -49,15 +49,19 @@ struct Drawn<'o> {
 }
 
 /// By zone and name.
-fn drawn<'o>(status: &'o ClusterStatus, reports: &'o [MemberReport]) -> Vec<Drawn<'o>> {
+fn drawn<'o>(status: &'o ClusterStatus, reports: &'o [MemberReport]) -> Vec<ChartedMember<'o>> {
     let pair = |it: &'o MemberReport| {
         Some((status.members.iter().find(|own| own.node_id == it.member.0)?, it))
     };
     let mut all: Vec<_> = reports.iter().filter_map(pair).collect();
     all.sort_by_key(|(status, report)| (&report.zone, &status.name));
     let all = all.into_iter().enumerate();
-    all.map(|(at, (status, report))| Drawn { status, report, colour: format!("series-{at}") })
-        .collect()
+    all.map(|(at, (status, report))| ChartedMember {
+        status,
+        report,
+        colour: format!("series-{at}"),
+    })
+    .collect()
 }
 
 async fn show(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> PageResult {

@@ -60,7 +60,7 @@ fn sidebar(person: &Person, path: &str) -> Markup {
         }
         form.account method="post" action="/logout" {
             @match person {
-                Person::Stranger => a.button href="/login" { "Log in" },
+                Person::Anonymous => a.button href="/login" { "Log in" },
                 Person::Trusted => { span { "Full access" } button { "Log out" } }
                 Person::Holder(_, token) => { span { (visible(&token.holder)) } button { "Log out" } }
             }

@@ -26,7 +26,7 @@ pub fn pages(site: &Site, path: &'static str, routes: Router<Services>) -> Web {
     Guard { site: Arc::new(site.clone()), path, is_open: false }.before(routes)
 }
 
-/// Pages whose handlers decide what a [stranger](Person::Stranger) gets.
+/// Pages whose handlers decide what an [anonymous user](Person::Anonymous) gets.
 #[track_caller]
 pub fn open_pages(site: &Site, path: &'static str, routes: Router<Services>) -> Web {
     Guard { site: Arc::new(site.clone()), path, is_open: true }.before(routes)
@@ -96,7 +96,7 @@ impl Guard {
             return Ok((Person::of(&self.site, Some(token.clone())).await?, None));
         }
         let Some(secret) = cookie(headers, cookie_name(&self.site)) else {
-            return Ok((Person::Stranger, None));
+            return Ok((Person::Anonymous, None));
         };
         // The listener has rejected all other origins.
         if !method.is_safe() && !headers.contains_key(header::ORIGIN) {
@@ -107,7 +107,7 @@ impl Guard {
         }
         match Pass::Session.redeem(&self.site, &secret).await {
             // An old cookie must not prevent a new login.
-            Err(_) if self.is_open => Ok((Person::Stranger, None)),
+            Err(_) if self.is_open => Ok((Person::Anonymous, None)),
             person => Ok((person?, Some(secret))),
         }
     }
@@ -116,7 +116,7 @@ impl Guard {
     pub(crate) async fn run(&self, mut request: Request, next: Next) -> (Person, Response) {
         let (person, session) = match self.identify(request.method(), request.headers()).await {
             Ok(found) => found,
-            Err(error) => return (Person::Stranger, Stop::from(error).into_response()),
+            Err(error) => return (Person::Anonymous, Stop::from(error).into_response()),
         };
         // The listener knows no cookies, so it has taken a new connection for that of an unauthenticated
         // client.

@@ -9,7 +9,7 @@ pub const LINK_LIFE: Duration = Duration::from_secs(600);
 /// Life of a session that the cluster could not store, and that a logout therefore cannot end.
 pub const LOCAL_SESSION_LIFE: Duration = Duration::from_secs(3_600);
 /// Time for which a login waits for the store.
-pub const LOGIN_PATIENCE: Duration = Duration::from_secs(5);
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Fields of a form or a query.
 pub const MAX_FORM_FIELDS: usize = 512;
 /// Rows of a list on one page.

@@ -17,7 +17,7 @@ use data_encoding::BASE64URL_NOPAD;
 use tokio::time::timeout;
 
 use crate::Person;
-use crate::limits::{LINK_LIFE, LOCAL_SESSION_LIFE, LOGIN_PATIENCE, SESSION_LIFE};
+use crate::limits::{LINK_LIFE, LOCAL_SESSION_LIFE, LOGIN_TIMEOUT, SESSION_LIFE};
 
 /// Encrypted records, by the hashes of their secrets.
 pub const SESSIONS: Table<String, Bytes> =
@@ -100,7 +100,7 @@ impl Pass {
         let record = self.seal(site, secret.as_bytes(), person, life).into();
         txn.set_with_lifetime(&SESSIONS, &self.row(&secret), &record, lifetime);
         let commit = team::scope(person.team().map(TeamName::new), Box::pin(txn.commit()));
-        if let Ok(Ok(true)) = timeout(LOGIN_PATIENCE, commit).await {
+        if let Ok(Ok(true)) = timeout(LOGIN_TIMEOUT, commit).await {
             return Ok(secret);
         }
         let record = self.seal(site, &member_key(site), person, life.min(LOCAL_SESSION_LIFE));
@@ -117,7 +117,7 @@ impl Pass {
                 &BASE64URL_NOPAD.decode(text.as_bytes()).unwrap_or_default(),
             ),
             None => {
-                let record = timeout(LOGIN_PATIENCE, self.read(site, &self.row(secret)))
+                let record = timeout(LOGIN_TIMEOUT, self.read(site, &self.row(secret)))
                     .await
                     .map_err(unanswered)??;
                 record.and_then(|record| self.open(site, secret.as_bytes(), &record))
@@ -158,7 +158,7 @@ impl Pass {
             return Ok(());
         }
         let delete = site.store.delete(SESSIONS.key(&self.row(secret))?);
-        timeout(LOGIN_PATIENCE, delete).await.map_err(unanswered)?.map(drop)
+        timeout(LOGIN_TIMEOUT, delete).await.map_err(unanswered)?.map(drop)
     }
 }
 
@@ -178,7 +178,7 @@ mod tests {
         let store = Store(Arc::new(MemoryStore::new()));
         let site = aspen_part::testing::site(store, tempfile::tempdir().unwrap()).await.unwrap();
         let works = async |pass: Pass, secret: &str| pass.redeem(&site, secret).await.is_ok();
-        assert!(Pass::Link.issue(&site, &Person::Stranger).await.is_err());
+        assert!(Pass::Link.issue(&site, &Person::Anonymous).await.is_err());
         let link = Pass::Link.issue(&site, &Person::Trusted).await.unwrap();
         assert!(
             !works(Pass::Session, &link).await

@@ -20,7 +20,7 @@ const DOOR: Origin = Origin::Door(HttpDoor::NAME);
 #[derive(Clone)]
 pub enum Person {
     /// Has not logged in. Only [`open_pages`](crate::open_pages) get such a caller.
-    Stranger,
+    Anonymous,
     /// Has logged in with the ticket of a cluster that needs no tokens, and may do everything.
     Trusted,
     /// Has a valid token.
@@ -56,7 +56,7 @@ impl Person {
     /// `UNAUTHORIZED` for an unauthenticated client.
     pub fn require_login(&self) -> Result<(), ApiError> {
         match self {
-            Self::Stranger => Err(ApiError::new(ErrorCode::Unauthorized, "")),
+            Self::Anonymous => Err(ApiError::new(ErrorCode::Unauthorized, "")),
             Self::Trusted | Self::Holder(..) => Ok(()),
         }
     }

@@ -35,11 +35,11 @@ use crate::limits::{
 pub(crate) struct ClusterNames {
     pub(crate) store: AnyStore,
     pub(crate) services: Services,
-    pub(crate) known: Mutex<HashMap<Key, Known>>,
+    pub(crate) known: Mutex<HashMap<Key, CachedInstances>>,
 }
 
 /// The healthy instances of a service at some time.
-pub(crate) struct Known {
+pub(crate) struct CachedInstances {
     since: Instant,
     instances: Arc<Vec<Instance>>,
 }
@@ -284,7 +284,7 @@ impl ClusterNames {
         if known.len() >= MAX_KNOWN_SERVICES {
             known.clear();
         }
-        known.insert(service, Known { since, instances: instances.clone() });
+        known.insert(service, CachedInstances { since, instances: instances.clone() });
         Ok(instances)
     }
 }

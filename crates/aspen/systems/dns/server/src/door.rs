@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::counts::count;
 use crate::forward::Transport;
 use crate::limits::{MAX_DNS_QUERY_BYTES, MAX_DNS_WAITING};
-use crate::responder::{AtOnce, Responder};
+use crate::responder::{Immediate, Responder};
 use crate::udp::{Batch, Udp};
 
 /// Most tasks that read the UDP socket.
@@ -84,9 +84,9 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
         }
         for (packet, client) in batch.packets() {
             match responder.answer_at_once(packet, client.addr.ip(), Transport::Udp) {
-                AtOnce::Answer(Some(answer)) => udp.send(&answer, client).await,
-                AtOnce::Answer(None) => {}
-                AtOnce::Later(question) => {
+                Immediate::Answer(Some(answer)) => udp.send(&answer, client).await,
+                Immediate::Answer(None) => {}
+                Immediate::Later(question) => {
                     let Ok(place) = places.clone().try_acquire_owned() else {
                         count(&responder.counts.dropped);
                         continue;
@@ -124,8 +124,8 @@ async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: 
             return;
         }
         let answer = match responder.answer_at_once(packet, client.ip(), Transport::Tcp) {
-            AtOnce::Answer(answer) => answer,
-            AtOnce::Later(question) => responder.answer(question, client, Transport::Tcp).await,
+            Immediate::Answer(answer) => answer,
+            Immediate::Later(question) => responder.answer(question, client, Transport::Tcp).await,
         };
         let Some(answer) = answer else { return };
         let Ok(len) = u16::try_from(answer.len()) else { return };

@@ -32,7 +32,7 @@ pub(crate) struct Responder {
 }
 
 /// What can be said about a query without waiting.
-pub(crate) enum AtOnce {
+pub(crate) enum Immediate {
     /// The answer; none if the packet deserves none.
     Answer(Option<Vec<u8>>),
     /// The answer takes time.
@@ -59,17 +59,17 @@ impl Responder {
         packet: &[u8],
         client: IpAddr,
         transport: Transport,
-    ) -> AtOnce {
+    ) -> Immediate {
         count(match transport {
             Transport::Udp => &self.counts.udp,
             Transport::Tcp => &self.counts.tcp,
         });
         let question = match Question::read(packet) {
             Ok(question) => question,
-            Err(answer) => return AtOnce::Answer(answer),
+            Err(answer) => return Immediate::Answer(answer),
         };
         let only = |code| {
-            AtOnce::Answer(
+            Immediate::Answer(
                 question.write(Reply::only(code), max_bytes(&question, client, transport)),
             )
         };
@@ -77,9 +77,9 @@ impl Responder {
             Ok(wanted) => wanted,
             Err(code) => return only(code),
         };
-        let Some(name) = question.name() else { return AtOnce::Later(question) };
+        let Some(name) = question.name() else { return Immediate::Later(question) };
         if name.is_within(SERVICES_DOMAIN) {
-            return AtOnce::Later(question);
+            return Immediate::Later(question);
         }
         match self.mirror.look_up(&name, wanted) {
             None => only(Code::Failed),
@@ -87,12 +87,12 @@ impl Responder {
                 if records.is_empty() && self.forwarder.is_none() {
                     only(Code::Refused)
                 } else {
-                    AtOnce::Later(question)
+                    Immediate::Later(question)
                 }
             }
             Some(answer) => {
                 let reply = self.reply(&question, answer);
-                AtOnce::Answer(question.write(reply, max_bytes(&question, client, transport)))
+                Immediate::Answer(question.write(reply, max_bytes(&question, client, transport)))
             }
         }
     }

@@ -30,7 +30,7 @@ use crate::upload::Upload;
 use crate::wire::Format;
 
 /// Time between two attempts to publish the server's address.
-const PUBLISH_AGAIN: Duration = Duration::from_secs(1);
+const PUBLISH_RETRY: Duration = Duration::from_secs(1);
 
 /// Serves the etcd v3 API.
 pub struct EtcdDoor {
@@ -94,7 +94,7 @@ async fn publish(own: Services, url: String) {
             Ok(_) => return,
             Err(error) => tracing::debug!(%error, "cannot publish the URL of the etcd API yet"),
         }
-        tokio::time::sleep(PUBLISH_AGAIN).await;
+        tokio::time::sleep(PUBLISH_RETRY).await;
     }
 }
 
@@ -158,7 +158,7 @@ impl Shared {
         };
         // Who asks is decided before any of the message is read.
         let session = Session::new(self.node.clone(), token, needs_leader);
-        let admitted = if !session.is_stranger() {
+        let admitted = if !session.is_unauthenticated() {
             recognize(client, &session).await
         } else if !methods::OPEN.contains(&path) {
             Err(Status::USER_EMPTY)

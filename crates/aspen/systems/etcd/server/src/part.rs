@@ -53,7 +53,7 @@ fn url(text: &str) -> Result<String, &'static str> {
 }
 
 /// The clients that show a certificate.
-struct Certified {
+struct CertificateClients {
     authority: ClientAuthority,
     /// The token that stands for their certificates. It never leaves the cluster.
     token: Bytes,
@@ -91,7 +91,10 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     }))
 }
 
-fn certified(site: &Site, settings: &Settings) -> Result<Option<Certified>, InvalidSetting> {
+fn certified(
+    site: &Site,
+    settings: &Settings,
+) -> Result<Option<CertificateClients>, InvalidSetting> {
     let invalid = |text: &str| Err(InvalidSetting::new(CLIENT_CA, text));
     let capabilities = settings.etcd_client_capability.clone();
     let path = match (&settings.etcd_client_ca, capabilities.is_empty()) {
@@ -125,14 +128,14 @@ fn certified(site: &Site, settings: &Settings) -> Result<Option<Certified>, Inva
         Some(Err(error)) if error.code == ErrorCode::Unauthorized => invalid(
             "this node vouches for the clients, so add its key to --trusted-root-key on all nodes",
         ),
-        Some(_) | None => Ok(Some(Certified { authority, token })),
+        Some(_) | None => Ok(Some(CertificateClients { authority, token })),
     }
 }
 
 fn door(
     opening: &mut Opening,
     tokens: TokenPolicy,
-    certified: Option<Certified>,
+    certified: Option<CertificateClients>,
     advertised: Option<String>,
 ) -> EtcdDoor {
     // Watches are silent while nothing changes. The server finds out by itself which clients are gone.

@@ -79,7 +79,7 @@ impl Routes {
                     format.write(&call(session.clone(), request).await?)
                 };
                 let answer = answered.await;
-                whole(format, answer, session.take_room())
+                whole(format, answer, session.take_permits())
             })
         };
         self.add(rpc, paths, Box::new(method))

@@ -17,12 +17,12 @@ use net_door::Stop;
 use net_types::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::{ETCD_LEADER_PATIENCE, MAX_ETCD_LONG_ANSWERS, MAX_ETCD_MEMORY_KIB};
+use crate::limits::{ETCD_LEADER_TIMEOUT, MAX_ETCD_LONG_ANSWERS, MAX_ETCD_MEMORY_KIB};
 use crate::proto::ResponseHeader;
 use crate::status::Status;
 
 /// Time between two retries while there is no leader.
-const LOOK: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for which the server caches the Raft term.
 const TERM_AGE: Duration = Duration::from_secs(1);
 /// Answers below this size need no memory permits.
@@ -120,7 +120,7 @@ impl Node {
     async fn can_read(&self) -> bool {
         let known = *lock(&self.can_read);
         if let Some((at, can_read)) = known
-            && at.elapsed() < LOOK
+            && at.elapsed() < LEADER_POLL_INTERVAL
         {
             return can_read;
         }
@@ -135,7 +135,7 @@ impl Node {
     async fn lost_majority(&self) -> ApiError {
         let mut silent = 0;
         while silent < 3 {
-            tokio::time::sleep(ETCD_LEADER_PATIENCE / 4).await;
+            tokio::time::sleep(ETCD_LEADER_TIMEOUT / 4).await;
             silent = if self.can_read().await { 0 } else { silent + 1 };
         }
         ApiError::new(ErrorCode::Timeout, "the cluster has no majority")
@@ -162,14 +162,14 @@ impl Session {
     }
 
     /// Whether the caller has shown no token where the node requires tokens.
-    pub(crate) fn is_stranger(&self) -> bool {
+    pub(crate) fn is_unauthenticated(&self) -> bool {
         self.token.is_none() && self.node.tokens == TokenPolicy::Required
     }
 
     /// Runs a request with the rights of the caller. Waits for a new leader, and fails soon after the cluster
     /// loses its majority.
     pub(crate) async fn try_ask<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
-        let is_judged = self.token.is_some() || self.is_stranger();
+        let is_judged = self.token.is_some() || self.is_unauthenticated();
         let services = if is_judged { &self.node.judged } else { &self.node.own };
         let begun = Instant::now();
         let kind = request.kind();
@@ -189,10 +189,10 @@ impl Session {
                 ErrorCode::Timeout => !kind.is_change(),
                 _ => false,
             };
-            if !answer.as_ref().is_err_and(may_repeat) || begun.elapsed() > ETCD_LEADER_PATIENCE {
+            if !answer.as_ref().is_err_and(may_repeat) || begun.elapsed() > ETCD_LEADER_TIMEOUT {
                 return answer;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 
@@ -236,7 +236,7 @@ impl Session {
     }
 
     /// The memory permits for the answer.
-    pub(crate) fn take_room(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn take_permits(&self) -> Option<OwnedSemaphorePermit> {
         lock(&self.room).take()
     }
 }

@@ -4,7 +4,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::{Request, Version};
 
-use crate::limits::ETCD_UNREAD_BODY_PATIENCE;
+use crate::limits::ETCD_BODY_DRAIN_TIMEOUT;
 
 /// The body of a request. If a call answers early, the rest of the body is read and discarded.
 ///
@@ -37,7 +37,7 @@ impl Drop for Upload {
         // The task ends with its stream, so the limit of streams also limits these tasks.
         runtime.spawn(async move {
             let discard = async { while let Some(Ok(_)) = rest.frame().await {} };
-            let _ = tokio::time::timeout(ETCD_UNREAD_BODY_PATIENCE, discard).await;
+            let _ = tokio::time::timeout(ETCD_BODY_DRAIN_TIMEOUT, discard).await;
         });
     }
 }

@@ -6,9 +6,9 @@
 //! ```
 //!
 //! Invariants: no message is larger than [`MAX_ETCD_MESSAGE_BYTES`], and no message of an unauthenticated
-//! client larger than [`MAX_ETCD_STRANGER_BYTES`]; each byte is looked at once before a message is complete; an
-//! incomplete message ends after [`ETCD_MESSAGE_TIMEOUT`]. Incomplete messages of known clients share one limit
-//! of memory, of which unauthenticated clients take nothing.
+//! client larger than [`MAX_ETCD_UNAUTHENTICATED_BYTES`]; each byte is looked at once before a message is
+//! complete; an incomplete message ends after [`ETCD_MESSAGE_TIMEOUT`]. Incomplete messages of known clients
+//! share one limit of memory, of which unauthenticated clients take nothing.
 
 use core::marker::PhantomData;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{
-    ETCD_MESSAGE_TIMEOUT, MAX_ETCD_MESSAGE_BYTES, MAX_ETCD_PARTS, MAX_ETCD_STRANGER_BYTES,
+    ETCD_MESSAGE_TIMEOUT, MAX_ETCD_MESSAGE_BYTES, MAX_ETCD_PARTS, MAX_ETCD_UNAUTHENTICATED_BYTES,
 };
 use crate::session::Session;
 use crate::status::{Code, Status};
@@ -150,8 +150,8 @@ pub(crate) struct Messages<M> {
 impl<M: Message> Messages<M> {
     /// The messages that a client sends in `body`.
     pub(crate) fn new(session: &Session, body: Upload, format: Format, check: Check) -> Self {
-        let (max, memory) = if session.is_stranger() {
-            (MAX_ETCD_STRANGER_BYTES, None)
+        let (max, memory) = if session.is_unauthenticated() {
+            (MAX_ETCD_UNAUTHENTICATED_BYTES, None)
         } else {
             (MAX_ETCD_MESSAGE_BYTES, Some(session.node.memory.clone()))
         };

@@ -20,7 +20,7 @@ use crate::rows::{
     self, ADDED, HEARD, Heard, IDENTITY, PERMITS, SHARES, SOURCES, ShareRow, Source, no_source,
 };
 use crate::service::Federation;
-use crate::{Result, things};
+use crate::{Result, items};
 
 const DEFAULT_PRIORITY: u32 = 100;
 
@@ -44,8 +44,8 @@ fn check_items(site: &Site, items: &[Item], under: &Prefix) -> Result<()> {
     }
     items
         .iter()
-        .filter(|it| things::scope_of(it).is_some())
-        .try_for_each(|it| things::row_of(site, it).map(drop))
+        .filter(|it| items::scope_of(it).is_some())
+        .try_for_each(|it| items::row_of(site, it).map(drop))
 }
 
 fn check_priority(priority: Option<u32>) -> Result<()> {
@@ -129,7 +129,7 @@ impl Federation {
                     self.announcement().await?.plugins.iter().any(|it| it.name == item.name)
                 }
                 ItemKind::Repo | ItemKind::Document => {
-                    self.site.store.get(things::row_of(&self.site, item)?).await?.item.is_some()
+                    self.site.store.get(items::row_of(&self.site, item)?).await?.item.is_some()
                 }
             };
             if !exists {

@@ -27,7 +27,7 @@ use crate::rows::{
     SourceRow,
 };
 use crate::service::Federation;
-use crate::{Result, files, serve, things};
+use crate::{Result, files, items, serve};
 
 /// Follows all sources. The task of a source starts again when its row changes.
 pub(crate) async fn all(federation: Arc<Federation>) {
@@ -136,7 +136,7 @@ impl Follower {
             items: of_kind(ItemKind::Keys),
         });
         let id = SourceId { name: &self.source.key, since: self.source.created.0 };
-        let things = things::follow(&self.site, &link, id, &self.progress);
+        let things = items::follow(&self.site, &link, id, &self.progress);
         // As a team, a source cannot fill the disks.
         let team = self
             .site

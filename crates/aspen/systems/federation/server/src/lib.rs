@@ -2,7 +2,7 @@
 //!
 //! At the source, any member answers (`serve`) with keys (`export`) and files (`files`), or relays (`relay`).
 //! At the follower, the leader runs one task for each source (`follow`). It asks over a `link`, and applies
-//! keys (`keys`, `mirror`) and other items (`things`). Operators use `admin` and `status`.
+//! keys (`keys`, `mirror`) and other items (`items`). Operators use `admin` and `status`.
 //!
 //! Invariants: a source reads only within the share; a follower writes only within the invitation that its
 //! operator has accepted; neither side trusts the other to keep to that.
@@ -11,6 +11,7 @@ mod admin;
 mod export;
 mod files;
 mod follow;
+mod items;
 mod keys;
 mod limits;
 mod link;
@@ -24,7 +25,6 @@ mod service;
 mod status;
 #[cfg(test)]
 mod tests;
-mod things;
 
 pub use protocol::SERVICE;
 pub use service::{Settings, part};

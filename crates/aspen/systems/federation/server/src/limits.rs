@@ -48,10 +48,10 @@ pub(crate) const CALL_TIME: Duration = Duration::from_secs(15);
 /// Pause after a first failure. It doubles up to [`WAIT`].
 pub(crate) const FIRST_RETRY: Duration = Duration::from_millis(200);
 /// Pause after a repository or a document has failed, since an attempt may copy all of it.
-pub(crate) const THING_RETRY: Duration = Duration::from_secs(15);
+pub(crate) const ITEM_RETRY: Duration = Duration::from_secs(15);
 /// Time for which a member relays after the last request for that.
 pub(crate) const RELAY_LIFE: Duration = Duration::from_secs(20);
 /// Time between two writes of rows that only record progress.
 pub(crate) const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Time without a current copy after which a failing source is a fault of the cluster.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const MAX_STALE_TIME: Duration = Duration::from_secs(60);

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use crate::Result;
 use crate::limits::{ANSWER_TIME, CHUNK_WINDOW, DIAL_STAGGER, DIAL_TIME, MAX_LINK_BYTES};
 use crate::protocol::{
-    ANSWER, Letter, METHOD, Meeting, Part, Question, SERVICE, SESSION, Transcript, Welcome,
+    ANSWER, Envelope, METHOD, Meeting, Part, Question, SERVICE, SESSION, Transcript, Welcome,
     forbidden, printable, random, sign, unavailable, verify,
 };
 
@@ -222,8 +222,8 @@ impl Link {
         let Socket { node, cluster, proof, letters } = &*self.socket;
         let share = self.invitation.share.clone();
         let number = letters.fetch_add(1, Ordering::Relaxed);
-        let letter =
-            Letter { cluster: *cluster, proof: proof.clone(), share, number, question }.to_bytes();
+        let letter = Envelope { cluster: *cluster, proof: proof.clone(), share, number, question }
+            .to_bytes();
         let parts =
             node.client(SERVICE).at(to).window(CHUNK_WINDOW).server_stream(METHOD, &letter).await;
         Ok(Answer { parts: parts.map_err(cut_off)?, transcript: Transcript::of(&letter), signer })

@@ -12,9 +12,9 @@ use aspen_federation::{Item, ItemKind, SourceState};
 use net_types::lock;
 use tokio::time::Instant;
 
-use crate::limits::{PATIENCE, SAVE_INTERVAL};
+use crate::limits::{MAX_STALE_TIME, SAVE_INTERVAL};
 use crate::link::Link;
-use crate::{Result, things};
+use crate::{Result, items};
 
 /// The conflicts of a repository or a document, or why it was not copied.
 pub(crate) type Outcome = Result<Vec<String>>;
@@ -39,13 +39,13 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn error(&self) -> Option<String> {
-        let of_thing = |(item, outcome): (_, &Outcome)| {
+        let of_item = |(item, outcome): (_, &Outcome)| {
             outcome.as_ref().err().map(|it| format!("{item}: {}", it.message))
         };
         self.error
             .as_ref()
             .map(|it| it.message.clone())
-            .or_else(|| self.outcomes.iter().find_map(of_thing))
+            .or_else(|| self.outcomes.iter().find_map(of_item))
     }
 
     pub(crate) fn summary(&self) -> SourceState {
@@ -78,7 +78,7 @@ impl Progress {
                 .iter()
                 .any(|it| it.kind == ItemKind::Keys)
                 .then_some(SourceState::Connecting),
-            things: items.iter().find_map(things::scope_of).map(|_| SourceState::Connecting),
+            things: items.iter().find_map(items::scope_of).map(|_| SourceState::Connecting),
             error: None,
             outcomes: BTreeMap::new(),
             contact_ms: None,
@@ -95,9 +95,9 @@ impl Progress {
     /// Keeps a new leader from restarting the timeout of a source that has long been silent.
     pub(crate) fn continue_from(&self, contact_ms: u64) {
         if self.member.wall().0.saturating_sub(contact_ms)
-            > (SAVE_INTERVAL + PATIENCE).as_millis() as u64
+            > (SAVE_INTERVAL + MAX_STALE_TIME).as_millis() as u64
         {
-            lock(&self.state).failing_since = Instant::now().checked_sub(PATIENCE);
+            lock(&self.state).failing_since = Instant::now().checked_sub(MAX_STALE_TIME);
         }
     }
 
@@ -125,7 +125,7 @@ impl Progress {
         self.advance(|state| state.keys = Some(now));
     }
 
-    pub(crate) fn set_things(&self, now: SourceState) {
+    pub(crate) fn set_items(&self, now: SourceState) {
         self.advance(|state| state.things = Some(now));
     }
 

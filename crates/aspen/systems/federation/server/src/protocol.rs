@@ -1,6 +1,6 @@
 //! The messages between clusters.
 //!
-//! A question is a [`Letter`]. Its answer is a stream of [`Part`]s: chunks, and then the source's signature
+//! A question is a [`Envelope`]. Its answer is a stream of [`Part`]s: chunks, and then the source's signature
 //! over the letter, the chunks and the outcome. So an answer that is cut, changed or replayed is no answer.
 
 use aspen_api::codec::Wire;
@@ -30,7 +30,7 @@ pub(crate) const PASS: &[u8] = b"aspen federation pass v1";
 
 record! {
     /// A question and its sender.
-    pub struct Letter {
+    pub struct Envelope {
         /// The sender's key.
         pub cluster: EntityId,
         /// Its signature of the session's key.

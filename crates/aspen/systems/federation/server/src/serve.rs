@@ -22,12 +22,12 @@ use crate::export::{Export, other_history};
 use crate::files::{self, Scratch};
 use crate::limits::{CHUNK_BYTES, MAX_CALLS, MAX_QUESTION_BYTES, MAX_QUESTIONS, SAVE_INTERVAL};
 use crate::protocol::{
-    ANSWER, Letter, METHOD, Meeting, PASS, Part, Question, Read, SERVICE, SESSION, Transcript,
+    ANSWER, Envelope, METHOD, Meeting, PASS, Part, Question, Read, SERVICE, SESSION, Transcript,
     Welcome, forbidden, sign, unavailable, verify,
 };
 use crate::rows::{self, IDENTITY, SHARES, ShareRow};
 use crate::service::Federation;
-use crate::{Result, things};
+use crate::{Result, items};
 
 type Body = Box<dyn AsyncRead + Send + Unpin>;
 
@@ -84,7 +84,7 @@ impl Federation {
         let key = self.key().await?;
         let mut transcript = Transcript::of(&letter);
         let work = async {
-            let letter = Letter::from_bytes(letter)?;
+            let letter = Envelope::from_bytes(letter)?;
             verify(&letter.cluster, SESSION, &session.0, &letter.proof)?;
             let (mut body, _place) = if let Question::Meet { cluster, pass } = &letter.question {
                 verify(cluster, PASS, &key.entity_id().0, pass)?;
@@ -121,7 +121,7 @@ impl Federation {
     }
 
     /// The sender's share. Only a `Hello` passes with a share that is not bound yet.
-    async fn admit(&self, letter: &Letter) -> Result<ShareRow> {
+    async fn admit(&self, letter: &Envelope) -> Result<ShareRow> {
         let store = &self.site.store;
         let (share, quiet) =
             tokio::try_join!(SHARES.get(store, &letter.share), QUIET.get(store, &Only))?;
@@ -136,7 +136,7 @@ impl Federation {
         })
     }
 
-    fn is_for(&self, share: &ShareRow, letter: &Letter) -> bool {
+    fn is_for(&self, share: &ShareRow, letter: &Envelope) -> bool {
         match (share.follower, &letter.question) {
             (Some(follower), _) => follower == letter.cluster,
             (None, Question::Hello { secret, .. }) => {
@@ -150,7 +150,7 @@ impl Federation {
     }
 
     /// Each follower has slots of its own. Calls have others than copies, so that neither waits for the other.
-    async fn place(&self, letter: &Letter) -> Result<OwnedSemaphorePermit> {
+    async fn place(&self, letter: &Envelope) -> Result<OwnedSemaphorePermit> {
         let is_call = matches!(letter.question, Question::Call { .. });
         let places = {
             let mut all = lock(&self.places);
@@ -161,7 +161,7 @@ impl Federation {
         places.acquire_owned().await.map_err(unavailable)
     }
 
-    async fn answer(&self, letter: &Letter, share: &ShareRow, session: EntityId) -> Result<Body> {
+    async fn answer(&self, letter: &Envelope, share: &ShareRow, session: EntityId) -> Result<Body> {
         let site = &self.site;
         let store = &self.site.store;
         let require = |items: &[Item]| match items.iter().find(|item| !share.items.contains(item)) {
@@ -196,14 +196,14 @@ impl Federation {
             }
             Question::Versions { items, known } => {
                 require(&items)?;
-                body(&things::next_versions(site, share, &items, &known).await?)
+                body(&items::next_versions(site, share, &items, &known).await?)
             }
             Question::Export { item, summary } => {
                 require(core::slice::from_ref(&item))?;
                 let scratch = Scratch::new(site)?;
-                things::kind_of(site, &item)?.export(&item.name, summary, scratch.path()).await?;
+                items::kind_of(site, &item)?.export(&item.name, summary, scratch.path()).await?;
                 // Afterwards, since the thing may have been replaced meanwhile.
-                if things::versions(site, &[item], Some(share)).await?.revisions == [None] {
+                if items::versions(site, &[item], Some(share)).await?.revisions == [None] {
                     return Err(forbidden("it was removed"));
                 }
                 file(&scratch)?
@@ -225,7 +225,7 @@ impl Federation {
 
     async fn welcome(
         &self,
-        letter: &Letter,
+        letter: &Envelope,
         announcement: &Announcement,
         session: EntityId,
     ) -> Result<Welcome> {
@@ -249,7 +249,7 @@ impl Federation {
         Ok(Welcome { contact: self.contact().await?, announcement: self.announcement().await? })
     }
 
-    async fn leave(&self, letter: &Letter) -> Result<()> {
+    async fn leave(&self, letter: &Envelope) -> Result<()> {
         tracing::info!(share = letter.share, "a follower ends its share");
         let transactor = self.site.transactor();
         let left = transactor.run(|txn| async move {

@@ -19,7 +19,7 @@ use net_types::lock;
 use prometheus::core::Collector;
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::limits::{MAX_UNCHECKED, PATIENCE, WAIT};
+use crate::limits::{MAX_STALE_TIME, MAX_UNCHECKED, WAIT};
 use crate::progress::Progress;
 use crate::protocol::{new_secret, printable, unavailable};
 use crate::relay::Relays;
@@ -154,8 +154,9 @@ impl Service for Federation {
 
     fn health_problems(&self) -> Vec<HealthReason> {
         let problem = |(name, progress): (String, Arc<Progress>)| {
-            let error = progress
-                .read(|it| it.failing_since.filter(|at| at.elapsed() > PATIENCE).and(it.error()))?;
+            let error = progress.read(|it| {
+                it.failing_since.filter(|at| at.elapsed() > MAX_STALE_TIME).and(it.error())
+            })?;
             let mut text = printable(&format!(
                 "cannot follow {name} (see aspen-cli federation status): {error}"
             ));

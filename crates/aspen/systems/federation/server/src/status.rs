@@ -102,14 +102,14 @@ impl Federation {
             contact_ms: contact_ms.unwrap_or(heard.contact_ms),
             revision: position.revision.unwrap_or_default(),
             keys: position.keys,
-            conflicts: position.conflicts + self.conflicts_of_things(&row).len() as u64,
+            conflicts: position.conflicts + self.conflicts_of_items(&row).len() as u64,
             skipped: position.skipped,
             split: position.split,
             announcement: heard.announcement,
         })
     }
 
-    fn conflicts_of_things(&self, source: &SourceRow) -> Vec<Conflict> {
+    fn conflicts_of_items(&self, source: &SourceRow) -> Vec<Conflict> {
         let outcomes = self.progress_of(source, |it| it.outcomes.clone()).unwrap_or_default();
         let all = outcomes
             .iter()
@@ -141,7 +141,7 @@ impl Federation {
             {
                 continue;
             }
-            conflicts.extend(self.conflicts_of_things(source));
+            conflicts.extend(self.conflicts_of_items(source));
             for (source, key) in
                 CONFLICTS.scan().under(&source.key).keys(store, MAX_LISTED_CONFLICTS + 1).await?
             {

@@ -21,7 +21,7 @@ use crate::Result;
 use crate::export::Export;
 use crate::keys::{Keys, Remote};
 use crate::mirror::Mirror;
-use crate::protocol::{Entry, Letter, Page, Question, Read, unavailable};
+use crate::protocol::{Entry, Envelope, Page, Question, Read, unavailable};
 use crate::rows::{CLAIMS, CONFLICTS, Claim, SOURCES, Source};
 
 pub(crate) fn store() -> AnyStore {
@@ -266,7 +266,7 @@ fn messages_and_rows_keep_their_bytes() {
     let read = Read::Fetch { revision: Revision(5), keys: vec![key("k")] };
     let question =
         Question::Keys { items: vec![item(ItemKind::Keys, "p")], generation: Some(9), read };
-    let letter = Letter {
+    let letter = Envelope {
         cluster: EntityId([7; 32]),
         proof: "s".into(),
         share: "b".into(),

@@ -54,7 +54,7 @@ async fn route(
 ) -> ApiResult<Response> {
     let token = console.person.token().cloned().map(aspen_api::service::ShownToken);
     let person = match console.person {
-        console::Person::Stranger => pages.forge.visitor(&request.headers).await?,
+        console::Person::Anonymous => pages.forge.visitor(&request.headers).await?,
         _ => pages.forge.caller(&Caller { token, ..Caller::process() }).await?,
     };
     let query = Query(console.query.clone());

@@ -53,7 +53,7 @@ pub(crate) fn backlog(stats: &JobStats, job_type: &JobType) -> u64 {
 }
 
 /// Whether jobs were refused because the hook has no capacity for them.
-pub(crate) fn is_about_room(error: &ApiError) -> bool {
+pub(crate) fn is_quota_error(error: &ApiError) -> bool {
     matches!(error.code, ErrorCode::RateLimited | ErrorCode::TooLarge)
 }
 
@@ -94,7 +94,7 @@ impl Feed {
             let (batch, later) = rest.split_at(jobs.len());
             match self.site.others.ask(&SubmitJobs { jobs }).await {
                 Ok(_) => self.cursor.event_count += batch.len() as u64,
-                Err(error) if !is_about_room(&error) => return Err(error),
+                Err(error) if !is_quota_error(&error) => return Err(error),
                 Err(_) if batch.len() > 1 => {
                     (most, was_refused) = (batch.len() / 2, true);
                     continue;

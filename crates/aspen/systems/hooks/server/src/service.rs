@@ -25,7 +25,7 @@ use prometheus::core::Collector;
 use serde_json::Value;
 
 use crate::event::{Event, Origin};
-use crate::feed::{damaged, is_about_room, unfinished};
+use crate::feed::{damaged, is_quota_error, unfinished};
 use crate::rows::{self, CURSORS, Cursor, HOOKS, REMOVED, RetiredSecret, Stored, URLS};
 use crate::webhook::{Secret, check_headers};
 use crate::{ApiResult, Hooks, invalid, metrics, random, sources, supervisor, urls};
@@ -314,7 +314,7 @@ impl HookService {
         for (stored, submitted) in recipients.iter().zip(join_all(submits).await) {
             let (job, error) = match submitted {
                 Ok(admitted) => (Some(admitted.id), None),
-                Err(error) if is_about_room(&error) => (None, Some(error.message)),
+                Err(error) if is_quota_error(&error) => (None, Some(error.message)),
                 // The client repeats the request.
                 Err(error) => return Err(error),
             };

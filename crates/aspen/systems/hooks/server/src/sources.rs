@@ -21,7 +21,7 @@ use crate::supervisor::Health;
 use crate::{ApiResult, BACKOFF};
 
 /// Time without a failure after which the next pause is short again.
-const STABLE: Duration = Duration::from_secs(10);
+const BACKOFF_RESET_TIME: Duration = Duration::from_secs(10);
 
 /// The present end of a source, where a new hook begins.
 pub(crate) async fn end(site: &Site, source: &Source) -> ApiResult<SourcePosition> {
@@ -42,7 +42,7 @@ pub(crate) async fn run(site: Site, stored: Arc<Stored>, health: Arc<Health>) {
         let started = Instant::now();
         let Err(error) = follow(&site, &stored, &health).await;
         health.set_problem(Some(error.message));
-        if started.elapsed() >= STABLE {
+        if started.elapsed() >= BACKOFF_RESET_TIME {
             backoff = BACKOFF;
         }
         tokio::time::sleep(backoff.pause()).await;

@@ -193,7 +193,7 @@ fn pause(value: &str, now_seconds: u64) -> Option<Duration> {
 
 /// Checks that headers can neither change the rest of a request nor forge its signature.
 pub(crate) fn check_headers(target: &Target, headers: &[Header]) -> ApiResult<()> {
-    const OWN: [&str; 8] = [
+    const RESERVED_HEADERS: [&str; 8] = [
         "host",
         "user-agent",
         "connection",
@@ -216,7 +216,10 @@ pub(crate) fn check_headers(target: &Target, headers: &[Header]) -> ApiResult<()
                 "invalid name of a header: use letters, digits and the characters - _",
             ));
         }
-        if OWN.contains(&&*name) || name.starts_with("webhook-") || name.starts_with("content-") {
+        if RESERVED_HEADERS.contains(&&*name)
+            || name.starts_with("webhook-")
+            || name.starts_with("content-")
+        {
             return Err(invalid(format!("the node sets the header {name} itself; leave it out")));
         }
         if value.len() > MAX_WEBHOOK_HEADER_BYTES

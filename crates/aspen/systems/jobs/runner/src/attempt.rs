@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::files::Files;
 use crate::keeper::{Ending, Launch, Report};
 use crate::mask::Mask;
-use crate::{Runner, leash};
+use crate::{Runner, keeper_handle};
 
 type Variables = BTreeMap<String, String>;
 
@@ -161,7 +161,7 @@ impl Runner {
                 too_much.notify_one();
             }
         };
-        let report = leash::run(&launch, (script, input), log, stop).await;
+        let report = keeper_handle::run(&launch, (script, input), log, stop).await;
         if logged > limits.output {
             return Err(format!(
                 "it wrote more than {} of output (--max-output)",

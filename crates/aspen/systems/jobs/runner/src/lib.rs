@@ -21,7 +21,7 @@ mod files;
 mod images;
 mod janitor;
 mod keeper;
-mod leash;
+mod keeper_handle;
 pub mod limits;
 mod mask;
 mod options;

@@ -16,7 +16,7 @@ use crate::images::Images;
 use crate::keeper::{Backend, Ending, Launch, Runtime, SandboxSpec, Vm, system_paths};
 use crate::limits::{MAX_FOLDER_IN_MEMORY_BYTES, MAX_FOLDER_ON_DISK_BYTES};
 use crate::paths::{SYSTEM_PATH, random_name};
-use crate::{Isolation, Options, Sandbox, User, leash};
+use crate::{Isolation, Options, Sandbox, User, keeper_handle};
 
 /// Variables of the worker that a job gets too. Others, such as its token, stay with the worker.
 const INHERITED: [&str; 6] = ["PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"];
@@ -186,7 +186,8 @@ impl Runner {
         let mut said = String::new();
         let log =
             async |output: ChildStdout| drop(output.take(4_096).read_to_string(&mut said).await);
-        let report = leash::run(&launch, (Bytes::new(), Bytes::new()), log, std::future::pending());
+        let report =
+            keeper_handle::run(&launch, (Bytes::new(), Bytes::new()), log, std::future::pending());
         let report = report.await.unwrap_or_else(|error: io::Error| Err(error.to_string()));
         match report {
             Ok(Ending::Completed(_) | Ending::RunAgain(_)) => Ok(()),

@@ -33,7 +33,7 @@ const ELECTED: &str = "hooks.cluster.leader_elected";
 pub(crate) const TOPICS: [&str; 4] = [WRITTEN, DELETED, EXPIRED, ELECTED];
 
 /// Changes of these keys are no events: the plugin service writes them, also because of events.
-const OWN: [&str; 3] = [PREFIX, "_system:", "_sys:reply/"];
+const INTERNAL_PREFIXES: [&str; 3] = [PREFIX, "_system:", "_sys:reply/"];
 
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -160,7 +160,9 @@ async fn tell(running: &Arc<Running>, change: &Change) -> Option<bool> {
     let site = &running.context.site;
     let starts = |prefix: &str| key.starts_with(prefix.as_bytes());
     let is_heard = |prefixes: &Vec<String>| prefixes.iter().any(|prefix| starts(prefix));
-    if OWN.iter().any(|own| starts(own)) || site.hearing.read().is_ok_and(|all| is_heard(&all)) {
+    if INTERNAL_PREFIXES.iter().any(|own| starts(own))
+        || site.hearing.read().is_ok_and(|all| is_heard(&all))
+    {
         return None;
     }
     let topic = match change.kind {

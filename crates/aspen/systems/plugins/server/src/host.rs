@@ -43,7 +43,7 @@ use crate::limits::{
 use crate::site::Shared;
 
 /// Longest time that a function waits for the store or a blob.
-const PATIENCE: Duration = Duration::from_secs(5);
+const HOST_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts while the cluster has no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 /// What a node signs for plugins begins like this, so that it is no statement of the node itself.
@@ -222,7 +222,7 @@ impl InstanceHost {
 
     /// Waits for something, as a thread that may block.
     fn wait<T>(&self, work: impl Future<Output = Result<T, ApiError>>) -> Result<T, Reply> {
-        self.wait_within(PATIENCE, work)
+        self.wait_within(HOST_CALL_TIMEOUT, work)
     }
 
     fn wait_within<T>(
@@ -245,7 +245,7 @@ impl InstanceHost {
 
     /// The same for blobs.
     fn wait_for_blob<T>(&self, work: impl Future<Output = Result<T, String>>) -> Result<T, Reply> {
-        let limited = async { tokio::time::timeout(PATIENCE, work).await };
+        let limited = async { tokio::time::timeout(HOST_CALL_TIMEOUT, work).await };
         match self.runtime.block_on(limited) {
             Ok(done) => done.map_err(|error| fault("SERVICE_UNAVAILABLE", error)),
             Err(_) => Err(fault("TIMEOUT", "the nodes did not answer within 5 s; retry")),

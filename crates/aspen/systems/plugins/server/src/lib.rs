@@ -22,7 +22,7 @@ mod plugins;
 mod running;
 mod service;
 mod site;
-mod slot;
+mod supervisor;
 #[cfg(test)]
 mod tests;
 mod timers;

@@ -18,7 +18,7 @@ use crate::catalog::{Catalog, Plugin};
 use crate::modules::{check_signature, remove_others};
 use crate::running::{CallError, Purpose};
 use crate::site::Shared;
-use crate::slot::{Slot, Target};
+use crate::supervisor::{Slot, Target};
 
 /// Pause after an error of the store, as before the node belongs to a cluster.
 const PAUSE: Duration = Duration::from_secs(1);

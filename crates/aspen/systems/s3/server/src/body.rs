@@ -19,7 +19,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result, TrailingHeaders, s3_error};
 use tokio::sync::mpsc;
 
 /// The error for a transfer that gives way to others.
-pub(crate) fn crowded(error: TransferError) -> S3Error {
+pub(crate) fn overloaded(error: TransferError) -> S3Error {
     match error {
         TransferError::Busy => s3_error!(SlowDown, "{error}: retry, or raise --s3-memory-mib"),
         TransferError::Stalled => s3_error!(RequestTimeout, "{error}"),
@@ -84,7 +84,7 @@ pub(crate) async fn receive(
 ) -> S3Result<Received> {
     let bytes = expected.bytes.and_then(|bytes| u64::try_from(bytes).ok());
     if bytes.is_none_or(|bytes| bytes > MAX_SMALL_TRANSFER_BYTES as u64) {
-        let mut reservation = transfer.upload(bytes).await.map_err(crowded)?;
+        let mut reservation = transfer.upload(bytes).await.map_err(overloaded)?;
         return store(blobs, body, expected, Some(&mut reservation)).await;
     }
     // Storing takes a thread, so it begins once the client has sent everything.
@@ -133,7 +133,7 @@ async fn pass(
         let mut sums = hashers(expected);
         let mut len = 0;
         while let Some(piece) =
-            wait(reservation.as_deref_mut(), next_piece(&mut body)).await.map_err(crowded)??
+            wait(reservation.as_deref_mut(), next_piece(&mut body)).await.map_err(overloaded)??
         {
             reservation.iter_mut().for_each(|reservation| reservation.moved(piece.len()));
             md5.update(&piece);

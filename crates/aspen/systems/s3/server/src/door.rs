@@ -11,10 +11,10 @@ use s3s::service::S3ServiceBuilder;
 
 use crate::access::Access;
 use crate::catalog::Catalog;
-use crate::front::Front;
-use crate::gate::Gate;
 use crate::limits::MAX_S3_DOCUMENT_BYTES;
+use crate::middleware::Middleware;
 use crate::names::Names;
+use crate::node_chooser::NodeChooser;
 use crate::origins::Origins;
 use crate::service::Objects;
 
@@ -35,18 +35,18 @@ impl Door for S3Door {
         let blobs = self.blobs.clone();
         let mut builder = S3ServiceBuilder::new(Objects {
             catalog,
-            gate: Gate::new(blobs).await,
+            gate: NodeChooser::new(blobs).await,
             transfers: self.transfers,
         });
         let mut limits = S3Config::default();
         limits.xml_max_body_size = MAX_S3_DOCUMENT_BYTES;
-        // `Front` checks the dates of signatures.
+        // `Middleware` checks the dates of signatures.
         limits.presigned_url_max_skew_time_secs = u32::MAX;
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(limits))));
         builder.set_host(self.names);
         builder.set_auth(Access(self.catalog.0.clone()));
         builder.set_access(Access(self.catalog.0.clone()));
-        let front = Arc::new(Front::new(builder.build(), self.origins, self.catalog.1));
+        let front = Arc::new(Middleware::new(builder.build(), self.origins, self.catalog.1));
         let answer = move |request| {
             let front = front.clone();
             async move { front.answer(request).await }

@@ -10,14 +10,15 @@
 mod access;
 mod body;
 mod catalog;
+mod cleanup;
 mod conditions;
 mod door;
-mod front;
-mod gate;
 mod keys;
 pub mod limits;
 mod listing;
+mod middleware;
 mod names;
+mod node_chooser;
 mod objects;
 mod operations;
 mod options;
@@ -26,7 +27,6 @@ mod part;
 mod rows;
 mod service;
 mod signatures;
-mod tidy;
 mod uploads;
 
 pub use part::{Settings, part};

@@ -7,7 +7,7 @@ use core::time::Duration;
 pub const MAX_S3_DOCUMENT_BYTES: usize = 4 << 20;
 /// Time for joining the parts of an upload, after which the answer begins. An error is then part of the answer,
 /// which some clients overlook.
-pub const S3_JOIN_PATIENCE: Duration = Duration::from_secs(20);
+pub const S3_JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Seconds for which a presigned URL is valid at most. The same as at Amazon.
 pub const MAX_S3_LINK_SECONDS: u64 = 7 * 24 * 3_600;
 /// Seconds by which the date of a signature may differ from the cluster's time. The same as at Amazon.

@@ -16,7 +16,7 @@ use s3s::dto::{
 };
 use s3s::{S3Result, TrailingHeaders, s3_error};
 
-use crate::body::{Expected, crowded, receive, send};
+use crate::body::{Expected, overloaded, receive, send};
 use crate::catalog::{Catalog, ChangeOptions, Condition, failed, unchanged};
 use crate::conditions::{ReadConditions, of_write, time};
 use crate::listing::{Encoding, Page, Query, name_of};
@@ -189,7 +189,7 @@ pub(crate) async fn get(
     let (range, content_range) = part(&object, range)?;
     let shows_checksum = input.checksum_mode.is_some() && content_range.is_none();
     let reservation = if object.data.bytes > MAX_SMALL_TRANSFER_BYTES as u64 {
-        Some(transfer.download(object.data.bytes).await.map_err(crowded)?)
+        Some(transfer.download(object.data.bytes).await.map_err(overloaded)?)
     } else {
         None
     };

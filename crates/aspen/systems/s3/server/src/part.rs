@@ -6,13 +6,13 @@ use aspen_transfers::Transfers;
 use clap::Args;
 
 use crate::catalog::Catalog;
+use crate::cleanup;
 use crate::door::S3Door;
 use crate::keys::KeyService;
 use crate::limits::DEFAULT_S3_MEMORY_MIB;
 use crate::names::Names;
 use crate::origins::Origins;
 use crate::rows::TABLES;
-use crate::tidy;
 
 /// Where a node serves S3.
 #[derive(Clone, Debug, Default, Args)]
@@ -52,7 +52,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     let leader = site.clone();
     let catalog = Catalog(site.store.clone(), site.member.clone());
     let rows = catalog.clone();
-    let tidy = async move { leader.while_leading(|_| tidy::run(&catalog)).await };
+    let tidy = async move { leader.while_leading(|_| cleanup::run(&catalog)).await };
     let part = Part::service(KeyService(site.clone().into())).tables(&TABLES).work(tidy);
     let Some(port) = settings.s3_port else { return Ok(part.into()) };
     let names = Names::new(&settings.s3_names).map_err(|name| {

@@ -26,7 +26,7 @@ use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::catalog::{Catalog, ChangeOptions, Condition, failed};
 use crate::conditions::{of_write, time};
-use crate::gate::Gate;
+use crate::node_chooser::NodeChooser;
 use crate::rows::{BUCKETS, BucketRow};
 use crate::{access, objects, uploads};
 
@@ -36,7 +36,7 @@ const MAX_DELETED: usize = 1_000;
 /// Carries out the operations of S3.
 pub(crate) struct Objects {
     pub(crate) catalog: Catalog,
-    pub(crate) gate: Gate,
+    pub(crate) gate: NodeChooser,
     pub(crate) transfers: Arc<Transfers>,
 }
 

@@ -21,10 +21,10 @@ use s3s::dto::{
 use s3s::{S3Result, TrailingHeaders, s3_error};
 use tokio::time::timeout;
 
-use crate::body::{self, Expected, crowded, receive, send, store};
+use crate::body::{self, Expected, overloaded, receive, send, store};
 use crate::catalog::{Catalog, ChangeOptions, exists, failed};
 use crate::conditions::{ReadConditions, of_write, time};
-use crate::limits::S3_JOIN_PATIENCE;
+use crate::limits::S3_JOIN_TIMEOUT;
 use crate::listing::{Encoding, Query, name_of};
 use crate::objects::{etag, properties, source};
 use crate::rows::{ObjectRow, PARTS, PartRow, Path, UPLOADS, UploadRow, upload_id, upload_key};
@@ -156,7 +156,7 @@ pub(crate) async fn copy_part(
         trailers: None,
     };
     // No client can stall a copy.
-    let _reservation = transfer.upload(None).await.map_err(crowded)?;
+    let _reservation = transfer.upload(None).await.map_err(overloaded)?;
     let source = send(blobs, object.data, part, None).await?;
     let received = store(&catalog.row_blobs(blobs), Some(source), expected, None).await?;
     let part =
@@ -254,7 +254,7 @@ pub(crate) async fn complete(
     }
     let upload = Upload { input, row: upload, data, tag, numbers };
     let mut future = Box::pin(async move { upload.join(&catalog, &blobs).await });
-    if let Ok(joined) = timeout(S3_JOIN_PATIENCE, &mut future).await {
+    if let Ok(joined) = timeout(S3_JOIN_TIMEOUT, &mut future).await {
         return joined;
     }
     Ok(CompleteMultipartUploadOutput { future: Some(future), ..Default::default() })

@@ -11,11 +11,11 @@ use fuser::asynchronous::RequestContext;
 use tokio::time::sleep;
 
 /// Shorter calls are never interrupted.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MIN_INTERRUPT_DELAY: Duration = Duration::from_secs(1);
 /// Time between two looks at the caller.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The kernel marks each fatal signal as `SIGKILL`. Programs handle the others in order to end.
-const ENDING: [i32; 4] = [libc::SIGKILL, libc::SIGINT, libc::SIGQUIT, libc::SIGTERM];
+const FATAL_SIGNALS: [i32; 4] = [libc::SIGKILL, libc::SIGINT, libc::SIGQUIT, libc::SIGTERM];
 /// The flag of a process that a signal has killed, and that now closes its files.
 const PF_SIGNALED: u64 = 0x400;
 
@@ -25,7 +25,7 @@ fn has_ending_signal(status: &str) -> Option<bool> {
             .ok()
     };
     let pending = (mask("SigPnd:")? | mask("ShdPnd:")?) & !mask("SigBlk:")?;
-    Some(ENDING.iter().any(|signal| pending & (1 << (signal - 1)) != 0))
+    Some(FATAL_SIGNALS.iter().any(|signal| pending & (1 << (signal - 1)) != 0))
 }
 
 /// `None` if this process cannot see the caller.
@@ -41,7 +41,7 @@ async fn should_end(pid: u32) -> Option<bool> {
 }
 
 async fn ended(context: &RequestContext) {
-    sleep(PATIENCE).await;
+    sleep(MIN_INTERRUPT_DELAY).await;
     loop {
         match should_end(context.pid()).await {
             Some(true) => return,

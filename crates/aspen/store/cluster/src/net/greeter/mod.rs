@@ -304,8 +304,8 @@ impl Greeter {
         refusals
     }
 
-    /// Has the health of this node show `report`, as long as the calls of a unknown node go on.
-    pub(in crate::net) fn note_stranger(&self, report: String) {
+    /// Has the health of this node show `report`, as long as the calls of an unknown node go on.
+    pub(in crate::net) fn note_unknown_caller(&self, report: String) {
         let now = self.dialer.peers.clock.now();
         let before = lock(&self.stranger).replace((report.clone(), now));
         if before.is_none_or(|(_, at)| now.since(at) >= 2 * GREETING_INTERVAL) {

@@ -21,11 +21,11 @@ use crate::types::{Membership, Types};
 
 /// Wait before voters are greeted again that have not welcomed this node yet, or that may not have heard
 /// of a change of the members.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two notes of what this node and the others have, each a small file.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// Voters that are greeted at the same time.
-const GREETED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_GREETINGS: usize = 16;
 
 /// A voter's judgement and the other process that it names; `None` if it does not answer.
 type Reply = Option<(Greeting, Option<Start>)>;
@@ -84,7 +84,7 @@ impl Greeter {
                 self.note_held().await;
             }
             let is_rare = is_settled && self.gate.is_open();
-            let pause = if is_rare { GREETING_INTERVAL } else { AGAIN };
+            let pause = if is_rare { GREETING_INTERVAL } else { RETRY_INTERVAL };
             is_settled = true;
             tokio::select! {
                 biased;
@@ -163,7 +163,7 @@ impl Greeter {
             async move { (peer, reply.await) }
         };
         let calls: Vec<_> = peers.iter().cloned().map(greet).collect();
-        stream::iter(calls).buffer_unordered(GREETED_AT_ONCE)
+        stream::iter(calls).buffer_unordered(MAX_CONCURRENT_GREETINGS)
     }
 
     fn greet(

@@ -47,12 +47,12 @@ pub(crate) struct Consensus {
     pub(super) differences: Mutex<BTreeMap<Key, String>>,
     /// The last term in which this node may have asked another one to lead.
     pub(super) transfer_term: AtomicU64,
-    pub(super) bars: Mutex<BTreeSet<Bar>>,
+    pub(super) bars: Mutex<BTreeSet<ElectionBlocker>>,
 }
 
 /// A reason for which a node does not stand for election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Bar {
+pub(super) enum ElectionBlocker {
     Starting,
     DamagedLog,
     DifferentState,
@@ -101,7 +101,7 @@ impl Leadership {
 }
 
 /// Waits at most as long as a change of the members may take.
-pub(super) async fn in_time<T>(
+pub(super) async fn with_membership_timeout<T>(
     work: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
     tokio::time::timeout(MEMBERSHIP_TIMEOUT, work).await.unwrap_or_else(|_| {
@@ -113,14 +113,14 @@ pub(super) async fn in_time<T>(
 impl Consensus {
     /// Starts to take part, but not to stand for election.
     pub(super) async fn run(&self) -> Result<(), StartError> {
-        self.set_bar(Bar::Starting, true);
+        self.set_bar(ElectionBlocker::Starting, true);
         self.raft.run();
         // Once consensus answers, it has told what it found: members, term and vote.
         self.raft.with_raft_state(|_| ()).await.map_err(of_start)
     }
 
     /// The node stands for election while no bar is set.
-    pub(super) fn set_bar(&self, bar: Bar, is_set: bool) {
+    pub(super) fn set_bar(&self, bar: ElectionBlocker, is_set: bool) {
         let mut bars = lock(&self.bars);
         if is_set {
             bars.insert(bar)
@@ -295,7 +295,7 @@ impl Consensus {
             })?;
         }
         let changed = self.raft.change_membership(change, is_kept);
-        in_time(async { changed.await.map(drop).map_err(of_raft_write) }).await
+        with_membership_timeout(async { changed.await.map(drop).map_err(of_raft_write) }).await
     }
 
     /// Why consensus has ended, once it has.

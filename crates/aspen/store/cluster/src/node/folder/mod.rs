@@ -6,7 +6,7 @@
 //! A node that forgets a vote or an entry could help to undo an acknowledged write. So if a part is missing,
 //! damaged or older than the others, the node rejects the folder and changes nothing in it.
 
-mod rescue;
+mod recovery;
 
 use std::io;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use crate::member_file::{self, MemberFile, MemberRecord};
 use crate::state::{Progress, Store};
 use crate::storage::RaftLog;
 
-pub(super) use rescue::restore;
-pub use rescue::{BackupRows, Recovered, recover};
+pub(super) use recovery::restore;
+pub use recovery::{BackupRows, Recovered, recover};
 
 const STATE_FOLDER: &str = "state";
 const LOG_FOLDER: &str = "log";

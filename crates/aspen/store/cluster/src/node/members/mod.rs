@@ -4,9 +4,9 @@
 //! [`membership`] decides which changes are allowed. Only a leader that is itself a member changes the
 //! membership.
 
+mod address_change;
 mod joining;
 mod membership;
-mod moving;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -21,11 +21,11 @@ use net_types::{EntityId, Instant, lock};
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
 
-use super::consensus::{Consensus, in_time};
+use super::consensus::{Consensus, with_membership_timeout};
 use super::replica::Replica;
 use super::write::next_level;
 use crate::condition::{ensure, stopped, unavailable};
-use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTE_WITHIN};
+use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTION_TIMEOUT};
 use crate::member_file::new_cluster;
 use crate::rows::{EXPUNGED, LEFT};
 use crate::types::{Member, Types};
@@ -82,7 +82,7 @@ impl Members {
     pub(super) async fn init(&self) -> Changed {
         let own = (self.consensus.own().0, Member(self.consensus.config.addr.clone()));
         let _gate = self.level_gate.write().await;
-        in_time(async {
+        with_membership_timeout(async {
             if !self.consensus.is_initialized() {
                 let joined = self.consensus.greeter.join(new_cluster(), Vec::new()).await;
                 joined.map_err(|error| unavailable(&format!("the data folder: {error}")))?;
@@ -118,7 +118,7 @@ impl Members {
                 is_learner: !voters.contains(id),
                 is_leader: leader == Some(MemberId(*id)),
                 top_level: self.top_level_of(*id),
-                lacks_room: self.consensus.peers.has_room(*id) == Some(false),
+                lacks_room: self.consensus.peers.has_space(*id) == Some(false),
             };
             members.nodes().map(member).collect()
         });
@@ -189,7 +189,7 @@ impl Members {
         let is_behind = |metrics: &RaftMetrics<Types>| matched(metrics, id.0) < last;
         let ready = self.consensus.wait_for(|metrics| is_near(metrics) && !is_behind(metrics));
         // What it is by then is judged.
-        let _ = tokio::time::timeout(PROMOTE_WITHIN, ready).await;
+        let _ = tokio::time::timeout(PROMOTION_TIMEOUT, ready).await;
         self.consensus.metrics(|metrics| Learner {
             since_change,
             is_near: is_near(metrics),
@@ -229,7 +229,7 @@ impl Members {
             let applied = metrics.last_applied.map(|id| id.committed_leader_id().term);
             applied == Some(metrics.current_term)
         };
-        in_time(self.consensus.wait_for(has_own_entry)).await?;
+        with_membership_timeout(self.consensus.wait_for(has_own_entry)).await?;
         let leaving: Vec<_> = self.consensus.members(|members| {
             let leaving = members.voter_ids().filter(|id| !voters.contains(id));
             let entity = |id| Some(members.get_node(&id)?.0.entity_id.to_string());

@@ -24,7 +24,7 @@ use crate::runtime::runs_on;
 use crate::runtime::watch::{OrderedWatch, Sender};
 
 /// How often a read yields at most, while other reads still join its round.
-const GATHERING_TURNS: usize = 4;
+const MAX_BATCH_YIELDS: usize = 4;
 
 type Outcome = Option<Result<(), ApiError>>;
 
@@ -104,7 +104,7 @@ impl Barrier {
     /// Yields while further reads join the round that follows `number` others.
     async fn gather(&self, number: u64) {
         let mut known = 1;
-        for _ in 0..GATHERING_TURNS {
+        for _ in 0..MAX_BATCH_YIELDS {
             tokio::task::yield_now().await;
             match lock(&self.0).waiting(number) {
                 Some(round) if round.reads > known => known = round.reads,

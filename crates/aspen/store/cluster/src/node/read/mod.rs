@@ -18,8 +18,8 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::Semaphore;
 
 use super::consensus::Consensus;
+use super::discovery::VoterProbe;
 use super::errors::{not_leader, of_read};
-use super::search::VoterProbe;
 use crate::condition::{stopped, unavailable};
 use crate::limits::MAX_READS_APART;
 use crate::runtime::runs_on;
@@ -45,7 +45,7 @@ pub(super) struct Reader {
     /// Turns for reads that take long or read the disk, on the runtime of consensus.
     turns: Semaphore,
     /// The same for other runtimes. A task keeps its permit until it runs again, which a busy pool delays.
-    pool_turns: Semaphore,
+    pool_permits: Semaphore,
 }
 
 impl Reader {
@@ -57,7 +57,7 @@ impl Reader {
             reads: AtomicU64::new(0),
             held_scans: HeldScans::default(),
             turns: Semaphore::new(MAX_READS_APART),
-            pool_turns: Semaphore::new(MAX_READS_APART),
+            pool_permits: Semaphore::new(MAX_READS_APART),
         }
     }
 
@@ -133,7 +133,7 @@ impl Reader {
             Some(answer) => answer,
             None => {
                 let turns =
-                    if runs_on(&self.consensus.runtime) { &self.turns } else { &self.pool_turns };
+                    if runs_on(&self.consensus.runtime) { &self.turns } else { &self.pool_permits };
                 let _turn = turns.acquire().await.map_err(|_| stopped())?;
                 let query = query.clone();
                 let answer = move || query.answer(&view.view().at_clock(clock_ms));

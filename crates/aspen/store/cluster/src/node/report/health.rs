@@ -2,9 +2,9 @@
 
 use aspen_api::cluster::{HealthCheck, HealthReason, HealthStatus};
 
-use crate::net::OddClock;
+use crate::disk_space::{DiskSpace, QuorumSpace};
+use crate::net::SkewedClock;
 use crate::node::consensus::Leadership;
-use crate::room::{DiskSpace, QuorumSpace};
 
 /// Entries that a healthy follower may lag behind what it knows to be committed.
 const HEALTHY_LAG: u64 = 1_000;
@@ -19,7 +19,7 @@ pub(super) struct Observed {
     pub(super) unreadable: Option<String>,
     pub(super) has_log_failed: bool,
     /// The free space on the data disks.
-    pub(super) rooms: QuorumSpace,
+    pub(super) disk_space: QuorumSpace,
     /// Whether consensus runs.
     pub(super) is_running: bool,
     pub(super) leadership: Leadership,
@@ -38,11 +38,11 @@ pub(super) struct Observed {
     /// Members whose state differs from that of the others, whether each is this node, and how.
     pub(super) different: Vec<(u64, bool, String)>,
     /// Members whose clocks are off.
-    pub(super) odd_clocks: Vec<OddClock>,
+    pub(super) odd_clocks: Vec<SkewedClock>,
 }
 
 /// Says how a clock is off, and what to do.
-fn odd_clock(clock: &OddClock, node: String) -> String {
+fn odd_clock(clock: &SkewedClock, node: String) -> String {
     let side = if clock.ahead_ms > 0 { "ahead" } else { "behind" };
     let units = [(48 * 3_600, 86_400, "days"), (2 * 3_600, 3_600, "h"), (120, 60, "min")];
     let seconds = clock.ahead_ms.unsigned_abs().saturating_add(500) / 1_000;
@@ -60,10 +60,13 @@ fn odd_clock(clock: &OddClock, node: String) -> String {
 }
 
 /// What a node cannot do for lack of space on the data disks, and why.
-fn lack_of_room(rooms: QuorumSpace, leads: bool) -> Option<(Option<HealthCheck>, &'static str)> {
+fn disk_space_problem(
+    disk_space: QuorumSpace,
+    leads: bool,
+) -> Option<(Option<HealthCheck>, &'static str)> {
     let writable = Some(HealthCheck::Writable);
-    match (rooms.own, leads) {
-        (DiskSpace::Ample, true) if rooms.is_majority_full => Some((
+    match (disk_space.own, leads) {
+        (DiskSpace::Ample, true) if disk_space.is_majority_full => Some((
             writable,
             "the data disks of too many voters are almost full: writes that add data are refused. Delete keys \
              with `aspen-cli kv delete PREFIX --prefix`, or enlarge the disks",
@@ -130,7 +133,7 @@ pub(super) fn judge(
     let leads = matches!(observed.leadership, Leadership::Own { .. });
     let mut hampered = Vec::new();
     let mut note = |prevents, text: String| hampered.push(HealthReason { prevents, text });
-    if let Some((prevents, text)) = lack_of_room(observed.rooms, leads) {
+    if let Some((prevents, text)) = disk_space_problem(observed.disk_space, leads) {
         note(prevents, text.to_owned());
     }
     if observed.lag > HEALTHY_LAG {
@@ -201,7 +204,7 @@ mod tests {
             is_damaged: false,
             unreadable: None,
             has_log_failed: false,
-            rooms: QuorumSpace::default(),
+            disk_space: QuorumSpace::default(),
             is_running: true,
             leadership: Leadership::Other { leader: 2, is_heard: true },
             absence: None,
@@ -223,9 +226,11 @@ mod tests {
         let led = |leadership| Observed { leadership, ..good() };
         let silent = Leadership::Other { leader: 2, is_heard: false };
         let lost = Observed { absence: Some("2 of 3 voters".into()), ..led(silent) };
-        let rooms = |own| QuorumSpace { own, is_majority_full: false };
-        let full = |leadership| Observed { rooms: rooms(DiskSpace::Scarce), ..led(leadership) };
-        let gone = |leadership| Observed { rooms: rooms(DiskSpace::Full), ..led(leadership) };
+        let disk_space = |own| QuorumSpace { own, is_majority_full: false };
+        let full =
+            |leadership| Observed { disk_space: disk_space(DiskSpace::Scarce), ..led(leadership) };
+        let gone =
+            |leadership| Observed { disk_space: disk_space(DiskSpace::Full), ..led(leadership) };
         let others = QuorumSpace { own: DiskSpace::Ample, is_majority_full: true };
         for (observed, status, prevents, reason) in [
             (good(), Healthy, None, None),
@@ -259,7 +264,7 @@ mod tests {
             (gone(own(true)), Degraded, Some(Writable), Some("used up")),
             (gone(good().leadership), Degraded, Some(Readable), Some("stores nothing")),
             (
-                Observed { rooms: others, ..led(own(true)) },
+                Observed { disk_space: others, ..led(own(true)) },
                 Degraded,
                 Some(Writable),
                 Some("too many voters"),
@@ -293,7 +298,7 @@ mod tests {
             ),
             (
                 Observed {
-                    odd_clocks: vec![OddClock {
+                    odd_clocks: vec![SkewedClock {
                         member: 3,
                         ahead_ms: -86_399_000,
                         is_outvoted: true,
@@ -323,7 +328,7 @@ mod tests {
     #[test]
     fn what_breaks_a_node_is_named_before_what_hampers_it() {
         let both = Observed {
-            rooms: QuorumSpace { own: DiskSpace::Scarce, is_majority_full: false },
+            disk_space: QuorumSpace { own: DiskSpace::Scarce, is_majority_full: false },
             is_damaged: true,
             ..good()
         };

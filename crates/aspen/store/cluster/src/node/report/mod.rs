@@ -24,8 +24,8 @@ use super::auth::old_ticket;
 use super::handle::ClusterNode;
 use super::replica::Replica;
 use crate::condition::ensure;
+use crate::disk_space::DiskSpace;
 use crate::limits::SNAPSHOT_RETRY;
-use crate::room::DiskSpace;
 use crate::types::{LogId, Types, next_index};
 use health::{Observed, judge};
 
@@ -78,7 +78,7 @@ impl ClusterNode {
             is_damaged: self.0.condition.is_damaged(),
             unreadable: self.0.consensus.store.damage().map(str::to_owned),
             has_log_failed: self.0.consensus.log.has_failed(),
-            rooms: self.0.condition.rooms.get(),
+            disk_space: self.0.condition.disk_space.get(),
             is_running: metrics.running_state.is_ok(),
             leadership: self.0.consensus.leadership(metrics),
             absence,
@@ -284,7 +284,7 @@ impl ClusterNode {
         }
         let reserve = self.0.upkeep.reserve.bytes() as f64;
         out.gauge("aspen_disk_reserve_bytes", "Bytes kept back for a full data disk.", reserve);
-        let is_low = f64::from(self.0.condition.rooms.get().own != DiskSpace::Ample);
+        let is_low = f64::from(self.0.condition.disk_space.get().own != DiskSpace::Ample);
         out.gauge("aspen_disk_is_low", "Whether the data disk lacks space for more data.", is_low);
         let Ok(view) = self.local_view() else { return };
         let header = view.header();

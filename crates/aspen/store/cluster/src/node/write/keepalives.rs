@@ -15,7 +15,7 @@ use net_types::lock;
 use tokio::sync::oneshot;
 
 use super::propose::Proposer;
-use crate::limits::KEEPALIVE_GATHERING;
+use crate::limits::KEEPALIVE_BATCH_WINDOW;
 use crate::node::errors::unknown;
 
 /// A caller that waits, and the lease that it renews.
@@ -44,7 +44,7 @@ impl Keepalives {
             let all = self.clone();
             let proposer = proposer.clone();
             proposer.consensus.runtime.clone().spawn(async move {
-                tokio::time::sleep(KEEPALIVE_GATHERING).await;
+                tokio::time::sleep(KEEPALIVE_BATCH_WINDOW).await;
                 let mut waiting = lock(&all.0).remove(&reach).unwrap_or_default();
                 let most = if reach.is_some() { MAX_JUDGED_LEASES } else { MAX_KEPT_ALIVE };
                 while !waiting.is_empty() {

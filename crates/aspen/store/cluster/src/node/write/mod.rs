@@ -6,8 +6,8 @@ mod group_commit;
 mod keepalives;
 mod level;
 mod log_time;
-mod pace;
 mod propose;
+mod throttle;
 
 pub(super) use keepalives::Keepalives;
 pub(super) use level::next_level;

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::group_commit::GroupCommit;
 use super::level::ensure_level;
 use super::log_time::{LogTime, StampInput};
-use super::pace::{CALM, Pace};
+use super::throttle::{START_STRAIN, Throttle};
 use crate::condition::{Condition, stopped, unavailable};
 use crate::node::consensus::Consensus;
 use crate::node::errors::{of_write, unknown};
@@ -36,7 +36,7 @@ pub(crate) struct Proposer {
     pub(super) consensus: Arc<Consensus>,
     condition: Arc<Condition>,
     gate: GroupCommit,
-    pace: Mutex<Pace>,
+    pace: Mutex<Throttle>,
     log_time: Mutex<LogTime>,
     /// Commands proposed so far.
     pub(crate) proposals: AtomicU64,
@@ -128,7 +128,7 @@ impl Proposer {
     ) -> Result<Reply, ApiError> {
         ensure_level(&command, self.consensus.applied.level())?;
         // The disk of a follower decides nothing: the leader may have space.
-        let room = self.condition.rooms.get().ensure_for(&command);
+        let room = self.condition.disk_space.get().ensure_for(&command);
         room.or_else(|full| self.consensus.ensure_leader().and(Err(full)))?;
         if let Some(reply) = self.known_answer(request_id).await {
             return of_applied(Some(reply));
@@ -152,7 +152,7 @@ impl Proposer {
     /// Waits for as long as the leader's disk is behind.
     async fn hold_back(&self, command: &Command) {
         let strain = self.consensus.store.strain();
-        if strain < CALM || !self.consensus.is_leader() {
+        if strain < START_STRAIN || !self.consensus.is_leader() {
             return;
         }
         let now = self.consensus.config.clock.now();

@@ -22,7 +22,7 @@ use crate::client::{key, set, swap};
 const SHARED_KEYS: [&str; 4] = ["w", "x", "y", "z"];
 /// Patience for one answer, and for one operation.
 const ATTEMPT_DEADLINE: Duration = Duration::from_millis(1_500);
-const PATIENCE: Duration = Duration::from_secs(6);
+const REQUEST_DEADLINE: Duration = Duration::from_secs(6);
 
 fn bytes_of(value: Value) -> Bytes {
     value.to_string().into()
@@ -136,7 +136,7 @@ impl Client {
         };
         let mut is_open = false;
         let invocation = self.history.lock().unwrap().invoke(self.number, name, action);
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + REQUEST_DEADLINE;
         if action == Action::Read && self.consistency == Consistency::Lease {
             // Who still takes itself for the leader is seldom asked otherwise.
             self.target = self.any_node();
@@ -184,7 +184,7 @@ impl Client {
     ) -> Option<Result<R::Reply, ErrorCode>> {
         let mut id = self.new_id();
         let mut is_open = false;
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + REQUEST_DEADLINE;
         while Instant::now() < end {
             match self.ask(request.clone(), id).await {
                 Ok(reply) => return Some(Ok(reply)),

@@ -147,7 +147,7 @@ impl<'w> Nemesis<'w> {
                 world.net.set_weather(weather);
                 self.wait(3_000).await;
                 if self.rng.chance(500_000) {
-                    world.net.set_weather(Weather::CALM);
+                    world.net.set_weather(Weather::START_STRAIN);
                 }
             }
             Trouble::Stall => {
@@ -170,7 +170,7 @@ impl<'w> Nemesis<'w> {
                 world.exhaust_disk(victim, self.rng.below(20));
                 self.wait(3_000).await;
                 if self.rng.chance(500_000) {
-                    world.mend_disk(victim);
+                    world.repair_disk(victim);
                 }
             }
             Trouble::Members => {

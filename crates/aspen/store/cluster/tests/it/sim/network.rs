@@ -41,7 +41,7 @@ pub(crate) struct Weather {
 }
 
 impl Weather {
-    pub(crate) const CALM: Self =
+    pub(crate) const START_STRAIN: Self =
         Self { latency_ms: 1, jitter_ms: 1, loss_ppm: 0, duplicate_ppm: 0, reorder_ppm: 0 };
 
     pub(crate) fn rough(rng: &mut SimRng) -> Self {
@@ -121,7 +121,7 @@ impl SimNet {
     pub(crate) fn start(seed: u64, origin: Instant) -> Self {
         let inner = Inner {
             rng: SimRng::new(seed, "cluster network"),
-            weather: Weather::CALM,
+            weather: Weather::START_STRAIN,
             cut: BTreeSet::new(),
             nodes: BTreeMap::new(),
             incarnations: BTreeMap::new(),

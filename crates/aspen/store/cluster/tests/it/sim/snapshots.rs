@@ -23,7 +23,7 @@ fn one_snapshot_is_enough_however_much_is_written_while_it_is_sent() {
     net_sim::seeds!(1, |seed| {
         in_world(
             seed,
-            || World::new(seed, true, true).with_patience(),
+            || World::new(seed, true, true).with_log_retention(),
             async |world| {
                 world.form().await.unwrap();
                 let n = world.leader().unwrap();
@@ -61,7 +61,7 @@ fn a_snapshot_that_is_cut_off_again_and_again_continues_where_it_ended() {
     net_sim::seeds!(1, |seed| {
         in_world(
             seed,
-            || World::new(seed, true, true).with_patience(),
+            || World::new(seed, true, true).with_log_retention(),
             async |world| {
                 world.form().await.unwrap();
                 let n = world.leader().unwrap();
@@ -82,8 +82,9 @@ fn a_snapshot_that_is_cut_off_again_and_again_continues_where_it_ended() {
                     world.net.heal();
                 }
                 let caught_up = until(|| (learner.applied() == leader.applied()).then_some(()));
-                let in_time = tokio::time::timeout(Duration::from_secs(5), caught_up).await;
-                assert!(in_time.is_ok(), "it has {:?}", learner.applied());
+                let with_membership_timeout =
+                    tokio::time::timeout(Duration::from_secs(5), caught_up).await;
+                assert!(with_membership_timeout.is_ok(), "it has {:?}", learner.applied());
                 let sent = world.net.bulk_bytes() as usize;
                 assert!(sent < 3 * VALUES * VALUE_BYTES, "{sent} bytes were sent");
             },
@@ -96,7 +97,7 @@ fn a_member_that_was_away_for_a_minute_needs_no_snapshot() {
     net_sim::seeds!(1, |seed| {
         in_world(
             seed,
-            || World::new(seed, true, false).with_patience(),
+            || World::new(seed, true, false).with_log_retention(),
             async |world| {
                 world.form().await.unwrap();
                 let n = world.leader().unwrap();

@@ -31,8 +31,8 @@ pub(crate) const NODES: [HostId; 3] = [1, 2, 3];
 pub(crate) const SPARES: [HostId; 2] = [4, 5];
 /// Fewest voters that are left when others are removed.
 const FEWEST_VOTERS: usize = 3;
-/// Patience for a change of the members.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(8);
+/// Timeout for a change of the members.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Short, so that a run sees many elections.
 pub(crate) const TIMING: Timing = Timing {
@@ -96,7 +96,7 @@ impl World {
     }
 
     /// The same, where the log is kept for members that need it.
-    pub(crate) fn with_patience(self) -> Self {
+    pub(crate) fn with_log_retention(self) -> Self {
         Self { held_bytes: 1 << 20, ..self }
     }
 
@@ -239,7 +239,7 @@ impl World {
     }
 
     /// Ends the errors of node `n`'s disk.
-    pub(crate) fn mend_disk(&self, n: HostId) {
+    pub(crate) fn repair_disk(&self, n: HostId) {
         self.with(n, |machine| machine.disk.inner().clear_faults());
     }
 
@@ -279,7 +279,7 @@ impl World {
     pub(crate) async fn calm(&self) -> Result<(), String> {
         self.net.record(format_args!("calm"));
         self.net.heal();
-        self.net.set_weather(super::network::Weather::CALM);
+        self.net.set_weather(super::network::Weather::START_STRAIN);
         for n in self.hosts() {
             self.with(n, |machine| machine.disk.inner().clear_faults());
             self.clear_disk(n);
@@ -367,7 +367,7 @@ impl World {
                     }
                 }
             };
-            let result = tokio::time::timeout(CHANGE_PATIENCE, change).await;
+            let result = tokio::time::timeout(CHANGE_TIMEOUT, change).await;
             if matches!(result, Ok(Ok(()))) {
                 changes.fetch_add(1, Ordering::Relaxed);
             }

@@ -18,11 +18,11 @@ use net_redex::LogsError;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::limits::{AUDIT_FOLLOW_TIME, AUDIT_LOG_PATIENCE, AUDIT_WAIT, MAX_MESH_DEEDS};
+use crate::limits::{AUDIT_FOLLOW_TIME, AUDIT_LOG_TIMEOUT, AUDIT_WAIT, MAX_MESH_AUDIT_ENTRIES};
 
 /// What the task has read.
 #[derive(Default)]
-pub(super) struct Copied {
+pub(super) struct AuditCache {
     /// By their time, and their number within that millisecond.
     pub(super) deeds: BTreeMap<(u64, u64), Arc<Deed>>,
     /// Whether the logs were read to their ends; absent during the first attempt.
@@ -31,13 +31,13 @@ pub(super) struct Copied {
     pub(super) is_cut: bool,
 }
 
-impl Copied {
+impl AuditCache {
     fn add(&mut self, entry: &Applied, names: &Names) {
         let deed = Deed::with_reason(entry, &PlainIds);
         let number = self.deeds.range((deed.at_ms, 0)..=(deed.at_ms, u64::MAX)).count() as u64;
         let deed = Deed { by: names.apply(&deed.by), what: names.apply(&deed.what), ..deed };
         self.deeds.insert((deed.at_ms, number), Arc::new(deed));
-        if self.deeds.len() > MAX_MESH_DEEDS {
+        if self.deeds.len() > MAX_MESH_AUDIT_ENTRIES {
             self.is_cut = self.deeds.pop_first().is_some();
         }
     }
@@ -46,14 +46,17 @@ impl Copied {
 /// Clones share one task.
 #[derive(Clone, Default)]
 pub(crate) struct MeshAudit {
-    copied: watch::Sender<Copied>,
+    copied: watch::Sender<AuditCache>,
     viewed: Arc<Notify>,
     following: Arc<Mutex<()>>,
 }
 
 impl MeshAudit {
     /// The copy, which may still be incomplete.
-    pub(super) async fn read(&self, visit: &Visit) -> Result<watch::Receiver<Copied>, ApiError> {
+    pub(super) async fn read(
+        &self,
+        visit: &Visit,
+    ) -> Result<watch::Receiver<AuditCache>, ApiError> {
         visit.person.require(&Needs::Admin("read the audit"))?;
         self.viewed.notify_one();
         if let Ok(turn) = self.following.clone().try_lock_owned() {
@@ -82,18 +85,18 @@ impl MeshAudit {
             while !site.member.is_draining() {
                 let Err(error) = Box::pin(self.follow(site, names)).await;
                 self.copied.send_modify(|it| it.outcome = Some(Err(error.to_string())));
-                sleep(AUDIT_LOG_PATIENCE).await;
+                sleep(AUDIT_LOG_TIMEOUT).await;
             }
         };
         tokio::select! { () = viewed => {}, () = follow => {} }
-        self.copied.send_replace(Copied::default());
+        self.copied.send_replace(AuditCache::default());
     }
 
     async fn follow(&self, site: &Site, names: &Names) -> Result<Infallible, LogsError> {
         let logs = site.logs.wait().await;
-        let mut log = AdminLog::open(MeshKey::of(&site.mesh), logs, AUDIT_LOG_PATIENCE).await?;
-        let mut notes = Notes::open(logs, AUDIT_LOG_PATIENCE).await?;
-        let mut all = Copied { outcome: Some(Ok(())), ..Copied::default() };
+        let mut log = AdminLog::open(MeshKey::of(&site.mesh), logs, AUDIT_LOG_TIMEOUT).await?;
+        let mut notes = Notes::open(logs, AUDIT_LOG_TIMEOUT).await?;
+        let mut all = AuditCache { outcome: Some(Ok(())), ..AuditCache::default() };
         log.audit(Some(&mut notes), |entry| all.add(&entry, names)).await?;
         self.copied.send_replace(all);
         loop {

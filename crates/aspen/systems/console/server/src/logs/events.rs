@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use net_redex::{LogSummary, Position};
 use tokio::time::timeout;
 
-use crate::limits::{MAX_READ_EVENT_BYTES, MAX_SHOWN_EVENT_BYTES, MESH_PATIENCE};
+use crate::limits::{MAX_READ_EVENT_BYTES, MAX_SHOWN_EVENT_BYTES, MESH_TIMEOUT};
 use crate::mesh::{failed, to_read};
 use crate::values::excerpt;
 
@@ -48,7 +48,7 @@ impl Events {
         let mut bytes = 0;
         let mut rows = Vec::new();
         while next < end && bytes < MAX_READ_EVENT_BYTES {
-            let event = timeout(MESH_PATIENCE, tail.next()).await.map_err(|_| silent())?;
+            let event = timeout(MESH_TIMEOUT, tail.next()).await.map_err(|_| silent())?;
             let Some(event) = event.transpose().map_err(failed)? else { break };
             (next, bytes) = (event.seq + 1, bytes + event.data.len());
             rows.extend(text(event.data).map(|text| {

@@ -10,7 +10,7 @@ use aspen_console_ui::{notice, tabs};
 use maud::{Markup, html};
 use net_console::{age, size};
 
-use super::{Drawn, UNKNOWN, amount, milliseconds};
+use super::{ChartedMember, UNKNOWN, amount, milliseconds};
 
 /// For each timeline, its name in the address and its title.
 const SPANS: [(&str, &str); HISTORY_STEPS_MS.len()] =
@@ -86,7 +86,7 @@ impl Line<'_> {
     }
 }
 
-fn points<'m>(member: &Drawn<'m>, span: usize) -> &'m [Point] {
+fn points<'m>(member: &ChartedMember<'m>, span: usize) -> &'m [Point] {
     member.report.history.timelines.get(span).map_or(&[], |it| &it.points)
 }
 
@@ -98,7 +98,7 @@ struct Window {
 
 impl Window {
     /// The default is the shortest span that covers the whole history.
-    fn new(members: &[Drawn<'_>], span: Option<usize>, now_ms: u64) -> Self {
+    fn new(members: &[ChartedMember<'_>], span: Option<usize>, now_ms: u64) -> Self {
         let steps =
             |span| members.iter().flat_map(move |it| points(it, span)).map(|point| point.step);
         let last = |span: usize| {
@@ -117,7 +117,7 @@ impl Window {
     }
 
     /// The highest value that one of these members has for each step.
-    fn values(&self, members: &[Drawn<'_>], measure: Measure) -> Vec<Option<u64>> {
+    fn values(&self, members: &[ChartedMember<'_>], measure: Measure) -> Vec<Option<u64>> {
         let mut values = vec![None; self.steps.clone().count()];
         for point in members
             .iter()
@@ -164,7 +164,11 @@ fn latest(lines: &[Line<'_>], unit: Unit, combine: Combine) -> Markup {
 }
 
 /// `wanted` names a span, or is empty.
-pub(super) fn charts(members: &[Drawn<'_>], wanted: &str, now_ms: u64) -> Result<Markup, ApiError> {
+pub(super) fn charts(
+    members: &[ChartedMember<'_>],
+    wanted: &str,
+    now_ms: u64,
+) -> Result<Markup, ApiError> {
     let span = SPANS.iter().position(|(name, _)| *name == wanted);
     if span.is_none() && !wanted.is_empty() {
         return Err(invalid("charts show the last 15m, 3h or 24h"));

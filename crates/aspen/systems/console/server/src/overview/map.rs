@@ -5,14 +5,14 @@ use std::f64::consts::TAU;
 use aspen_console_ui::text::visible;
 use maud::{Markup, html};
 
-use super::{Drawn, milliseconds};
+use super::{ChartedMember, milliseconds};
 
 const CENTRE: (f64, f64) = (230.0, 132.0);
 /// With more members, only the lines of one member leave room for their labels.
 const FULLY_LINKED: usize = 5;
 const STAR: &str = "M0-8 2.2-2.9 7.6-2.5 3.5 1.2 4.7 6.5 0 3.7-4.7 6.5-3.5 1.2-7.6-2.5-2.2-2.9z";
 
-type Placed<'m> = (&'m Drawn<'m>, (f64, f64));
+type Placed<'m> = (&'m ChartedMember<'m>, (f64, f64));
 
 fn place(at: usize, count: usize) -> (f64, f64) {
     let turn = at as f64 - if count.is_multiple_of(2) { 0.5 } else { 0.0 };
@@ -56,7 +56,7 @@ fn edge((one, from): &Placed<'_>, (other, to): &Placed<'_>, share: f64) -> (Mark
     )
 }
 
-fn node((Drawn { status, report, colour }, (x, y)): &Placed<'_>) -> Markup {
+fn node((ChartedMember { status, report, colour }, (x, y)): &Placed<'_>) -> Markup {
     let state = if status.is_up { &status.role } else { "silent" };
     let top = if *y < CENTRE.1 - 10.0 { -47 } else { 42 };
     html! { g.member.(if status.is_up { colour } else { "bad" }) transform=(format!("translate({x} {y})")) {
@@ -72,7 +72,7 @@ fn node((Drawn { status, report, colour }, (x, y)): &Placed<'_>) -> Markup {
     } }
 }
 
-pub(super) fn map(members: &[Drawn<'_>], all: usize) -> Markup {
+pub(super) fn map(members: &[ChartedMember<'_>], all: usize) -> Markup {
     let count = members.len();
     let placed: Vec<Placed<'_>> =
         members.iter().enumerate().map(|(at, it)| (it, place(at, count))).collect();

@@ -6,7 +6,7 @@ use aspen_api::kv::{Transact, TransactionOperation, WriteOperation};
 use aspen_api::{Key, Revision};
 use bytes::Bytes;
 
-use super::turn::{QueueSlot, changed, created_at, keys_of, oldest};
+use super::wait_queue::{QueueSlot, changed, created_at, keys_of, oldest};
 use crate::answer::ResponseSender;
 use crate::kv::{key_value, put_step};
 use crate::proto::{

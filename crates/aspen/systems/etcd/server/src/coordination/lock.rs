@@ -1,6 +1,6 @@
 //! etcd's `Lock` and `Unlock` calls.
 
-use super::turn::QueueSlot;
+use super::wait_queue::QueueSlot;
 use crate::kv::delete_range;
 use crate::proto::{Answered, DeleteRangeRequest, LockRequest, LockResponse, UnlockRequest};
 use crate::session::Session;

@@ -5,7 +5,7 @@
 
 mod election;
 mod lock;
-mod turn;
+mod wait_queue;
 
 pub(crate) use election::{campaign, leader, observe, proclaim, resign};
 pub(crate) use lock::{lock, unlock};

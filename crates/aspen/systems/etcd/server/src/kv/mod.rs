@@ -2,13 +2,13 @@
 
 mod check;
 mod commit;
+mod compare;
 mod item;
-mod long;
+mod large_range;
 mod pages;
 mod range;
 mod steps;
 mod txn;
-mod weigh;
 
 use aspen_api::kv::{Compact, ReadKey};
 use aspen_api::{ErrorCode, Key, Revision};

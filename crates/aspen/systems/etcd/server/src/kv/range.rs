@@ -10,10 +10,10 @@ use hyper::Response;
 use tokio::time::{sleep, timeout};
 
 use super::item::key_value;
-use super::long;
+use super::large_range;
 use super::pages::Pages;
 use crate::answer::{Body, whole};
-use crate::limits::{ETCD_MEMORY_PATIENCE, MAX_ETCD_WHOLE_ANSWER_BYTES};
+use crate::limits::{ETCD_MEMORY_TIMEOUT, MAX_ETCD_WHOLE_ANSWER_BYTES};
 use crate::proto::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::session::{Session, revision};
 use crate::span::Span;
@@ -225,7 +225,7 @@ async fn in_memory(
         return answer;
     }
     // Large answers share the memory. Requests that find too little memory release their memory and queue.
-    drop(session.take_room());
+    drop(session.take_permits());
     let _turn = session.node.turn.lock().await;
     let again = async {
         loop {
@@ -233,11 +233,11 @@ async fn in_memory(
                 Err(status) if status == Status::TOO_MANY_REQUESTS => {}
                 answer => return answer,
             }
-            drop(session.take_room());
+            drop(session.take_permits());
             sleep(PAUSE).await;
         }
     };
-    timeout(ETCD_MEMORY_PATIENCE, again).await.unwrap_or(answer)
+    timeout(ETCD_MEMORY_TIMEOUT, again).await.unwrap_or(answer)
 }
 
 /// Reads a key or a range into memory.
@@ -260,9 +260,9 @@ pub(crate) async fn answer_range(
     let max = if is_sorted(&request) { usize::MAX } else { MAX_ETCD_WHOLE_ANSWER_BYTES };
     match in_memory(&session, &request, past, max).await {
         Err(status) if status == Status::ANSWER_TOO_LARGE && !is_sorted(&request) => {
-            drop(session.take_room());
-            long::answer(session, format, request, past).await
+            drop(session.take_permits());
+            large_range::answer(session, format, request, past).await
         }
-        response => Ok(whole(format, format.write(&response?), session.take_room())),
+        response => Ok(whole(format, format.write(&response?), session.take_permits())),
     }
 }

@@ -18,7 +18,7 @@ use aspen_api::{ApiError, ErrorCode, Key, Revision};
 use bytes::Bytes;
 
 use super::steps::{Steps, inner_header};
-use super::{check, item, range, weigh};
+use super::{check, compare, item, range};
 use crate::limits::MAX_ETCD_ATTEMPTS;
 use crate::proto::{
     Compare, KeyValue, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp,
@@ -39,15 +39,15 @@ pub(crate) fn refusal(session: &Session, error: ApiError) -> Status {
 /// Runs a transaction.
 pub(crate) async fn txn(session: Session, request: TxnRequest) -> Result<TxnResponse, Status> {
     check::check(&request)?;
-    if let Some(flat) = Flat::of(&request)? {
+    if let Some(flat) = FlatTxn::of(&request)? {
         return flat.run(&session, &request).await;
     }
     for _ in 0..MAX_ETCD_ATTEMPTS {
-        let known = Known::read(&session, &request).await?;
+        let known = ReadSet::read(&session, &request).await?;
         if let Some(response) = known.run(&session, &request).await? {
             return Ok(response);
         }
-        drop(session.take_room());
+        drop(session.take_permits());
     }
     Err(Status::TOO_MANY_REQUESTS)
 }
@@ -66,13 +66,13 @@ fn is_plain(operation: &RequestOp) -> bool {
 }
 
 /// A transaction that the store supports.
-struct Flat {
+struct FlatTxn {
     compares: Vec<Condition>,
     then: Steps,
     otherwise: Steps,
 }
 
-impl Flat {
+impl FlatTxn {
     /// `None` if the store does not support the transaction, or if it only reads and needs no log entry.
     fn of(request: &TxnRequest) -> Result<Option<Self>, Status> {
         let TxnRequest { compare, success, failure } = request;
@@ -81,7 +81,7 @@ impl Flat {
             return Ok(None);
         }
         let compares: Option<Vec<_>> =
-            compare.iter().map(weigh::conditions).collect::<Result<_, _>>()?;
+            compare.iter().map(compare::conditions).collect::<Result<_, _>>()?;
         let Some(compares) = compares else { return Ok(None) };
         let steps = |operations: &[RequestOp]| {
             let mut steps = Steps::default();
@@ -118,7 +118,7 @@ impl Flat {
 type Named = (Bytes, Bytes);
 
 /// The keys that a transaction depends on, at one revision.
-struct Known {
+struct ReadSet {
     revision: Revision,
     items: BTreeMap<Bytes, Option<Item>>,
     ranges: BTreeMap<Named, Vec<KeyValue>>,
@@ -181,7 +181,7 @@ impl<'r> Branch<'r> {
     }
 }
 
-impl Known {
+impl ReadSet {
     async fn read(session: &Session, request: &TxnRequest) -> Result<Self, Status> {
         let mut items = BTreeMap::new();
         let mut ranges = BTreeMap::new();
@@ -210,10 +210,10 @@ impl Known {
         let key = &compare.key;
         if compare.range_end.is_empty() {
             let item = self.items.get(key).cloned().flatten();
-            return weigh::holds(compare, item::previous(key, item).as_slice());
+            return compare::holds(compare, item::previous(key, item).as_slice());
         }
         let found = self.ranges.get(&(key.clone(), compare.range_end.clone()));
-        weigh::holds(compare, found.map_or(&[], Vec::as_slice))
+        compare::holds(compare, found.map_or(&[], Vec::as_slice))
     }
 
     fn choose<'r>(&self, request: &'r TxnRequest) -> Result<Branch<'r>, Status> {
@@ -247,13 +247,13 @@ impl Known {
             for range in &ranges {
                 // No key was written, and none was deleted.
                 let count = kvs.iter().filter(|kv| range.contains(&kv.key)).count() as u64;
-                all.push(weigh::of_range(
+                all.push(compare::of_range(
                     &key,
                     range,
                     Relation::Less,
                     RangeTarget::ModRevision { revision },
                 ));
-                all.push(weigh::of_range(
+                all.push(compare::of_range(
                     &key,
                     range,
                     Relation::Equal,

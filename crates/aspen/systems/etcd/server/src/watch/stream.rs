@@ -26,9 +26,9 @@ use crate::wire::Messages;
 /// The watch id in answers to the whole stream.
 const NO_WATCH: i64 = -1;
 /// Time between two checks for a leader.
-const LOOK: Duration = Duration::from_secs(1);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Failed checks after which a stream that needs a leader ends.
-const LOOKS: u32 = 3;
+const MAX_LEADERLESS_POLLS: u32 = 3;
 
 /// A running watch.
 struct Entry {
@@ -80,7 +80,7 @@ pub(crate) async fn watch(
         sent: Revision(0),
     };
     let mut is_open = true;
-    let mut polls = interval(LOOK);
+    let mut polls = interval(LEADER_POLL_INTERVAL);
     let mut silent = 0;
     loop {
         tokio::select! {
@@ -93,7 +93,7 @@ pub(crate) async fn watch(
             Some(_) = stream.tasks.join_next() => {}
             is_led = poll_leader(&stream.session, &mut polls), if stream.session.needs_leader => {
                 silent = if is_led { 0 } else { silent + 1 };
-                if silent >= LOOKS {
+                if silent >= MAX_LEADERLESS_POLLS {
                     return Err(Status::NO_LEADER.into());
                 }
             }

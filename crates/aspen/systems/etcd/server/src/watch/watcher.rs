@@ -22,7 +22,7 @@ const PAGE: u32 = 1_000;
 const SMALL_PAGE: usize = 64 << 10;
 /// Time for which a watch retries after errors. Then the stream ends, and the client connects to another
 /// member.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two reads while this member has not applied the revision of a goal.
 const LAG_PAUSE: Duration = Duration::from_millis(5);
 /// Time between two retries.
@@ -223,7 +223,7 @@ impl Watcher {
                 let cancel_reason = self.session.refusal(error).with_code();
                 Some(WatchMessage::End(WatchResponse { header, cancel_reason, ..canceled }))
             }
-            _ if failing.get_or_insert_with(Instant::now).elapsed() > PATIENCE => {
+            _ if failing.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT => {
                 Some(WatchMessage::Failed(self.session.refusal(error)))
             }
             _ => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_etcd::limits::MAX_ETCD_STRANGER_BYTES;
+use aspen_etcd::limits::MAX_ETCD_UNAUTHENTICATED_BYTES;
 use aspen_part::TokenPolicy;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -39,7 +39,7 @@ async fn a_stranger_is_refused_before_the_door_reads_its_message() {
 #[tokio::test]
 async fn a_stranger_sends_no_more_than_a_token() {
     let server = Server::with(TokenPolicy::Required).await;
-    let long = format!("{{\"password\":\"{}", "x".repeat(2 * MAX_ETCD_STRANGER_BYTES + 10));
+    let long = format!("{{\"password\":\"{}", "x".repeat(2 * MAX_ETCD_UNAUTHENTICATED_BYTES + 10));
     let answer = all_of(begin(&server, "auth/authenticate", 1 << 20, &long).await).await;
     assert!(answer.contains("request is too large"), "{answer}");
 }

@@ -21,7 +21,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use serde::Deserialize;
 
 use super::folder::{FOLDERS, Folder};
-use super::sandbox::{Access, SandboxSpec, Shown};
+use super::sandbox::{Access, BindMount, SandboxSpec};
 use super::watch::Watch;
 use super::{Launch, Report, sealed, seccomp};
 use crate::user::as_user;
@@ -42,7 +42,7 @@ impl Args {
         words.iter().for_each(|word| self.0.extend(word.as_ref().as_bytes().iter().chain(&[0])));
     }
 
-    fn of(spec: &SandboxSpec, launch: &Launch, view: &[Shown]) -> io::Result<Self> {
+    fn of(spec: &SandboxSpec, launch: &Launch, view: &[BindMount]) -> io::Result<Self> {
         let mut args = Self::default();
         ISOLATION.split(' ').for_each(|word| args.add(&[&word]));
         if spec.has_network {
@@ -58,7 +58,7 @@ impl Args {
         if spec.image.is_none() {
             args.add(&[&"--dir", &"/var/tmp"]);
         }
-        for Shown { access, source, target } in view {
+        for BindMount { access, source, target } in view {
             let verb = match access {
                 Access::Link => "--symlink",
                 Access::Read => "--ro-bind",
@@ -95,8 +95,8 @@ fn next_status(lines: &mut BufReader<PipeReader>) -> Option<Status> {
     serde_json::from_str(&lines.lines().next()?.ok()?).ok()
 }
 
-/// A sandbox whose command waits for [`Built::start`]. Dropping it before that ends the sandbox.
-pub(super) struct Built {
+/// A sandbox whose command waits for [`PreparedSandbox::start`]. Dropping it before that ends the sandbox.
+pub(super) struct PreparedSandbox {
     pub(super) folder: Folder,
     first: Pid,
     init: Pid,
@@ -104,7 +104,7 @@ pub(super) struct Built {
     status: BufReader<PipeReader>,
 }
 
-impl Drop for Built {
+impl Drop for PreparedSandbox {
     fn drop(&mut self) {
         if self.block.is_some() {
             super::watch::abort(self.first);
@@ -112,10 +112,10 @@ impl Drop for Built {
     }
 }
 
-impl Built {
+impl PreparedSandbox {
     pub(super) fn new(
         bwrap: &Path,
-        (spec, view): (&SandboxSpec, &[Shown]),
+        (spec, view): (&SandboxSpec, &[BindMount]),
         launch: &Launch,
         (script, input): (File, File),
     ) -> io::Result<Self> {
@@ -160,7 +160,7 @@ pub(super) fn run(
     script: File,
     input: File,
 ) -> io::Result<Report> {
-    let mut built = Built::new(bwrap, (spec, &spec.view()?), launch, (script, input))?;
+    let mut built = PreparedSandbox::new(bwrap, (spec, &spec.view()?), launch, (script, input))?;
     let error = built.start(launch)?.until_empty(None);
     // `bwrap` reports an exit code only if it has started the command.
     let has_run = next_status(&mut built.status).is_some_and(|status| status.exit_code.is_some());

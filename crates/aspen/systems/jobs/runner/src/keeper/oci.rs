@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::folder::Folder;
-use super::sandbox::{Access, SandboxSpec, Shown};
+use super::sandbox::{Access, BindMount, SandboxSpec};
 use super::watch::{Guest, Watch};
 use super::{Launch, Report, seccomp};
 use crate::cgroup::Cgroups;
@@ -156,8 +156,8 @@ fn mounts(spec: &SandboxSpec, launch: &Launch, root: &Path, init: &Path) -> io::
     if spec.image.is_none() {
         fs::create_dir_all(root.join("var/tmp"))?;
     }
-    for Shown { access, source, target } in
-        spec.view()?.into_iter().chain([Shown::new(Access::Read, init, INIT[0])])
+    for BindMount { access, source, target } in
+        spec.view()?.into_iter().chain([BindMount::new(Access::Read, init, INIT[0])])
     {
         if access == Access::Link {
             symlink(source, root.join(target.file_name().unwrap_or_default()))?;

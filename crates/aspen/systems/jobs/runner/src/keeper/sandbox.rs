@@ -66,13 +66,13 @@ pub(super) enum Access {
 }
 
 /// A file or folder that a sandbox shows.
-pub(super) struct Shown {
+pub(super) struct BindMount {
     pub(super) access: Access,
     pub(super) source: PathBuf,
     pub(super) target: PathBuf,
 }
 
-impl Shown {
+impl BindMount {
     pub(super) fn new(access: Access, source: impl AsRef<Path>, target: impl AsRef<Path>) -> Self {
         Self { access, source: source.as_ref().into(), target: target.as_ref().into() }
     }
@@ -86,7 +86,7 @@ impl Shown {
     }
 }
 
-fn view_of_image(image: &Path) -> io::Result<Vec<Shown>> {
+fn view_of_image(image: &Path) -> io::Result<Vec<BindMount>> {
     let names = fs::read_dir(image)?.take(MAX_IMAGE_TOP_ENTRIES + 1).map(|it| Ok(it?.file_name()));
     let names = names.collect::<io::Result<Vec<_>>>()?;
     if names.len() > MAX_IMAGE_TOP_ENTRIES {
@@ -94,7 +94,9 @@ fn view_of_image(image: &Path) -> io::Result<Vec<Shown>> {
         return Err(io::Error::other(text));
     }
     let names = names.iter().filter(|name| !OWN.iter().any(|own| name == own));
-    Ok(names.map(|name| Shown::of_system(&image.join(name), &Path::new("/").join(name))).collect())
+    Ok(names
+        .map(|name| BindMount::of_system(&image.join(name), &Path::new("/").join(name)))
+        .collect())
 }
 
 impl SandboxSpec {
@@ -118,21 +120,21 @@ impl SandboxSpec {
     }
 
     /// All that the job sees of this machine, in the order of mounting.
-    pub(super) fn view(&self) -> io::Result<Vec<Shown>> {
+    pub(super) fn view(&self) -> io::Result<Vec<BindMount>> {
         let mut view = match &self.image {
             Some(image) => view_of_image(image)?,
-            None => system_paths().iter().map(|path| Shown::of_system(path, path)).collect(),
+            None => system_paths().iter().map(|path| BindMount::of_system(path, path)).collect(),
         };
         let is_needed =
             |file: &&Path| self.has_network && file.exists() && self.has_place_for(file);
         let resolver = RESOLVER.map(Path::new).into_iter().filter(is_needed);
-        view.extend(resolver.map(|file| Shown::new(Access::Read, file, file)));
+        view.extend(resolver.map(|file| BindMount::new(Access::Read, file, file)));
         for Mount { path, is_writable } in &self.mounts {
             if !self.has_place_for(path) {
                 let text = format!("the image lacks {}, which the worker mounts", path.display());
                 return Err(io::Error::other(text));
             }
-            view.push(Shown::new(
+            view.push(BindMount::new(
                 if *is_writable { Access::Write } else { Access::Read },
                 path,
                 path,

@@ -6,7 +6,7 @@ use std::fs;
 use rustix::process::{Pid, getpid};
 
 /// Looks after which all processes of the machine are read again. Their ids may have been reused.
-const FORGET: u32 = 20;
+const FULL_RESCAN_POLLS: u32 = 20;
 
 /// The descendants of this process.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Tree {
     /// Finds the processes as they are now.
     pub(super) fn scan(&mut self) -> Vec<Pid> {
         self.looks += 1;
-        if self.looks.is_multiple_of(FORGET) {
+        if self.looks.is_multiple_of(FULL_RESCAN_POLLS) {
             self.others.clear();
         }
         let all = all();

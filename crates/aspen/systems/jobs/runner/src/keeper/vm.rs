@@ -23,9 +23,9 @@ use rustix::process::{getegid, geteuid};
 use serde::{Deserialize, Serialize};
 
 use self::ports::Ports;
-use super::bwrap::{Built, pass};
+use super::bwrap::{PreparedSandbox, pass};
 use super::folder::Folder;
-use super::sandbox::{Access, Backend, SandboxSpec, Shown};
+use super::sandbox::{Access, Backend, BindMount, SandboxSpec};
 use super::watch::STOPPED;
 use super::{Ending, Launch, Report, sealed};
 use crate::cgroup::Cgroups;
@@ -107,7 +107,8 @@ impl Vm {
         let outer =
             Launch { sandbox: Some(jail.clone()), ..self.launch_of_qemu(spec, launch, &numbers)? };
         let pipes = (sealed(include_bytes!("vm/qemu.sh").as_slice())?, sealed(io::empty())?);
-        let mut built = Built::new(&self.bwrap, (&jail, &self.view(spec, &jail)?), &outer, pipes)?;
+        let mut built =
+            PreparedSandbox::new(&self.bwrap, (&jail, &self.view(spec, &jail)?), &outer, pipes)?;
         drop(ends);
         let archives = fill(&built.folder, spec, launch)?;
         let console = built.folder.create(launch.user, "console")?;
@@ -132,18 +133,20 @@ impl Vm {
     }
 
     /// What QEMU sees, and in its working folder what the guest sees.
-    fn view(&self, spec: &SandboxSpec, jail: &SandboxSpec) -> io::Result<Vec<Shown>> {
+    fn view(&self, spec: &SandboxSpec, jail: &SandboxSpec) -> io::Result<Vec<BindMount>> {
         let mut guest = SandboxSpec { has_network: false, ..jail.clone() }.view()?;
-        guest.push(Shown::new(Access::Read, &self.bwrap, "/job/bwrap"));
-        guest.push(Shown::new(Access::Read, self.boot.join("keeper"), "/job/keeper"));
-        guest.push(Shown::new(Access::Read, self.boot.join("files"), "/job/tools"));
-        guest.extend(spec.image.iter().map(|image| Shown::new(Access::Read, image, "/job/image")));
-        for Shown { target, .. } in &mut guest {
+        guest.push(BindMount::new(Access::Read, &self.bwrap, "/job/bwrap"));
+        guest.push(BindMount::new(Access::Read, self.boot.join("keeper"), "/job/keeper"));
+        guest.push(BindMount::new(Access::Read, self.boot.join("files"), "/job/tools"));
+        guest.extend(
+            spec.image.iter().map(|image| BindMount::new(Access::Read, image, "/job/image")),
+        );
+        for BindMount { target, .. } in &mut guest {
             *target = Path::new("/job/work").join(target.strip_prefix("/").unwrap_or(target));
         }
         let mut view = jail.view()?;
-        view.push(Shown::new(Access::Read, &self.boot, "/job/boot"));
-        view.extend(self.kvm.iter().map(|kvm| Shown::new(Access::Device, kvm, "/dev/kvm")));
+        view.push(BindMount::new(Access::Read, &self.boot, "/job/boot"));
+        view.extend(self.kvm.iter().map(|kvm| BindMount::new(Access::Device, kvm, "/dev/kvm")));
         view.extend(guest);
         Ok(view)
     }

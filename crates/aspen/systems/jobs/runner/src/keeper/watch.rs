@@ -18,7 +18,7 @@ use super::tree::{self, Tree};
 /// Time between SIGTERM and SIGKILL.
 pub const GRACE: Duration = Duration::from_secs(5);
 /// Time between two looks at the limits of a job.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The error of a job that the worker has stopped.
 pub(super) const STOPPED: &str = "it was stopped";
 
@@ -89,7 +89,7 @@ impl<'l> Watch<'l> {
         init: Option<Pid>,
     ) -> Self {
         let tree = Tree::default();
-        let measure_at = Instant::now() + LOOK;
+        let measure_at = Instant::now() + POLL_INTERVAL;
         Self {
             launch,
             folder,
@@ -109,7 +109,7 @@ impl<'l> Watch<'l> {
         let mut exceeded = None;
         let mut kill_at = None;
         loop {
-            let event = events.recv_timeout(LOOK);
+            let event = events.recv_timeout(POLL_INTERVAL);
             match event {
                 Ok(Event::Empty) | Err(RecvTimeoutError::Disconnected) => break,
                 Ok(Event::Ended(status)) => error = error.or_else(|| failure(status)),

@@ -10,7 +10,7 @@ use aspen_wasm_guest_sdk::host::{self, SqlQuery};
 use net_wasm::{Host, Reply};
 use serde_json::Value;
 
-use super::{InstanceHost, PATIENCE, fault};
+use super::{HOST_CALL_TIMEOUT, InstanceHost, fault};
 
 /// Time between two checks whether the plugin of a running query was ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ impl InstanceHost {
                 () = ended => Err(ApiError::new(ErrorCode::ServiceUnavailable, "the plugin was stopped")),
             }
         };
-        let patience = Duration::from_millis(request.timeout_ms) + PATIENCE;
+        let patience = Duration::from_millis(request.timeout_ms) + HOST_CALL_TIMEOUT;
         Ok(Reply::Found(self.wait_within(patience, work)?.json.into()))
     }
 

@@ -11,13 +11,13 @@ use crate::snapshot::{Receiver, Spool};
 const IDLE_AFTER: Duration = Duration::from_secs(60);
 
 /// What transfers leave behind.
-pub(crate) struct Leftovers {
+pub(crate) struct SnapshotCleanup {
     pub(crate) spool: Arc<Spool>,
     pub(crate) receiver: Arc<tokio::sync::Mutex<Receiver>>,
     pub(crate) blocking: Blocking,
 }
 
-impl Leftovers {
+impl SnapshotCleanup {
     pub(crate) async fn remove(self) {
         loop {
             tokio::time::sleep(IDLE_AFTER).await;

@@ -13,7 +13,7 @@ use super::membership::moved;
 use super::{ANSWER_TIMEOUT, Members};
 
 /// Wait before the members are told of a move again.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
+const ANNOUNCE_RETRY: Duration = Duration::from_secs(1);
 
 impl Members {
     pub(in crate::node) async fn announce_move(&self, old: SocketAddr) {
@@ -37,7 +37,7 @@ impl Members {
             tokio::select! {
                 biased;
                 is_running = watch.changed() => if !is_running { return },
-                () = tokio::time::sleep(TELL_AGAIN) => {}
+                () = tokio::time::sleep(ANNOUNCE_RETRY) => {}
             }
         }
     }

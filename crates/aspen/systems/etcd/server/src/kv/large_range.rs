@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::pages::Pages;
 use super::range::Found;
 use crate::answer::{Body, ResponseSender, stream};
-use crate::limits::{ETCD_LONG_ANSWER_PATIENCE, MAX_ETCD_LONG_ANSWER_BYTES};
+use crate::limits::{ETCD_LONG_ANSWER_TIMEOUT, MAX_ETCD_LONG_ANSWER_BYTES};
 use crate::proto::{KeyValue, RangeRequest, RangeResponse};
 use crate::routes::End;
 use crate::session::Session;
@@ -50,8 +50,7 @@ pub(super) async fn answer(
     request: RangeRequest,
     past: Option<(Revision, Revision)>,
 ) -> Result<Response<Body>, Status> {
-    let turn =
-        timeout(ETCD_LONG_ANSWER_PATIENCE, session.node.long_answers.clone().acquire_owned());
+    let turn = timeout(ETCD_LONG_ANSWER_TIMEOUT, session.node.long_answers.clone().acquire_owned());
     let turn = turn.await.ok().and_then(Result::ok).ok_or(Status::TOO_MANY_REQUESTS)?;
     let measured = Measured::read(&session, request, past).await?;
     Ok(stream(format, |answers| async move {
@@ -112,7 +111,7 @@ impl Measured {
     ) -> Result<(), End> {
         let send = async |bytes: Vec<u8>| {
             let sent =
-                timeout(ETCD_LONG_ANSWER_PATIENCE, answers.send_part(Bytes::from(bytes))).await;
+                timeout(ETCD_LONG_ANSWER_TIMEOUT, answers.send_part(Bytes::from(bytes))).await;
             Ok::<_, End>(sent.map_err(|_| Status::TIMED_OUT)??)
         };
         send(self.start(format)?).await?;

@@ -25,7 +25,7 @@ const STOP: Duration = Duration::from_secs(2);
 /// Pauses between attempts to start a plugin.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 /// Time after which a plugin counts as sound: its next pause is short again.
-const SOUND: Duration = Duration::from_secs(600);
+const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 /// Attempts to start a new version while the old one serves.
 const ATTEMPTS: u32 = 5;
 /// Time between two health checks, and for the answer.
@@ -180,7 +180,7 @@ impl Slot {
                         }
                         let text = "too many calls failed within a minute; it starts again soon";
                         self.set_state(State::Failed, text);
-                        if started.elapsed() > SOUND {
+                        if started.elapsed() > BACKOFF_RESET_TIME {
                             backoff.reset();
                         }
                         true

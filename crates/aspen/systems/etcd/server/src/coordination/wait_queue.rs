@@ -172,7 +172,7 @@ impl QueueSlot {
             let Some(before) = found.kvs.into_iter().nth(1) else { return Ok(()) };
             let before = Key::new(before.key)?;
             // A long wait must not hold the memory for responses.
-            drop(self.session.take_room());
+            drop(self.session.take_permits());
             tokio::select! {
                 gone = deleted(&self.session, &before, at) => gone?,
                 gone = deleted(&self.session, &own, at) => gone?,

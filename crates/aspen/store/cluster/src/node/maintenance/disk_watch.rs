@@ -1,32 +1,32 @@
 //! Monitors free space on the data disk, maintains the disk's reserve, and transfers leadership when the disk
 //! fills.
 //!
-//! [`crate::room`] makes the decisions. The next check notices freed space, so an operator need not restart
-//! anything.
+//! [`crate::disk_space`] makes the decisions. The next check notices freed space, so an operator need not
+//! restart anything.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use net_disk::{DiskUsage, RowLimit};
 
-use super::Upkeep;
+use super::Maintenance;
+use crate::disk_space::{DiskSpace, QuorumSpace, ReserveLevel, RowLimits};
 use crate::node::consensus::Consensus;
-use crate::room::{DiskSpace, Kept, QuorumSpace, RowLimits};
 use crate::types::Membership;
 
 /// Time between two looks at the disk. What takes from the reserve brings the next look forward.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Looks that a leader without space waits for, since the disks of members often fill together.
-const PATIENT_LOOKS: u32 = 3;
+const POLLS_BEFORE_TRANSFER: u32 = 3;
 
 /// Whether the voters that say that they lack space leave no majority that has any. A silent member counts as
 /// full once another member reports a full disk.
-fn is_majority_full(members: &Membership, has_room: impl Fn(u64) -> Option<bool>) -> bool {
-    let is_one_full = members.voter_ids().any(|id| has_room(id) == Some(false));
+fn is_majority_full(members: &Membership, has_space: impl Fn(u64) -> Option<bool>) -> bool {
+    let is_one_full = members.voter_ids().any(|id| has_space(id) == Some(false));
     is_one_full
         && members.get_joint_config().iter().any(|voters| {
-            let roomy = voters.iter().filter(|id| has_room(**id) == Some(true)).count();
+            let roomy = voters.iter().filter(|id| has_space(**id) == Some(true)).count();
             roomy <= voters.len() / 2
         })
 }
@@ -42,7 +42,7 @@ fn majority_limit(members: &Membership, limit_of: impl Fn(u64) -> Option<u64>) -
     of_majority.min().flatten()
 }
 
-impl Upkeep {
+impl Maintenance {
     /// Monitors the disk's free space.
     pub(super) async fn watch_disk(self: Arc<Self>) {
         loop {
@@ -50,7 +50,7 @@ impl Upkeep {
             tokio::select! {
                 biased;
                 () = self.reserve.taken() => {}
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
@@ -63,7 +63,7 @@ impl Upkeep {
         let kept = self.keep_reserve().await;
         let Ok(usage) = config.disk.usage() else { return };
         let row_limit = self.row_limit(usage).await;
-        let before = self.condition.rooms.get();
+        let before = self.condition.disk_space.get();
         let own = before.own.next(usage, kept, log.is_waiting());
         peers.note_report(config.member_id.0, config.top_level, own == DiskSpace::Ample, row_limit);
         let of_majority = |bytes: fn(RowLimit) -> u64| {
@@ -76,9 +76,11 @@ impl Upkeep {
         };
         self.condition.row_limits.set(RowLimits { own: row_limit, quorum });
         let is_majority_full = self.consensus.is_leader()
-            && self.consensus.members(|members| is_majority_full(members, |id| peers.has_room(id)));
+            && self
+                .consensus
+                .members(|members| is_majority_full(members, |id| peers.has_space(id)));
         let now = QuorumSpace { own, is_majority_full };
-        self.condition.rooms.set(now);
+        self.condition.disk_space.set(now);
         log.set_small_segments(own != DiskSpace::Ample);
         store.set_low(now.is_low() && config.history.is_automatic);
         applied.set_available(usage.available_bytes);
@@ -107,7 +109,7 @@ impl Upkeep {
 
     /// Frees what nothing reads any more, and makes what is missing of the reserve, unless the log needs the
     /// space.
-    async fn keep_reserve(&self) -> Kept {
+    async fn keep_reserve(&self) -> ReserveLevel {
         let Consensus { config, log, store, .. } = &*self.consensus;
         let store = store.clone();
         let reserve = self.reserve.clone();
@@ -117,23 +119,23 @@ impl Upkeep {
             Ok(!is_log_first && reserve.restore()?)
         };
         match config.blocking.run(restore).await.and_then(|restored| restored) {
-            Ok(true) => return Kept::Whole,
+            Ok(true) => return ReserveLevel::Whole,
             Ok(false) => {}
             Err(error) => {
                 // Not for lack of space: writes do without.
                 tracing::debug!(%error, "the disk has no reserve");
-                return Kept::Whole;
+                return ReserveLevel::Whole;
             }
         }
-        if self.reserve.is_spent() { Kept::Last } else { Kept::Part }
+        if self.reserve.is_spent() { ReserveLevel::Last } else { ReserveLevel::Part }
     }
 
     /// While the disk lacks space, lets a voter lead that has some.
-    pub(super) async fn step_aside(self: Arc<Self>) {
+    pub(super) async fn yield_leadership(self: Arc<Self>) {
         let mut looks = 0;
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
-            let QuorumSpace { own, is_majority_full } = self.condition.rooms.get();
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let QuorumSpace { own, is_majority_full } = self.condition.disk_space.get();
             // Without a majority that has space, another leader could do no more.
             let is_of_use = match own {
                 DiskSpace::Ample => false,
@@ -141,15 +143,17 @@ impl Upkeep {
                 DiskSpace::Spent | DiskSpace::Full => true,
             };
             looks = if is_of_use && self.consensus.is_leader() { looks + 1 } else { 0 };
-            if looks < PATIENT_LOOKS {
+            if looks < POLLS_BEFORE_TRANSFER {
                 continue;
             }
             looks = 0;
             // A damaged one hands leadership back.
             let healthy = self.healthy_voters().await;
-            let has_room = |id| self.consensus.peers.has_room(id) == Some(true);
-            match self.members.transfer_to_any(|id| healthy.contains(&id) && has_room(id)).await {
-                Ok(()) => tracing::warn!("another node leads, since the data disk here lacks space"),
+            let has_space = |id| self.consensus.peers.has_space(id) == Some(true);
+            match self.members.transfer_to_any(|id| healthy.contains(&id) && has_space(id)).await {
+                Ok(()) => {
+                    tracing::warn!("another node leads, since the data disk here lacks space")
+                }
                 Err(error) => {
                     tracing::debug!(%error, "this node stays leader although its disk is full");
                 }
@@ -193,7 +197,7 @@ mod tests {
     fn a_majority_is_full_when_those_with_room_are_none() {
         let is_full = |members: &Membership, known: &[(u64, bool)]| {
             is_majority_full(members, |id| {
-                known.iter().find(|(known, _)| *known == id).map(|(_, has_room)| *has_room)
+                known.iter().find(|(known, _)| *known == id).map(|(_, has_space)| *has_space)
             })
         };
         let three = voters(&[1, 2, 3]);

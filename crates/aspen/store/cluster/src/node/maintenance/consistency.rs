@@ -22,22 +22,22 @@ use net_wire::Class;
 
 use crate::condition::Condition;
 use crate::net::Peers;
-use crate::node::consensus::{Bar, Consensus};
+use crate::node::consensus::{Consensus, ElectionBlocker};
 use crate::node::members::Members;
 use crate::node::read::Reader;
 use crate::node::replica::Replica;
 use crate::rows::DIFFERS;
 
 /// Time between two looks at what is said of this node.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Wait before the first page, so that followers have applied its revision.
-const HEAD_START: Duration = Duration::from_secs(1);
+const FIRST_PAGE_DELAY: Duration = Duration::from_secs(1);
 /// Wait between two pages, each of up to 10,000 keys: a few hundredths of a core.
 const PAGE_PAUSE: Duration = Duration::from_millis(100);
 /// Time for a page of a member.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Members that are asked at the same time.
-const ASKED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// The key that says how a member's state differs.
 fn differs_key(entity: &EntityId) -> Key {
@@ -74,8 +74,8 @@ impl Comparison {
         let interval = self.consensus.config.compare_interval;
         let mut compared_at = self.consensus.config.clock.now();
         loop {
-            tokio::time::sleep(LOOK_INTERVAL.min(interval)).await;
-            self.heed().await;
+            tokio::time::sleep(POLL_INTERVAL.min(interval)).await;
+            self.apply_verdict().await;
             let now = self.consensus.config.clock.now();
             if self.consensus.is_leader() && now.since(compared_at) >= interval {
                 compared_at = now;
@@ -88,7 +88,7 @@ impl Comparison {
 
     /// Looks at whose state differs, and takes this node out of service if it is its own, and back once it
     /// is not.
-    async fn heed(&self) {
+    async fn apply_verdict(&self) {
         let consistency = Consistency::Stale;
         let named = ScanKeys { consistency, ..ScanKeys::newest(all_differing()) };
         if let Ok(found) = self.reader.answer(consistency, &named).await {
@@ -105,7 +105,7 @@ impl Comparison {
             } else {
                 tracing::info!("the state of this node is that of the others again")
             }
-            self.consensus.set_bar(Bar::DifferentState, is_different);
+            self.consensus.set_bar(ElectionBlocker::DifferentState, is_different);
         }
         if is_different && self.consensus.is_leader() {
             // Without another voter there is none to lead.
@@ -119,7 +119,7 @@ impl Comparison {
     async fn compare(&self) -> Result<(), ApiError> {
         let mut others = self.others();
         let revision = self.consensus.applied.revision();
-        tokio::time::sleep(HEAD_START).await;
+        tokio::time::sleep(FIRST_PAGE_DELAY).await;
         let mut after = None;
         while self.consensus.is_leader() && !others.is_empty() {
             let page = HashKeys { range: KeyRange::ALL, after, revision: Some(revision) };
@@ -161,7 +161,8 @@ impl Comparison {
             .iter()
             .map(|(id, peer)| ask(self.consensus.peers.clone(), *id, peer.clone(), page.clone()))
             .collect();
-        let answers: Vec<_> = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).collect().await;
+        let answers: Vec<_> =
+            stream::iter(asked).buffer_unordered(MAX_CONCURRENT_LOOKUPS).collect().await;
         answers.into_iter().flatten().collect()
     }
 

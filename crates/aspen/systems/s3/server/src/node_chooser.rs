@@ -7,15 +7,15 @@ use net_blobs::Blobs;
 use tokio::time::Instant;
 
 /// Time between two checks of the free space.
-const LOOK: Duration = Duration::from_secs(5);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Chooses the node that stores new objects.
-pub(crate) struct Gate {
+pub(crate) struct NodeChooser {
     own: Blobs,
     chosen: Mutex<(Instant, Blobs)>,
 }
 
-impl Gate {
+impl NodeChooser {
     pub(crate) async fn new(own: Blobs) -> Self {
         let chosen = Mutex::new((Instant::now(), own.with_room().await));
         Self { own, chosen }
@@ -30,7 +30,7 @@ impl Gate {
     pub(crate) async fn with_room(&self) -> Blobs {
         let chosen = || self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
         let (at, blobs) = chosen().clone();
-        if at.elapsed() < LOOK {
+        if at.elapsed() < DISK_CHECK_INTERVAL {
             return blobs;
         }
         let blobs = self.own.with_room().await;

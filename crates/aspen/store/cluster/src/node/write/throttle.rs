@@ -10,12 +10,12 @@ use std::time::Duration;
 use net_types::Instant;
 
 /// Strain, in thousandths, from which on writers are slowed down, and at which they would stop.
-pub(super) const CALM: u32 = 500;
-const FULL: u32 = 1_000;
-/// Bytes a second that are taken in at [`CALM`]; at [`FULL`] it is 1 MiB.
-const FASTEST: f64 = (256 << 20) as f64;
+pub(super) const START_STRAIN: u32 = 500;
+const STALL_STRAIN: u32 = 1_000;
+/// Bytes a second that are taken in at [`START_STRAIN`]; at [`STALL_STRAIN`] it is 1 MiB.
+const START_BYTES_PER_SECOND: f64 = (256 << 20) as f64;
 const HALVINGS: f64 = 8.0;
-/// What the smallest write waits at most, at [`FULL`].
+/// What the smallest write waits at most, at [`STALL_STRAIN`].
 const LONGEST_WAIT: Duration = Duration::from_millis(250);
 /// Bytes of a write for each further second that it may wait.
 const BYTES_PER_SECOND: f64 = (64 << 10) as f64;
@@ -23,25 +23,25 @@ const BYTES_PER_SECOND: f64 = (64 << 10) as f64;
 const LONGEST_QUEUE: Duration = Duration::from_secs(10);
 
 /// Shortest time between two lines of the log that say that writers are slowed down.
-const TELL_INTERVAL: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Decides how long writes wait.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct Throttle {
     /// When the next write may be proposed.
     free_at: Instant,
     /// When the log last said that writes wait.
     told_at: Option<Instant>,
 }
 
-impl Pace {
+impl Throttle {
     /// How long a write of so many bytes waits before it is proposed.
     pub(super) fn wait_for(&mut self, bytes: usize, strain: u32, now: Instant) -> Duration {
-        let Some(above) = strain.checked_sub(CALM) else { return Duration::ZERO };
-        let strain = (f64::from(above) / f64::from(FULL - CALM)).min(1.0);
+        let Some(above) = strain.checked_sub(START_STRAIN) else { return Duration::ZERO };
+        let strain = (f64::from(above) / f64::from(STALL_STRAIN - START_STRAIN)).min(1.0);
         let bytes = bytes as f64;
         let begins = self.free_at.max(now);
-        let takes = bytes / (FASTEST * (-HALVINGS * strain).exp2());
+        let takes = bytes / (START_BYTES_PER_SECOND * (-HALVINGS * strain).exp2());
         self.free_at = (begins + Duration::from_secs_f64(takes)).min(now + LONGEST_QUEUE);
         let own = Duration::from_secs_f64(bytes / BYTES_PER_SECOND);
         begins.since(now).min(LONGEST_WAIT.mul_f64(strain * strain) + own)
@@ -49,7 +49,7 @@ impl Pace {
 
     /// Whether the log is to say that writes wait.
     pub(super) fn is_news(&mut self, now: Instant) -> bool {
-        let is_news = self.told_at.is_none_or(|at| now.since(at) >= TELL_INTERVAL);
+        let is_news = self.told_at.is_none_or(|at| now.since(at) >= LOG_INTERVAL);
         if is_news {
             self.told_at = Some(now);
         }
@@ -123,7 +123,7 @@ mod tests {
             let frozen = 0.0;
             let checkpoint = 0.0;
             let mut disk = Disk { pace, gathered, frozen, checkpoint, runs: 0, merging: (0, 0.0) };
-            let mut gate = Pace::default();
+            let mut gate = Throttle::default();
             let mut now = Instant::default();
             // When each of 32 writers sends its next batch.
             let mut writers = [now; 32];
@@ -152,12 +152,12 @@ mod tests {
 
     #[test]
     fn writes_wait_only_while_the_disk_is_behind_and_not_for_long() {
-        let mut gate = Pace::default();
+        let mut gate = Throttle::default();
         let now = Instant::default();
         for _ in 0..1_000 {
-            assert_eq!(gate.wait_for(BATCH, CALM - 1, now), Duration::ZERO);
+            assert_eq!(gate.wait_for(BATCH, START_STRAIN - 1, now), Duration::ZERO);
         }
-        let waits = (0..1_000).map(|_| gate.wait_for(16 << 20, 5 * FULL, now));
+        let waits = (0..1_000).map(|_| gate.wait_for(16 << 20, 5 * STALL_STRAIN, now));
         assert_eq!(waits.max(), Some(LONGEST_QUEUE));
     }
 }

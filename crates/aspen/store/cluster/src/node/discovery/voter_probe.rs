@@ -19,22 +19,22 @@ use crate::node::consensus::Consensus;
 use crate::types::Membership;
 
 /// Time between two looks for a leader, and between two rounds of questions.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The same once the cluster has gone on without this node.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for a voter to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a node is told where this one is: for about a minute.
-const MEETING_ATTEMPTS: u32 = 60;
+const ANNOUNCE_ATTEMPTS: u32 = 60;
 /// Voters that are asked at the same time.
-const ASKED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// What a voter said; `None` if it did not answer.
 type VoterReply = Option<Result<MembersResult, ApiError>>;
 
 /// What the questions have shown since a leader was last heard.
 #[derive(Debug, Default)]
-struct Found {
+struct ProbeResults {
     /// Since when no leader can act, as far as this node knows.
     leaderless_since: Option<Instant>,
     /// Whether every voter was asked since then.
@@ -47,7 +47,7 @@ struct Found {
     is_removed: bool,
 }
 
-impl Found {
+impl ProbeResults {
     /// Takes in a round of questions that began at `asked_at`. The node `own` knows the members that
     /// there are since an entry.
     fn note(
@@ -111,7 +111,7 @@ fn describe(members: &Membership, silent: &BTreeMap<u64, Instant>, now: Instant)
 pub(crate) struct VoterProbe {
     consensus: Arc<Consensus>,
     pub(crate) addresses: PeerAddresses,
-    found: Mutex<Found>,
+    found: Mutex<ProbeResults>,
 }
 
 impl VoterProbe {
@@ -123,12 +123,12 @@ impl VoterProbe {
     /// Looks for a leader again and again, and asks while there is none.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(if self.is_removed() { REMOVED_INTERVAL } else { LOOK_INTERVAL })
+            tokio::time::sleep(if self.is_removed() { REMOVED_INTERVAL } else { POLL_INTERVAL })
                 .await;
             if self.is_leaderless() {
                 self.ask().await
             } else {
-                *lock(&self.found) = Found::default()
+                *lock(&self.found) = ProbeResults::default()
             }
         }
     }
@@ -150,7 +150,7 @@ impl VoterProbe {
                 async move { (id, answer.await) }
             })
             .collect();
-        let answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
+        let answers = stream::iter(calls).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
         let answers: Vec<(u64, VoterReply)> = answers.collect().await;
         self.find_silent(&voters, &answers);
         let own = (self.consensus.config.addr.entity_id, self.since());
@@ -186,7 +186,7 @@ impl VoterProbe {
         let voter_probe = Arc::downgrade(self);
         let peer = peer.clone();
         net_task::spawn(async move {
-            for _ in 0..MEETING_ATTEMPTS {
+            for _ in 0..ANNOUNCE_ATTEMPTS {
                 let Some(question) = voter_probe.upgrade().map(|own| own.ask_one(&peer)) else {
                     return;
                 };
@@ -202,7 +202,7 @@ impl VoterProbe {
     /// that it was told of.
     fn voters(&self) -> BTreeMap<u64, PeerAddr> {
         let told = match &*lock(&self.found) {
-            Found { is_removed: true, told, .. } => told.clone(),
+            ProbeResults { is_removed: true, told, .. } => told.clone(),
             _ => None,
         };
         let told = told.into_iter().flat_map(|told| told.state.nodes).filter(|node| node.is_voter);
@@ -274,7 +274,7 @@ impl VoterProbe {
             if let Some(text) = self.lost_quorum() {
                 return ApiError::new(ErrorCode::NoQuorum, text);
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn silence_is_counted_from_the_first_question_that_was_not_answered() {
         let three = members(&[1, 2, 3], &[&[1, 2, 3]]);
-        let mut found = Found::default();
+        let mut found = ProbeResults::default();
         let answer = || Some(Ok(told(&[1, 2, 3], 5, None)));
         found.note(at(1), vec![(2, answer()), (3, None)], own());
         assert!(!is_stuck(&three, &found.silent), "two of three are a majority");
@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     fn a_node_is_removed_once_later_members_do_not_have_it() {
-        let mut found = Found::default();
+        let mut found = ProbeResults::default();
         let mut is_removed = |answers| {
             found.note(at(0), answers, own());
             found.is_removed
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn of_equal_answers_one_that_names_a_leader_is_kept() {
-        let mut found = Found::default();
+        let mut found = ProbeResults::default();
         found.learn(told(&[2, 4], 8, Some(4)));
         found.learn(told(&[2, 4], 8, None));
         assert!(found.told.is_some_and(|told| told.state.nodes[1].is_leader));

@@ -33,7 +33,7 @@ pub(crate) enum DiskSpace {
 
 /// The remainder of a disk's reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum ReserveLevel {
     /// All of it.
     Whole,
     /// A part.
@@ -44,15 +44,17 @@ pub(crate) enum Kept {
 
 impl DiskSpace {
     /// The next state of a disk whose state was `self`.
-    pub(crate) fn next(self, usage: DiskUsage, kept: Kept, is_log_waiting: bool) -> Self {
+    pub(crate) fn next(self, usage: DiskUsage, kept: ReserveLevel, is_log_waiting: bool) -> Self {
         let needed = if self == Self::Ample { 1 } else { 2 } * usage.low_bytes();
         match kept {
             _ if is_log_waiting => Self::Full,
-            Kept::Last if usage.available_bytes < usage.reserve_bytes() / DISK_RESERVE_PIECES => {
+            ReserveLevel::Last
+                if usage.available_bytes < usage.reserve_bytes() / DISK_RESERVE_PIECES =>
+            {
                 Self::Spent
             }
-            Kept::Whole if usage.available_bytes >= needed => Self::Ample,
-            Kept::Whole | Kept::Part | Kept::Last => Self::Scarce,
+            ReserveLevel::Whole if usage.available_bytes >= needed => Self::Ample,
+            ReserveLevel::Whole | ReserveLevel::Part | ReserveLevel::Last => Self::Scarce,
         }
     }
 }
@@ -71,7 +73,7 @@ fn full(text: &str) -> ApiError {
 }
 
 /// What frees space, in the words of the command line.
-const WAY_OUT: &str = "what frees space still works: \"aspen-cli kv delete PREFIX --prefix --yes\", \
+const FREE_SPACE_HINT: &str = "what frees space still works: \"aspen-cli kv delete PREFIX --prefix --yes\", \
                        \"aspen-cli lease revoke ID\", \"aspen-cli kv compact REVISION\"; so does \
                        removing other files. Writes are accepted again as soon as there is space";
 
@@ -107,7 +109,9 @@ impl QuorumSpace {
                     "the data disk of the leader is"
                 }
             };
-            full(&format!("{whose} almost full, so writes that add data are refused; {WAY_OUT}"))
+            full(&format!(
+                "{whose} almost full, so writes that add data are refused; {FREE_SPACE_HINT}"
+            ))
         })
     }
 
@@ -194,7 +198,7 @@ mod tests {
     #[test]
     fn a_disk_has_room_again_only_when_it_has_clearly_more_and_its_reserve_is_whole() {
         use DiskSpace::{Ample, Full, Scarce, Spent};
-        use Kept::{Last, Part, Whole};
+        use ReserveLevel::{Last, Part, Whole};
         for (before, available_bytes, kept, after) in [
             (Ample, 5_000, Whole, Ample),
             (Ample, 4_999, Whole, Scarce),
@@ -253,15 +257,15 @@ mod tests {
         let spent = QuorumSpace { own: DiskSpace::Spent, ..ample };
         let gone = QuorumSpace { own: DiskSpace::Full, ..ample };
         for command in &helps {
-            for rooms in [ample, scarce, others, spent] {
-                assert_eq!(rooms.ensure_for(command), Ok(()), "{rooms:?}");
+            for disk_space in [ample, scarce, others, spent] {
+                assert_eq!(disk_space.ensure_for(command), Ok(()), "{disk_space:?}");
             }
             assert!(gone.ensure_for(command).is_err());
         }
         for command in &grows {
             assert_eq!(ample.ensure_for(command), Ok(()));
-            for rooms in [scarce, others, spent, gone] {
-                assert!(rooms.ensure_for(command).is_err(), "{rooms:?} {command:?}");
+            for disk_space in [scarce, others, spent, gone] {
+                assert!(disk_space.ensure_for(command).is_err(), "{disk_space:?} {command:?}");
             }
         }
         let leases = vec![lease_id; SPENT_DISK_COMMAND_BYTES];

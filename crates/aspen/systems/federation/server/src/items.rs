@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use crate::files::Scratch;
-use crate::limits::{THING_RETRY, WAIT};
+use crate::limits::{ITEM_RETRY, WAIT};
 use crate::link::Link;
 use crate::progress::{Outcome, Progress};
 use crate::protocol::{Question, Versions, forbidden};
@@ -95,7 +95,7 @@ struct Attempt {
 impl Attempt {
     fn is_due(&self, remote: Option<Revision>, local: Option<Revision>) -> bool {
         match self.failed_at {
-            Some(at) => at.elapsed() > THING_RETRY,
+            Some(at) => at.elapsed() > ITEM_RETRY,
             // A local change can end a conflict, or empty the copy.
             None => (remote, local) != (self.remote, self.local),
         }
@@ -129,7 +129,7 @@ pub(crate) async fn follow(
                 continue;
             }
             if attempts[place].as_ref().is_none_or(|last| last.remote != remote) {
-                progress.set_things(SourceState::CatchingUp);
+                progress.set_items(SourceState::CatchingUp);
             }
             let outcome = match (remote, local) {
                 (Some(_), _) => copy(site, link, source, item).await,
@@ -142,7 +142,7 @@ pub(crate) async fn follow(
                 Some(Attempt { remote, local, failed_at: outcome.is_err().then(Instant::now) });
             progress.set_outcome(item, outcome);
         }
-        progress.set_things(SourceState::Current);
+        progress.set_items(SourceState::Current);
     }
 }
 

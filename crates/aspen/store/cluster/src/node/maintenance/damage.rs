@@ -13,19 +13,19 @@ use futures_util::future::join_all;
 use net_types::PeerAddr;
 use net_wire::Class;
 
-use super::Upkeep;
+use super::Maintenance;
 
 /// Time between two looks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for a voter to say how it is.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Upkeep {
+impl Maintenance {
     /// Hands leadership on whenever this node leads and is damaged.
     pub(super) async fn yield_when_damaged(self: Arc<Self>) {
         let mut was_refused = false;
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let is_damaged = self.condition.is_damaged() || self.consensus.store.damage().is_some();
             if !is_damaged || !self.consensus.is_leader() {
                 continue;
@@ -47,8 +47,8 @@ impl Upkeep {
     /// Prefers a voter with space on its disk: one without hands leadership on.
     async fn hand_to_healthy(&self) -> Result<(), ApiError> {
         let healthy = self.healthy_voters().await;
-        let has_room = |id| self.consensus.peers.has_room(id) == Some(true);
-        match self.members.transfer_to_any(|id| healthy.contains(&id) && has_room(id)).await {
+        let has_space = |id| self.consensus.peers.has_space(id) == Some(true);
+        match self.members.transfer_to_any(|id| healthy.contains(&id) && has_space(id)).await {
             Err(error) if error.code == ErrorCode::Conflict => {
                 self.members.transfer_to_any(|id| healthy.contains(&id)).await
             }

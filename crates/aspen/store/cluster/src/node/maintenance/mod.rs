@@ -3,10 +3,10 @@
 //!
 //! Invariant: none of these tasks runs after the node has stopped.
 
-mod compare;
+mod consistency;
 mod damage;
 mod disk_watch;
-mod leftovers;
+mod snapshot_cleanup;
 mod stalls;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,24 +23,24 @@ use openraft::errors::Fatal;
 use tokio::task::JoinSet;
 
 use super::config::CheckpointPolicy;
-use super::consensus::{Backlog, Bar, Consensus};
+use super::consensus::{Backlog, Consensus, ElectionBlocker};
 use super::members::Members;
 use super::replica::Replica;
 use crate::condition::{Condition, stopped};
+use crate::disk_space::DiskSpace;
 use crate::limits::STALLED_AFTER;
-use crate::room::DiskSpace;
 use crate::snapshot::Spool;
 use crate::state::StoreError;
 use crate::types::{Types, next_index};
-use compare::Comparison;
+use consistency::Comparison;
 use stalls::Stalls;
 
-pub(super) use leftovers::Leftovers;
+pub(super) use snapshot_cleanup::SnapshotCleanup;
 
 /// Wait before a proposal is tried again.
 const RETRY: Duration = Duration::from_millis(200);
 /// Time between two looks at the age of what is not durable.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two looks at the progress of followers.
 const FOLLOWERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two looks whether a leader is heard of.
@@ -50,14 +50,14 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(300);
 /// Entries of one pass.
 const VERIFY_ENTRIES: u64 = 1_000;
 /// Least time between two looks at the age of the history.
-const SHORTEST_HISTORY_LOOK: Duration = Duration::from_secs(1);
+const MIN_HISTORY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// For this long the log is kept for a member that does not answer: its machine may start again.
-const LONGEST_ABSENCE: Duration = Duration::from_secs(300);
+const OFFLINE_LOG_RETENTION: Duration = Duration::from_secs(300);
 /// Time for a checkpoint that was asked for.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node's own tasks, and what they work on.
-pub(super) struct Upkeep {
+pub(super) struct Maintenance {
     pub(super) consensus: Arc<Consensus>,
     pub(super) condition: Arc<Condition>,
     pub(super) stalls: Mutex<Stalls>,
@@ -72,10 +72,10 @@ pub(super) struct Upkeep {
     pub(super) tasks: Mutex<JoinSet<()>>,
 }
 
-impl Upkeep {
+impl Maintenance {
     /// Starts every task that runs in the background until the node stops. The node does not stand for election
     /// during `patience`, nor until it is welcome.
-    pub(super) fn start(self: &Arc<Self>, patience: Option<Duration>, leftovers: Leftovers) {
+    pub(super) fn start(self: &Arc<Self>, patience: Option<Duration>, leftovers: SnapshotCleanup) {
         let comparison = Comparison {
             consensus: self.consensus.clone(),
             condition: self.condition.clone(),
@@ -86,7 +86,7 @@ impl Upkeep {
         tasks.spawn(self.clone().propose_due());
         tasks.spawn(self.clone().keep_durable());
         tasks.spawn(self.clone().watch_disk());
-        tasks.spawn(self.clone().step_aside());
+        tasks.spawn(self.clone().yield_leadership());
         tasks.spawn(self.clone().yield_when_damaged());
         tasks.spawn(self.clone().merge_files());
         tasks.spawn(self.clone().verify_log());
@@ -118,7 +118,7 @@ impl Upkeep {
             both.iter().any(|members| members.nodes().any(|(_, member)| member.0.entity_id == own))
         };
         if self.consensus.wait_for(is_listed).await.is_ok() {
-            self.consensus.set_bar(Bar::Starting, false);
+            self.consensus.set_bar(ElectionBlocker::Starting, false);
         }
     }
 
@@ -187,7 +187,7 @@ impl Upkeep {
         let now_ms = self.replica.proposer.log_now_ms(false);
         let Consensus { config, .. } = &*self.consensus;
         // Space for writes is worth more than a scan, which then begins again.
-        let held = if self.condition.rooms.get().is_low() {
+        let held = if self.condition.disk_space.get().is_low() {
             None
         } else {
             self.replica.reader.held_scans.oldest(config.clock.now())
@@ -202,7 +202,7 @@ impl Upkeep {
                 if error.is_damage() {
                     self.consensus.store.note_damage(&error);
                 }
-                return Some(LOOK_INTERVAL);
+                return Some(POLL_INTERVAL);
             }
         };
         let done = match due {
@@ -214,7 +214,8 @@ impl Upkeep {
             Some(Err(_)) => Some(RETRY),
             None => {
                 let due = next_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));
-                let by_age = config.history.age.map(|age| (age / 8).max(SHORTEST_HISTORY_LOOK));
+                let by_age =
+                    config.history.age.map(|age| (age / 8).max(MIN_HISTORY_CHECK_INTERVAL));
                 due.into_iter().chain(by_age).min()
             }
         }
@@ -222,7 +223,7 @@ impl Upkeep {
 
     /// Makes the state durable by size, number and age, and drops the log before it.
     async fn keep_durable(self: Arc<Self>) {
-        let mut interval = tokio::time::interval(LOOK_INTERVAL.min(self.policy().age));
+        let mut interval = tokio::time::interval(POLL_INTERVAL.min(self.policy().age));
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut dirty_since = None;
         let mut is_turn = false;
@@ -261,7 +262,7 @@ impl Upkeep {
                 age: now.since(since),
             };
             // The log holds everything until there is space.
-            let may_begin = store.has_room() && !store.awaits_compaction();
+            let may_begin = store.has_space() && !store.awaits_compaction();
             let is_due = std::mem::take(&mut is_turn) || policy.is_due(&backlog);
             if may_begin && is_due {
                 dirty_since = None;
@@ -302,7 +303,7 @@ impl Upkeep {
         let peers = &self.consensus.peers;
         let followers = self.consensus.metrics(|metrics| {
             let all = metrics.replication.iter().flatten();
-            let known = all.filter(|(id, _)| peers.has_answered(**id, LONGEST_ABSENCE));
+            let known = all.filter(|(id, _)| peers.has_answered(**id, OFFLINE_LOG_RETENTION));
             known.map(|(_, matched)| next_index(matched)).filter(|next| *next >= first).min()
         });
         followers.into_iter().chain(self.spool.first_needed()).min()
@@ -311,14 +312,14 @@ impl Upkeep {
     /// When the state is made durable, and how much of the log is kept, given the current free space.
     fn policy(&self) -> CheckpointPolicy {
         let usual = self.consensus.config.checkpoint;
-        if self.condition.rooms.get().is_low() { usual.on_full_disk() } else { usual }
+        if self.condition.disk_space.get().is_low() { usual.on_full_disk() } else { usual }
     }
 
     /// Merges files of the state after checkpoints.
     async fn merge_files(self: Arc<Self>) {
         loop {
             let store = self.consensus.store.clone();
-            let is_low = self.condition.rooms.get().own != DiskSpace::Ample;
+            let is_low = self.condition.disk_space.get().own != DiskSpace::Ample;
             let work = move || {
                 store.merge()?;
                 if is_low { store.shrink() } else { Ok(()) }
@@ -366,7 +367,7 @@ impl Upkeep {
                 Ok(Err(error)) => {
                     tracing::error!(%error, "the log is damaged; this node no longer votes");
                     self.condition.note_damage();
-                    self.consensus.set_bar(Bar::DamagedLog, true);
+                    self.consensus.set_bar(ElectionBlocker::DamagedLog, true);
                     return;
                 }
                 Err(_) => return,

@@ -15,7 +15,7 @@ use crate::limits::MAX_SENDERS_IN_QUESTION;
 use crate::types::{LogId, Membership, StoredMembership};
 
 /// How long an answer holds, if the membership does not change before.
-pub(super) const ANSWER_LIFE: Duration = Duration::from_secs(5);
+pub(super) const LOOKUP_TTL: Duration = Duration::from_secs(5);
 
 /// Whether the membership says that a sender's number and identity belong together, or nothing.
 pub(super) fn is_listed(membership: &Membership, sender: u64, from: EntityId) -> bool {
@@ -40,20 +40,20 @@ pub(crate) enum SenderVerdict {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Question {
+enum Lookup {
     Asked,
     Answered { sender: u64, is_member: bool, until: Instant },
 }
 
 /// Senders that are not listed.
 #[derive(Default)]
-pub(super) struct Questions {
+pub(super) struct SenderLookups {
     /// The membership in which they are not.
     at: Option<LogId>,
-    by_identity: BTreeMap<EntityId, Question>,
+    by_identity: BTreeMap<EntityId, Lookup>,
 }
 
-impl Questions {
+impl SenderLookups {
     /// What may be done with a message of a sender that `stored` does not list. `Unknown` is followed
     /// by an answer or a withdrawal.
     pub(super) fn standing(
@@ -67,17 +67,17 @@ impl Questions {
             *self = Self { at: *stored.log_id(), by_identity: BTreeMap::new() };
         }
         self.by_identity.retain(|_, question| match question {
-            Question::Asked => true,
-            Question::Answered { until, .. } => now < *until,
+            Lookup::Asked => true,
+            Lookup::Answered { until, .. } => now < *until,
         });
         let standing = match self.by_identity.get(&from) {
-            Some(Question::Answered { sender: known, is_member: true, .. }) if *known == sender => {
+            Some(Lookup::Answered { sender: known, is_member: true, .. }) if *known == sender => {
                 SenderVerdict::Member
             }
-            Some(Question::Asked | Question::Answered { .. }) => SenderVerdict::Refused,
+            Some(Lookup::Asked | Lookup::Answered { .. }) => SenderVerdict::Refused,
             None if self.by_identity.len() >= MAX_SENDERS_IN_QUESTION => SenderVerdict::Refused,
             None => {
-                self.by_identity.insert(from, Question::Asked);
+                self.by_identity.insert(from, Lookup::Asked);
                 SenderVerdict::Unknown
             }
         };
@@ -97,14 +97,14 @@ impl Questions {
         now: Instant,
     ) {
         if self.at == *stored.log_id() {
-            let until = now + ANSWER_LIFE;
-            self.by_identity.insert(from, Question::Answered { sender, is_member, until });
+            let until = now + LOOKUP_TTL;
+            self.by_identity.insert(from, Lookup::Answered { sender, is_member, until });
         }
     }
 
     /// Takes a question back that was not answered.
     pub(super) fn withdraw(&mut self, from: EntityId) {
-        if self.by_identity.get(&from) == Some(&Question::Asked) {
+        if self.by_identity.get(&from) == Some(&Lookup::Asked) {
             self.by_identity.remove(&from);
         }
     }
@@ -138,8 +138,8 @@ mod tests {
     #[test]
     fn an_answer_holds_for_its_sender_until_it_is_old_or_the_members_change() {
         let stored = StoredMembership::new(None, voters(&[1, 2, 3]));
-        let life = ANSWER_LIFE.as_millis() as u64;
-        let mut questions = Questions::default();
+        let life = LOOKUP_TTL.as_millis() as u64;
+        let mut questions = SenderLookups::default();
         let mut ask = |sender, ms| questions.standing(&stored, sender, entity(4), at(ms));
         assert_eq!(ask(4, 0), SenderVerdict::Unknown);
         assert_eq!(ask(4, 1), SenderVerdict::Refused, "it is being found out");
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn no_more_strangers_are_asked_about_than_there_is_room_for() {
         let stored = StoredMembership::new(None, voters(&[1, 2, 3]));
-        let mut questions = Questions::default();
+        let mut questions = SenderLookups::default();
         let stranger = |n: usize| {
             let mut id = [7; 32];
             id[..8].copy_from_slice(&(n as u64).to_le_bytes());

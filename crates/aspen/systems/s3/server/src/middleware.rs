@@ -27,14 +27,14 @@ use crate::signatures::{self, Now};
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 
 /// Checks requests before `s3s`, and completes its answers.
-pub(crate) struct Front {
+pub(crate) struct Middleware {
     service: S3Service,
     origins: Origins,
     member: Arc<dyn Member>,
     next_id: AtomicU64,
 }
 
-impl Front {
+impl Middleware {
     pub(crate) fn new(service: S3Service, origins: Origins, member: Arc<dyn Member>) -> Self {
         // Numbers of a later start are greater.
         Self { service, origins, next_id: AtomicU64::new(member.wall().0 << 20), member }

@@ -1,4 +1,4 @@
-# The etcd door, through its JSON gateway.
+# The etcd API, through its JSON gateway.
 FLAGS="--etcd-port 0"
 RIGHTS="full:etcd/"
 

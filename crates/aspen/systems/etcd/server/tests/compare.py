@@ -1,4 +1,4 @@
-"""Runs the same commands against etcd and against the door, and compares the answers.
+"""Runs the same commands against etcd and against Aspen, and compares the answers.
 
     compare.py ETCD_PORT ASPEN_PORT
 

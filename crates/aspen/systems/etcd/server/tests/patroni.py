@@ -1,6 +1,6 @@
 """The test that the script `patroni` prepares: patroni.py FOLDER PORT.
 
-FOLDER has Patroni in `patroni` and three aspen nodes in `store`, whose etcd doors have PORT and the two ports after it.
+FOLDER has Patroni in `patroni` and three aspen nodes in `store`, whose etcd listeners have PORT and the two ports after it.
 """
 
 import glob

@@ -1,4 +1,4 @@
-// Uses the door as JavaScript programs with etcd3 do: session.js PORT.
+// Uses the etcd API as JavaScript programs with etcd3 do: session.js PORT.
 
 const assert = require('node:assert');
 const { once } = require('node:events');

@@ -1,4 +1,4 @@
-"""Uses the door as Python programs with aetcd do: session.py PORT."""
+"""Uses the etcd API as Python programs with aetcd do: session.py PORT."""
 
 import asyncio
 import sys

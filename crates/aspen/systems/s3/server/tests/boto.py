@@ -1,4 +1,4 @@
-"""Uses the S3 door as programs with boto3 do: boto.py http://HOST:PORT, with an access key in the environment."""
+"""Uses the S3 API as programs with boto3 do: boto.py http://HOST:PORT, with an access key in the environment."""
 
 import base64
 import hashlib

@@ -1,13 +1,15 @@
-//! What a service is, and the registry that carries requests to services.
+//! The [`Service`] trait, and the registry that routes requests to services.
 //!
-//! A [`Service`] is a value: it names its [`Family`], gives its [`Routes`] and does what its requests
-//! mean. The [`Registry`] is built once from all services of a node. It puts the same frame around
-//! every request: decode, rights, level, who may answer, counts, encode. A service sees the store
-//! through [`KeyValueStore`](crate::KeyValueStore) and never sees consensus.
+//! A service names its [`Family`] of requests and gives a handler for each ([`Routes`]). A node builds one
+//! [`Registry`] from all its services. For every request, the registry decodes it, checks rights, feature level
+//! and leadership, runs the handler, updates metrics and encodes the reply. A service uses the store through
+//! [`KeyValueStore`](crate::KeyValueStore) and never sees Raft.
 //!
-//! Invariants: a number has one route, a family one service, a name one service; a request runs
-//! only if its [`Guard`] let it pass; a request that waits is answered only if its token is still valid then;
-//! every request gets exactly one response.
+//! Invariants:
+//! - A request number has one route. A family and a name each have one service.
+//! - A request runs only after the [`Guard`] has allowed it.
+//! - A long poll is answered only if its token is still valid.
+//! - Every request gets exactly one response.
 
 mod interceptor;
 mod member;
@@ -123,7 +125,7 @@ pub enum Origin {
     Process,
     /// A peer, whose identity its session has authenticated.
     Mesh(EntityId),
-    /// A client of a door, who shows nothing but a token.
+    /// A client of a listener, who shows nothing but a token.
     Door(&'static str),
 }
 
@@ -140,7 +142,7 @@ pub struct Caller {
     pub reach: Option<KeySet>,
     /// The caller's rights over named things; `None` means all. See [`Caller::may`].
     pub rights: Option<Arc<[NamedRight]>>,
-    /// The team whose share of common limits the caller uses. `None` for an administrator, and where no tokens
+    /// The team whose quotas the caller uses. `None` for an administrator, and where no tokens
     /// are checked.
     pub team: Option<String>,
     /// Whether a service of another member asks. It sees the store itself, without plugins before it.
@@ -221,8 +223,8 @@ pub trait Guard: Send + Sync + 'static {
         Instant::ZERO
     }
 
-    /// Passes a request of a door on to the leader, which judges the caller's token again. Gives the frame of
-    /// the response; `None` if this node knows no other leader.
+    /// Passes a request of a listener on to the leader, which judges the caller's token again. Gives the frame
+    /// of the response; `None` if this node knows no other leader.
     fn pass_on(&self, _frame: &Bytes) -> Option<BoxFuture<'static, Bytes>> {
         None
     }

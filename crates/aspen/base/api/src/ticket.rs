@@ -1,4 +1,5 @@
-//! The text that lets a client in: `aspen` and lower-case base32 of a checksummed record.
+//! The cluster ticket, which a client needs to connect: `aspen`, then a checksummed record in lower-case
+//! base32.
 //!
 //! Record: `version u8 = 1 · cluster id [32] · mesh key [32] · mesh ticket record (see
 //! `net_wire::MeshTicket`) · checksum u32`, the checksum being the low half of xxh3-64 of
@@ -79,7 +80,7 @@ impl ClusterTicket {
     /// The label of a ticket for guests.
     const GUEST: &str = "guest";
 
-    /// The same members, with the mesh's guest key in the place of its secret.
+    /// The same members, with the mesh's guest key instead of its secret.
     #[must_use]
     pub fn for_guests(mut self, guest_key: MeshKey) -> Self {
         (self.mesh_key, self.mesh.label) = (guest_key, Self::GUEST.to_owned());

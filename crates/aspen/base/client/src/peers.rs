@@ -1,9 +1,10 @@
-//! The members a client knows, and which of them it has sessions with.
+//! The members that a client knows, and its sessions with them.
 //!
-//! The members of the ticket stay, as a last resort, whatever becomes of the cluster. The others follow
-//! its members. Invariants: an index names one member until the cluster no longer has that member and
-//! another one needs the place; an identity has one session at most, and there are at most
-//! `MAX_CLIENT_SESSIONS`.
+//! The members in the ticket always stay, as a last resort. The other entries follow the cluster's membership.
+//!
+//! Invariants:
+//! - An index names the same member until that member has left and another member needs the slot.
+//! - An identity has at most one session, and there are at most `MAX_CLIENT_SESSIONS`.
 
 use aspen_api::Revision;
 use net_types::limits::{MAX_PEER_ADDRS, MAX_TICKET_PEERS};
@@ -49,7 +50,7 @@ impl Peers {
     }
 
     /// The index of a member that another one named. A known peer gets the named addresses in addition to the
-    /// ticket's; an unknown peer is added if the caller wants that and there is room.
+    /// ticket's; an unknown peer is added if the caller wants that and there is capacity.
     pub(crate) fn learn(&mut self, mut named: PeerAddr, may_add: bool) -> Option<usize> {
         if let Some(at) = self.peers.iter().position(|peer| peer.entity_id == named.entity_id) {
             if !named.addrs.is_empty() {
@@ -98,7 +99,7 @@ impl Peers {
         (!self.has_session(peer)).then(|| self.peers[peer].clone())
     }
 
-    /// Notes that a session with a peer is used, and returns the session that ends to make room. A session in
+    /// Notes that a session with a peer is used, and returns the session that ends to free a slot. A session in
     /// its handshake does not count: nothing was sent on it.
     pub(crate) fn use_session(&mut self, entity: EntityId) -> Option<NodeId> {
         if self.sessions.last() == Some(&entity) {

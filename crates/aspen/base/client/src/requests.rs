@@ -1,8 +1,9 @@
-//! One request, carried out in as many attempts as it takes.
+//! The retry loop of one request.
 //!
-//! Invariants: a write has one id through all its attempts, or a new one only if none of them can
-//! have been carried out; what must not be repeated is sent again only if no member can have carried it
-//! out; no more requests are under way than a node takes from one client.
+//! Invariants:
+//! - A write keeps its request id across attempts. It gets a new id only if no attempt can have been applied.
+//! - A request that is unsafe to repeat is sent again only if no member can have run it.
+//! - No more requests are in flight than a node accepts from one client.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +35,7 @@ const LOOK_AFTER: Duration = Duration::from_millis(50);
 /// Makes the frame of a request, once the request has its id.
 type Encode = Box<dyn FnOnce(&Routing, RequestId) -> Bytes + Send>;
 
-/// Waits for a place among so many requests.
+/// Waits for a slot among so many requests.
 async fn take_turn(
     turns: &Semaphore,
     count: usize,
@@ -70,7 +71,7 @@ pub(crate) struct Requests {
 enum Attempt {
     Answer(Bytes),
     Failed(Failure),
-    /// Refused for a reason that rotation cannot mend.
+    /// Refused for a reason that rotation cannot fix.
     Refused(ApiError),
 }
 
@@ -205,7 +206,7 @@ impl Requests {
         }
     }
 
-    /// Waits until one more request may be under way. The questions about the leader need no turn:
+    /// Waits until one more request may be under way. The questions about the leader need no permit:
     /// each is asked for a request that waits elsewhere.
     pub(crate) async fn turn(&self, until: Instant) -> Result<SemaphorePermit<'_>, ApiError> {
         take_turn(&self.turns, MAX_REQUESTS_PER_CLIENT, until).await
@@ -320,7 +321,7 @@ impl Requests {
             | ErrorCode::Conflict
             | ErrorCode::HandingOver
             | ErrorCode::SessionExpired
-            // The leader speaks for all, and waiting does not make room.
+            // The leader speaks for all, and waiting does not make capacity.
             | ErrorCode::DiskFull
             | ErrorCode::FeatureDisabled
             | ErrorCode::Unsupported

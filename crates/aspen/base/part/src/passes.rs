@@ -1,10 +1,11 @@
-//! The clients that a node has let use a service of the mesh, such as blobs, logs or git.
+//! Temporary grants (*passes*) that let clients use a mesh service, such as blobs, logs or git.
 //!
-//! A client shows its token in a request, and the node then knows it by its identity for some time. Identities
-//! cost nothing, so the table has a share for each team.
+//! A client shows its token in a request. The node then accepts the client's identity for some time. Anyone can
+//! create identities, so each team has a quota of slots in the table.
 //!
-//! Invariants: a team has at most [`SHARE_FACTOR`] times the places that stay free; all that a pass allows was
-//! allowed by one token, and ends when that token is revoked.
+//! Invariants:
+//! - A team holds at most [`SHARE_FACTOR`] times the number of free slots.
+//! - A pass allows only what one token allowed, and ends when that token is revoked.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -19,10 +20,10 @@ use tokio::time::Instant;
 
 use crate::Site;
 
-/// A team alone gets four fifths of the places.
+/// A team alone gets four fifths of the slots.
 const SHARE_FACTOR: usize = 4;
 
-/// Whether a table with `used` of `capacity` places takes another client. `own` counts the places of its team;
+/// Whether a table with `used` of `capacity` slots takes another client. `own` counts the slots of its team;
 /// `None` for an administrator.
 pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
     let free = capacity.checked_sub(used + 1);
@@ -112,7 +113,7 @@ impl<K: Ord, V> Passes<K, V> {
     }
 
     /// Keeps a client until a time. `renew` makes its value from the former one. It counts for its team;
-    /// `AT_CAPACITY` if that team has its share, or the table is full.
+    /// `AT_CAPACITY` if that team has its quota, or the table is full.
     pub fn admit<'c>(
         &self,
         client: K,
@@ -184,7 +185,7 @@ impl<K: Ord, V> Passes<K, V> {
         lock(&self.state).passes.get(client)?.name.clone()
     }
 
-    /// Reads the value of a client. A pass that has ended stays until its place is needed, so the value must
+    /// Reads the value of a client. A pass that has ended stays until its slot is needed, so the value must
     /// say for how long it holds.
     pub fn read<T>(&self, client: &K, read: impl FnOnce(&V) -> T) -> Option<T> {
         lock(&self.state).passes.get(client).map(|pass| read(&pass.value))

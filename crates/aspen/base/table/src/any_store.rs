@@ -1,4 +1,4 @@
-//! A store whose type is hidden. Systems that use it need no type parameter, and compile in their own crates.
+//! A type-erased store. Systems that use it need no type parameter, and compile in their own crates.
 
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl AnyStore {
         Self(Arc::new(store), None)
     }
 
-    /// The same store, whose writes count for the share of a team. A handler of a request needs this only if
+    /// The same store, whose writes count for the quota of a team. A handler of a request needs this only if
     /// another team than its caller's is to pay.
     #[must_use]
     pub fn for_team(&self, team: Option<&str>) -> Self {

@@ -1,12 +1,13 @@
-//! What a node can still do: which requests it serves, and whether it votes.
+//! A node's operating state, such as damaged, stopping or out of disk space. It decides which requests the node
+//! serves, and whether it votes.
 //!
-//! A condition that is damaged or stopping stays so; a full disk can have room again.
+//! Damaged and stopping are final. A node with a full disk recovers when space is freed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_api::{ApiError, ErrorCode};
 
-use crate::room::{Known, QuorumSpace, RowLimits};
+use crate::disk_space::{Known, QuorumSpace, RowLimits};
 
 /// The request was not carried out, and another node or a later try may do better.
 pub(crate) fn unavailable(text: &str) -> ApiError {
@@ -29,8 +30,8 @@ pub(crate) struct Condition {
     is_damaged: AtomicBool,
     is_different: AtomicBool,
     is_stopping: AtomicBool,
-    /// What the data disks have room for.
-    pub(crate) rooms: Known<QuorumSpace>,
+    /// The free space on the data disks.
+    pub(crate) disk_space: Known<QuorumSpace>,
     /// How much of them teams may fill with rows.
     pub(crate) row_limits: Known<RowLimits>,
 }
@@ -61,7 +62,7 @@ impl Condition {
     }
 
     /// `SERVICE_UNAVAILABLE` if what the node holds is not what the others hold.
-    pub(crate) fn ensure_sound(&self) -> Result<(), ApiError> {
+    pub(crate) fn ensure_intact(&self) -> Result<(), ApiError> {
         ensure(!self.is_different.load(Ordering::Relaxed), || {
             unavailable(
                 "the state of this node differs from that of the others: ask another member",

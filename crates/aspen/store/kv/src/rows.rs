@@ -1,4 +1,4 @@
-//! Tables as the state machine uses them: their errors are its own.
+//! Row access for the state machine. It wraps the backend's tables and converts their errors.
 
 use aspen_api::kv::Order;
 
@@ -54,7 +54,7 @@ pub(crate) trait Rows: ReadTables {
         self.insert(table, key, value).map_err(StateError::Tables)
     }
 
-    /// Sets the value at a place to that at another.
+    /// Copies the value of one row to another row.
     fn copy_row(&mut self, from: (TableId, &[u8]), to: (TableId, &[u8])) -> Result<(), Fault<Self>>
     where
         Self: WriteTables,

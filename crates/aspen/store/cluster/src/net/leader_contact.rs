@@ -1,6 +1,6 @@
-//! When the leader spoke to this node, and how long it was silent between two messages.
+//! Tracks when this node last heard from the leader, and the gaps between the leader's messages.
 //!
-//! Invariant: the time between the messages of two leaders counts as no silence; it is an election.
+//! Invariant: the time between messages of two different leaders is an election, and does not count as a gap.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use net_types::{Instant, lock};
 
 /// The last contact with a leader.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderContact(Mutex<Heard>);
+pub(crate) struct LeaderContact(Mutex<LastContact>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct LastContact {
     /// The term of the last message, and when it came.
     last: Option<(u64, Instant)>,
     longest_silence: Duration,

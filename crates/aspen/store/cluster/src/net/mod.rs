@@ -1,4 +1,4 @@
-//! Consensus between members: the messages, and both ends of them over a transport.
+//! Raft's network layer: messages, RPC client and server, and the checks of who may take part.
 
 mod branch;
 mod client;
@@ -11,8 +11,8 @@ mod message;
 mod peers;
 mod pipeline;
 mod receipt;
+mod sender_check;
 mod server;
-mod standing;
 mod starts;
 mod time_estimate;
 mod transport;
@@ -20,7 +20,7 @@ mod trust;
 
 pub(crate) use branch::Branch;
 pub(crate) use client::RaftDialer;
-pub(crate) use cluster_clock::{ClusterClock, OddClock, PassedTimes};
+pub(crate) use cluster_clock::{ClusterClock, SkewedClock, StoredTimes};
 pub use gate::Refused;
 pub(crate) use greeter::Greeter;
 pub use mesh::MeshTransport;

@@ -1,17 +1,17 @@
-//! Which sender may speak for which member: asking the members about senders that are not listed.
+//! Authenticates Raft senders that this node's membership does not list, by asking the other members.
 //!
-//! Consensus believes what a member says, so only members are heard: their number must come from the identity
-//! that the membership holds for it. The membership that a node knows can be old, though, and the leader a
-//! member that it does not know. So it asks the members that it knows about an unknown sender. One voter that
-//! counts the sender among the members is enough; the sender is refused if a majority of the voters, this node
-//! included, does not.
+//! Raft trusts its peers. So a sender's node id must belong to the identity that the membership stores for it.
+//! But this node's membership may be stale, and may not list the current leader. So the node asks the members
+//! that it knows:
+//! - If one voter lists the sender, the sender is accepted.
+//! - If a majority of the voters, this node included, does not list it, the sender is rejected.
+//! - If too few answer, the mesh secret is enough. Otherwise a quorum could wait forever for an offline member
+//!   to introduce them. This does not apply if clients need tokens: a client with only the secret could silence
+//!   the voters and become leader.
 //!
-//! Where fewer answer, the mesh's secret is enough: without this rule, members that together form a quorum
-//! could wait without end to be introduced by a member that is gone. Where clients need tokens it is not
-//! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
-//! that has just joined follows the first leader that finds it: it has nothing to lose. It trusts
-//! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
-//! Until then it also asks the voters of its join, and the members that an invitation has named.
+//! A node that has just joined has nothing to lose, and follows the first leader that contacts it. It trusts
+//! that leader until its log reaches the entry that added it, because earlier members may all be gone. Until
+//! then it also asks the voters from its join, and the members named in its invitation.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -23,13 +23,13 @@ use net_types::{EntityId, PeerAddr, lock};
 use net_wire::Class;
 
 use super::peers::Peers;
-use super::standing::{Questions, SenderVerdict, is_denied, is_listed};
+use super::sender_check::{SenderLookups, SenderVerdict, is_denied, is_listed};
 use crate::types::{Membership, StoredMembership};
 
 /// Time for members to say whether they know another.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Members that are asked at the same time.
-const ASKED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// Decides whose messages are heard.
 pub(crate) struct Trust {
@@ -37,7 +37,7 @@ pub(crate) struct Trust {
     own: EntityId,
     /// Whether the mesh's secret is enough where no majority denies a sender.
     is_secret_enough: bool,
-    questions: Mutex<Questions>,
+    questions: Mutex<SenderLookups>,
     /// The leader that found this node when it belonged to no cluster, until the membership lists this node.
     finder: Mutex<Option<(u64, EntityId)>>,
     /// See [`crate::ClusterConfig::inviters`].
@@ -45,12 +45,12 @@ pub(crate) struct Trust {
 }
 
 /// Withdraws a question when the call that asks it is dropped without an answer.
-struct Asking<'a> {
+struct LookupGuard<'a> {
     trust: &'a Trust,
     from: EntityId,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for LookupGuard<'_> {
     fn drop(&mut self) {
         lock(&self.trust.questions).withdraw(self.from);
     }
@@ -102,7 +102,7 @@ impl Trust {
         sender: u64,
         from: EntityId,
     ) -> bool {
-        let _asking = Asking { trust: self, from };
+        let _asking = LookupGuard { trust: self, from };
         let is_member = self.is_known(stored.membership(), witnesses, sender, from).await;
         let now = self.peers.clock.now();
         lock(&self.questions).answer(stored, sender, from, is_member, now);
@@ -136,7 +136,7 @@ impl Trust {
             })
             .collect();
         let mut against = usize::from(!is_new && voters.contains(&self.peers.local));
-        let mut answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
+        let mut answers = stream::iter(calls).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
         while let Some((is_voter, answer)) = answers.next().await {
             match answer {
                 // A voter that knows better counts, also against a majority.
@@ -176,7 +176,7 @@ mod tests {
     use aspen_api::{Level, MemberId, Response, Revision};
 
     use crate::clock::SystemClock;
-    use crate::net::standing::ANSWER_LIFE;
+    use crate::net::sender_check::LOOKUP_TTL;
     use crate::net::transport::{Transport, TransportError, TransportFuture};
     use crate::testing::{entity, voters};
 
@@ -274,7 +274,7 @@ mod tests {
         }
         assert_eq!(asked(), first + 2, "an identity is asked about once");
         assert!(!is_heard(&trust, &members, 2, entity(8)).await, "the number is another's");
-        tokio::time::advance(ANSWER_LIFE).await;
+        tokio::time::advance(LOOKUP_TTL).await;
         assert!(!is_heard(&trust, &members, 9, entity(9)).await);
         assert_eq!(asked(), first + 6);
     }

@@ -1,6 +1,7 @@
-//! Writes the lines of the cluster's audit.
+//! Writes the cluster's audit log.
 //!
-//! Invariant: a change has a line before it begins, and the line says "done" only after its success.
+//! Invariant: a change has an audit line before it starts, and the line says "done" only after the change
+//! succeeds.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -38,9 +39,9 @@ impl ClusterNode {
         let line = AuditLine::new(self.wall().0, by, what);
         let store = self.store();
         match store.write(vec![set(&key, &line, AUDIT_LIFE)?]).await {
-            // New members and deletions are the ways out of full disks and of a full share.
+            // New members and deletions are the ways out of full disks and of a full quota.
             Err(error) if error.code == ErrorCode::DiskFull => {
-                tracing::warn!(?line, "the store has no room for this line of the audit");
+                tracing::warn!(?line, "the store has no space for this line of the audit");
             }
             written => drop(written?),
         }

@@ -1,16 +1,14 @@
-//! Which caller may do what, decided before anything is done.
+//! Authenticates and authorizes each request before it runs.
 //!
-//! Members are trusted in each other's requests by the identity of their sessions. Any other caller
-//! shows a capability token (`aspen-auth`), or is trusted for holding the mesh's secret where tokens
-//! are not required.
+//! Members trust each other by the identity of their sessions. Any other caller shows a capability token
+//! (`aspen-auth`). If tokens are not required, the mesh secret is enough.
 //!
-//! A recorded answer belongs to who asked, since it may hold what others may not read. So where a caller
-//! enters the cluster, its identity becomes part of the request id, and a member that passes the request
-//! on says that this is done.
+//! A cached reply may contain data that only its caller may read. So the first member that gets a request binds
+//! the request id to the caller's identity, and marks it as bound when it forwards the request.
 //!
-//! Invariants: a token is remembered only for the identity that it was checked for; a request that a
-//! caller repeats has the same id in the log whichever members it goes through, also while these join or
-//! leave.
+//! Invariants:
+//! - A verified token is cached only for the identity that it was checked for.
+//! - A retried request has the same id in the log, whichever members forward it, even while they join or leave.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -65,7 +63,7 @@ pub struct Permit {
     pub tokens: Vec<TokenId>,
     /// See [`Verified::sponsors`].
     pub sponsors: Lineage,
-    /// The team whose shares the caller uses; `None` for an administrator.
+    /// The team whose quotas the caller uses; `None` for an administrator.
     pub team: Option<String>,
 }
 
@@ -117,7 +115,7 @@ impl Authorizer for TrustMesh {
         needs: &dyn Fn() -> Needs<'r>,
     ) -> Result<Permit, ApiError> {
         match call.origin {
-            // It passes on what a client of its door has asked for, and this node could not limit that.
+            // It passes on what a client of its listener has asked for, and this node could not limit that.
             Origin::Mesh(caller) if call.token.is_some() && call.is_member(caller) => {
                 Err(unauthorized(
                     "the leader checks no tokens; start all nodes with --enable-token-auth",
@@ -212,7 +210,7 @@ impl Authorizer for CheckTokens {
     ) -> Result<Permit, ApiError> {
         let caller = match call.origin {
             Origin::Process => return Ok(Permit::default()),
-            // A member that shows a token passes on what a client of its door has asked for.
+            // A member that shows a token passes on what a client of its listener has asked for.
             Origin::Mesh(caller) if call.is_member(caller) && call.token.is_some() => None,
             Origin::Mesh(caller) if call.is_member(caller) => return Ok(Permit::default()),
             Origin::Mesh(caller) => Some(caller),
@@ -291,7 +289,7 @@ impl AuthContext<'_> {
         is_recorded || key == self.own || self.is_member(key)
     }
 
-    /// Refuses what would let a caller in for good if `lacks_new_secret` says that it has only a mesh secret
+    /// Refuses what would let a caller in permanently if `lacks_new_secret` says that it has only a mesh secret
     /// that is about to end: its ticket may be stolen.
     pub(super) fn ensure_may_stay<'r>(
         &self,
@@ -336,7 +334,7 @@ impl AuthContext<'_> {
         let (kind, caller) = match self.origin {
             Origin::Process => (0, [0; 32]),
             Origin::Mesh(entity) => (1, entity.0),
-            // Who comes through a door is known by the token alone.
+            // Who comes through a listener is known by the token alone.
             Origin::Door(_) => (2, self.token.map_or([0; 32], |token| blake3::hash(token).into())),
         };
         let mut name = [0; 16];

@@ -1,4 +1,4 @@
-//! The node as its services see it.
+//! Implements the traits through which services see their node: its leadership, members and clocks.
 
 use std::future::pending;
 
@@ -37,14 +37,14 @@ impl Member for ClusterNode {
     ) -> BoxFuture<'static, Result<(), aspen_api::ApiError>> {
         let node = self.clone();
         Box::pin(async move {
-            // Nothing waits for these lines, so they do not take the last room of the disks.
+            // Nothing waits for these lines, so they do not take the last space of the disks.
             Member::check_disk_space(&node)?;
             node.write_audit(lines, life).await
         })
     }
 
     fn check_disk_space(&self) -> Result<(), aspen_api::ApiError> {
-        self.0.condition.rooms.get().ensure_ample(self.is_leader())
+        self.0.condition.disk_space.get().ensure_ample(self.is_leader())
     }
 
     fn leadership(&self, known: Option<u64>) -> BoxFuture<'static, Option<u64>> {

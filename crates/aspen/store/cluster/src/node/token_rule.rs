@@ -1,8 +1,8 @@
-//! Whether the cluster requires tokens, and which members do not obey yet.
+//! Enforces the cluster-wide rule that clients need tokens, and tracks the members that do not enforce it yet.
 //!
-//! Members trust each other, so one member that checks no tokens opens the data of all. The first member that
-//! requires tokens writes the rule. No node that can know of the rule starts without that setting, and each
-//! member counts as open until a row says that it has started with it.
+//! Members trust each other, so one member that checks no tokens exposes all data. The first member that
+//! requires tokens stores the rule. A node that can know of the rule refuses to start without that setting. A
+//! member counts as open until a row says that it started with the setting.
 //!
 //! Invariant: only a restore removes the rule, before the new cluster has a second member.
 
@@ -28,7 +28,7 @@ use crate::rows::{GUARDED_MEMBERS, TOKENS_REQUIRED};
 use crate::state::StoreError;
 
 /// Wait before a node tries again to read or write the rows.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time for another member to say whether it has the rule.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -114,7 +114,7 @@ impl ClusterNode {
         loop {
             if let Err(error) = self.obey_token_rule(&store).await {
                 tracing::trace!(%error, "cannot follow the need for tokens yet");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             }
             tokio::select! {

@@ -1,10 +1,11 @@
-//! How many clients a node serves, how many requests of each at the same time, and how much memory
-//! all requests take.
+//! Admission control: limits the active clients, the concurrent requests of each client, and the memory of all
+//! requests.
 //!
-//! A client is an identity that the transport has authenticated. It has a place while a request of it is under
-//! way, so that thousands may be connected that ask now and then. Members of the cluster need none and pass the
-//! limits of a client, since they forward what they were asked; of the memory they get no more than others.
-//! Invariant: what is counted in is counted out once.
+//! A client is an identity that the transport has authenticated. It holds a slot only while it has a request in
+//! flight, so thousands of idle clients can stay connected. Members forward the requests of others, so they
+//! need no slot and have no per-client limit. The memory limit applies to them too.
+//!
+//! Invariant: each admitted request is released exactly once.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,7 +20,7 @@ use net_types::{EntityId, Instant, lock};
 use crate::limits::{MAX_REQUEST_BYTES, MAX_REQUEST_BYTES_PER_CLIENT};
 
 /// Shortest time between two lines of the log that say that clients are refused.
-const TELL_INTERVAL: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The clients with requests under way.
 pub(super) struct Admission {
@@ -50,7 +51,7 @@ struct ClientLoad {
 /// Why a request is not let in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// Too many clients have a place.
+    /// Too many clients have a slot.
     Clients,
     /// Too many requests of the same client are under way.
     Requests,
@@ -59,7 +60,7 @@ pub(super) enum Refusal {
 }
 
 impl Clients {
-    /// Counts a request in, if its client has a place or gets one of `max_clients`.
+    /// Counts a request in, if its client has a slot or gets one of `max_clients`.
     fn count(
         &mut self,
         client: EntityId,
@@ -89,19 +90,19 @@ impl Clients {
 }
 
 impl Admission {
-    /// Places for `max_clients`.
+    /// Slots for `max_clients`.
     pub(super) fn new(max_clients: usize) -> Self {
         Self { max_clients, max_requests: MAX_REQUESTS_PER_CLIENT, clients: Mutex::default() }
     }
 
-    /// Places for requests that wait for something and take next to no work.
-    pub(super) fn of_waits() -> Self {
+    /// Slots for long polls, which take almost no work.
+    pub(super) fn for_long_polls() -> Self {
         let max_clients = MAX_WATCHERS;
         let max_requests = MAX_WAITS_PER_CLIENT;
         Self { max_clients, max_requests, clients: Mutex::default() }
     }
 
-    /// Clients that have a place, and requests that were refused, by [`Refusal`].
+    /// Clients that have a slot, and requests that were refused, by [`Refusal`].
     pub(super) fn counts(&self) -> (usize, [u64; 3]) {
         let clients = lock(&self.clients);
         (clients.places.len(), clients.refused)
@@ -112,7 +113,7 @@ impl Admission {
         lock(&self.clients).count(client, bytes, self)
     }
 
-    /// Counts a request of a member in, which needs no place.
+    /// Counts a request of a member in, which needs no slot.
     pub(super) fn enter_member(&self, bytes: usize) -> Result<(), Refusal> {
         let mut clients = lock(&self.clients);
         if clients.bytes + bytes > MAX_REQUEST_BYTES {
@@ -138,7 +139,7 @@ impl Admission {
         }
     }
 
-    /// Counts a refusal, and says what it is. The log tells of the first client that finds no place, and
+    /// Counts a refusal, and says what it is. The log tells of the first client that finds no slot, and
     /// not of each.
     pub(super) fn refuse(&self, refusal: Refusal, now: Instant) -> ApiError {
         let max = self.max_clients;
@@ -169,7 +170,7 @@ impl Admission {
         let mut clients = lock(&self.clients);
         clients.refused[refusal as usize] += 1;
         let is_due = refusal == Refusal::Clients
-            && clients.told_at.is_none_or(|at| now.since(at) >= TELL_INTERVAL);
+            && clients.told_at.is_none_or(|at| now.since(at) >= LOG_INTERVAL);
         if is_due {
             clients.told_at = Some(now);
         }
@@ -222,7 +223,7 @@ mod tests {
     #[test]
     fn the_log_tells_of_refused_clients_once_in_a_while() {
         let admission = Admission::new(1);
-        let interval = TELL_INTERVAL.as_millis() as u64;
+        let interval = LOG_INTERVAL.as_millis() as u64;
         let tells = |refusal, ms| admission.count_refusal(refusal, at(ms));
         assert!(!tells(Refusal::Requests, 0));
         assert!(tells(Refusal::Clients, 1));

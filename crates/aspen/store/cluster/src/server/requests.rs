@@ -1,8 +1,10 @@
-//! The RPC service `aspen` of a node: requests of clients and of other nodes.
+//! The RPC service `aspen`, which serves requests from clients and other nodes.
 //!
-//! A request passes the limits of its client ([`Admission`]), then the node's [`Registry`] carries it
-//! out. Invariants: what was admitted is counted out exactly once; a node that drains admits nothing
-//! more, and is drained once nothing is under way.
+//! A request passes admission control ([`Admission`]), and then the node's [`Registry`] runs it.
+//!
+//! Invariants:
+//! - Each admitted request is released exactly once.
+//! - A draining node admits no new requests, and is drained once none is in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -58,7 +60,7 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// One request of a client that has room; its room is free again when this is dropped.
+/// An admitted request of a client. Dropping it frees its slot.
 struct Admitted {
     server: Arc<Inner>,
     admission: fn(&Inner) -> &Admission,
@@ -79,7 +81,7 @@ impl RequestServer {
             node,
             registry: Arc::new(registry),
             admission: Admission::new(max_clients),
-            waits: Admission::of_waits(),
+            waits: Admission::for_long_polls(),
             under_way: AtomicU64::new(0),
             idle: Notify::new(),
             is_draining: AtomicBool::new(false),
@@ -170,7 +172,7 @@ impl RequestServer {
         for (name, help, refusal) in [
             (
                 "aspen_clients_refused_total",
-                "Requests of clients without a place.",
+                "Requests of clients without a slot.",
                 Refusal::Clients,
             ),
             (

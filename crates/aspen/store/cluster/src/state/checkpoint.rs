@@ -1,5 +1,6 @@
-//! Writing the state to its files: checkpoints, and snapshots that replace it. Invariant: one task
-//! writes at a time, and the files hold the state as of one entry.
+//! Writes the state to disk: checkpoints, and the installation of snapshots.
+//!
+//! Invariants: one task writes at a time; the files hold the state as of one log entry.
 
 use std::sync::atomic::Ordering;
 
@@ -41,7 +42,7 @@ impl Store {
         if self.tree.view().unmerged_runs() >= MAX_UNMERGED_RUNS
             && let Err(error) = self.merge_next()
         {
-            // The checkpoint itself may still have room.
+            // The checkpoint itself may still have space.
             tracing::warn!(%error, "the files of the state are not merged");
         }
         let written = self.commit(frozen);

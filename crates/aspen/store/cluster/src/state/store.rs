@@ -1,9 +1,11 @@
-//! The newest state, and the views that readers take of it.
+//! Holds the current state, and gives readers consistent views of it.
 //!
-//! One lock guards the newest state, for as long as a small batch is applied in memory, never while a disk
-//! is read or written. Another, taken first, is held by what changes the state: a large batch, and the
-//! two ends of a checkpoint. It is only waited for apart from the thread that keeps peers informed. A state
-//! that failed to apply a batch is neither read nor applied to.
+//! There are two locks:
+//! - The state lock is held while a small batch is applied in memory, and never during disk I/O.
+//! - The writer lock is taken first. It is held for a large batch, and at the start and end of a checkpoint.
+//!   The heartbeat thread never waits for it.
+//!
+//! Invariant: after a batch fails to apply, the state rejects all reads and batches.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -90,7 +92,7 @@ impl Current {
         Ok(Self { state: StoreView { tables, header, progress }, view: None, failure: None })
     }
 
-    pub(super) fn ensure_sound(&self) -> Result<(), StoreError> {
+    pub(super) fn ensure_intact(&self) -> Result<(), StoreError> {
         match &self.failure {
             None => Ok(()),
             Some(text) => Err(StoreError::Io(io::Error::other(text.clone()))),
@@ -108,12 +110,12 @@ impl Current {
     }
 }
 
-/// How much more than usual memory holds of deleted values for which the disk has no room, until a
+/// How much more than usual memory holds of deleted values for which the disk has no space, until a
 /// compaction gives them up.
-const DELETED_SHARE: usize = 4;
+const DELETED_MEMORY_FACTOR: usize = 4;
 /// The part of a disk that is less than what a checkpoint may take of its reserve.
-const CALM_SHARE: u64 = 12;
-const _: () = assert!(CALM_SHARE * 3 > DISK_RESERVE_SHARE * 4);
+const SAFE_CHECKPOINT_DISK_PARTS: u64 = 12;
+const _: () = assert!(SAFE_CHECKPOINT_DISK_PARTS * 3 > DISK_RESERVE_SHARE * 4);
 
 /// The state of a node.
 pub(crate) struct Store {
@@ -134,7 +136,7 @@ pub(crate) struct Store {
     /// Why a read of the files failed, once one has.
     damage: OnceLock<String>,
     is_low: AtomicBool,
-    /// Memory for rows that a checkpoint on a full disk surely has room for.
+    /// Memory for rows that a checkpoint on a full disk surely has space for.
     calm_bytes: usize,
     /// See [`Store::strain`].
     strain: AtomicU32,
@@ -165,7 +167,8 @@ impl Store {
         top: Level,
     ) -> Result<Arc<Self>, StoreError> {
         let disk_bytes = disk.usage()?.total_bytes;
-        let calm_bytes = usize::try_from(disk_bytes / CALM_SHARE).unwrap_or(usize::MAX);
+        let calm_bytes =
+            usize::try_from(disk_bytes / SAFE_CHECKPOINT_DISK_PARTS).unwrap_or(usize::MAX);
         let calm_bytes = calm_bytes.min(MAX_STATE_MEMORY_BYTES);
         let tree = Tree::open(disk, TreeOptions { cache_bytes, ..TreeOptions::default() })?;
         let progress = Progress::of_note(tree.note())?;
@@ -196,7 +199,7 @@ impl Store {
     /// The newest state.
     pub(crate) fn view(&self) -> Result<Arc<StoreView>, StoreError> {
         let mut current = lock(&self.current);
-        current.ensure_sound()?;
+        current.ensure_intact()?;
         if let Some(view) = &current.view {
             return Ok(view.clone());
         }
@@ -261,20 +264,20 @@ impl Store {
         (self.tree.view().bytes(), self.tree.written())
     }
 
-    /// Whether the disk has room for a checkpoint, with what it may take from the reserve.
-    pub(crate) fn has_room(&self) -> bool {
+    /// Whether the disk has space for a checkpoint, with what it may take from the reserve.
+    pub(crate) fn has_space(&self) -> bool {
         self.tree.available_bytes() >= self.memory_bytes() as u64
     }
 
     /// Whether nothing more is to be applied before a checkpoint. On a small disk that is so early that its
-    /// reserve has room for one; without room, what is applied next may be what frees some.
+    /// reserve has space for one; without space, what is applied next may be what frees some.
     pub(crate) fn is_memory_full(&self) -> bool {
         let memory = self.memory_bytes();
         if memory < self.calm_bytes {
             return false;
         }
-        let bound = match (self.awaits_compaction(), self.has_room()) {
-            (true, false) => DELETED_SHARE * MAX_STATE_MEMORY_BYTES,
+        let bound = match (self.awaits_compaction(), self.has_space()) {
+            (true, false) => DELETED_MEMORY_FACTOR * MAX_STATE_MEMORY_BYTES,
             (true, true) | (false, false) => MAX_STATE_MEMORY_BYTES,
             (false, true) => self.calm_bytes,
         };

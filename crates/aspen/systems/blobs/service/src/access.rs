@@ -1,4 +1,4 @@
-//! Which clients may use the blobs of a node, and for how long.
+//! Time-limited grants that let clients use a node's blobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -157,7 +157,7 @@ impl Clients {
         self.0.read(&node, most).flatten().unwrap_or(Access::Nothing)
     }
 
-    /// The team whose share of the room a node uses. It outlasts the grant, which may end during a call.
+    /// The team whose disk quota a node uses. It outlasts the grant, which may end during a call.
     pub fn team(&self, node: NodeId) -> Option<String> {
         self.0.read(&node, |grants| grants.team.clone())?
     }

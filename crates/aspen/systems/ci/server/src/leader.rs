@@ -1,5 +1,5 @@
-//! What the leader does: a task for each repository with events, a task for each unfinished run, and the
-//! removal of runs whose repository is gone. All wait for changes of the store.
+//! The leader's CI tasks: one for each repository with events, one for each unfinished run, and one that
+//! removes the runs of deleted repositories. All of them watch the store.
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -71,7 +71,7 @@ impl Pipelines {
             }
         };
         tokio::join!(
-            supervise(EVENTS.watch(store), with_events, |repo| self.clone().take_in(repo)),
+            supervise(EVENTS.watch(store), with_events, |repo| self.clone().process_events(repo)),
             supervise(ACTIVE.watch(store), || self.active(None), |id| self.clone().drive(id)),
             forget,
         );

@@ -1,5 +1,7 @@
-//! Blobs, logs and daemons know nodes and no tokens, and this node may do everything with them. So pages get
-//! them only here, after the check of the request with which `aspen-cli` asks for access.
+//! Authorizes the console's access to blobs, logs and daemons.
+//!
+//! These mesh services check node identities and not tokens, and this node has all rights there. So pages get
+//! their handles only from this module, which applies the same check as for `aspen-cli`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use net_daemons::{Daemons, history_of};
 use net_redex::{LogSummary, Logs};
 use net_types::{Exit, Failure, NodeId};
 
-use crate::limits::{MESH_AUDIT_LIFE, MESH_PATIENCE};
+use crate::limits::{MESH_AUDIT_LIFE, MESH_TIMEOUT};
 
 /// An error of the mesh as an error of a page.
 pub(crate) fn failed(error: impl Into<Failure>) -> ApiError {
@@ -52,7 +54,7 @@ fn all_logs(visit: &Visit) -> Result<Logs, ApiError> {
     let logs = visit.site.logs.get().ok_or_else(|| {
         ApiError::new(ErrorCode::ServiceUnavailable, "the member is starting. Try again")
     })?;
-    Ok(logs.for_team(visit.person.team()).with_timeout(MESH_PATIENCE))
+    Ok(logs.for_team(visit.person.team()).with_timeout(MESH_TIMEOUT))
 }
 
 /// Whether rights over names say nothing about a log: it is internal, or the name can be the id of any log.
@@ -103,7 +105,7 @@ pub(crate) async fn audit(visit: &Visit, what: String) -> Result<(), ApiError> {
     match visit.site.member.audit(vec![line.clone()], MESH_AUDIT_LIFE).await {
         // As for requests: removing a file is a way out of full disks.
         Err(error) if error.code == ErrorCode::DiskFull => {
-            tracing::warn!(?line, "the store has no room for this line of the audit");
+            tracing::warn!(?line, "the store has no space for this line of the audit");
             Ok(())
         }
         written => written,

@@ -1,4 +1,4 @@
-//! Stands before and after each handler: finds the person, and adds the frame and the protecting headers.
+//! Middleware around each handler: authenticates the user, and adds the layout and the security headers.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub fn pages(site: &Site, path: &'static str, routes: Router<Services>) -> Web {
     Guard { site: Arc::new(site.clone()), path, is_open: false }.before(routes)
 }
 
-/// Pages whose handlers decide what a [stranger](Person::Stranger) gets.
+/// Pages whose handlers decide what an [anonymous user](Person::Anonymous) gets.
 #[track_caller]
 pub fn open_pages(site: &Site, path: &'static str, routes: Router<Services>) -> Web {
     Guard { site: Arc::new(site.clone()), path, is_open: true }.before(routes)
@@ -96,9 +96,9 @@ impl Guard {
             return Ok((Person::of(&self.site, Some(token.clone())).await?, None));
         }
         let Some(secret) = cookie(headers, cookie_name(&self.site)) else {
-            return Ok((Person::Stranger, None));
+            return Ok((Person::Anonymous, None));
         };
-        // The door has rejected all other origins.
+        // The listener has rejected all other origins.
         if !method.is_safe() && !headers.contains_key(header::ORIGIN) {
             return Err(ApiError::new(
                 ErrorCode::Forbidden,
@@ -107,7 +107,7 @@ impl Guard {
         }
         match Pass::Session.redeem(&self.site, &secret).await {
             // An old cookie must not prevent a new login.
-            Err(_) if self.is_open => Ok((Person::Stranger, None)),
+            Err(_) if self.is_open => Ok((Person::Anonymous, None)),
             person => Ok((person?, Some(secret))),
         }
     }
@@ -116,9 +116,10 @@ impl Guard {
     pub(crate) async fn run(&self, mut request: Request, next: Next) -> (Person, Response) {
         let (person, session) = match self.identify(request.method(), request.headers()).await {
             Ok(found) => found,
-            Err(error) => return (Person::Stranger, Stop::from(error).into_response()),
+            Err(error) => return (Person::Anonymous, Stop::from(error).into_response()),
         };
-        // The door knows no cookies, so it has taken a new connection for that of a stranger.
+        // The listener knows no cookies, so it has taken a new connection for that of an unauthenticated
+        // client.
         let client =
             request.extensions().get::<Client>().filter(|it| session.is_some() && !it.is_known());
         let permit = client

@@ -1,4 +1,4 @@
-//! Who looks at a page, and the requests that the page sends for that person.
+//! [`Visit`]: the user behind a page request. It sends API requests with that user's token.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ const DOOR: Origin = Origin::Door(HttpDoor::NAME);
 #[derive(Clone)]
 pub enum Person {
     /// Has not logged in. Only [`open_pages`](crate::open_pages) get such a caller.
-    Stranger,
+    Anonymous,
     /// Has logged in with the ticket of a cluster that needs no tokens, and may do everything.
     Trusted,
     /// Has a valid token.
@@ -48,15 +48,15 @@ impl Person {
         if let Self::Holder(token, _) = self { Some(token) } else { None }
     }
 
-    /// The team whose shares the person uses.
+    /// The team whose quotas the person uses.
     pub fn team(&self) -> Option<&str> {
         if let Self::Holder(_, verified) = self { verified.team.as_deref() } else { None }
     }
 
-    /// `UNAUTHORIZED` for a stranger.
+    /// `UNAUTHORIZED` for an unauthenticated client.
     pub fn require_login(&self) -> Result<(), ApiError> {
         match self {
-            Self::Stranger => Err(ApiError::new(ErrorCode::Unauthorized, "")),
+            Self::Anonymous => Err(ApiError::new(ErrorCode::Unauthorized, "")),
             Self::Trusted | Self::Holder(..) => Ok(()),
         }
     }
@@ -156,7 +156,7 @@ impl Visit {
         Admission { site, person, session, address: String::new() }.check_again().await
     }
 
-    /// As whom a request is sent. A node that checks no tokens refuses all doors.
+    /// As whom a request is sent. A node that checks no tokens refuses all listeners.
     fn sender(&self, needs: &Needs<'_>) -> Result<(Origin, Option<&Bytes>), ApiError> {
         self.person.require(needs)?;
         match self.person.token() {

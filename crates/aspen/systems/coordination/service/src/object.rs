@@ -1,4 +1,4 @@
-//! One object in use: its state, and the operations that wait for it.
+//! One active lock, queue or other object: its state, and the operations that wait for it.
 
 mod load;
 mod payer;
@@ -69,7 +69,7 @@ enum Source {
     New,
     /// It was carried out before, and this is its first answer.
     Known,
-    /// It waited in vain.
+    /// Its wait timed out.
     Refused,
 }
 

@@ -1,4 +1,4 @@
-//! The sockets: UDP and TCP at one port.
+//! The DNS listener: UDP and TCP on one port.
 //!
 //! Invariants: a query that has to wait delays no other; the number of waiting queries is bounded; no packet
 //! ends the server.
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::counts::count;
 use crate::forward::Transport;
 use crate::limits::{MAX_DNS_QUERY_BYTES, MAX_DNS_WAITING};
-use crate::responder::{AtOnce, Responder};
+use crate::responder::{Immediate, Responder};
 use crate::udp::{Batch, Udp};
 
 /// Most tasks that read the UDP socket.
@@ -84,9 +84,9 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
         }
         for (packet, client) in batch.packets() {
             match responder.answer_at_once(packet, client.addr.ip(), Transport::Udp) {
-                AtOnce::Answer(Some(answer)) => udp.send(&answer, client).await,
-                AtOnce::Answer(None) => {}
-                AtOnce::Later(question) => {
+                Immediate::Answer(Some(answer)) => udp.send(&answer, client).await,
+                Immediate::Answer(None) => {}
+                Immediate::Later(question) => {
                     let Ok(place) = places.clone().try_acquire_owned() else {
                         count(&responder.counts.dropped);
                         continue;
@@ -106,9 +106,9 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
     }
 }
 
-/// Answers the queries of a connection, one after the other, until its client or the door ends it.
+/// Answers the queries of a connection, one after the other, until its client or the listener ends it.
 async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: Stop) {
-    // DNS has no credentials, so each client stays a stranger.
+    // DNS has no credentials, so each client stays an unauthenticated client.
     let stranger = connection.client().clone();
     let client = stranger.peer();
     let mut connection = connection.stream;
@@ -124,8 +124,8 @@ async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: 
             return;
         }
         let answer = match responder.answer_at_once(packet, client.ip(), Transport::Tcp) {
-            AtOnce::Answer(answer) => answer,
-            AtOnce::Later(question) => responder.answer(question, client, Transport::Tcp).await,
+            Immediate::Answer(answer) => answer,
+            Immediate::Later(question) => responder.answer(question, client, Transport::Tcp).await,
         };
         let Some(answer) = answer else { return };
         let Ok(len) = u16::try_from(answer.len()) else { return };

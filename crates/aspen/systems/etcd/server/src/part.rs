@@ -1,4 +1,4 @@
-//! The etcd door as a part of a node.
+//! The settings of the etcd API, and the function that adds it to a node.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -53,13 +53,13 @@ fn url(text: &str) -> Result<String, &'static str> {
 }
 
 /// The clients that show a certificate.
-struct Certified {
+struct CertificateClients {
     authority: ClientAuthority,
     /// The token that stands for their certificates. It never leaves the cluster.
     token: Bytes,
 }
 
-/// The etcd door as a part of a node.
+/// The etcd API as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
     let part = WebPart::from(aspen_part::Part::default().tables(&[&crate::admin::URLS]));
     let Some(port) = settings.etcd_port else {
@@ -91,7 +91,10 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     }))
 }
 
-fn certified(site: &Site, settings: &Settings) -> Result<Option<Certified>, InvalidSetting> {
+fn certified(
+    site: &Site,
+    settings: &Settings,
+) -> Result<Option<CertificateClients>, InvalidSetting> {
     let invalid = |text: &str| Err(InvalidSetting::new(CLIENT_CA, text));
     let capabilities = settings.etcd_client_capability.clone();
     let path = match (&settings.etcd_client_ca, capabilities.is_empty()) {
@@ -125,17 +128,17 @@ fn certified(site: &Site, settings: &Settings) -> Result<Option<Certified>, Inva
         Some(Err(error)) if error.code == ErrorCode::Unauthorized => invalid(
             "this node vouches for the clients, so add its key to --trusted-root-key on all nodes",
         ),
-        Some(_) | None => Ok(Some(Certified { authority, token })),
+        Some(_) | None => Ok(Some(CertificateClients { authority, token })),
     }
 }
 
 fn door(
     opening: &mut Opening,
     tokens: TokenPolicy,
-    certified: Option<Certified>,
+    certified: Option<CertificateClients>,
     advertised: Option<String>,
 ) -> EtcdDoor {
-    // Watches are silent while nothing changes. The door finds out by itself which clients are gone.
+    // Watches are silent while nothing changes. The server finds out by itself which clients are gone.
     opening.config.limits.idle = None;
     opening.speak(&["h2", "http/1.1"], certified.as_ref().map(|clients| &clients.authority));
     let host =

@@ -1,4 +1,4 @@
-//! What users ask the forge. The leader answers. Git itself speaks HTTP, to any member.
+//! The requests of the forge. The leader answers them. Git itself speaks HTTP, to any member.
 //!
 //! Roles count also on a node that needs no tokens: a request with a token may do only what the
 //! token allows. A request without a token, where the node takes one, may read and administer. Changes of
@@ -70,7 +70,7 @@ choice! {
         } = 5,
         /// Replaces the text of a comment. Only its author and administrators may do that.
         EditComment {
-            /// The place of the comment among the comments of the review, from 1.
+            /// The position of the comment among the comments of the review, from 1.
             comment: u64,
             /// Markdown; absent removes the comment.
             text: Option<String> [MAX_COMMENT_BYTES],

@@ -1,4 +1,4 @@
-//! Events for plugins: what happens to the keys of the cluster.
+//! Delivers changes of keys to the plugins that subscribe to them.
 //!
 //! The leader reads the changes of the store for each plugin that has subscribed, and hands them over one by
 //! one. The history of the store is the queue, so a slow plugin loses nothing until that is compacted. How far
@@ -33,13 +33,13 @@ const ELECTED: &str = "hooks.cluster.leader_elected";
 pub(crate) const TOPICS: [&str; 4] = [WRITTEN, DELETED, EXPIRED, ELECTED];
 
 /// Changes of these keys are no events: the plugin service writes them, also because of events.
-const OWN: [&str; 3] = [PREFIX, "_system:", "_sys:reply/"];
+const INTERNAL_PREFIXES: [&str; 3] = [PREFIX, "_system:", "_sys:reply/"];
 
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time that a read waits for changes.
 const WAIT: Duration = Duration::from_secs(5);
-/// Time after which the place of a plugin is written to the store.
+/// Time after which the cursor of a plugin is written to the store.
 const SAVE: Duration = Duration::from_secs(1);
 /// Revisions after which it is written in any case.
 const SAVED_REVISIONS: u64 = 10_000;
@@ -135,7 +135,7 @@ impl Cursor {
     }
 
     async fn save(&mut self, running: &Running, is_due: bool) -> Result<(), ApiError> {
-        // Also without news, so that the place stays within the history that is kept.
+        // Also without news, so that the cursor stays within the history that is kept.
         let is_old = self.reached.0 >= self.saved.0 + SAVED_REVISIONS;
         if !is_old && (!self.has_news || !(is_due || self.saved_at.elapsed() >= SAVE)) {
             return Ok(());
@@ -160,7 +160,9 @@ async fn tell(running: &Arc<Running>, change: &Change) -> Option<bool> {
     let site = &running.context.site;
     let starts = |prefix: &str| key.starts_with(prefix.as_bytes());
     let is_heard = |prefixes: &Vec<String>| prefixes.iter().any(|prefix| starts(prefix));
-    if OWN.iter().any(|own| starts(own)) || site.hearing.read().is_ok_and(|all| is_heard(&all)) {
+    if INTERNAL_PREFIXES.iter().any(|own| starts(own))
+        || site.hearing.read().is_ok_and(|all| is_heard(&all))
+    {
         return None;
     }
     let topic = match change.kind {

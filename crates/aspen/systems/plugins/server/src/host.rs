@@ -43,7 +43,7 @@ use crate::limits::{
 use crate::site::Shared;
 
 /// Longest time that a function waits for the store or a blob.
-const PATIENCE: Duration = Duration::from_secs(5);
+const HOST_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts while the cluster has no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 /// What a node signs for plugins begins like this, so that it is no statement of the node itself.
@@ -80,7 +80,7 @@ pub(crate) struct InstanceHost {
     lease: Mutex<Option<LeaseId>>,
 }
 
-/// The team whose shares a plugin uses.
+/// The team whose quotas a plugin uses.
 pub(crate) fn team_of(plugin: &str) -> String {
     format!("of the plugin {plugin}")
 }
@@ -109,7 +109,7 @@ fn refused(error: &ApiError) -> Reply {
     fault(error.code.name(), error.message.clone())
 }
 
-/// Why a blob was not stored. A retry does not help against a full share.
+/// Why a blob was not stored. A retry does not help against a full quota.
 fn unstored(error: &BlobError) -> Reply {
     let is_full = matches!(error, BlobError::ShareFull { .. });
     fault(if is_full { "TOO_LARGE" } else { "SERVICE_UNAVAILABLE" }, error.to_string())
@@ -222,7 +222,7 @@ impl InstanceHost {
 
     /// Waits for something, as a thread that may block.
     fn wait<T>(&self, work: impl Future<Output = Result<T, ApiError>>) -> Result<T, Reply> {
-        self.wait_within(PATIENCE, work)
+        self.wait_within(HOST_CALL_TIMEOUT, work)
     }
 
     fn wait_within<T>(
@@ -245,14 +245,14 @@ impl InstanceHost {
 
     /// The same for blobs.
     fn wait_for_blob<T>(&self, work: impl Future<Output = Result<T, String>>) -> Result<T, Reply> {
-        let limited = async { tokio::time::timeout(PATIENCE, work).await };
+        let limited = async { tokio::time::timeout(HOST_CALL_TIMEOUT, work).await };
         match self.runtime.block_on(limited) {
             Ok(done) => done.map_err(|error| fault("SERVICE_UNAVAILABLE", error)),
             Err(_) => Err(fault("TIMEOUT", "the nodes did not answer within 5 s; retry")),
         }
     }
 
-    /// Asks another system, with all rights and the plugin's shares. Check the plugin's rights first.
+    /// Asks another system, with all rights and the plugin's quotas. Check the plugin's rights first.
     fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, Reply> {
         self.wait(ask_leader(&self.context.site.node.others, request))
     }

@@ -1,4 +1,4 @@
-//! All plugins of a node: which it runs, and where requests find them.
+//! The set of plugins that a node runs, and the routing of requests to them.
 //!
 //! The node follows its own copy of the store, so it needs no leader for it: after a restart or a change of
 //! leader the same plugins run.
@@ -18,7 +18,7 @@ use crate::catalog::{Catalog, Plugin};
 use crate::modules::{check_signature, remove_others};
 use crate::running::{CallError, Purpose};
 use crate::site::Shared;
-use crate::slot::{Slot, Target};
+use crate::supervisor::{Slot, Target};
 
 /// Pause after an error of the store, as before the node belongs to a cluster.
 const PAUSE: Duration = Duration::from_secs(1);

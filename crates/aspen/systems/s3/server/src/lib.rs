@@ -1,4 +1,4 @@
-//! The S3 door: programs that speak S3 keep their objects in the cluster.
+//! The S3 API: S3 clients store their objects in the cluster.
 //!
 //! Names, properties and keys are rows of the replicated store; the bytes are blobs. The crate `s3s` reads
 //! requests, checks signatures and writes answers.
@@ -10,14 +10,15 @@
 mod access;
 mod body;
 mod catalog;
+mod cleanup;
 mod conditions;
 mod door;
-mod front;
-mod gate;
 mod keys;
 pub mod limits;
 mod listing;
+mod middleware;
 mod names;
+mod node_chooser;
 mod objects;
 mod operations;
 mod options;
@@ -26,7 +27,6 @@ mod part;
 mod rows;
 mod service;
 mod signatures;
-mod tidy;
 mod uploads;
 
 pub use part::{Settings, part};

@@ -1,4 +1,4 @@
-//! What the door does for each operation of S3.
+//! The handler of each S3 operation.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use crate::catalog::{Catalog, ChangeOptions, Condition, failed};
 use crate::conditions::{of_write, time};
-use crate::gate::Gate;
+use crate::node_chooser::NodeChooser;
 use crate::rows::{BUCKETS, BucketRow};
 use crate::{access, objects, uploads};
 
@@ -36,7 +36,7 @@ const MAX_DELETED: usize = 1_000;
 /// Carries out the operations of S3.
 pub(crate) struct Objects {
     pub(crate) catalog: Catalog,
-    pub(crate) gate: Gate,
+    pub(crate) gate: NodeChooser,
     pub(crate) transfers: Arc<Transfers>,
 }
 
@@ -45,12 +45,12 @@ impl Objects {
         Transfer { all: self.transfers.clone(), client: request.extensions.get().cloned() }
     }
 
-    /// The rows for storing, within the share of the request's key.
+    /// The rows for storing, within the quota of the request's key.
     fn catalog_of<T>(&self, request: &Request<T>) -> Catalog {
         Catalog(self.catalog.0.for_team(access::team(request)), self.catalog.1.clone())
     }
 
-    /// The blobs for storing, within the share of the request's key.
+    /// The blobs for storing, within the quota of the request's key.
     async fn storing<T: Sync>(&self, request: &Request<T>) -> Blobs {
         self.gate.with_room().await.for_team(access::team(request))
     }

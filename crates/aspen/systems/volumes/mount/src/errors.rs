@@ -1,4 +1,4 @@
-//! The cluster's errors as the numbers that programs know.
+//! Converts the cluster's errors to errno values.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub fn errno(error: &ApiError) -> Errno {
     }
     match error.code {
         ErrorCode::DiskFull => Errno::ENOSPC,
-        // Mounts check sizes themselves, so this is the team's full share of the blobs.
+        // Mounts check sizes themselves, so this is the team's full blob quota.
         ErrorCode::TooLarge => Errno::EDQUOT,
         ErrorCode::Forbidden | ErrorCode::Unauthorized => Errno::EACCES,
         ErrorCode::InvalidRequest => Errno::EINVAL,

@@ -1,7 +1,7 @@
-//! Asking for welcomes.
+//! Sends rounds of greetings until enough voters accept this node's start.
 //!
-//! A voter holds a start that it has welcomed against each folder that does not remember it. So a process first
-//! asks without binding the voters, as a pre-vote does, and an old copy that finds no majority leaves no trace.
+//! Once a voter has accepted a start, it rejects every folder that does not remember that start. So the first
+//! round is not binding, like Raft's pre-vote. A stale copy that finds no majority then leaves no trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,11 +21,11 @@ use crate::types::{Membership, Types};
 
 /// Wait before voters are greeted again that have not welcomed this node yet, or that may not have heard
 /// of a change of the members.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two notes of what this node and the others have, each a small file.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// Voters that are greeted at the same time.
-const GREETED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_GREETINGS: usize = 16;
 
 /// A voter's judgement and the other process that it names; `None` if it does not answer.
 type Reply = Option<(Greeting, Option<Start>)>;
@@ -84,7 +84,7 @@ impl Greeter {
                 self.note_held().await;
             }
             let is_rare = is_settled && self.gate.is_open();
-            let pause = if is_rare { GREETING_INTERVAL } else { AGAIN };
+            let pause = if is_rare { GREETING_INTERVAL } else { RETRY_INTERVAL };
             is_settled = true;
             tokio::select! {
                 biased;
@@ -136,7 +136,7 @@ impl Greeter {
                 self.gate.open();
             }
             let Some((peer, reply)) = replies.next().await else { return };
-            // A stranger may be a former member. Members know better.
+            // An unknown node may be a former member. Members know better.
             let is_welcome = (peer.is_member || welcomed.is_empty()) && self.hear(reply);
             if is_welcome && peer.is_member {
                 welcomed.insert(peer.id);
@@ -163,7 +163,7 @@ impl Greeter {
             async move { (peer, reply.await) }
         };
         let calls: Vec<_> = peers.iter().cloned().map(greet).collect();
-        stream::iter(calls).buffer_unordered(GREETED_AT_ONCE)
+        stream::iter(calls).buffer_unordered(MAX_CONCURRENT_GREETINGS)
     }
 
     fn greet(

@@ -1,7 +1,7 @@
-//! Keepalives that come within a short time are one entry of the log, if their callers may touch the
-//! same keys.
+//! Batches lease keepalives into one log entry, if they arrive close together and their callers have the same
+//! rights over keys.
 //!
-//! Invariant: who waits is answered, also if the caller that came first is gone.
+//! Invariant: every waiter gets a reply, even if the first caller has gone.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use net_types::lock;
 use tokio::sync::oneshot;
 
 use super::propose::Proposer;
-use crate::limits::KEEPALIVE_GATHERING;
+use crate::limits::KEEPALIVE_BATCH_WINDOW;
 use crate::node::errors::unknown;
 
 /// A caller that waits, and the lease that it renews.
@@ -44,7 +44,7 @@ impl Keepalives {
             let all = self.clone();
             let proposer = proposer.clone();
             proposer.consensus.runtime.clone().spawn(async move {
-                tokio::time::sleep(KEEPALIVE_GATHERING).await;
+                tokio::time::sleep(KEEPALIVE_BATCH_WINDOW).await;
                 let mut waiting = lock(&all.0).remove(&reach).unwrap_or_default();
                 let most = if reach.is_some() { MAX_JUDGED_LEASES } else { MAX_KEPT_ALIVE };
                 while !waiting.is_empty() {

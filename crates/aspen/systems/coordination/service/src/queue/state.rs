@@ -1,4 +1,4 @@
-//! The state of a queue, and what can happen to its items.
+//! The state of a queue, and the transitions of its items.
 //!
 //! The record has the settings and totals, each item a small row and its payload another one, which is not
 //! loaded. Time alone writes nothing: what it does to an item follows from the item's row, so that each
@@ -101,7 +101,7 @@ impl Queue {
         }
     }
 
-    /// Stores an item and puts it in its place.
+    /// Stores an item and puts it in its position.
     pub(super) fn save(&mut self, id: u64, row: Row) {
         self.changes.push(RowChange::set(row_name(ITEM, id), row.to_bytes()));
         self.items.put(id, row);

@@ -1,4 +1,4 @@
-//! One watch.
+//! One watch: reads the changes of its keys and sends them as events.
 //!
 //! Invariants: a watch holds at most 64 KiB of events while its client does not read, and all watches of a
 //! stream together two pages; a read that does not wait is never cancelled, so a watch always makes progress.
@@ -22,7 +22,7 @@ const PAGE: u32 = 1_000;
 const SMALL_PAGE: usize = 64 << 10;
 /// Time for which a watch retries after errors. Then the stream ends, and the client connects to another
 /// member.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two reads while this member has not applied the revision of a goal.
 const LAG_PAUSE: Duration = Duration::from_millis(5);
 /// Time between two retries.
@@ -65,7 +65,7 @@ pub(super) struct Watcher {
     pub(super) goal: watch::Receiver<ProgressTarget>,
 }
 
-/// Sends a message, by the place that is reserved if there is one: the channel may have no other. Returns
+/// Sends a message, by the slot that is reserved if there is one: the channel may have no other. Returns
 /// whether the stream is still there.
 async fn send(
     news: &mpsc::Sender<(u64, WatchMessage)>,
@@ -158,7 +158,7 @@ impl Watcher {
             page = &mut waiting => return page,
             true = async { self.goal.wait_for(|goal| goal.round > reached).await.is_ok() } => {}
         }
-        // The waiting read may hold a place among the node's reads, so it is polled as well.
+        // The waiting read may hold a slot among the node's reads, so it is polled as well.
         let page = tokio::select! {
             page = &mut waiting => return page,
             page = self.session.try_ask(&request) => page,
@@ -223,7 +223,7 @@ impl Watcher {
                 let cancel_reason = self.session.refusal(error).with_code();
                 Some(WatchMessage::End(WatchResponse { header, cancel_reason, ..canceled }))
             }
-            _ if failing.get_or_insert_with(Instant::now).elapsed() > PATIENCE => {
+            _ if failing.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT => {
                 Some(WatchMessage::Failed(self.session.refusal(error)))
             }
             _ => {

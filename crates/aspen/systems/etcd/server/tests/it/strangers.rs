@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_etcd::limits::MAX_ETCD_STRANGER_BYTES;
+use aspen_etcd::limits::MAX_ETCD_UNAUTHENTICATED_BYTES;
 use aspen_part::TokenPolicy;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,10 +19,10 @@ async fn begin(server: &Server, call: &str, len: usize, part: &str) -> TcpStream
     tcp
 }
 
-/// What the door says until it closes the connection.
+/// What the server says until it closes the connection.
 async fn all_of(mut tcp: TcpStream) -> String {
     let mut answer = Vec::new();
-    // The door may reset a connection on which it has read nothing but the head.
+    // The server may reset a connection on which it has read nothing but the head.
     let _ = tcp.read_to_end(&mut answer).await;
     String::from_utf8(answer).unwrap()
 }
@@ -39,7 +39,7 @@ async fn a_stranger_is_refused_before_the_door_reads_its_message() {
 #[tokio::test]
 async fn a_stranger_sends_no_more_than_a_token() {
     let server = Server::with(TokenPolicy::Required).await;
-    let long = format!("{{\"password\":\"{}", "x".repeat(2 * MAX_ETCD_STRANGER_BYTES + 10));
+    let long = format!("{{\"password\":\"{}", "x".repeat(2 * MAX_ETCD_UNAUTHENTICATED_BYTES + 10));
     let answer = all_of(begin(&server, "auth/authenticate", 1 << 20, &long).await).await;
     assert!(answer.contains("request is too large"), "{answer}");
 }

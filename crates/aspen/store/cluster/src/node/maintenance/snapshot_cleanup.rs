@@ -1,4 +1,4 @@
-//! Removes files of transfers that have ended or do not continue: each is as large as the state.
+//! Deletes the files of finished or abandoned snapshot transfers. Each is as large as the state.
 
 use std::io;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use crate::snapshot::{Receiver, Spool};
 const IDLE_AFTER: Duration = Duration::from_secs(60);
 
 /// What transfers leave behind.
-pub(crate) struct Leftovers {
+pub(crate) struct SnapshotCleanup {
     pub(crate) spool: Arc<Spool>,
     pub(crate) receiver: Arc<tokio::sync::Mutex<Receiver>>,
     pub(crate) blocking: Blocking,
 }
 
-impl Leftovers {
+impl SnapshotCleanup {
     pub(crate) async fn remove(self) {
         loop {
             tokio::time::sleep(IDLE_AFTER).await;

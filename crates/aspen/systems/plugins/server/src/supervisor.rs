@@ -1,4 +1,4 @@
-//! A plugin on this node over its whole life: versions come and go, and failures are tried again.
+//! Supervises one plugin on this node: switches between versions, and restarts it after failures.
 //!
 //! Invariants: a new version takes over only once it serves, so some version always answers; calls of the old
 //! version end there.
@@ -25,7 +25,7 @@ const STOP: Duration = Duration::from_secs(2);
 /// Pauses between attempts to start a plugin.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 /// Time after which a plugin counts as sound: its next pause is short again.
-const SOUND: Duration = Duration::from_secs(600);
+const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 /// Attempts to start a new version while the old one serves.
 const ATTEMPTS: u32 = 5;
 /// Time between two health checks, and for the answer.
@@ -180,7 +180,7 @@ impl Slot {
                         }
                         let text = "too many calls failed within a minute; it starts again soon";
                         self.set_state(State::Failed, text);
-                        if started.elapsed() > SOUND {
+                        if started.elapsed() > BACKOFF_RESET_TIME {
                             backoff.reset();
                         }
                         true
@@ -236,7 +236,7 @@ impl Slot {
         self.set_state(state, text);
     }
 
-    /// Puts another version in the place of the present one, which finishes its calls.
+    /// Replaces the current version, which finishes its calls.
     async fn retire(&self, new: Option<Arc<Running>>) {
         let is_replaced = new.is_some();
         let Some(old) = self.replace(new) else { return };

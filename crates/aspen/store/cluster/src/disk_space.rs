@@ -1,7 +1,8 @@
-//! What the data disks have room for, and which commands are refused while that is little.
+//! Classifies the free space on the data disks, and decides which commands to reject when space is low.
 //!
-//! Invariants: what frees space is refused last; a disk that was almost full has room again only when it
-//! has clearly more than it had when it was found full, and its reserve is whole.
+//! Invariants:
+//! - Commands that free space are rejected last.
+//! - A disk leaves the low state only when it has twice the threshold free, and its reserve is complete.
 
 use std::sync::Mutex;
 
@@ -16,7 +17,7 @@ use net_types::lock;
 use crate::condition::ensure;
 use crate::limits::SPENT_DISK_COMMAND_BYTES;
 
-/// What a disk has room for.
+/// The writes that a disk still has space for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DiskSpace {
     /// Everything.
@@ -32,7 +33,7 @@ pub(crate) enum DiskSpace {
 
 /// The remainder of a disk's reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum ReserveLevel {
     /// All of it.
     Whole,
     /// A part.
@@ -42,16 +43,18 @@ pub(crate) enum Kept {
 }
 
 impl DiskSpace {
-    /// The room on a disk that had `self`.
-    pub(crate) fn next(self, usage: DiskUsage, kept: Kept, is_log_waiting: bool) -> Self {
+    /// The next state of a disk whose state was `self`.
+    pub(crate) fn next(self, usage: DiskUsage, kept: ReserveLevel, is_log_waiting: bool) -> Self {
         let needed = if self == Self::Ample { 1 } else { 2 } * usage.low_bytes();
         match kept {
             _ if is_log_waiting => Self::Full,
-            Kept::Last if usage.available_bytes < usage.reserve_bytes() / DISK_RESERVE_PIECES => {
+            ReserveLevel::Last
+                if usage.available_bytes < usage.reserve_bytes() / DISK_RESERVE_PIECES =>
+            {
                 Self::Spent
             }
-            Kept::Whole if usage.available_bytes >= needed => Self::Ample,
-            Kept::Whole | Kept::Part | Kept::Last => Self::Scarce,
+            ReserveLevel::Whole if usage.available_bytes >= needed => Self::Ample,
+            ReserveLevel::Whole | ReserveLevel::Part | ReserveLevel::Last => Self::Scarce,
         }
     }
 }
@@ -61,7 +64,7 @@ impl DiskSpace {
 pub(crate) struct QuorumSpace {
     /// On this node.
     pub(crate) own: DiskSpace,
-    /// Whether so many other voters lack room that no majority has any.
+    /// Whether so many other voters lack space that no majority has any.
     pub(crate) is_majority_full: bool,
 }
 
@@ -70,9 +73,9 @@ fn full(text: &str) -> ApiError {
 }
 
 /// What frees space, in the words of the command line.
-const WAY_OUT: &str = "what frees space still works: \"aspen-cli kv delete PREFIX --prefix --yes\", \
+const FREE_SPACE_HINT: &str = "what frees space still works: \"aspen-cli kv delete PREFIX --prefix --yes\", \
                        \"aspen-cli lease revoke ID\", \"aspen-cli kv compact REVISION\"; so does \
-                       removing other files. Writes are accepted again as soon as there is room";
+                       removing other files. Writes are accepted again as soon as there is space";
 
 impl QuorumSpace {
     /// Whether commands that add data are refused.
@@ -80,7 +83,7 @@ impl QuorumSpace {
         *self != Self::default()
     }
 
-    /// `DISK_FULL` for a command that there is no room for.
+    /// `DISK_FULL` for a command that there is no space for.
     pub(crate) fn ensure_for(&self, command: &Command) -> Result<(), ApiError> {
         let fits = match self.own {
             DiskSpace::Ample | DiskSpace::Scarce => true,
@@ -90,23 +93,25 @@ impl QuorumSpace {
         ensure(fits, || {
             full(
                 "the data disk of the leader is full, and its reserve is used up: remove other files \
-                 from it or make it larger. Writes are accepted again as soon as there is room",
+                 from it or make it larger. Writes are accepted again as soon as there is space",
             )
         })?;
         if self.is_low() && adds_data(command) { self.ensure_ample(true) } else { Ok(()) }
     }
 
-    /// `DISK_FULL` while writes that add data are refused. Doors of a follower ask this too.
+    /// `DISK_FULL` while writes that add data are refused. Listeners of a follower ask this too.
     pub(crate) fn ensure_ample(&self, leads: bool) -> Result<(), ApiError> {
         ensure(!self.is_low(), || {
             let whose = match self.own {
                 DiskSpace::Ample => "the data disks of too many voters are",
-                _ if !leads => "other members may have room, but the data disk of this member is",
+                _ if !leads => "other members may have space, but the data disk of this member is",
                 DiskSpace::Scarce | DiskSpace::Spent | DiskSpace::Full => {
                     "the data disk of the leader is"
                 }
             };
-            full(&format!("{whose} almost full, so writes that add data are refused; {WAY_OUT}"))
+            full(&format!(
+                "{whose} almost full, so writes that add data are refused; {FREE_SPACE_HINT}"
+            ))
         })
     }
 
@@ -193,7 +198,7 @@ mod tests {
     #[test]
     fn a_disk_has_room_again_only_when_it_has_clearly_more_and_its_reserve_is_whole() {
         use DiskSpace::{Ample, Full, Scarce, Spent};
-        use Kept::{Last, Part, Whole};
+        use ReserveLevel::{Last, Part, Whole};
         for (before, available_bytes, kept, after) in [
             (Ample, 5_000, Whole, Ample),
             (Ample, 4_999, Whole, Scarce),
@@ -252,15 +257,15 @@ mod tests {
         let spent = QuorumSpace { own: DiskSpace::Spent, ..ample };
         let gone = QuorumSpace { own: DiskSpace::Full, ..ample };
         for command in &helps {
-            for rooms in [ample, scarce, others, spent] {
-                assert_eq!(rooms.ensure_for(command), Ok(()), "{rooms:?}");
+            for disk_space in [ample, scarce, others, spent] {
+                assert_eq!(disk_space.ensure_for(command), Ok(()), "{disk_space:?}");
             }
             assert!(gone.ensure_for(command).is_err());
         }
         for command in &grows {
             assert_eq!(ample.ensure_for(command), Ok(()));
-            for rooms in [scarce, others, spent, gone] {
-                assert!(rooms.ensure_for(command).is_err(), "{rooms:?} {command:?}");
+            for disk_space in [scarce, others, spent, gone] {
+                assert!(disk_space.ensure_for(command).is_err(), "{disk_space:?} {command:?}");
             }
         }
         let leases = vec![lease_id; SPENT_DISK_COMMAND_BYTES];

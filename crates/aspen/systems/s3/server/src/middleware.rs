@@ -1,4 +1,4 @@
-//! What a request passes before the crate `s3s` answers it, and what its answer passes afterwards.
+//! Middleware around the crate `s3s`: checks requests before it, and completes its responses.
 //!
 //! Invariant: no body is read before the signature is checked.
 
@@ -27,14 +27,14 @@ use crate::signatures::{self, Now};
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 
 /// Checks requests before `s3s`, and completes its answers.
-pub(crate) struct Front {
+pub(crate) struct Middleware {
     service: S3Service,
     origins: Origins,
     member: Arc<dyn Member>,
     next_id: AtomicU64,
 }
 
-impl Front {
+impl Middleware {
     pub(crate) fn new(service: S3Service, origins: Origins, member: Arc<dyn Member>) -> Self {
         // Numbers of a later start are greater.
         Self { service, origins, next_id: AtomicU64::new(member.wall().0 << 20), member }

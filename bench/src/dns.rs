@@ -52,7 +52,7 @@ impl Server {
         while !ticket.exists() {
             std::thread::sleep(Duration::from_millis(20));
         }
-        let mut set = Command::new(node_program().with_file_name("aspen-cli"));
+        let mut set = Command::new(node_program());
         set.args(["dns", "set", "api.example.com", "A", ADDRESS, "--ticket"]).arg(ticket);
         assert!(set.status().unwrap().success());
         server

@@ -95,7 +95,7 @@ fn start_backend(folder: &Path) -> ([Running; 2], String) {
 fn start_ours(folder: &Path) -> (AspenCluster, String) {
     let cluster = crate::rpc::runtime().block_on(AspenCluster::start(folder, &[]));
     let cli = |arguments: &[&str]| {
-        let mut command = Command::new(node_program().with_file_name("aspen-cli"));
+        let mut command = Command::new(node_program());
         command.env_clear().env("ASPEN_TICKET", cluster.ticket().to_text().expose());
         output(command.args(arguments))
     };

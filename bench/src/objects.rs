@@ -75,7 +75,7 @@ impl Server {
         while !folder.path().join("cluster-ticket.txt").exists() {
             std::thread::sleep(Duration::from_millis(20));
         }
-        let mut create = Command::new(node_program().with_file_name("aspen-cli"));
+        let mut create = Command::new(node_program());
         create.args(["s3", "key", "create", "--ticket"]);
         let key = create.arg(folder.path().join("cluster-ticket.txt")).output().unwrap();
         let key = String::from_utf8(key.stdout).unwrap().replace('\n', " ");

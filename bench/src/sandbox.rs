@@ -17,7 +17,7 @@ struct Worker<'t> {
 }
 
 fn cli(ticket: &Path, line: &str) -> Command {
-    let mut command = Command::new(node_program().with_file_name("aspen-cli"));
+    let mut command = Command::new(node_program());
     command.env("ASPEN_TICKET", ticket).arg("--quiet").args(line.split(' '));
     command
 }

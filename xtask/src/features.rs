@@ -23,7 +23,7 @@ const ALONE: [&str; 7] = [
 /// Judges the repository.
 pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
     // The event bus is no part of `cargo test`. Its client for NATS adds features to a few small packages.
-    let all = tree(repo, &[])? + &tree(repo, &["-p", "aspen-node", "-p", "net-bus-durable"])?;
+    let all = tree(repo, &[])? + &tree(repo, &["-p", "aspen", "-p", "net-bus-durable"])?;
     let mut found = Vec::new();
     for name in ALONE {
         let own = tree(repo, &["--package", name])?;

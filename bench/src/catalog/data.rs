@@ -50,7 +50,7 @@ pub(super) const FILES: &[Measurement] = &[
         name: "volume-write",
         about: "a large file into a volume",
         goal: Goal::RatioAtLeast(0.7),
-        needs: &["root", "node", "aspen-fuse"],
+        needs: &["root", "node"],
         run: Run::Script("crates/aspen/programs/fuse/tests/run"),
     },
     Measurement {

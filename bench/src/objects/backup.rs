@@ -28,7 +28,7 @@ fn run(command: &mut Command) {
 }
 
 fn back_up(server: &Server, folder: &Path) {
-    run(Command::new(node_program().with_file_name("aspen-cli"))
+    run(Command::new(node_program())
         .args(["--quiet", "backup", "create", "ours", "--backup-key-file", "key", "--ticket"])
         .arg(server.folder.path().join("cluster-ticket.txt"))
         .current_dir(folder));

@@ -20,7 +20,7 @@ pub(crate) struct AspenCluster {
 
 /// The node program beside this one.
 pub(crate) fn node_program() -> PathBuf {
-    let program = std::env::current_exe().unwrap().with_file_name("aspen-node");
+    let program = std::env::current_exe().unwrap().with_file_name("aspen");
     assert!(
         program.exists(),
         "{} is missing; run `cargo build --release --bin aspen-node` first",

@@ -43,7 +43,7 @@ pub(crate) struct RecoverArguments {
     #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
     data_dir: PathBuf,
     /// Say that the other voters will never come back, instead of being asked.
-    #[arg(long, short, alias = "i-have-lost-quorum")]
+    #[arg(long, short)]
     yes: bool,
 }
 

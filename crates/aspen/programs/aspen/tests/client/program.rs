@@ -108,12 +108,12 @@ fn usage_errors_are_exit_code_2_in_both_modes() {
 }
 
 #[test]
-fn without_a_ticket_the_development_cluster_is_found() {
+fn the_context_dev_is_the_development_cluster() {
     let member = Member::start(absent());
     let folder = tempfile::tempdir().unwrap();
     let run = |ticket: Option<&Path>| {
         let mut command = program();
-        command.env("XDG_RUNTIME_DIR", folder.path());
+        command.env("XDG_RUNTIME_DIR", folder.path()).env("ASPEN_CONTEXT", "dev");
         command.args(ticket.iter().flat_map(|path| ["--ticket", path.to_str().unwrap()]));
         command.args(["kv", "get", "k"]);
         Ran::finish(command, b"")

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::sync::LazyLock;
 
 use aspen_api::ClusterTicket;
 use serde_json::Value;
@@ -10,10 +9,9 @@ use serde_json::Value;
 use crate::process::{Node, ticket_path};
 use crate::ran::{Ran, isolated};
 
-/// The path of `aspen-cli`.
+/// The path of `aspen`.
 pub(crate) fn program() -> &'static Path {
-    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| beside_node("aspen-cli"));
-    &PROGRAM
+    Path::new(env!("CARGO_BIN_EXE_aspen"))
 }
 
 /// A program of another package. `cargo test` builds it, but `cargo test -p aspen-node` does not.

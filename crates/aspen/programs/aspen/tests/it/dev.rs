@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::process::{program, signal, until};
+use crate::process::{aspen, signal, until};
 use crate::ran::{Ran, isolated};
 use crate::{cli, http};
 
@@ -25,7 +25,7 @@ impl Dev {
 
     fn start_with(args: &[&str], change: impl Fn(&mut Command)) -> Self {
         let folder = TempDir::new().unwrap();
-        let mut command = program();
+        let mut command = aspen();
         in_folder(&mut command, folder.path());
         change(command.arg("dev").args(args));
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -77,7 +77,7 @@ fn client(folder: &Path, args: &[&str]) -> Ran {
 /// The commands that `dev` tells to try, without the program. Those that would follow a log stop at its end.
 fn tried(text: &str) -> Vec<Vec<&str>> {
     let lines = text.lines().filter(|line| line.starts_with("  "));
-    let words = lines.map(|line| line.split_once("aspen-cli ").unwrap().1.split_whitespace());
+    let words = lines.map(|line| line.split_once("aspen ").unwrap().1.split_whitespace());
     words
         .map(|words| {
             if words.clone().any(|word| word == "tail") {
@@ -90,7 +90,7 @@ fn tried(text: &str) -> Vec<Vec<&str>> {
 }
 
 fn in_folder(command: &mut Command, folder: &Path) {
-    command.env("TMPDIR", folder).env("XDG_RUNTIME_DIR", folder);
+    command.env("TMPDIR", folder).env("XDG_RUNTIME_DIR", folder).env("XDG_CONFIG_HOME", folder.join("config"));
 }
 
 /// Files below a folder, and folders of development clusters.
@@ -144,7 +144,7 @@ fn a_second_cluster_leaves_the_first_ones_ticket_alone() {
     let get = || client(&home, &["--json", "kv", "get", "whose"]).json()["value"].clone();
     assert_eq!(client(&home, &["kv", "set", "whose", "the first"]).code, 0);
 
-    let mut second = program();
+    let mut second = aspen();
     in_folder(&mut second, &home);
     second.args(["dev", "--nodes", "1"]);
     let refused = Ran::finish(second, b"");
@@ -158,7 +158,7 @@ fn a_second_cluster_leaves_the_first_ones_ticket_alone() {
     let path = elsewhere.path().join("ticket");
     let args = ["--nodes", "1", "--ticket-file", path.to_str().unwrap()];
     let mut beside = Dev::start_with(&args, |command| {
-        command.env("XDG_RUNTIME_DIR", &home);
+        command.env("XDG_RUNTIME_DIR", &home).env("XDG_CONFIG_HOME", home.join("config"));
     });
     beside.says("Ctrl-C");
     for words in tried(&beside.text) {
@@ -181,7 +181,7 @@ fn a_cluster_whose_place_was_left_by_a_killed_one_takes_it() {
     let left: Vec<_> = files(&home).into_iter().filter(|f| f.contains("ticket.txt")).collect();
     assert_eq!(left.len(), 1, "{left:?}");
     let mut next = Dev::start_with(&["--nodes", "1"], |command| {
-        command.env("XDG_RUNTIME_DIR", &home);
+        command.env("XDG_RUNTIME_DIR", &home).env("XDG_CONFIG_HOME", home.join("config"));
     });
     next.says("Ctrl-C");
     assert_eq!(client(&home, &["kv", "set", "k", "v"]).code, 0);

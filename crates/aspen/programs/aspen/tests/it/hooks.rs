@@ -377,8 +377,8 @@ fn a_hook_follows_its_log_across_a_recovery() {
     });
     let path = first.folder().to_owned();
     [first, second, third].into_iter().for_each(Node::kill);
-    let mut recover = program();
-    recover.args(["recover", "--i-have-lost-quorum", "--data-dir"]).arg(&path);
+    let mut recover = crate::process::aspen();
+    recover.args(["cluster", "recover", "--yes", "--data-dir"]).arg(&path);
     assert!(recover.output().unwrap().status.success());
     let survivor = Node::start(&path, &ALLOW).unwrap();
     let cli = Cli::of(&survivor);

@@ -31,9 +31,16 @@ pub(crate) struct Node {
     pub(crate) log: String,
 }
 
-/// The program, with nothing of the caller's environment that would change a node.
+/// `aspen start`, with nothing of the caller's environment that would change a node.
 pub(crate) fn program() -> Command {
-    isolated(Path::new(env!("CARGO_BIN_EXE_aspen")))
+    let mut command = aspen();
+    command.arg("start");
+    command
+}
+
+/// The same without a command.
+pub(crate) fn aspen() -> Command {
+    isolated(crate::cli::program())
 }
 
 /// Where all nodes of the tests keep compiled plugins. The engine takes 15 s for a module, since builds for

@@ -16,8 +16,8 @@ use crate::three::formed;
 
 /// Runs `aspen-node recover` on a folder.
 fn recover(folder: &Path, flags: &[&str]) -> Ran {
-    let mut command = program();
-    command.arg("recover").arg("--data-dir").arg(folder).args(flags);
+    let mut command = crate::process::aspen();
+    command.args(["cluster", "recover"]).arg("--data-dir").arg(folder).args(flags);
     Ran::finish(command, b"")
 }
 
@@ -118,7 +118,7 @@ fn a_restore_that_was_interrupted_is_repeated_and_not_forgotten() {
     // Files cannot grow beyond 1 MiB.
     let mut command = crate::ran::isolated(Path::new("sh"));
     command.args(["-c", "ulimit -f 2048; exec \"$0\" \"$@\""]).arg(program().get_program());
-    command.arg("--data-dir").arg(&new).args(flags);
+    command.args(["start", "--data-dir"]).arg(&new).args(flags);
     assert_ne!(Ran::finish(command, b"").code, 0);
     let (_, log) = Node::start(&new, &["--existing"]).err().unwrap();
     assert!(log.contains("Continue it with --restore"), "{log}");

@@ -52,10 +52,11 @@ impl Machine {
     }
 
     fn node(&self, words: &[&str]) -> Command {
-        let mut command = self.command(Path::new(process::program().get_program()));
+        let mut command = self.command(crate::cli::program());
         // The folder is named, since the machine of the tests may have the package.
         command.args(words).env("ASPEN_DATA_DIR", self.data()).env_remove("ASPEN_BACKUP_KEY_FILE");
-        if !words.is_empty() {
+        if words.is_empty() {
+ command.arg("start"); } else {
             command.args(["--host", &self.host, "--machine", &self.host]);
         }
         command

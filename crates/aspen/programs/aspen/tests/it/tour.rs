@@ -2,12 +2,12 @@
 
 use tempfile::TempDir;
 
-use crate::process::program;
+use crate::process::aspen;
 
 #[test]
 fn the_tour_ends_well() {
     let folder = TempDir::new().unwrap();
-    let output = program()
+    let output = aspen()
         .args(["dev", "--tour"])
         .env("TMPDIR", folder.path())
         .env("XDG_RUNTIME_DIR", folder.path())

@@ -9,7 +9,7 @@ use crate::terminal::Terminal;
 
 fn open(folder: &Path, node: &str) -> Terminal {
     let program = env!("CARGO_BIN_EXE_aspen");
-    let line = format!("{program} --config-dir {} --node {node} deck", folder.display());
+    let line = format!("{program} --context mesh --config-dir {} --node {node} top", folder.display());
     Terminal::open(folder, &line)
 }
 
@@ -61,10 +61,9 @@ fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
 fn without_a_terminal_the_deck_says_what_to_use() {
     let folder = tempfile::tempdir().unwrap();
     let _node = Running::start(folder.path(), "default", None);
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_aspen"));
-    let ran = command.arg("--config-dir").arg(folder.path()).arg("deck").output().unwrap();
+    let ran = crate::program::text_command(folder.path()).arg("top").output().unwrap();
     let said = String::from_utf8(ran.stderr).unwrap();
-    assert!(ran.status.code() == Some(2) && said.contains("net-mesh --json deck"), "{said}");
+    assert!(ran.status.code() == Some(2) && said.contains("add --json"), "{said}");
 }
 
 /// Presses keys, reads the preview, and agrees.

@@ -168,8 +168,7 @@ fn a_secret_is_made_by_a_node_alone_and_told_when_others_can_read_it() {
     assert_eq!(run(&other, &["--node", &node.place, "peer", "ls"]).status.code(), Some(3));
     assert!(!other.join("secret").exists());
     let warning = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_aspen"));
-        let output = command.arg("--config-dir").arg(&nodes).args(["peer", "ls"]).output().unwrap();
+        let output = crate::program::text_command(&nodes).args(["peer", "ls"]).output().unwrap();
         String::from_utf8(output.stderr).unwrap()
     };
     assert_eq!(warning(), "");
@@ -244,7 +243,7 @@ fn scenario_29_identities_are_kept_and_failures_have_codes_of_their_own() {
     assert_eq!(code(&["identity", "create", "../b"]), 2);
     assert_eq!(code(&["peer", "ls"]), 6);
     assert_eq!(code(&["--node", "nonsense@", "peer", "ls"]), 2);
-    assert_eq!(code(&["--profile", "none", "peer", "ls"]), 3);
+    assert_eq!(code(&["--context", "none", "peer", "ls"]), 2);
     let no_port = format!("{}@localhost:99999", made["identity"].as_str().unwrap());
     for args in [
         &["ping", "a", "--count", "0"][..],

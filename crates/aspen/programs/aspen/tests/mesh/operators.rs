@@ -75,7 +75,7 @@ const FREEZE: [&str; 5] = ["ice", "freeze", "--reason", "bad deploy", "--yes"];
 
 /// The lines of the audit.
 fn audit(folder: &Path, args: &[&str]) -> Vec<Value> {
-    let output = run(folder, &[&["--node", "1", "audit"], args].concat());
+    let output = run(folder, &[&["--node", "1", "admin", "audit"], args].concat());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     lines.map(|line| serde_json::from_slice(line).unwrap()).collect()
@@ -314,9 +314,7 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     assert_eq!(code(folder, "alice", &["operator", "rm", &long]), 2);
     let preview = ["ice", "freeze", "--reason", "r", "--preview", "--ttl", "48h"];
     assert_eq!(code(folder, "alice", &preview), 2);
-    let mut text = Command::new(env!("CARGO_BIN_EXE_aspen"));
-    let text =
-        text.arg("--config-dir").arg(folder).args(["--node", "1", "audit"]).output().unwrap();
+    let text = crate::program::text_command(folder).args(["--node", "1", "audit"]).output().unwrap();
     let text = String::from_utf8(text.stdout).unwrap();
     let is_done: Vec<bool> = text.lines().map(|line| line.ends_with("[done]")).collect();
     assert_eq!(is_done, [false, true, false, false], "{text}");

@@ -1,4 +1,4 @@
-//! Runs `net-mesh` with a folder of its own.
+//! Runs `aspen` in a mesh with a folder of its own.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -14,9 +14,23 @@ use crate::kill::kill;
 pub(crate) fn command(folder: &Path, args: &[&str]) -> Command {
     let is_first = args.contains(&"1") && args.contains(&"start");
     let older = std::env::var_os("NET_MESH_OLDER").filter(|_| is_first);
-    let program = older.unwrap_or_else(|| env!("CARGO_BIN_EXE_aspen").into());
-    let mut command = Command::new(program);
+    let Some(older) = older else {
+        let mut command = text_command(folder);
+        command.arg("--json").args(args);
+        return command;
+    };
+    // That version was a program of its own, which said `node start`.
+    let mut command = Command::new(older);
+    let args = args.iter().map(|word| if *word == "mesh" { "node" } else { word });
     command.arg("--config-dir").arg(folder).arg("--json").args(args);
+    command
+}
+
+/// The program, with the mesh of `folder` as its context.
+pub(crate) fn text_command(folder: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_aspen"));
+    command.env("XDG_CONFIG_HOME", folder).env("ASPEN_CONTEXT", "mesh").env_remove("ASPEN_TICKET");
+    command.arg("--config-dir").arg(folder);
     command
 }
 

@@ -69,7 +69,7 @@ fn a_majority_is_lost_and_the_last_member_recovers() {
     cluster.wait_for_health("unhealthy");
     cluster.kill(3);
     let mut recover = Command::new(env!("CARGO_BIN_EXE_aspen"));
-    recover.args(["recover", "--yes", "--data-dir"]).arg(cluster.data(3));
+    recover.args(["cluster", "recover", "--yes", "--data-dir"]).arg(cluster.data(3));
     assert_eq!(Ran::finish(recover, b"").code, 0);
     cluster.restart(3);
     drill.write_all();

@@ -1,4 +1,4 @@
-//! Making the events of a chain.
+//! Creates and signs the events of a chain.
 
 use std::collections::BTreeMap;
 

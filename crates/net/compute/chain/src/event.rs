@@ -1,10 +1,10 @@
-//! An event of a chain, as a log stores it.
+//! The encoding of a chain event in a log.
 //!
 //! ```text
 //! version u8 = 1 · link [56] · flag u8: 1 with a signature · entity [32] and signature [64] · payload
 //! ```
 //!
-//! Invariant: a signature that was decoded is valid and of the entity that the link names.
+//! Invariant: a decoded signature is valid, and belongs to the entity that the link names.
 
 use bytes::Bytes;
 use net_crypto::{EntityKeypair, SIGNATURE_BYTES, digest, origin_hash, verify};
@@ -28,7 +28,7 @@ pub struct Proof {
 /// An event of a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainEvent {
-    /// Its place.
+    /// Its position.
     pub link: CausalLink,
     /// What was said.
     pub payload: Bytes,

@@ -1,9 +1,10 @@
-//! Checking chains as their events arrive.
+//! Verifies chains as their events arrive, and detects forks.
 //!
-//! Invariants: an event counts once a signature of its entity covers it, so that a stranger cannot put words
-//! between an entity's events. The first of two events that follow the same one stays in the chain, and the
-//! other one begins a fork. A ledger keeps the hashes of the newest events alone, so an older fork is an
-//! unknown place.
+//! A ledger keeps only the hashes of the newest events, so it reports an older fork as an unknown position.
+//!
+//! Invariants:
+//! - An event counts only after a signature of its entity covers it, so an attacker cannot insert events.
+//! - If two events have the same predecessor, the first stays in the chain, and the second starts a fork.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -40,7 +41,7 @@ pub enum ChainFault {
     /// Events before this one are missing, or it names another event before it than the chain has.
     #[error("event {sequence} does not follow the chain")]
     Unconnected {
-        /// Its place.
+        /// Its position.
         sequence: u64,
     },
     /// The ledger has as many chains as it may.
@@ -48,10 +49,10 @@ pub enum ChainFault {
     TooMany,
 }
 
-/// A place where an entity said two things, both signed.
+/// A position where an entity said two things, both signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fork {
-    /// The place of the first event that differs.
+    /// The position of the first event that differs.
     pub sequence: u64,
     /// Hash of the event of the chain.
     pub kept: LinkHash,
@@ -88,7 +89,7 @@ impl Chain {
         false
     }
 
-    /// The places where the entity said two things.
+    /// The positions where the entity said two things.
     pub fn forks(&self) -> &[Fork] {
         &self.forks
     }

@@ -1,8 +1,9 @@
-//! Signed chains of events: what an entity said, in which order, and whether it told others something else.
+//! Signed hash chains of events. They prove what an entity published and in which order, and expose an entity
+//! that publishes two versions.
 //!
-//! Each event carries a [`CausalLink`] that names its entity, its place and the hash of the event before. The
-//! last event of each batch is signed, which covers all before it. An [`Author`] makes such events; a
-//! [`Ledger`] checks them and finds forks: two events of one entity that follow the same one.
+//! Each event carries a [`CausalLink`] with its entity, its position and the hash of the previous event. The
+//! last event of each batch is signed, which covers all earlier events. An [`Author`] creates events. A
+//! [`Ledger`] verifies them and finds forks: two events of one entity with the same predecessor.
 //!
 //! ```
 //! use net_chain::{Author, Ledger};
@@ -17,9 +18,10 @@
 //! assert!(ledger.chains().all(|(_, chain)| chain.len() == 3 && chain.forks().is_empty()));
 //! ```
 //!
-//! Invariants: nothing here reads a clock or performs I/O; an event counts as signed only if a valid signature
-//! of its own entity covers it; the first event of a chain is the same for every entity, so that none can
-//! choose where a chain begins.
+//! Invariants:
+//! - This crate reads no clock and performs no I/O.
+//! - An event counts as signed only if a valid signature of its own entity covers it.
+//! - The first event of a chain is fixed, so an entity cannot choose where its chain starts.
 
 mod author;
 mod event;

@@ -1,4 +1,4 @@
-//! The link that each event of a chain carries.
+//! The link that connects an event to the previous event of its chain.
 //!
 //! ```text
 //! origin u64 · horizon u64 · sequence u64 · parent [32]     little-endian
@@ -23,7 +23,7 @@ pub struct CausalLink {
     pub origin: OriginHash,
     /// A digest of what the entity had seen of others; see [`Horizon`](crate::Horizon). 0 for nothing.
     pub horizon: u64,
-    /// Place in the chain; 0 for its beginning, which has no payload.
+    /// Position in the chain; 0 for its beginning, which has no payload.
     pub sequence: u64,
     /// Hash of the event before; zeros at the beginning.
     pub parent: LinkHash,

@@ -1,4 +1,4 @@
-//! Whether two nodes know the same part of a chain.
+//! A short proof that lets two nodes check that they have the same range of a chain.
 //!
 //! ```text
 //! origin u64 · first u64 · last u64 · hash of first [32] · hash of last [32]     little-endian
@@ -17,9 +17,9 @@ const PROOF_BYTES: usize = 88;
 pub struct ContinuityProof {
     /// The entity.
     pub origin: OriginHash,
-    /// Place of the first event.
+    /// Position of the first event.
     pub first: u64,
-    /// Place of the last event.
+    /// Position of the last event.
     pub last: u64,
     /// Hash of the first event.
     pub first_hash: LinkHash,

@@ -1,4 +1,4 @@
-//! What a daemon is, and what it gets and gives.
+//! The [`MeshDaemon`] trait that a daemon implements, and its input and output types.
 
 use std::fmt;
 

@@ -1,11 +1,13 @@
-//! A daemon inside a module: the functions behind the exports.
+//! The guest side of a daemon's WebAssembly module: the functions behind its exports.
 //!
-//! The host asks for memory with `reserve`, writes its input there and calls an export with the address and
-//! length. The export returns the address of its answer in the upper half of the result, and the length in the
-//! lower one.
+//! The host allocates memory with `reserve`, writes the input there, and calls an export with the address and
+//! length. The export returns the address of its reply in the upper half of the result, and the length in the
+//! lower half.
 //!
-//! Invariants: the guest owns all memory on its side, and the host copies. An answer stays in place until the
-//! next call. Without `unsafe`, the guest reads only the buffer that it reserved itself.
+//! Invariants:
+//! - The guest owns all its memory, and the host copies.
+//! - A reply stays valid until the next call.
+//! - The guest reads only the buffer that it reserved, so it needs no `unsafe`.
 
 use std::sync::{Mutex, PoisonError};
 

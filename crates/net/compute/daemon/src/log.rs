@@ -1,6 +1,7 @@
-//! Text for the log of the node.
+//! Lets a daemon write lines to its node's log.
 //!
-//! Invariant: the host's function is known before the daemon runs, since the first call of the module sets it.
+//! Invariant: the first call into the module sets the host's logging function, before any code of the daemon
+//! runs.
 
 use std::sync::OnceLock;
 

@@ -1,4 +1,4 @@
-//! The bytes between a host and the module of a daemon, for both sides.
+//! The encoding of calls between a host and a daemon's WebAssembly module. Both sides use it.
 //!
 //! ```text
 //! events   count u32 · per event: input u32 · sequence u64 · length u32 · bytes

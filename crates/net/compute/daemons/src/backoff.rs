@@ -1,4 +1,4 @@
-//! When a program that has crashed is started again.
+//! The restart backoff of a crashed daemon, and the detection of crash loops.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use net_types::{Backoff, Instant};
 const WAITS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// So many crashes within this time are a crash loop.
 const LOOP: (usize, Duration) = (5, Duration::from_secs(60));
-/// Time for which a program in a crash loop rests.
+/// Time for which a program in a crash loop is not restarted.
 const REST: Duration = Duration::from_secs(300);
 /// After a run of this time, the first wait counts again.
 const STABLE: Duration = Duration::from_secs(60);

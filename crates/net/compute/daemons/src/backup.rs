@@ -1,8 +1,10 @@
-//! What a backup must know of daemons: the blobs that a history needs, and where logs can be cut together.
+//! Support for backups: finds the blobs that a daemon's history needs, and consistent end positions for its
+//! logs.
 //!
-//! A backup reads logs one after the other, while daemons run. A daemon continues exactly if its inputs have
-//! all that its history has read, and its history has each record whose outputs are in their log. [`cut`] finds
-//! the least ends with that property, a consistent cut (Chandy and Lamport, 1985).
+//! A backup reads the logs one after another, while daemons run. A restored daemon resumes exactly if two
+//! conditions hold. Its input logs contain every event that its history has consumed. Its history contains
+//! every record whose outputs are in the output log. [`cut`] finds the smallest such end positions, a
+//! consistent cut (Chandy and Lamport, 1985).
 
 use std::collections::BTreeMap;
 
@@ -36,7 +38,7 @@ pub struct Links {
 /// A record of a history that has outputs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The id of the output log, and the place of the outputs in it.
+    /// The id of the output log, and the position of the outputs in it.
     output: (String, u64),
     /// The ids of the history and of the inputs, each with the end that the record needs.
     needs: Vec<(String, u64)>,

@@ -1,4 +1,5 @@
-//! The history as a signed chain: each record names the one before, and the daemon's key signs it.
+//! Signs and verifies the records of a daemon's history. Each record links to the previous record, and is
+//! signed with the daemon's key.
 //!
 //! Invariant: an event that does not continue the chain has no effect, no matter who appended it.
 

@@ -1,4 +1,4 @@
-//! The daemons of the mesh, for programs and operators.
+//! [`Daemons`], the client API: create, stop, move, scale, fork and list the daemons of the mesh.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Caring for one daemon: a host, standbys, and moves.
+//! The controller of one daemon: assigns its host and standbys, and drives its moves.
 //!
-//! Each node that is to look after the daemon has one call at a time, which it answers once it does something
-//! else than before. So a failure is noticed at once, and a daemon that runs costs a call a minute.
+//! The controller keeps one long-poll call open to each assigned node. The node replies when its role changes.
+//! So the controller notices a failure at once, and a healthy daemon costs one call per minute.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,9 +26,9 @@ use crate::show::info;
 use crate::supervisor::{Mesh, Seen};
 use crate::world::{Fault, Follow, Journal};
 
-/// Time until a node is asked again that does nothing for the daemon, and until a place is looked for again.
+/// Time until a node is asked again that does nothing for the daemon, and until a host is looked for again.
 const RETRY: Duration = Duration::from_millis(500);
-/// The longest pause between two searches for a place.
+/// The longest pause between two searches for a host.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The longest time without a look.
@@ -53,10 +53,10 @@ pub(crate) struct Controller<'a, M: Mesh> {
     calls: FuturesUnordered<BoxFuture<'static, NodeReply>>,
     /// Number of the last call.
     last_call: u64,
-    /// Searches for a place that found none, and when the next one may be.
+    /// Searches for a host that found none, and when the next one may be.
     searches: u32,
     search_at: Instant,
-    /// Why the last search found no place.
+    /// Why the last search found no host.
     fault: Option<String>,
     replicas: replicas::State,
 }

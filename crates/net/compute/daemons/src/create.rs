@@ -1,4 +1,4 @@
-//! Creating a daemon, and what is refused before anything depends on it.
+//! Validates the settings of a new daemon, and creates it.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::record::{Group, LogName, MAX_INPUTS, Record, Spec};
 use crate::replicas::check_names;
 use crate::world::{Fault, World};
 
-/// Time for a node that has just started to hear what the others have, and between two looks.
+/// Time for a node that has just started to hear what the others have, and between two checks.
 const SETTLE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(100);
 

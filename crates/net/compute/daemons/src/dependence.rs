@@ -1,4 +1,4 @@
-//! What daemons depend on beside their logs, for health and for the removal of nodes.
+//! Lists each daemon's dependencies other than logs, for health checks and for the removal of nodes.
 
 use std::time::Duration;
 

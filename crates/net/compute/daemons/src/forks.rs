@@ -1,10 +1,11 @@
-//! Forks: daemons that begin with the state of another daemon.
+//! Forks: new daemons that start from the state of another daemon.
 //!
-//! A node that can run both programs repeats the parent's steps, as a standby does, so the parent neither
-//! pauses nor has to run. The parent's key signs the fork point, and the fork keeps the proofs of all its
+//! A node that can run both programs replays the parent's steps, as a standby does. So the parent need not
+//! pause, or even run. The parent's key signs the fork point, and the fork keeps the proofs of all its
 //! ancestors.
 //!
-//! Invariant: a fork needs nothing of its parent later: it has its own names for its program and its state.
+//! Invariant: a fork does not depend on its parent afterwards: it has its own blob names for its program and
+//! its state.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,10 @@
-//! Which replica of a daemon gets which events.
+//! Partitions the input events among the replicas of a daemon.
 //!
-//! The replicas of a group share the events of their inputs by sequence number or by a key. When their number
-//! changes, all of them stop at the place where they are. The new number counts from the furthest of these
-//! places on, so that no event is handled twice or by no replica.
+//! Events are assigned by sequence number or by a key. When the number of replicas changes, all replicas pause.
+//! The new partitioning applies from the furthest position that any replica has reached. So no event is handled
+//! twice or skipped.
 //!
-//! Invariant: who gets an event that a replica has passed never changes.
+//! Invariant: the assignment of an event never changes after a replica has passed it.
 
 use std::ops::Range;
 
@@ -75,7 +75,7 @@ impl Group {
                 if self.held != Some(change) {
                     return false;
                 }
-                // One that has ended has passed the last place that it knew.
+                // One that has ended has passed the last position that it knew.
                 let passed = self.shares.last().map(|last| last.from.clone()).unwrap_or_default();
                 let is_needed = |share: &Share| share.from >= passed && share.count > self.index;
                 self.is_over &= !shares.iter().any(is_needed);
@@ -131,14 +131,14 @@ impl Group {
 
     /// Whether this replica gets any event of a range.
     pub(crate) fn gets_any(&self, input: usize, events: &Range<u64>) -> bool {
-        // From each of these places on, the replicas take turns.
+        // From each of these positions on, the replicas get the events round robin.
         let places = self.shares.iter().map(|share| at(&share.from, input));
         let places = places.chain([events.start]).filter(|place| events.contains(place));
         let mut turns = places.flat_map(|place| (place..events.end).take(MAX_REPLICAS as usize));
         turns.any(|sequence| self.gets(input, sequence))
     }
 
-    /// The first event at a place or after it that this replica may get.
+    /// The first event at a position or after it that this replica may get.
     pub(crate) fn next_from(&self, input: usize, place: u64) -> u64 {
         let takes_part = |share: &Share| share.count > self.index;
         let present = self.shares.iter().rposition(|share| at(&share.from, input) <= place);
@@ -167,15 +167,15 @@ pub(crate) struct Part {
 impl From<History> for Part {
     fn from(history: History) -> Self {
         let saved = history.saved.map(|saved| saved.read);
-        // One that has ended has passed the last place that it knows.
+        // One that has ended has passed the last position that it knows.
         let last = history.group.shares.last().filter(|_| history.group.is_over);
         let saved = last.map(|last| last.from.clone()).or(saved).unwrap_or_default();
         Self { saved, group: history.group }
     }
 }
 
-/// The shares after a `change` to `count` replicas, of replicas that are held: what they know already, and a
-/// new share from the furthest place on. `None` if that would be too many shares.
+/// The partitionings after a `change` to `count` replicas, of replicas that are held: what they know already,
+/// and a new partitioning from the furthest position on. `None` if that would be too many partitionings.
 pub(crate) fn share(parts: &[Part], count: u32, change: u64) -> Option<Vec<Share>> {
     let known = || parts.iter().flat_map(|part| part.group.shares.clone());
     // A replica that has ended may have been further than all others are now.
@@ -190,7 +190,7 @@ pub(crate) fn share(parts: &[Part], count: u32, change: u64) -> Option<Vec<Share
     let mut shares: Vec<Share> = known().chain(new).collect();
     shares.sort_by(|one, other| (&one.from, other.change).cmp(&(&other.from, one.change)));
     shares.dedup_by(|later, kept| later.from == kept.from);
-    // No replica reads events again from before these places.
+    // No replica reads events again from before these positions.
     let has_passed = |part: &Part, share: &Share| {
         let mut places = share.from.iter().enumerate();
         places.all(|(input, from)| *from <= at(&part.saved, input))
@@ -241,7 +241,7 @@ mod tests {
         };
         let parts = [held(0, 30, 9, &[(10, 2)]), held(1, 34, 20, &[(10, 2)]), held(2, 0, 0, &[])];
         assert_eq!(counts(&parts, 3, 34), [(10, 2), (34, 3)]);
-        // Both have saved states from behind the first place.
+        // Both have saved states from behind the first position.
         let late = [held(0, 34, 34, &[(10, 2), (34, 5)]), held(1, 34, 34, &[(10, 2)])];
         assert_eq!(counts(&late, 1, 40), [(34, 1)]);
         // Another node has told the first replica of this change.

@@ -1,7 +1,9 @@
-//! What the history of a daemon adds up to.
+//! Folds the records of a daemon's history into its current state: settings, host, input positions and last
+//! snapshot.
 //!
-//! Invariants: there is one host at a time, the last one that claimed the daemon and did not release it; what
-//! another one says that it did has no effect.
+//! Invariants:
+//! - A daemon has one host at a time: the last node that claimed it and has not released it.
+//! - Progress that any other node records has no effect.
 
 use std::collections::VecDeque;
 
@@ -198,7 +200,7 @@ impl History {
     }
 
     /// Whether the host may have read so far. While the replica is held, it can only give outputs another
-    /// place.
+    /// position.
     pub(crate) fn may_read(&self, read: &[u64]) -> bool {
         self.group.held.is_none() || self.read == read
     }

@@ -1,4 +1,4 @@
-//! The daemons of one node: starting them, and starting them again.
+//! The table of daemons on this node: starts, restarts and stops their tasks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use crate::placement::Vitals;
 use crate::protocol::Assignment;
 use crate::world::{Fault, World};
 
-/// Time between two looks at daemons that leave.
+/// Time between two checks of daemons that leave.
 const LOOK: Duration = Duration::from_millis(20);
 /// Time for which a node keeps the state of a daemon ready after it was asked to.
 const STANDBY_TIME: Duration = Duration::from_secs(180);

@@ -1,9 +1,10 @@
-//! The inputs of a daemon, as its host reads them.
+//! Reads a daemon's input logs, and cuts the events into steps.
 //!
-//! Invariants: events are handled in an order that the history repeats: of each step those of the first input,
-//! then those of the second one, and so on. A position counts only for the log that it was read in, not for
-//! another log that has its name now. No step passes a [`Gap`], so a gap in a step that is repeated has events
-//! that were handled.
+//! Invariants:
+//! - The order of events is reproducible from the history: each step has the events of the first input, then
+//!   those of the second input, and so on.
+//! - A position is valid only for the log that it was read from, not for a later log with the same name.
+//! - No step crosses a [`Gap`]. So a gap inside a replayed step means that handled events are lost.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -221,7 +222,7 @@ impl<L: Journal> Inputs<L> {
 
     /// Waits until there are events. Nothing is lost if the caller stops waiting.
     pub(crate) async fn wait(&mut self) -> Result<(), Fault> {
-        // Each input is asked, so that a busy one leaves room for the others.
+        // Each input is asked, so that a busy one does not starve the others.
         for reader in self.all.iter_mut().filter(|reader| reader.ready.is_empty()) {
             reader.fill().now_or_never().transpose()?;
         }
@@ -241,7 +242,7 @@ impl<L: Journal> Inputs<L> {
         readers.filter_map(|(input, reader)| reader.pass_gap(input, u64::MAX)).collect()
     }
 
-    /// The events of the next step, a share of each input. A skipped event ends the step.
+    /// The events of the next step, a part of each input. A skipped event ends the step.
     pub(crate) fn take(&mut self, skips: &[Skip]) -> Vec<Input> {
         let mut events = Vec::new();
         let inputs = self.all.len().max(1);
@@ -263,7 +264,7 @@ impl<L: Journal> Inputs<L> {
         events
     }
 
-    /// The events of a step that the history has: all up to these places. Also returns those that are gone.
+    /// The events of a step that the history has: all up to these positions. Also returns those that are gone.
     pub(crate) async fn repeat(&mut self, until: &[u64]) -> Result<(Vec<Input>, Vec<Gap>), Fault> {
         let mut events = Vec::new();
         let mut gaps = Vec::new();

@@ -1,4 +1,4 @@
-//! What a node does to daemons for a signed command of operators.
+//! Executes signed operator commands on daemons, such as a forced restart or a forced cutover.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::show::{list, show};
 use crate::supervisor::Mesh;
 use crate::world::World;
 
-/// Time until a daemon runs again, and between two looks at it.
+/// Time until a daemon runs again, and between two checks of it.
 const START_TIME: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
 

@@ -1,4 +1,4 @@
-//! Reading the history of a daemon from its log.
+//! Opens a daemon's history log, and reads its records.
 
 use bytes::Bytes;
 use net_chain::ChainEvent;

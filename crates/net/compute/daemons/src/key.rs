@@ -1,6 +1,6 @@
-//! Which replica gets the events with a key.
+//! Maps the key of an event to a replica.
 //!
-//! Invariant: the answer never changes between versions, since nodes repeat the steps of other nodes.
+//! Invariant: the mapping never changes between versions, because nodes replay the steps of other nodes.
 
 use serde_json::Value;
 

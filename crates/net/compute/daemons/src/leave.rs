@@ -1,4 +1,4 @@
-//! Emptying a node.
+//! Drains a node: moves all its daemons to other nodes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::server::{LEAVE, closed};
 use crate::supervisor::Mesh;
 use crate::world::World;
 
-/// Time between two looks at daemons that are to move.
+/// Time between two checks of daemons that are to move.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// The daemons of a node that is to have none, and why each is still there.

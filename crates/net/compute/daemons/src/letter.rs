@@ -1,7 +1,8 @@
-//! What others than the host say in a history: operators, and a node that is ready to take the daemon over.
+//! Letters: history records from writers other than the host, such as an operator or a standby that is ready to
+//! take over.
 //!
-//! The host appends so often that another author would not find the end of the history in time. So a letter
-//! stands beside the chain: it is signed with the daemon's key and may be anywhere.
+//! The host appends so often that another writer would always lose the race for the end of the chain. So a
+//! letter is not part of the chain. It is signed with the daemon's key, and is valid at any position.
 
 use bytes::Bytes;
 use net_crypto::{EntityKeypair, SIGNATURE_BYTES, verify};

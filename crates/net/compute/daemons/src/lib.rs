@@ -1,17 +1,17 @@
-//! Daemons: small stateful programs that live on the mesh, not on one machine.
+//! Runs daemons: small stateful stream processors that fail over and migrate between the nodes of a mesh.
 //!
-//! A daemon reads the events of its input logs and appends outputs to its output log. All that it does is in
-//! its history, a replicated log (`daemon/NAME`): which node is its host, how far it has read, what it has put
-//! out, and where its state was saved. Each record is signed with the daemon's key and continues a chain.
+//! A daemon reads events from its input logs and appends to its output log. Its *history* is the replicated log
+//! `daemon/NAME`. The history records the current host node, the input positions, the outputs and the saved
+//! states. Each record is signed with the daemon's key and linked to the previous record.
 //!
-//! A node becomes the host by a record in the history, and every record is appended only where its author
-//! believes the history to end ([`append_at`](net_redex::Log::append_at)). So a host that was replaced cannot
-//! say anything more, and emits nothing. A daemon moves in the same way: the next host makes the same steps
-//! beside the present one until that hands the daemon over.
+//! A node becomes the host by appending a record. Every append is conditional on the end of the history
+//! ([`append_at`](net_redex::Log::append_at)), which fences a replaced host: it can neither record nor emit
+//! anything. To move a daemon, the next host replays the steps as a standby until the current host hands over.
 //!
-//! Invariants: of each input event the outputs are emitted once, whatever is lost, delayed, repeated or killed,
-//! as long as a majority of the logs' replicas lives. A program that gets the same events in the same order has
-//! the same state and outputs.
+//! Invariants:
+//! - The outputs of each input event are emitted exactly once, despite crashes and lost, late or duplicate
+//!   messages. This needs a majority of each log's replicas.
+//! - Programs must be deterministic: the same events in the same order give the same state and outputs.
 
 mod access;
 mod backoff;

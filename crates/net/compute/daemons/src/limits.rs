@@ -17,7 +17,7 @@ pub const MAX_SKIPS: usize = 64;
 pub const MAX_REPORTED_DAEMONS: usize = 1_024;
 /// Entries of a node's avoid list, and distant nodes in its report.
 pub const MAX_REPORTED_NODES: usize = 256;
-/// Inputs of a daemon whose distance counts for its place.
+/// Inputs of a daemon whose distance counts for its placement.
 pub const MAX_WEIGHED_INPUTS: usize = 4;
 /// Nodes that each node pings to learn whether it is slow.
 pub const MAX_LANDMARKS: usize = 7;

@@ -1,4 +1,4 @@
-//! Daemons that are WebAssembly modules.
+//! Compiles and caches WebAssembly modules, and runs them as daemon programs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ impl Modules {
     }
 
     /// Starts the daemon whose module is the blob with this hash. `sender` is the node that has sent a new
-    /// module. Senders take turns at the compiler, with each other and with the daemons that exist.
+    /// module. The compiler is shared fairly between senders and the daemons that exist.
     pub(crate) async fn start(
         &self,
         world: &NodeWorld,

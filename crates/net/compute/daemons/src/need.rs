@@ -1,7 +1,7 @@
-//! What a daemon needs next: a decision without clock or network, from its history and the nodes that look
-//! after it.
+//! Decides the next action for a daemon, such as finding a host or adding a standby. A pure function of its
+//! history and its assigned nodes.
 //!
-//! Invariant: a daemon whose host answers, and that has all its standbys, needs nothing.
+//! Invariant: a daemon with a responsive host and all its standbys needs no action.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

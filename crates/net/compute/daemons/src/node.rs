@@ -1,4 +1,4 @@
-//! The world of daemons on a real node: its logs, blobs and peers.
+//! [`NodeWorld`]: gives daemon hosts the logs, blobs and peers of a real node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -344,7 +344,7 @@ impl World for NodeWorld {
 
     async fn release(&self, name: &str, hash: &str) {
         if let Ok(blob) = hash.parse() {
-            // A name that stays costs room, and no state.
+            // A name that stays costs space, and no state.
             let _ = self.blobs.release(blob, Some(name)).await;
         }
     }

@@ -1,4 +1,4 @@
-//! What operators say to a daemon: they write it into its history, so that it survives every node.
+//! Writes an operator's commands to a daemon's history, so that they survive the failure of any node.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What operators want of daemons: checked, written into their histories, and told to the audit.
+//! Handles an operator's requests for a daemon: validates them, writes them to the history, and records them in
+//! the audit log.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::show::{crash, doing, show};
 use crate::world::{Fault, World};
 use crate::{forks, journal};
 
-/// Time for a daemon to end that was stopped, before it is removed, and between two looks at it.
+/// Time for a daemon to end that was stopped, before it is removed, and between two checks of it.
 const STOP_TIME: Duration = Duration::from_secs(10);
 const STOP_LOOK: Duration = Duration::from_millis(50);
 
@@ -225,7 +226,7 @@ pub(crate) fn check_replicas(replicas: u32) -> DaemonsResult<()> {
     }
 }
 
-/// Refuses to change one replica without its group: its share of the events would have no replica, or two.
+/// Refuses to change one replica without its group: its part of the events would have no replica, or two.
 async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResult<()> {
     exists(world, daemon).await?;
     let (group, index) = group_of(daemon);

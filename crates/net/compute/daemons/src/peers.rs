@@ -1,4 +1,4 @@
-//! The other nodes of a real mesh, as placement and the supervisor see them.
+//! The RPC calls that placement and the supervisor make to the other nodes of a real mesh.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

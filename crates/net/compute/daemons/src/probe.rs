@@ -1,7 +1,7 @@
-//! Whether a log can be read. A reader that waits cannot tell a log without new events from a log whose
-//! events do not reach it.
+//! Checks that a quiet log is still reachable. A waiting reader cannot tell an idle log from an unreachable
+//! log.
 //!
-//! Invariant: a log is asked one question at a time, and only while nothing arrives.
+//! Invariant: at most one probe per log is in flight, and only while no events arrive.
 
 use tokio::task::JoinSet;
 
@@ -10,22 +10,22 @@ use crate::world::{Fault, Journal};
 /// Tells a quiet log from an unreachable log.
 #[derive(Default)]
 pub(crate) struct Probe {
-    /// Asks whether the log has events from a place on.
+    /// Asks whether the log has events from a position on.
     asked: JoinSet<Result<bool, Fault>>,
     answer: Option<Result<bool, Fault>>,
-    /// The reader's place at the last look.
+    /// The reader's position at the last look.
     next: Option<u64>,
 }
 
 impl Probe {
     /// Looks at a log whose reader has got the events before `next`, and has none ready if it `is_idle`.
-    /// Returns why they do not arrive. Time must pass between two looks.
+    /// Returns why they do not arrive. Time must pass between two checks.
     pub(crate) fn check<L: Journal>(&mut self, log: &L, next: u64, is_idle: bool) -> Option<Fault> {
         if self.next.replace(next) != Some(next) || !is_idle {
             (self.asked, self.answer) = (JoinSet::new(), None);
             return None;
         }
-        // The reader had the time between two looks to get them.
+        // The reader had the time between two checks to get them.
         let is_late = self.answer == Some(Ok(true));
         if let Some(Ok(answer)) = self.asked.try_join_next() {
             self.answer = Some(answer);

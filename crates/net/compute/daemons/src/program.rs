@@ -1,4 +1,5 @@
-//! Programs that a host runs: types of this program, and modules.
+//! The [`Program`] interface through which a host calls a daemon's code: a native Rust type or a WebAssembly
+//! module.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};

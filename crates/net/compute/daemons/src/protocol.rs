@@ -1,4 +1,4 @@
-//! What nodes ask each other about daemons.
+//! The RPC messages for daemons.
 //!
 //! Values are MessagePack, in which structs have the names of their fields. A new field needs
 //! `#[serde(default, skip_serializing_if = ..)]`, so that nodes of different versions understand each other;
@@ -43,7 +43,7 @@ pub enum DaemonsError {
     /// It cannot work, and why.
     #[error("{0}")]
     Invalid(String),
-    /// Nodes do not answer, or have no room. It may work a moment later.
+    /// Nodes do not answer, or have no capacity. It may work a moment later.
     #[error("{0}")]
     Unavailable(String),
     /// A node declines its drain, and says what would stop or be at risk without it.
@@ -143,7 +143,7 @@ pub struct NewDaemon {
     pub output: Option<String>,
     /// What a node must have to run it, as a predicate of capabilities.
     pub requires: Option<String>,
-    /// Replicas that share the events, 1 to 255; 0 is one replica.
+    /// Replicas that divide the events, 1 to 255; 0 is one replica.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub replicas: u32,
     /// Nodes that keep the state ready beside the host of each replica, up to 8.

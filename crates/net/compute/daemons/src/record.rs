@@ -1,4 +1,4 @@
-//! What the history of a daemon says: one record in each event of its log.
+//! The record types of a daemon's history. Each event of the history log is one record.
 
 use bytes::Bytes;
 use net_types::EntityId;
@@ -12,7 +12,7 @@ pub(crate) const MAX_INPUTS: usize = 256;
 pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
 /// Outputs in one record.
 const MAX_OUTPUTS: usize = 65_536;
-/// Places from which on other numbers of replicas share the events.
+/// Positions from which on other numbers of replicas share the events.
 pub(crate) const MAX_SHARES: usize = 32;
 /// Bytes of an output, and of a state that is in the log itself.
 const MAX_BYTES: usize = 8 << 20;
@@ -53,7 +53,7 @@ record! {
         pub is_running: bool,
         /// Node id of the node that is to take it over.
         pub target: Option<u64>,
-        /// The team of its creator, whose share of the disks its states and new logs use; empty for none.
+        /// The team of its creator, whose disk quota its states and new logs use; empty for none.
         pub team: String [MAX_TEXT_BYTES],
         /// The field of JSON events by which replicas share them; empty to share them by sequence number.
         pub key: String [MAX_TEXT_BYTES],
@@ -111,19 +111,19 @@ record! {
         pub signature: Bytes [64],
     }
 
-    /// How many replicas share the events from a place on.
+    /// How many replicas share the events from a position on.
     pub struct Share {
         /// For each input, the sequence number of the first event.
         pub from: Vec<u64> [MAX_INPUTS],
         /// Replicas; the event with the sequence number n goes to the replica n mod `count`.
         pub count: u32,
-        /// The change that it belongs to. Of two at one place, the later one counts.
+        /// The change that it belongs to. Of two at one position, the later one counts.
         pub change: u64,
     }
 
     /// The part of a daemon in a group of replicas; a daemon without replicas is a group of one.
     pub struct Group {
-        /// Its place among the replicas. The first one has the name of the group, the others `NAME/INDEX`.
+        /// Its index among the replicas. The first one has the name of the group, the others `NAME/INDEX`.
         pub index: u32,
         /// Replicas that the group is to have; only the first one knows.
         pub replicas: u32,
@@ -131,7 +131,7 @@ record! {
         pub standbys: u32,
         /// Number of the record that asked for these numbers; only the first replica knows.
         pub change: u64,
-        /// The last change whose shares this replica has.
+        /// The last change whose partitionings this replica has.
         pub applied: u64,
         /// The change for which the replica handles no events.
         pub held: Option<u64>,
@@ -139,7 +139,7 @@ record! {
         pub held_at: Vec<u64> [MAX_INPUTS],
         /// Whether the replica has handled its last event and stopped.
         pub is_over: bool,
-        /// Who gets which events, in order. Before the first place, the first replica gets all.
+        /// Who gets which events, in order. Before the first position, the first replica gets all.
         pub shares: Vec<Share> [MAX_SHARES],
     }
 
@@ -149,7 +149,7 @@ record! {
         pub data: Bytes [MAX_BYTES],
     }
 
-    /// A state as it was after all that the history says up to a place.
+    /// A state as it was after all that the history says up to a position.
     pub struct Saved {
         /// All that the history has said, in short.
         pub spec: Spec,
@@ -191,12 +191,12 @@ choice! {
             /// See [`Group::standbys`].
             standbys: u32,
         } = 5,
-        /// To handle no events until the shares for a change are known.
+        /// To handle no events until the partitionings for a change are known.
         Hold {
             /// See [`Group::change`].
             change: u64,
         } = 6,
-        /// To handle events again, with these shares.
+        /// To handle events again, with these partitionings.
         Share {
             /// The change for which the replica is held.
             change: u64,
@@ -297,7 +297,7 @@ choice! {
             /// The part.
             group: Group,
         } = 10,
-        /// The host handles no events until the replicas have other shares.
+        /// The host handles no events until the replicas have other partitionings.
         Held {
             /// The host's incarnation.
             incarnation: u64,

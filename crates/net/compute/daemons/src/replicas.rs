@@ -1,10 +1,11 @@
-//! Keeping the replicas of a group like its first one, and changing their number.
+//! Resizes a group of daemon replicas, and keeps their settings equal to those of the first replica.
 //!
-//! Who cares for the first replica does so. For a change, all replicas stop where they are; the first one gets
-//! the new shares, and the others get what its history says. Every step is in these histories, so that the next
-//! node continues where another one died, and a node that cares for the first replica no more changes nothing.
+//! The supervisor of the first replica does this work. For a resize, all replicas pause. The first replica gets
+//! the new partitioning, and the others copy it from its history. Every step is recorded in the histories, so
+//! another node can resume after a crash, and a former supervisor changes nothing.
 //!
-//! Invariant: a replica gets shares only after the first one, and after all replicas of the change exist.
+//! Invariant: a replica gets a partitioning only after the first replica has it, and after all new replicas
+//! exist.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ const AT_ONCE: usize = 16;
 /// Time for a step of one replica, and between two attempts.
 const STEP: Duration = Duration::from_secs(20);
 const RETRY: Duration = Duration::from_secs(1);
-/// Time between two looks at replicas that are to stop.
+/// Time between two checks of replicas that are to stop.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// What the other replicas were told last.
@@ -147,7 +148,7 @@ async fn visit<M: Mesh>(mesh: &M, name: &str, wanted: (&Spec, &Group, u32)) -> R
     match find(mesh, name).await? {
         Some(found) if found.group.index == index => {
             if spec.is_running {
-                // Hold first: an ended replica would otherwise end again before it gets new shares.
+                // Hold first: an ended replica would otherwise end again before it gets new partitionings.
                 begin_hold(mesh, name, &found.group, group.change).await?;
             }
             follow(mesh, name, &found, wanted).await.map(|()| true)
@@ -215,7 +216,7 @@ async fn begin_hold<M: Mesh>(mesh: &M, name: &str, part: &Group, change: u64) ->
     }
 }
 
-/// Has a replica stop where it is, unless it has the shares of the change. Returns its part.
+/// Has a replica stop where it is, unless it has the partitionings of the change. Returns its part.
 async fn hold<M: Mesh>(mesh: &M, name: &str, change: u64) -> Result<Part, Fault> {
     let found = read_history(mesh, name).await?.group;
     begin_hold(mesh, name, &found, change).await?;
@@ -274,7 +275,7 @@ async fn change<M: Mesh>(
     Ok(())
 }
 
-/// Lets a replica continue, with new shares unless it has them.
+/// Lets a replica continue, with new partitionings unless it has them.
 async fn release<M: Mesh>(mesh: &M, name: &str, share: Option<DaemonCommand>) -> Result<(), Fault> {
     if let Some(share) = share {
         ask(mesh, name, share).await?;

@@ -1,4 +1,4 @@
-//! The services by which nodes run daemons for each other.
+//! [`DaemonHost`]: starts the daemon runtime of a node, and serves its RPC methods.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -61,7 +61,7 @@ pub struct HostOptions {
     pub cache: Option<PathBuf>,
     /// What each node may do here. By default, all nodes of the mesh may do everything.
     pub admission: Option<Admission>,
-    /// The team of each node that creates daemons. Their states count for that team's share of the room.
+    /// The team of each node that creates daemons. Their states count for that team's disk quota.
     pub teams: Option<net_blobs::Teams>,
     /// Tells what operators want of the nodes, and notes what the node does for daemons.
     pub reconciler: Reconciler,

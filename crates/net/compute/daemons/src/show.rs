@@ -1,4 +1,4 @@
-//! How daemons are, for operators.
+//! Builds the status of daemons for operators.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
-//! Sees to it that each daemon has a host that lives, and the standbys and replicas that users want.
+//! Ensures that each daemon has a live host, and the configured standbys and replicas.
 //!
-//! The node that leads the log of a daemon's history does so, so that each daemon has somebody who cares, and
-//! none is needed for all of them. It only asks nodes to start: if it is wrong about a host, the history
-//! decides.
+//! The leader of a daemon's history log supervises that daemon, so there is no central scheduler. The
+//! supervisor only asks nodes to start. If it wrongly suspects a host, the history decides which node is the
+//! host.
 //!
-//! Invariant: while each daemon has what it needs, its nodes tell the supervisor so once a minute.
+//! Invariant: a healthy daemon costs one status reply per node and minute.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! What a host needs of the node around it. Tests have a world without a network that fails on purpose.
+//! The [`World`] trait: the logs, blobs and peers that a daemon's host uses. Tests implement it without a
+//! network, and inject faults.
 
 use std::future::Future;
 
@@ -18,7 +19,7 @@ pub(crate) enum Fault {
     /// It may work a moment later. An append may have been done, or not.
     #[error("{0}")]
     Passing(String),
-    /// A state does not fit into the share of its team, until a person makes room.
+    /// A state does not fit into the quota of its team, until an operator frees space.
     #[error("{0}")]
     Full(String),
     /// There is no such log.

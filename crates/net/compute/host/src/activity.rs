@@ -1,11 +1,12 @@
-//! What each node is responsible for, for people who watch the mesh: daemons, logs and actions.
+//! The activity overview for monitoring: the daemons, logs and recent actions of each node.
 //!
-//! One node is responsible for each daemon and each log. So the answers of all nodes together describe the
-//! whole mesh, and no node needs to know all of it. A command asks one node, which asks the others.
+//! Exactly one node is responsible for each daemon and each log. So the replies of all nodes together describe
+//! the whole mesh. A command asks one node, which asks the others.
 //!
-//! Invariants: nodes do this work only when somebody asks. An answer has a limited size, and says how much it
-//! leaves out. Values are MessagePack with the names of their fields. Nodes ignore fields that they do not
-//! know, and fields that an older node lacks get their defaults.
+//! Invariants:
+//! - Nodes do this work only on request.
+//! - A reply has a size limit, and says how many rows it omits.
+//! - Values are MessagePack with field names. Nodes ignore unknown fields, and use defaults for missing fields.
 
 mod gather;
 pub mod limits;

@@ -1,8 +1,9 @@
-//! One verdict about all nodes. Any node gives it: the node asks the others for their faults, and lists all
-//! [`Dataset`]s. Commands, pages and metrics only show it.
+//! The health verdict for the whole mesh. Any node can compute it: the node collects the faults of the other
+//! nodes, and lists all [`Dataset`]s. Commands, web pages and metrics only display the verdict.
 //!
-//! Invariants: nodes do this work only while somebody asks; a node that does not answer is a fault, and so is
-//! a dataset that cannot be listed.
+//! Invariants:
+//! - Nodes do this work only on request.
+//! - An unresponsive node is a fault, and so is a dataset that cannot be listed.
 
 mod daemons;
 mod faults;

@@ -1,4 +1,4 @@
-//! What a node of the mesh stores and runs: logs, blobs and daemons, in one data folder.
+//! Starts the storage and compute parts of a mesh node on one data folder: logs, blobs and daemons.
 //!
 //! ```text
 //! DIR/logs/      logs, see net-redex

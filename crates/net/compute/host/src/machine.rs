@@ -1,4 +1,5 @@
-//! The mesh of this machine: a folder that `net-mesh` and the programs of the SDKs share.
+//! This machine's local mesh configuration: the folder with profiles, keys and run files that `net-mesh` and
+//! SDK programs share.
 //!
 //! ```text
 //! ~/.config/net/config.toml            [default] and [profiles.NAME]: secret_file, identity, node, map_port,
@@ -9,8 +10,10 @@
 //! ~/.config/net/run/NAME.lock          locked by the node or the program that has the identity NAME
 //! ```
 //!
-//! Invariants: flags beat the environment, that beats the profile, and the profile beats `[default]`. A file
-//! with a key is created with mode 0600 and never overwritten. A process that is killed keeps no lock.
+//! Invariants:
+//! - Settings apply in this order of priority: flags, environment, profile, `[default]`.
+//! - A key file is created with mode 0600, and never overwritten.
+//! - A killed process leaves no lock behind.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};

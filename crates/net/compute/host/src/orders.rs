@@ -1,4 +1,4 @@
-//! Carries out the orders of operators, on daemons and logs.
+//! Executes the one-time orders of operators on daemons and logs.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use net_redex::Logs;
 use net_types::lock;
 use tokio::time::{Instant, sleep};
 
-/// Time after which replicas are reported that are still on their node, and between two looks at them.
+/// Time after which replicas are reported that are still on their node, and between two checks of them.
 const EVICTION_TIME: Duration = Duration::from_secs(600);
 const LOOK: Duration = Duration::from_millis(250);
 

@@ -1,6 +1,7 @@
-//! What a node answers about the mesh: its other nodes, and what they offer. Commands ask it for `--to NODE`.
+//! Answers a command's queries about this node's view of the mesh (`--to NODE`): the other nodes and their
+//! offers.
 //!
-//! Invariant: identifiers are text. Times are integers, in the unit at the end of their key.
+//! Invariant: identifiers are strings. Times are integers, in the unit that ends their key.
 
 use std::sync::Arc;
 
@@ -61,7 +62,7 @@ pub fn serve(
 ) -> Result<ServeHandle, ServeError> {
     let asked = node.clone();
     let own = Arc::new(own);
-    // One question at a time, and none of them in the turn of the node.
+    // One question at a time, and none of them on the node's driver task.
     let turn = Arc::new(tokio::sync::Mutex::new(()));
     let handler = move |context: RpcContext, body: Bytes| {
         if !may_ask(context.peer) {

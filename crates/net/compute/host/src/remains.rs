@@ -1,4 +1,4 @@
-//! What a node in maintenance has not given away yet, and what would go wrong if it stopped.
+//! Reports what a node in maintenance still has to hand over, and what would break if it stopped now.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::health::Monitor;
 
-/// Time in which the logs that the node has led have settled with their new leaders, and between two looks.
+/// Time in which the logs that the node has led have settled with their new leaders, and between two checks.
 const SETTLING: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(500));
 /// Time for a count of all data. It continues afterwards, so that a later request finds its result.
 const COUNT_TIME: Duration = Duration::from_secs(20);

@@ -1,6 +1,7 @@
-//! What the admin log wants of the nodes, and the file in which a node remembers that.
+//! The operator commands that are in force, such as freezes and maintenances, and the file that caches them
+//! across restarts.
 //!
-//! Invariant: the file is only a copy. A node that cannot read or write it still follows the log.
+//! Invariant: the file is only a cache. A node that cannot read or write it still follows the admin log.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

@@ -1,7 +1,8 @@
-//! The admin log for programs of operators: they read it, and append what their operator signs.
+//! [`AdminLog`], the client for operator tools: reads the admin log, and appends signed commands.
 //!
-//! Invariants: no wait for an answer of the mesh is longer than the patience of the caller. A command that
-//! would be refused goes to the log of notes, so that it does not stay in the admin log for ever.
+//! Invariants:
+//! - No wait for the mesh exceeds the caller's timeout.
+//! - A command that would be refused goes to the notes log, so that it does not stay in the admin log forever.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::record::{Command, MeshKey, Statement};
 use crate::state::Admin;
 use crate::verdict::{Applied, Verdict};
 
-/// Time between two looks for a log that does not exist.
+/// Time between two checks for a log that does not exist.
 const LOOK: Duration = Duration::from_secs(2);
 
 /// One log, which a mesh has only after its first entry.

@@ -1,8 +1,8 @@
-//! How a node follows the admin log and obeys it.
+//! The task that follows the admin log and applies its commands on this node.
 //!
-//! Invariants: a node that starts obeys what it knew when it stopped, until it has read the log to its end. It
-//! changes nothing meanwhile, for [`START_READ_TIME`] at most to find the log, and as long again to read it. So
-//! a mesh still repairs itself if the log has no majority.
+//! After a restart, a node applies its cached commands until it has read the log to its end. Its background
+//! tasks change nothing meanwhile. The node waits at most [`START_READ_TIME`] to find the log, and as long
+//! again to read it. So a mesh still repairs itself if the admin log has no majority.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;

@@ -1,13 +1,13 @@
-//! Operators of a mesh: people with keys, who take nodes out of service and freeze the mesh.
+//! Signed administrative commands for a mesh: operators cordon nodes, start maintenances and freeze the mesh.
 //!
-//! What they command is in one replicated log, `sys/admin`. Each entry is signed. Every node that stores logs
-//! follows it ([`Operators`]) and obeys what [`Admin`] makes of it. Programs of operators append entries with
-//! [`AdminLog`]. What only the audit shows, notes of nodes and refused commands, is in `sys/notes`, which drops
-//! old events.
+//! All commands are signed entries of the replicated log `sys/admin`. Every storage node follows this log
+//! ([`Operators`]), folds it into an [`Admin`] state, and applies that state. Operator tools append entries
+//! with [`AdminLog`]. Audit notes of nodes and refused commands go to `sys/notes`, which drops old events.
 //!
-//! Invariants: the admin log is created by its first entry, and keeps all of them. Before that, a node sends
-//! nothing for it after its start. No node asks another one whether a command holds: each checks the signatures
-//! itself.
+//! Invariants:
+//! - The first entry creates the admin log, and the log keeps all entries. Until then, a node sends no traffic
+//!   for it after startup.
+//! - Each node verifies the signatures itself, and trusts no other node's judgement.
 
 mod active;
 mod client;

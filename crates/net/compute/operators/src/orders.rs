@@ -1,9 +1,9 @@
-//! Commands that are carried out once, such as a restart.
+//! Orders: commands that run once, such as a restart.
 //!
-//! The node that the last signer is connected to carries an order out, and writes its outcome into the log.
+//! The node that the last signer is connected to executes the order, and writes the outcome to the log.
 //!
-//! Invariant: a node takes only orders that are fresh and that it has not read before, so reading the log again
-//! repeats none.
+//! Invariant: a node executes only fresh orders that it has not read before, so replaying the log repeats no
+//! order.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! What a node does for operators: it obeys the admin log, and writes down what it does itself.
+//! [`Operators`], a node's handle for the admin log: starts the follower, and writes the node's own audit
+//! notes.
 //!
-//! Invariant: nothing that a node does waits for its note in a log. The log may have no majority at the
-//! moment when a daemon must be stopped.
+//! Invariant: no action of a node waits for its audit note. The log may have no majority just when a daemon
+//! must be stopped.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -32,7 +33,7 @@ use crate::{EntryId, Executor, Order};
 
 /// First wait until something is tried again, and the longest.
 pub(crate) const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// Time between two looks at what a node in maintenance still has.
+/// Time between two checks of what a node in maintenance still has.
 const LOOK: Duration = Duration::from_millis(500);
 /// Time in which a report is read again.
 const READ_TIME: Duration = Duration::from_secs(30);

@@ -1,9 +1,12 @@
-//! What the entries of the admin log mean together: a fold without clock, network or random source.
+//! Folds the entries of the admin log into the current state: operators, cordons, maintenances and freezes. The
+//! fold is deterministic.
 //!
-//! Invariants: nodes that have read as many events agree about everything here. An entry counts once, and only
-//! near the time at which it was signed. A command whose two signatures belong to one person has no effect.
+//! Invariants:
+//! - Nodes that have read the same number of events have the same state.
+//! - An entry counts once, and only if it was appended soon after it was signed.
+//! - A command that needs two signatures has no effect if both belong to one person.
 //!
-//! The rules, by the number of operators:
+//! Who must sign a command depends on the number of operators:
 //!
 //! | Operators | `admin` commands | `ice` commands; add and remove operators |
 //! |---|---|---|
@@ -11,8 +14,8 @@
 //! | one | the operator | the operator |
 //! | two or more | one operator | two different operators |
 //!
-//! A lost key could end these rules for ever. So every node may report one. Its operator is removed after
-//! [`LOST_KEY_TIME`], unless one operator cancels that.
+//! A lost key could block these commands forever. So any node may report a lost key. Its operator is removed
+//! after [`LOST_KEY_TIME`], unless an operator cancels the report.
 
 mod maintenance;
 
@@ -135,7 +138,7 @@ impl Admin {
         self.standing().conditions(now)
     }
 
-    /// The commands that are in force, without their place in the log.
+    /// The commands that are in force, without their position in the log.
     pub(crate) fn standing(&self) -> ActiveCommands {
         let freeze = |Freeze { reason, by, until }| ActiveFreeze { reason, by, until_ms: until.0 };
         let maintenance = |(node, it): (&NodeId, &Maintenance)| ActiveMaintenance {
@@ -254,7 +257,7 @@ impl Admin {
             return Err(Refusal::Busy);
         }
         if self.operator_of(&signer).is_none() {
-            // It takes no place in the memory: its copies are refused in the same way.
+            // It need not be remembered: its copies are refused in the same way.
             if self.needed(&statement.command) > 0 {
                 return Err(self.not_operator());
             }

@@ -1,4 +1,4 @@
-//! What became of an entry of the admin log.
+//! The outcome of an admin log entry, and the reasons to refuse an entry.
 
 use core::fmt;
 

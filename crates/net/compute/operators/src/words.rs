@@ -1,4 +1,4 @@
-//! Commands and entries of the audit in words. Escape them before they reach a terminal.
+//! Formats commands and audit entries for people. Escape the text before it reaches a terminal.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub trait NodeNames {
         format!("node {node}")
     }
 
-    /// A text with names in the place of ids.
+    /// A text with names instead of ids.
     fn renamed(&self, text: &str) -> String {
         text.to_owned()
     }

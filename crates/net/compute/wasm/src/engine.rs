@@ -1,7 +1,8 @@
-//! Loads modules, and keeps the time of all calls.
+//! [`Engine`]: loads WebAssembly modules, and runs the timer thread that enforces the time limits of calls.
 //!
-//! Invariants: [`Engine::load`] never compiles in this process; the thread that ticks ends soon after the last
-//! engine, module and instance are gone.
+//! Invariants:
+//! - [`Engine::load`] never compiles in this process.
+//! - The timer thread ends soon after the last engine, module and instance are dropped.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -44,8 +45,9 @@ impl Engine {
 
     /// Compiles a module, binary or text, in a child process with limits, or takes it from the cache.
     ///
-    /// `owner` names who has sent the module: owners take turns. The wait and the compiler end soon after
-    /// `is_cancelled` returns true. [`WasmError::is_of_machine`] says whether the module is to blame.
+    /// `owner` names who has sent the module: owners share the compiler fairly. The wait and the compiler end
+    /// soon after `is_cancelled` returns true. [`WasmError::is_of_machine`] says whether the module is to
+    /// blame.
     pub fn load(
         &self,
         bytes: &[u8],
@@ -56,7 +58,7 @@ impl Engine {
             return Ok(module);
         }
         let _turn = CompilerPermit::wait(owner, is_cancelled)?;
-        // An earlier turn may have had the same module.
+        // An earlier holder of the permit may have compiled the same module.
         if let Some(module) = self.known(bytes)? {
             return Ok(module);
         }

@@ -1,4 +1,4 @@
-//! What a module may ask of the node.
+//! The [`Host`] trait: the functions of the node that a WebAssembly module may call.
 
 #[cfg(feature = "runtime")]
 use crate::limits::MAX_WASM_DATA_BYTES;

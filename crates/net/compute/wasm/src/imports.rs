@@ -1,4 +1,4 @@
-//! The functions that a module may import.
+//! Links the host functions that a WebAssembly module may import.
 
 use bytes::Bytes;
 use wasmtime::{Caller, ExternType, InstancePre, Linker, Memory, Val};

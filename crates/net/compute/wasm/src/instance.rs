@@ -1,7 +1,8 @@
-//! A running module.
+//! A running instance of a WebAssembly module.
 //!
-//! Invariants: after a failed call nothing is known of the module's memory, so the instance takes no further
-//! call. Time and fuel are set for each call and cover all that the module does in it.
+//! Invariants:
+//! - After a failed call the module's memory is in an unknown state, so the instance rejects further calls.
+//! - Time and fuel limits apply per call, and cover all that the module does in the call.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -27,7 +27,7 @@ pub const WASM_CACHE_DISK_PARTS: u64 = 50;
 pub const MAX_WASM_COMPILERS: usize = 2;
 /// Modules that are compiled or wait for it. Each holds a thread and its own bytes. More are refused.
 pub const MAX_WASM_WAITING: usize = 128;
-/// The share of one owner in [`MAX_WASM_WAITING`].
+/// The quota of one owner in [`MAX_WASM_WAITING`].
 pub const MAX_WASM_WAITING_PER_OWNER: usize = 16;
 /// Processor time to compile a small module, unless the engine has another limit.
 pub const WASM_COMPILE_TIME: Duration = Duration::from_secs(60);

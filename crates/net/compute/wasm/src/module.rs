@@ -1,6 +1,6 @@
 //! A compiled module whose exports and imports were checked.
 //!
-//! Invariant: the module follows the calling convention, but for the version, which only an instance can tell.
+//! Invariant: the module follows the calling convention. Only its ABI version is checked later, by an instance.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Takes the place of the engine in programs that were built without one. No value of these types exists, so
-//! each function but [`Engine::new`] cannot be called.
+//! Stub types for builds without the `runtime` feature. No value of these types can exist, so only
+//! [`Engine::new`] can be called.
 
 use std::convert::Infallible;
 use std::process::ExitCode;

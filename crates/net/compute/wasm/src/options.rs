@@ -52,7 +52,7 @@ pub struct Limits {
     /// The time of one call, the host's functions included.
     pub call_time: Duration,
     /// Units of computation in one call, about one for each instruction. Unlike time, they end equal calls at
-    /// the same place on every machine.
+    /// the same point on every machine.
     pub fuel: Option<u64>,
 }
 

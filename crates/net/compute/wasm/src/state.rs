@@ -1,4 +1,4 @@
-//! What the host keeps of an instance, beside its memory.
+//! The host's state for one instance, apart from the module's memory.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! An archive: its key, and its manifests.
+//! Opens a backup archive, and reads and writes its configuration and manifests.
 //!
 //! Invariant: a backup exists while one of the two copies of its manifest does.
 

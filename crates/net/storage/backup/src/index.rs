@@ -1,4 +1,4 @@
-//! Packs, and the way from the hash of a chunk to its bytes.
+//! Pack files, and the index from a chunk's hash to its location in a pack.
 //!
 //! ```text
 //! pack   chunks, each encrypted · the pack's index file · bytes of that file, u32 le

@@ -1,8 +1,8 @@
-//! Keeps the deletion of chunks apart from all other work on an archive.
+//! Lock files in the archive, which keep pruning from running at the same time as other work.
 //!
-//! A process writes its lock, and then lists the locks: of two that start together, at least one sees the
-//! other. A lock whose process seems dead is broken by deleting its file. Nothing writes that file again, so
-//! a process that was only slow finds out before it relies on the lock.
+//! A process writes its lock, and then lists all locks. So if two processes start together, at least one sees
+//! the other. A stale lock is broken by deleting its file. Nothing writes that file again, so a slow process
+//! notices before it relies on its lock.
 //!
 //! Invariant: clocks decide who waits, and never whether data is safe.
 
@@ -21,7 +21,7 @@ use crate::{Archive, BackupError, Result};
 const LOCKS: &str = "locks";
 /// Time between two signs of life.
 const BEAT: Duration = Duration::from_secs(60);
-/// Time between two looks at the lock of a removal.
+/// Time between two checks of the lock of a removal.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// What the two files of a lock say.
@@ -154,7 +154,8 @@ impl Archive {
         Ok(lock)
     }
 
-    /// The same for a reader, which may lack the right or the room to write. Without a lock it can only fail.
+    /// The same for a reader, which may lack the right or the free space to write. Without a lock it can only
+    /// fail.
     pub(crate) async fn lock_to_read(&self) -> Option<Lock> {
         self.lock_shared().await.ok()
     }

@@ -1,5 +1,4 @@
-//! What a backup says of itself, and the records of its lists of blobs and logs. All are MessagePack with the
-//! names of the fields.
+//! A backup's manifest, and the records in its lists of blobs and logs. All are MessagePack with field names.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};

@@ -131,7 +131,7 @@ impl Archive {
                 all.partition(|it| chosen.contains(it));
             let unused: u64 = unused.into_iter().map(|it| u64::from(index.slot(it).len)).sum();
             if used.is_empty() {
-                // These come first: they free room for the copies below.
+                // These come first: they free space for the copies below.
                 self.delete_pack(lock, pack).await?;
                 freed += pack.bytes.unwrap_or(0);
             } else if !pack.is_whole() || unused * UNUSED_SHARE > pack.expected_bytes() {

@@ -1,4 +1,4 @@
-//! A new mesh or cluster from a backup, in the data folder of its first node.
+//! Restores a whole mesh or cluster from a backup, into the data folder of its first node.
 //!
 //! The folder has the file `restoring` until all data is there, and `restored` afterwards. Both name the
 //! backup.
@@ -112,7 +112,7 @@ impl Rebuild {
             path.ancestors().find_map(|it| DiskUsage::of(it).ok()).map(|disk| disk.spare_bytes());
         match free.filter(|free| *free < needed && !self.is_resumed) {
             Some(free) => Err(BackupError::Invalid(format!(
-                "the first node must hold all data: the backup has {} MiB, and the disk of {} has room for {} MiB",
+                "the first node must hold all data: the backup has {} MiB, and the disk of {} has space for {} MiB",
                 needed >> 20,
                 self.folder.display(),
                 free >> 20

@@ -122,7 +122,7 @@ impl Restore {
             blobs.for_system()
         };
         match self.store(&blobs.for_team(blob.team.as_deref()), blob.hash, &names).await {
-            // One disk has all data now, and a team's share of it may be too small.
+            // One disk has all data now, and a team's quota of it may be too small.
             Err(BackupError::Blobs(BlobError::ShareFull { .. })) => {
                 self.store(&blobs, blob.hash, &names).await?;
             }

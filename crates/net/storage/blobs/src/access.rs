@@ -1,4 +1,4 @@
-//! What a node of the mesh may do with the blobs of another one.
+//! Access control for blobs: decides which requests of other nodes this node accepts.
 
 use std::sync::Arc;
 

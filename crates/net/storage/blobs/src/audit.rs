@@ -1,4 +1,4 @@
-//! The changes that the audit shows: deletions and policies.
+//! Describes deletions and policy changes for the audit log.
 
 use net_node::NodeId;
 use net_reconcile::Failed;

@@ -1,9 +1,11 @@
-//! The blobs of the mesh, for programs.
+//! [`Blobs`], the client API: stores, names, reads and releases blobs.
 //!
-//! Everything is asked of one node that stores blobs, which may be the own one. It finds the others.
+//! The client sends all requests to one storage node, which may be the local node. That node finds the other
+//! holders.
 //!
-//! Invariants: a reader checks each piece itself, so that it need not trust that node; a few pieces are in
-//! memory at a time, whatever the size of the blob.
+//! Invariants:
+//! - The reader verifies each piece itself, so it need not trust that node.
+//! - Only a few pieces are in memory at a time, whatever the size of the blob.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -125,7 +127,7 @@ impl Blobs {
         Some(Self::through(node, gate))
     }
 
-    /// The same blobs for storing new ones: through another node if this one is short of room and others are
+    /// The same blobs for storing new ones: through another node if this one is low on space and others are
     /// not.
     #[net_task::boxed]
     pub async fn with_room(&self) -> Self {
@@ -152,8 +154,8 @@ impl Blobs {
     }
 
     /// The same blobs for a node that stores for a team. What it stores counts for the
-    /// team's share of the room. If the caller belongs to a team itself, it counts for a part of that team's
-    /// share.
+    /// team's disk quota. If the caller belongs to a team itself, it counts for a part of that team's
+    /// quota.
     pub fn for_team(&self, team: Option<&str>) -> Self {
         Self { team: team.map(str::to_owned), ..self.clone() }
     }

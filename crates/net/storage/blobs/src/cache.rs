@@ -1,10 +1,11 @@
-//! Pieces that this node has read from other nodes, each in a file of its own.
+//! A disk cache for pieces that this node has read from other nodes, with one file per piece.
 //!
-//! The files are encrypted with a key that only this process has. So nothing is synced, a start deletes them,
-//! and they tell nothing on a disk whose pieces are encrypted.
+//! The files are encrypted with a key that only this process has. So they need no sync, are deleted at startup,
+//! and leak nothing on a node that encrypts its pieces.
 //!
-//! Invariants: a cached piece is no copy, and other nodes never get it; a scan does not evict pieces that were
-//! read twice (CLOCK-Pro, Jiang and others 2005).
+//! Invariants:
+//! - A cached piece does not count as a copy, and is never served to other nodes.
+//! - A scan does not evict pieces that were read twice (CLOCK-Pro, Jiang and others 2005).
 
 use std::collections::HashSet;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! A list of the names of blobs beside the disks. Without one, a blob is forgotten with its last copy.
+//! [`Catalog`]: an external record of blob names, such as a cluster's table. Without it, a blob is forgotten
+//! when its last copy is lost.
 
 use std::pin::Pin;
 

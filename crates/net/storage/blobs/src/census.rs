@@ -1,4 +1,4 @@
-//! Asks the nodes who holds some blobs, and changes the holders.
+//! Asks the nodes which of them hold given blobs, and applies changes to the set of holders.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -1,12 +1,12 @@
-//! Encrypts what a node writes to its disk.
+//! Encrypts the data that a node writes to its disk.
 //!
 //! ```text
 //! ciphertext · tag (16 bytes) · salt (24 bytes)
 //! ```
 //!
-//! Each text has a key of its own for AES-256-GCM: the keyed BLAKE3 hash of a random salt. So no counter has to
-//! survive a crash or a cloned disk, and the number of texts has no practical limit. The salt comes last, so
-//! that a text is decrypted where it was read.
+//! Each message gets its own AES-256-GCM key: the keyed BLAKE3 hash of a random salt. So no counter must
+//! survive a crash or a cloned disk, and the number of messages has no practical limit. The salt comes last, so
+//! that a message is decrypted in place.
 
 use std::io;
 

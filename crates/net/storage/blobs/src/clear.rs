@@ -1,6 +1,6 @@
-//! Removing what an earlier call has left in a folder.
+//! Deletes the files that an interrupted download left in a folder.
 //!
-//! Invariant: links are removed, and never followed.
+//! Invariant: symbolic links are removed, and never followed.
 
 use std::collections::HashMap;
 use std::fs::{self, Metadata, Permissions};

@@ -100,7 +100,7 @@ impl From<ObjectsError> for BlobError {
 }
 
 impl ColdPlace {
-    /// Other nodes send places, and no path of theirs may reach this node's disk.
+    /// Other nodes send locations, and no path of theirs may reach this node's disk.
     pub(crate) fn validate(&self) -> BlobResult<()> {
         let is_sound = net_wire::schema::Wire::check(self).is_ok()
             && (is_s3(&self.location) || cfg!(test))
@@ -191,7 +191,7 @@ impl Peers {
         Ok(objects)
     }
 
-    /// Whether a server has the folder of a place. Fails if it cannot be used.
+    /// Whether a server has the folder of a location. Fails if it cannot be used.
     async fn probe(&self, place: &ColdPlace) -> BlobResult<bool> {
         let server = self.server(place).await?;
         let name = format!("{}/{PROBE}", place.space);
@@ -207,7 +207,7 @@ impl Peers {
         Ok(found?.is_some())
     }
 
-    /// Checks that this node can write to a server. Returns the place with its space.
+    /// Checks that this node can write to a server. Returns the location with its `space`.
     pub(crate) async fn open_place(&self, place: ColdPlace) -> BlobResult<ColdPlace> {
         let known =
             self.store.policies().cold_places().find(|it| it.location == place.location).cloned();

@@ -1,7 +1,7 @@
-//! Removes the pieces that no named blob needs.
+//! Garbage collection: deletes the pieces that no named blob needs.
 //!
-//! Invariant: a piece of a recorded blob is never removed. A record is either complete before the collection
-//! begins, and is then marked, or it pins its pieces.
+//! Invariant: a piece of a recorded blob is never deleted. A record either is complete before the collection
+//! starts, and is then marked, or pins its pieces.
 
 use std::collections::HashSet;
 use std::io;

@@ -1,7 +1,7 @@
-//! Makes copies and shards of blobs, and gives them up.
+//! Creates and drops this node's copies and shards of blobs.
 //!
-//! Invariant: a node gives its copy up only after enough others have vouched for theirs, and it vouches for
-//! nothing meanwhile. So of two nodes that rely on each other's copy, at least one keeps its own.
+//! Invariant: a node drops its copy only after enough other nodes have confirmed theirs, and confirms nothing
+//! itself meanwhile. So if two nodes rely on each other's copy, at least one keeps its copy.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -113,7 +113,7 @@ impl Peers {
         Err(BlobError::Incomplete(record.hash))
     }
 
-    /// Sets room aside for a copy that moves here, unless the disk would get too full.
+    /// Reserves space for a copy that moves here, unless the disk would get too full.
     async fn expect(&self, bytes: u64) -> BlobResult<Arrival<'_>> {
         // No sum of copies overflows, whatever a peer states.
         let arriving = &self.store.moves.arriving_bytes;

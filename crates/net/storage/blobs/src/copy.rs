@@ -1,4 +1,4 @@
-//! Blobs piece by piece, for copies outside of the mesh. A blob keeps its tree there, and so its hash.
+//! Exports and imports blobs piece by piece, for example for backups. A blob keeps its tree, and so its hash.
 
 use bytes::Bytes;
 

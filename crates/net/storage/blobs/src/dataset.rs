@@ -1,7 +1,7 @@
-//! The blobs of the mesh, for health and for the removal of nodes.
+//! Lists the mesh's blobs as a dataset, for health checks and for the removal of nodes.
 //!
-//! Disks tell only of blobs that some node has. A program that refers to blobs lists them itself, with
-//! [`Inventory::units`]: only so is a blob without any copy found.
+//! Disks know only blobs that still have a copy. To detect a blob without any copy, a program lists the blobs
+//! that it refers to with [`Inventory::units`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -1,4 +1,4 @@
-//! A store waits for its key, and encrypts the pieces that it had before it got one.
+//! Waits for the store's key, and encrypts the pieces that were stored before encryption was enabled.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Why something with a blob failed. Nodes send these errors to each other.
+//! Errors of blob operations. Nodes send these errors to each other.
 
 use net_disk::limits::NEW_SHARE_FACTOR;
 use net_node::{RpcError, Status};
@@ -51,10 +51,10 @@ pub enum BlobError {
          your own, say which"
     )]
     InUse(String),
-    /// A disk has no room.
+    /// A disk has no free space.
     #[error("the disk of node {0} is almost full")]
     DiskFull(String),
-    /// A team has used its share of a node's room.
+    /// A team has used its quota on a node.
     #[error(
         "the team {team} has used its share of the disk of node {node}: its blobs and logs have {} MiB, {} MiB are \
          free for teams, and a team may have {NEW_SHARE_FACTOR} times what stays free. Trim logs, or delete large \

@@ -38,7 +38,7 @@ type Source = (Holder, Duration);
 /// Who had a blob, the nearest first, and when that was found.
 pub(crate) type Known = BTreeMap<BlobHash, (Instant, Vec<Source>)>;
 
-/// The holders in the order in which they are asked for a piece. Equally near ones take turns.
+/// The holders in the order in which they are asked for a piece. Equally near ones are asked round robin.
 fn in_turn(sources: &[Source], piece: BlobHash) -> Vec<Holder> {
     let nearest = sources.first().map_or(Duration::ZERO, |(_, distance)| *distance);
     let near = sources.partition_point(|(_, distance)| *distance <= 2 * nearest + NEAR);

@@ -1,7 +1,8 @@
-//! Getting blobs into files.
+//! Downloads blobs into files.
 //!
-//! Invariants: a file appears under its name once all of it is there; what was received before a call was cut
-//! off is checked and not fetched again.
+//! Invariants:
+//! - A file gets its final name only when it is complete.
+//! - An interrupted download resumes: bytes that are already there are verified and not fetched again.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
@@ -25,16 +26,16 @@ use crate::{BlobError, BlobHash};
 
 /// Where the bytes of a blob go, in their order.
 pub(crate) trait Sink: Send {
-    /// What an earlier call wrote at a place, if all of it is there.
+    /// What an earlier call wrote at an offset, if all of it is there.
     fn written(&mut self, _at: u64, _len: usize) -> io::Result<Option<Vec<u8>>> {
         Ok(None)
     }
 
-    /// Writes bytes at a place.
+    /// Writes bytes at an offset.
     fn write(&mut self, at: u64, bytes: &[u8]) -> io::Result<()>;
 }
 
-/// A stream that has no places.
+/// A stream that cannot seek.
 pub(crate) struct Pipe<W>(pub(crate) W);
 
 impl<W: Write + Send> Sink for Pipe<W> {

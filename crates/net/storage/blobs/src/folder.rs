@@ -1,7 +1,9 @@
-//! Folders as blobs: a list of what is in them, and the contents of all files one after the other, so that many
-//! small files share a piece.
+//! Stores a folder as blobs: a list of its entries, and the concatenated contents of all files. So many small
+//! files fit in one piece.
 //!
-//! Invariants: a folder appears under its name as a whole or not at all; nothing is written outside of it.
+//! Invariants:
+//! - A downloaded folder appears atomically.
+//! - Nothing is written outside the folder.
 
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
@@ -124,14 +126,14 @@ impl Read for Contents {
 
 /// Files that are written one after the other.
 struct Files {
-    /// Each with the place of its bytes in the contents.
+    /// Each with the offset of its bytes in the contents.
     all: Vec<(PathBuf, Range<u64>)>,
     open: Option<(usize, File)>,
 }
 
 impl Files {
-    /// Shows `each` the parts of files that are at a place of the contents: the file, the place in it, and the
-    /// part.
+    /// Shows `each` the parts of files that are at an offset of the contents: the file, the offset in it, and
+    /// the part.
     fn parts(
         &mut self,
         at: u64,
@@ -306,9 +308,9 @@ impl Blobs {
         Ok((list, contents))
     }
 
-    /// Writes a folder to a new place, where it appears once it is whole. With `replaces`, it takes the place
-    /// of what is there. A call that was cut off continues where it was when it is repeated. Returns the number
-    /// of files and their bytes.
+    /// Writes a folder to a new location, where it appears once it is whole. With `replaces`, it takes the
+    /// place of what is there. A call that was cut off continues where it was when it is repeated. Returns the
+    /// number of files and their bytes.
     #[net_task::boxed]
     pub async fn get_folder(
         &self,

@@ -1,5 +1,5 @@
-//! Does things with the whole mesh for those that know only this node: a command line, or a program that is a
-//! node for a moment.
+//! Serves a client's requests that involve several storage nodes. So a short-lived client, such as a command,
+//! needs to know only this node.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -71,7 +71,7 @@ async fn keep_once(
     if replicas > MAX_BLOB_REPLICAS {
         return Err(BlobError::Invalid(format!("a blob has 1 to {MAX_BLOB_REPLICAS} replicas")));
     }
-    // A name takes room too.
+    // A name takes space too.
     if let Some(charge) = team.clone().map(Charge::copy) {
         peers.store.run(move |store| store.check_share(&charge)).await?;
     }

@@ -1,8 +1,8 @@
-//! Finds the placement groups whose blobs need a look, so that a quiet node does no work for each blob.
+//! Finds the placement groups whose blobs need a repair check, so that an idle node does no work per blob.
 //!
-//! Each node has a digest of its records in each group. A group needs no look if nothing has changed since a
-//! look found nothing to do. Digests need not be equal, since blobs of one group may have different holders and
-//! numbers of copies. Where each node is to have each blob, equal digests are enough.
+//! Each node keeps a digest of its records for each group. A group needs no check if its digests are unchanged
+//! since the last clean check. The digests need not be equal, because blobs of one group can have different
+//! holders and numbers of copies. If every node should hold every blob, equal digests are enough.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,12 @@
-//! A node that is being removed has other nodes copy all its blobs.
+//! Copies all blobs of a node that is being removed to other nodes.
 //!
-//! The node keeps its own copies, so a removal can be called off at any time.
+//! The node keeps its own copies, so the removal can be cancelled at any time.
 //!
-//! Invariants: a blob is handed over only after each holder that stays has read its pieces, since the copy that
-//! goes may be the only one without unnoticed damage. The node confirms no copy meanwhile, to an upload or to a
-//! move. So one pass over its records finds all blobs that rely on it, while writes go on.
+//! Invariants:
+//! - A blob counts as handed over only after each remaining holder has read its pieces, because the departing
+//!   copy may be the only intact copy.
+//! - The node confirms no copy meanwhile, to an upload or to a move. So one pass over its records finds all
+//!   blobs that rely on it, while writes continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +31,7 @@ const RETRY: Duration = Duration::from_secs(2);
 const PATIENCE: u32 = 3;
 /// Blobs that are handed over at once.
 const PARALLEL: usize = 8;
-/// Time between two looks while there is nothing to do. A change of the conditions ends the wait.
+/// Time between two checks while there is nothing to do. A change of the conditions ends the wait.
 const IDLE: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct HandoverTask {

@@ -1,4 +1,4 @@
-//! Names of blobs and of their pieces.
+//! The content hashes that identify blobs and their pieces.
 
 use core::fmt;
 use core::str::FromStr;

@@ -1,10 +1,11 @@
-//! The next change of the holders of a blob: a decision without clock or network.
+//! Decides the next change to the holders of a blob. A pure function, without clock or network.
 //!
-//! A whole copy stands in for any shard. So `data + parity` holders survive the loss of `parity` nodes, whether
-//! they have whole copies or different shards, and a blob changes its layout one holder at a time.
+//! A whole copy can replace any shard. So `data + parity` holders survive the loss of `parity` nodes, whether
+//! they have whole copies or different shards. A blob changes its layout one holder at a time.
 //!
-//! Invariants: no change takes a copy or a shard away unless the layout is complete without it; a whole copy
-//! gives way to shards only if the blob then survives the loss of any zone and any machine.
+//! Invariants:
+//! - A copy or shard is removed only if the layout is complete without it.
+//! - Shards replace a whole copy only if the blob then survives the loss of any zone and any machine.
 
 use std::collections::BTreeSet;
 
@@ -228,7 +229,7 @@ impl Placed {
     }
 
     /// Whether shards and the remaining copies survive as much after a change as the code promises. A node
-    /// without room may have left them closer together than [`check_fit`] has planned.
+    /// without space may have left them closer together than [`check_fit`] has planned.
     fn is_safe(&self, change: Change, topology: &Topology) -> bool {
         if matches!(self.layout, Layout::Copies(_)) {
             return true;
@@ -248,7 +249,7 @@ impl Placed {
     }
 
     /// A whole copy in place of a shard, if one zone or machine has too many shards. Not while a zone is away:
-    /// that would need room for most blobs at once.
+    /// that would need space for most blobs at once.
     fn reinforce(&self, topology: &Topology) -> Option<Change> {
         let weak = self.weak_spot(&self.holders, topology).filter(|_| !topology.lacks_zone())?;
         let can = |it: &&Holder| {

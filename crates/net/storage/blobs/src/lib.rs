@@ -1,4 +1,4 @@
-//! Files and folders of any size by the hashes of their contents, stored on nodes of the mesh.
+//! A content-addressed store for files and folders of any size, replicated on the nodes of the mesh.
 //!
 //! ```no_run
 //! # async fn example(node: net_node::MeshNode) -> Result<(), Box<dyn std::error::Error>> {
@@ -13,12 +13,14 @@
 //! # }
 //! ```
 //!
-//! A blob is cut into pieces of about 1 MiB where its content says so (FastCDC, Xia and others 2020), so that
-//! versions of a file share most pieces. Each piece has the name of its hash, and nodes of a tree list the
-//! pieces. The hash of the root names the blob.
+//! Content-defined chunking cuts a blob into pieces of about 1 MiB (FastCDC, Xia and others 2020), so versions
+//! of a file share most pieces. Each piece is named by its hash. A Merkle tree lists the pieces, and the hash
+//! of its root identifies the blob.
 //!
-//! Invariants: bytes reach a reader only if they have the hash that was asked for; a blob is recorded once all
-//! its pieces are on disk; a piece that a recorded blob needs is never removed.
+//! Invariants:
+//! - A reader gets only bytes that match the requested hash.
+//! - A blob is recorded once all its pieces are on disk.
+//! - A piece that a recorded blob needs is never deleted.
 
 mod access;
 mod audit;

@@ -6,7 +6,7 @@ use net_types::limits::MAX_UNARY_BODY_BYTES;
 pub const MAX_PIECE_BYTES: usize = 4 << 20;
 /// Children of a node in the tree of a blob, about 40 bytes each.
 pub const MAX_BLOB_CHILDREN: usize = 8_192;
-/// Levels of nodes in the tree of a blob; two have room for 60 TB.
+/// Levels of nodes in the tree of a blob; two have space for 60 TB.
 pub const MAX_BLOB_DEPTH: usize = 8;
 /// Nodes that store a blob.
 pub const MAX_BLOB_REPLICAS: usize = 16;
@@ -26,7 +26,7 @@ pub const MAX_FOLDER_LIST_BYTES: u64 = 256 << 20;
 pub const MAX_FOLDER_PATH_BYTES: usize = 4_096;
 /// Folders in folders.
 pub const MAX_FOLDER_DEPTH: usize = 128;
-/// Parts of the share of a team that stores for others; 50 bytes of memory each. Two names may fall into one
+/// Parts of the quota of a team that stores for others; 50 bytes of memory each. Two names may fall into one
 /// part.
 pub const MAX_BLOB_SHARE_PARTS: u16 = 4_096;
 /// Bytes of the name of a team, which the record of each of its blobs has.

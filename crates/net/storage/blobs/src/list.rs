@@ -1,6 +1,6 @@
-//! The list of what is in a folder, and what a list may say.
+//! The list of entries in a stored folder, and its validation.
 //!
-//! Invariant: a list that was checked names nothing outside of its folder, neither directly nor through links.
+//! Invariant: a validated list refers to nothing outside its folder, directly or through symbolic links.
 
 use std::collections::HashMap;
 
@@ -58,7 +58,7 @@ fn is_name(part: &str) -> bool {
         && !is_drive
 }
 
-/// Whether a link leads to a place in the folder, also through other links.
+/// Whether a link leads to a location in the folder, also through other links.
 fn stays(link: &Entry, links: &HashMap<&str, &Entry>) -> bool {
     if link.target.is_empty() || link.target.starts_with('/') || link.target.contains(['\\', '\0'])
     {

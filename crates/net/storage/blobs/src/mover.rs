@@ -1,7 +1,9 @@
-//! Changes the holders of blobs that lack nothing: towards their layout, their readers, and emptier disks.
+//! Rebalances healthy blobs: towards their configured layout, their readers, and emptier disks.
 //!
-//! Invariants: one blob moves at a time, at a low pace; no move raises the risk; a blob that is read here is
-//! not moved away for an even disk.
+//! Invariants:
+//! - One blob moves at a time, at a limited rate.
+//! - No move raises the risk of a loss.
+//! - A blob that is read on this node is not moved away to even out disk usage.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use crate::peers::Peers;
 use crate::protocol::{BlobResult, NodeResults, PAGE};
 use crate::store::unix_ms;
 
-/// Time between two looks whether there is something to do.
+/// Time between two checks whether there is something to do.
 const LOOK: Duration = Duration::from_secs(2);
 /// Blobs that one pass over the records finds for moves, the coldest first; 40 bytes each.
 const COLDEST: usize = 16_384;
@@ -253,7 +255,7 @@ impl Mover {
         self.rest.is_none()
     }
 
-    /// Lists the next coldest blobs. If the last list gave no move, the node rests first.
+    /// Lists the next coldest blobs. If the last list gave no move, the node pauses first.
     async fn list_coldest(&mut self, topology: &Topology) -> BlobResult<()> {
         let heat = lock(&self.peers.heat).clone();
         let after = self.after;

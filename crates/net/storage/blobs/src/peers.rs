@@ -1,4 +1,4 @@
-//! The nodes that store blobs, as one of them sees the others: who they are, and who answers.
+//! Tracks which storage nodes respond, and sends requests to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -135,8 +135,8 @@ impl Peers {
         }
     }
 
-    /// The team for which a node stores. If a share limits the node, a team that it names gets a part of
-    /// that share.
+    /// The team for which a node stores. If a quota limits the node, a team that it names gets a part of
+    /// that quota.
     pub(crate) fn team_of(&self, node: NodeId, named: Option<String>) -> Option<String> {
         match (self.teams.as_ref()?(node), named) {
             (Some(own), Some(named)) if own != named => Some(on_behalf(&own, &named)),
@@ -148,7 +148,7 @@ impl Peers {
         self.node.node_id()
     }
 
-    /// The share that a copy of a blob counts for.
+    /// The quota that a copy of a blob counts for.
     pub(crate) fn charge_for(&self, record: &Record) -> Option<Charge> {
         self.teams.as_ref().and(record.team.clone()).map(Charge::copy)
     }

@@ -1,8 +1,10 @@
-//! The pieces of this node, by their hashes.
+//! Stores and reads this node's pieces by their hashes.
 //!
-//! Invariants: each read checks the hash; a damaged piece counts as missing, but stays until it is replaced or
-//! collected, since a disk may read it again; a piece that is stored again is as young as a new one, so that
-//! nothing removes it meanwhile.
+//! Invariants:
+//! - Each read verifies the hash.
+//! - A damaged piece counts as missing, but stays until it is replaced or collected, because the read error may
+//!   be transient.
+//! - Storing a piece again resets its age, which protects it from garbage collection.
 
 use std::collections::HashSet;
 use std::io;
@@ -34,7 +36,7 @@ record! {
     pub struct PieceMeta {
         /// When it was stored, Unix nanoseconds.
         pub stored_ns: u64,
-        /// The share that it counts for.
+        /// The quota that it counts for.
         pub share: Option<ShareId>,
     }
 
@@ -105,7 +107,7 @@ impl Pieces {
         entry.map_or_else(|| Ok(PieceState::default()), |entry| decode(&entry))
     }
 
-    /// Whether a piece takes room here, even if it is damaged.
+    /// Whether a piece takes space here, even if it is damaged.
     pub(crate) fn is_stored(&self, hash: &BlobHash) -> io::Result<bool> {
         Ok(self.segments.get(&key(PIECE, hash))?.is_some())
     }
@@ -156,7 +158,7 @@ impl Pieces {
     }
 
     /// Stores a piece, and returns whether it is new. The caller has computed its hash. A piece that replaces a
-    /// damaged one keeps its share.
+    /// damaged one keeps its quota.
     pub(crate) fn put(
         &self,
         hash: &BlobHash,
@@ -233,7 +235,7 @@ impl Pieces {
     }
 
     /// Removes pieces that were stored up to `limit` and that are not kept, or only tells of them. `is_kept`
-    /// runs in the piece's turn.
+    /// runs under the piece's lock.
     pub(crate) fn sweep(
         &self,
         is_kept: &dyn Fn(&BlobHash) -> io::Result<bool>,

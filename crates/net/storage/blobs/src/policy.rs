@@ -1,6 +1,7 @@
-//! Which blobs are stored as shards, or in the cold tier. Each node has all policies, and nodes exchange them.
+//! Storage policies: which blobs are erasure-coded, or moved to the cold tier. Every node has all policies, and
+//! nodes exchange them.
 //!
-//! Invariant: of each prefix the newest change counts, in whatever order nodes merge.
+//! Invariant: for each prefix the newest change wins, in whatever order nodes merge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +73,7 @@ impl Policies {
         self.live().filter_map(|(_, policy)| policy.cold_place()).collect()
     }
 
-    /// The same, and then the places of earlier policies.
+    /// The same, and then the locations of earlier policies.
     pub(crate) fn cold_places(&self) -> impl Iterator<Item = &ColdPlace> {
         let former: BTreeSet<_> = self.0.values().filter_map(|it| it.former.as_ref()).collect();
         self.live_cold_places().into_iter().chain(former)

@@ -1,4 +1,4 @@
-//! What nodes ask each other about blobs. All of it is a service of the mesh with typed methods.
+//! The RPC messages for blobs. All methods belong to typed services of the mesh.
 //!
 //! Values are MessagePack, in which structs have the names of their fields. A new field needs
 //! `#[serde(default, skip_serializing_if = ..)]`, so that nodes of different versions understand each other;
@@ -16,7 +16,7 @@ use crate::{BlobError, BlobHash, Policy, Pressure, ScrubStatus, Shard};
 
 /// The service of nodes that store things for the mesh, by which others find them.
 pub(crate) const STORAGE: &str = "net.storage";
-/// Its method that stores a copy of a blob. Nodes that offer `blobs` in its place do not know these messages.
+/// Its method that stores a copy of a blob. Nodes that offer `blobs` instead do not know these messages.
 pub(crate) const HOLD: &str = "hold-blob";
 /// The service that answers all else. Only nodes that know this one call it.
 pub(crate) const BLOBS: &str = "net.blobs";
@@ -36,7 +36,7 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub(crate) struct Put {
     pub(crate) is_node: bool,
     pub(crate) bytes: Bytes,
-    /// The team that the piece counts for. If the caller has a team, it gets a part of that team's share.
+    /// The team that the piece counts for. If the caller has a team, it gets a part of that team's quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) team: Option<String>,
 }
@@ -125,8 +125,8 @@ pub(crate) struct StoreCopy {
     /// Whether no copy is missing. The node then checks the pieces that it has, and copies slowly.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_move: bool,
-    /// The bytes of a copy that may as well stay on its old node. The new node judges its room itself, since
-    /// several nodes may choose it between two surveys.
+    /// The bytes of a copy that may as well stay on its old node. The new node judges its free space itself,
+    /// since several nodes may choose it between two surveys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) optional_bytes: Option<u64>,
 }
@@ -206,7 +206,7 @@ pub struct Usage {
     /// A digest of the policies that it knows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub policies: u64,
-    /// Whether some team has used its share of the room, or was refused in the last two hours.
+    /// Whether some team has used its disk quota, or was refused in the last two hours.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_full_share: bool,
     /// Blobs whose copy on this node is damaged, and not repaired yet.
@@ -248,7 +248,7 @@ pub struct BlobInfo {
     /// When each name was last given, Unix milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub named_ms: BTreeMap<String, u64>,
-    /// The team that has stored it, if a share limits that team.
+    /// The team that has stored it, if a quota limits that team.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
     /// The location of its data, if a holder has it in the cold tier.

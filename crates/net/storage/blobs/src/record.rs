@@ -1,7 +1,7 @@
-//! What a node knows of a blob that it keeps.
+//! A node's record of one stored blob, with the names that keep the blob alive.
 //!
-//! Invariant: two nodes that merge each other's records have the same names afterwards, in whatever order that
-//! happens: of each name the newest change counts.
+//! Invariant: two nodes that merge each other's records end up with the same names, in any order: for each name
+//! the newest change wins.
 
 use std::collections::BTreeMap;
 
@@ -180,8 +180,8 @@ impl Record {
         self.names != before
     }
 
-    /// Forgets names that were released before a time, and the oldest ones beyond what a record has room for. A
-    /// node that was away for longer brings them back.
+    /// Forgets names that were released before a time, and the oldest ones beyond what a record has space for.
+    /// A node that was away for longer brings them back.
     pub(crate) fn forget_released(&mut self, before_ms: u64) {
         let mut released: Vec<(u64, String)> = Vec::new();
         for (name, state) in self.names.iter().filter(|(_, state)| state.replicas == 0) {

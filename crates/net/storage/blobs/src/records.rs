@@ -1,4 +1,4 @@
-//! The records of this node: reading, keeping, merging and releasing them.
+//! Reads, stores, merges and releases this node's blob records.
 //!
 //! Invariants: a blob is recorded only while all its pieces are here; a change of names is durable when its
 //! call returns.

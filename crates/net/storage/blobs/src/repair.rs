@@ -1,7 +1,8 @@
-//! Keeps blobs on as many nodes as their names say, and removes what nothing keeps.
+//! The repair task: restores missing copies of blobs, and starts garbage collection.
 //!
-//! Invariants: of the nodes that have a blob, the one that ranks first for it has others copy it, so that they
-//! do not all do so at once. Copies on a node in maintenance are not replaced, even while it is away.
+//! Invariants:
+//! - Only the highest-ranked holder of a blob orders new copies, so that the holders do not all act at once.
+//! - Copies on a node in maintenance are not replaced, even while the node is offline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,13 +29,13 @@ use crate::store::unix_ms;
 use crate::totals::Totals;
 use crate::{BlobError, BlobHash, Pressure};
 
-/// Time between two looks at the blobs of this node.
+/// Time between two checks of the blobs of this node.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// Looks between two collections: an hour.
 const COLLECTION: u32 = 180;
-/// The same after moves, and while the room is almost used up: ten minutes.
+/// The same after moves, and while the disk is almost full: ten minutes.
 const PRESSED_COLLECTION: u32 = 30;
-/// Time for which pieces stay that nothing keeps, usually and while the node or a team is short of room.
+/// Time for which pieces stay that nothing keeps, usually and while the node or a team is low on space.
 const UNKEPT_TIME: Duration = Duration::from_secs(24 * 3_600);
 const SHORT_UNKEPT_TIME: Duration = Duration::from_secs(3_600);
 
@@ -73,7 +74,7 @@ impl Task for Repair {
     }
 }
 
-/// Removes what nothing keeps once an hour, and more often after moves and while the room is almost used up.
+/// Removes what nothing keeps once an hour, and more often after moves and while the disk is almost full.
 async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
     let usage = peers
         .store

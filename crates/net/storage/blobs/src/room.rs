@@ -1,11 +1,11 @@
-//! How full the room for blobs is, and what follows from that.
+//! Disk pressure: classifies how full a node's space for blobs is.
 
 use net_disk::DiskUsage;
 use serde::{Deserialize, Serialize};
 
 use crate::Usage;
 
-/// Below this multiple of what counts as almost full, the node is short of room.
+/// Below this multiple of what counts as almost full, the node is low on space.
 const SHORT: u64 = 4;
 /// Bytes of the frames and the entries of a piece and of a record, rounded up.
 const ENTRY_BYTES: u64 = 512;
@@ -16,7 +16,7 @@ pub fn on_disk(piece_bytes: u64) -> u64 {
 }
 
 impl Usage {
-    /// Whether the node or a team is short of room. What nothing keeps is then removed after an hour instead of
+    /// Whether the node or a team is low on space. What nothing keeps is then removed after an hour instead of
     /// a day.
     pub(crate) fn needs_room(&self) -> bool {
         self.is_short() || self.has_full_share
@@ -29,7 +29,7 @@ impl Usage {
     }
 }
 
-/// Percent of the room from which on a node gets rid of things, and below which it stops.
+/// Percent of the space from which on a node gets rid of things, and below which it stops.
 const HIGH: (u64, u64) = (85, 70);
 /// The same for taking copies only if no other node does.
 const FULL: (u64, u64) = (95, 85);
@@ -37,7 +37,7 @@ const FULL: (u64, u64) = (95, 85);
 /// How full a node's disk is, or the part of it that blobs may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Pressure {
-    /// There is room.
+    /// There is free space.
     #[default]
     Low,
     /// 85 % is used, and since then always 70 % or more: the node looks for pieces that nothing keeps every ten

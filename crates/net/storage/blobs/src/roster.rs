@@ -1,7 +1,7 @@
-//! What this node knows of the nodes that store blobs: where they are, how full, and which ones are gone.
+//! This node's list of storage nodes: their locations, their disk usage, and which nodes are offline.
 //!
-//! A mesh forgets a silent node after a minute. Uploads would then succeed with fewer copies, so this node
-//! remembers the others on its disk. A cluster has its list of members instead.
+//! Discovery forgets a silent node after a minute. Uploads would then succeed with fewer copies, so this node
+//! stores the list on disk. A cluster uses its membership instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::protocol::{BlobResult, NodeResults};
 use crate::totals::ROSTER;
 use crate::{BlobError, Pressure, Usage};
 
-/// Time between two surveys, and between two looks whether the nodes have changed.
+/// Time between two surveys, and between two checks whether the nodes have changed.
 const INTERVAL: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -84,7 +84,7 @@ impl Source for Pieces {
 }
 
 impl Pieces {
-    /// Reads a blob, and repairs it. `false` if another pass has taken the place of this one.
+    /// Reads a blob, and repairs it. `false` if another pass has replaced this one.
     async fn check(&self, record: Record, pass: &mut Pass<Position>) -> BlobResult<bool> {
         let store = &self.0.store;
         let blob = record.hash;

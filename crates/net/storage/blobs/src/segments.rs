@@ -36,7 +36,7 @@ use crate::BlobKey;
 use crate::limits::{MAX_SEGMENT_BYTES, MAX_UNINDEXED_CHANGES};
 use crate::totals::Totals;
 
-/// A segment takes at most one of so many parts of a small disk, so that a compaction finds room.
+/// A segment takes at most one of so many parts of a small disk, so that a compaction finds space.
 const DISK_PARTS: u64 = 128;
 /// Segments that a start reads at most.
 const UNINDEXED_SEGMENTS: u64 = 4;
@@ -64,7 +64,7 @@ pub(crate) struct Seeds {
     /// Secret and random. The salts of new segments derive from it.
     pub(crate) salt: u64,
     /// The least number of a new segment. With the time as this number, a segment that is missing at one start
-    /// keeps its number and its place in the order.
+    /// keeps its number and its position in the order.
     pub(crate) first_number: u64,
 }
 

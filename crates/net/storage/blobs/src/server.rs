@@ -1,4 +1,4 @@
-//! The services by which nodes store blobs for each other.
+//! [`BlobStorage`]: starts the storage of blobs on a node, and serves its RPC methods.
 
 use std::path::Path;
 use std::pin::pin;
@@ -66,13 +66,13 @@ pub struct StorageOptions {
     pub catalog: Option<Arc<dyn crate::Catalog>>,
     /// Reads the credentials of a cold tier. By default they are only in the environment.
     pub credentials: Option<crate::Credentials>,
-    /// The team of each node that may store. Each team has a share of the room. By default there are no shares.
+    /// The team of each node that may store. Each team has a disk quota. By default there are no quotas.
     pub teams: Option<Teams>,
     /// All members, if they are known. By default the nodes of the mesh that say that they store blobs.
     pub members: Option<Members>,
     /// Bytes that blobs may use. By default all of the disk but a reserve.
     pub capacity_bytes: Option<u64>,
-    /// The room that blobs share with a database and with logs on the same disk.
+    /// The capacity that blobs share with a database and with logs on the same disk.
     pub room: Option<net_disk::Room>,
     /// Bytes for pieces that the node has read from others; 0 for no cache. By default
     /// [`DEFAULT_CACHE_BYTES`](crate::limits::DEFAULT_CACHE_BYTES).

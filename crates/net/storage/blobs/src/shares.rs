@@ -1,12 +1,12 @@
-//! What the blobs of each team use of a node's [`Room`].
+//! Disk quotas for blobs: counts the bytes of each team on this node.
 //!
-//! A piece counts for the team that first stores it on this node, until a collection removes it. So unfinished
-//! uploads and copies count too, and no size that a caller states matters.
+//! A piece counts for the team that first stores it here, until garbage collection deletes it. So unfinished
+//! uploads and copies count too, and sizes that callers claim do not matter.
 //!
-//! A team may store for others, as workers do. Each of these others gets a part of that team's share by the
-//! same rule, so a name that a client states can only limit the client.
+//! A team may store for other teams, as workers do. Each of these teams gets a part of the storing team's
+//! quota, by the same rule. So a team name that a client claims can only restrict that client.
 //!
-//! Invariant: a team stays within its share, also with parallel uploads.
+//! Invariant: a team stays within its quota, even with parallel uploads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,7 @@ use crate::room::on_disk;
 
 /// Joins the name of a team and that of the team for which it stores.
 const FOR: &str = " for ";
-/// Time after a refusal for which a share counts as full. A share that refuses a large upload may have room
+/// Time after a refusal for which a quota counts as full. A quota that refuses a large upload may have space
 /// for a piece, and the pieces of a failed upload must be an hour old before a collection removes them.
 const REFUSAL_TIME: Duration = Duration::from_secs(2 * 3_600);
 
@@ -34,7 +34,7 @@ pub(crate) fn on_behalf(own: &str, other: &str) -> String {
     format!("{own}{FOR}{other}")
 }
 
-/// A team's share, or a part of it.
+/// A team's quota, or a part of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ShareId {
     team: TeamId,
@@ -82,7 +82,7 @@ impl Charge {
 
 /// Why a piece is not stored for a team.
 pub(crate) enum Refusal {
-    /// The team has used its share.
+    /// The team has used its quota.
     Share { used_bytes: u64, free_bytes: u64 },
     /// The disk has failed.
     Disk(io::Error),
@@ -94,7 +94,7 @@ impl From<io::Error> for Refusal {
     }
 }
 
-/// What the pieces in each share take [`on_disk`].
+/// What the pieces in each quota take [`on_disk`].
 type Sums = BTreeMap<ShareId, u64>;
 
 /// The pieces of each team on this node.
@@ -113,7 +113,7 @@ impl Drop for Shares {
 }
 
 impl Shares {
-    /// Counts the stored pieces in a room.
+    /// Counts the stored pieces against a disk's quotas.
     pub(crate) fn new(sums: Sums, room: Room) -> Self {
         sums.iter().for_each(|(id, bytes)| room.count(id.team, 0, *bytes));
         Self { room, sums: Mutex::new(sums) }
@@ -129,7 +129,7 @@ impl Shares {
         self.room.count(id.team, old, new);
     }
 
-    /// Fails unless more bytes fit into a team's share, and into the part of it that `id` names.
+    /// Fails unless more bytes fit into a team's quota, and into the part of it that `id` names.
     fn fits(
         &self,
         sums: &Sums,
@@ -163,7 +163,7 @@ impl Shares {
         Ok(self.room.pending(more))
     }
 
-    /// Fails if a team is above its share.
+    /// Fails if a team is above its quota.
     pub(crate) fn check(
         &self,
         charge: &Charge,
@@ -172,7 +172,7 @@ impl Shares {
         self.reserve(charge, 0, free).map(drop)
     }
 
-    /// Stores a piece within the share of a team.
+    /// Stores a piece within the quota of a team.
     pub(crate) fn put(
         &self,
         charge: &Charge,
@@ -191,12 +191,12 @@ impl Shares {
         Ok(is_new.map(drop)?)
     }
 
-    /// Gives back the room of a piece with so many bytes.
+    /// Gives back the space of a piece with so many bytes.
     pub(crate) fn release(&self, id: ShareId, piece_bytes: u64) {
         self.count(&mut lock_for_disk(&self.sums), id, on_disk(piece_bytes), 0);
     }
 
-    /// Whether some team has no room for one more piece, or was refused lately.
+    /// Whether some team has no space for one more piece, or was refused lately.
     pub(crate) fn is_any_full(&self, free_bytes: u64) -> bool {
         let sums = lock_for_disk(&self.sums);
         let piece = on_disk(MAX_PIECE_BYTES as u64);

@@ -1,7 +1,7 @@
-//! What a node stores: pieces, and a record of each blob that it keeps. Both are in one [`Segments`], so one
-//! sync makes a record durable together with its pieces.
+//! A node's local blob store: the pieces, and a record for each blob. Both are in one [`Segments`], so one sync
+//! makes a record durable together with its pieces.
 //!
-//! This file has the room and the pieces. `records.rs` has the records, and `collect.rs` removes pieces.
+//! This file handles disk space and pieces. `records.rs` handles the records, and `collect.rs` deletes pieces.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -129,7 +129,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Tells the room what the pieces take.
+    /// Reports the size of the pieces to the disk's quotas.
     pub(crate) fn report_bytes(&self) {
         if let Some(room) = &self.room {
             self.segments.totals(|all| room.blob_bytes().store(all.disk_bytes, Ordering::Relaxed));
@@ -173,7 +173,7 @@ impl Store {
         }
     }
 
-    /// The disk without the room of the database.
+    /// The disk without the space of the database.
     fn disk_usage(&self) -> io::Result<DiskUsage> {
         let disk = self.disk.usage()?;
         Ok(self.room.as_ref().map_or(disk, |room| room.for_files(disk)))
@@ -212,13 +212,13 @@ impl Store {
         }
     }
 
-    /// Fails if a team is above its share.
+    /// Fails if a team is above its quota.
     pub(crate) fn check_share(&self, charge: &Charge) -> BlobResult<()> {
         let checked = self.shares.check(charge, || self.free_for_teams());
         checked.map_err(|refusal| self.refused(charge, refusal))
     }
 
-    /// How full the room is now.
+    /// How full the disk is now.
     pub(crate) fn pressure(&self) -> BlobResult<Pressure> {
         let (free, all) = self.room()?;
         let mut pressure = lock(&self.pressure);
@@ -271,7 +271,7 @@ impl Store {
         }
     }
 
-    /// Caches a piece that came from another node, unless room is short.
+    /// Caches a piece that came from another node, unless space is low.
     pub(crate) fn cache_piece(&self, get: Get, bytes: &[u8]) -> BlobResult<()> {
         let (free_bytes, disk_bytes) = self.room()?;
         if (Usage { free_bytes, disk_bytes, ..Usage::default() }).is_short() {

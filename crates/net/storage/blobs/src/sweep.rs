@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use crate::store::unix_ms;
 use crate::{BlobError, BlobHash, BlobInfo, Blobs, KeepOptions};
 
-/// Time for which a blob stays after it was stored, usually and while a node is short of room.
+/// Time for which a blob stays after it was stored, usually and while a node is low on space.
 const ROW_TIME: Duration = Duration::from_secs(24 * 3_600);
 const SHORT_ROW_TIME: Duration = Duration::from_secs(3_600);
-/// Time between two looks whether a node is short of room.
+/// Time between two checks whether a node is low on space.
 const LOOK: Duration = Duration::from_secs(600);
 
 /// Blobs without their name that one sweep looks for.
@@ -42,7 +42,7 @@ pub struct Sweep {
 
 impl Sweep {
     /// Waits until it is time to look for blobs that are not needed: after `interval`, or within ten minutes if
-    /// a node or a team is short of room.
+    /// a node or a team is low on space.
     #[net_task::boxed]
     pub async fn due(blobs: &Blobs, interval: Duration) -> Self {
         let until = Instant::now() + interval;

@@ -1,5 +1,5 @@
-//! The keys of the store, and the sums of their entries. Each checkpoint has the sums, so neither a start nor a
-//! quiet node reads the entries.
+//! The keys of the blob store, and running totals of their entries. Each checkpoint stores the totals, so
+//! neither startup nor an idle node scans the entries.
 //!
 //! ```text
 //! b · hash       the record of a blob
@@ -84,7 +84,7 @@ pub(crate) struct Totals {
     pub(crate) piece_bytes: u64,
     /// What they take [`on_disk`].
     pub(crate) disk_bytes: u64,
-    /// The same for each share.
+    /// The same for each quota.
     pub(crate) shares: BTreeMap<ShareId, u64>,
     /// The digest of the records of each placement group that has some.
     pub(crate) digests: BTreeMap<u32, u64>,

@@ -1,4 +1,4 @@
-//! The tree of a blob: nodes list their children, pieces of data or other nodes, in the order of the bytes.
+//! The Merkle tree of a blob. Each node lists its children, data pieces or other nodes, in byte order.
 //!
 //! Invariants: the same content has the same tree; a node is no larger than a piece, so the depth grows with
 //! the logarithm of the size; a blob with one piece has no node.

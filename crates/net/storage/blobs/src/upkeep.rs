@@ -1,4 +1,5 @@
-//! What a store does for its own files: compactions, a check after a loss, and a reserve for a full disk.
+//! Background maintenance of the blob store's files: compaction, a check after lost files, and the reserve for
+//! a full disk.
 
 use std::sync::Arc;
 
@@ -7,13 +8,13 @@ use crate::segments::Thoroughness;
 use crate::store::Store;
 
 impl Store {
-    /// Tends the files on a thread of its own.
+    /// Maintains the files on a separate thread.
     pub(crate) fn tend(self: &Arc<Self>) {
         let store = self.clone();
         net_task::spawn_blocking(move || {
             let tended = store.checked(store.segments.tend(Thoroughness::Light));
             if let Err(error) = store.check_after_loss().and(tended) {
-                tracing::warn!(target: "net::blobs", %error, "cannot tend the files of blobs; retrying");
+                tracing::warn!(target: "net::blobs", %error, "cannot maintain the files of blobs; retrying");
             }
         });
     }

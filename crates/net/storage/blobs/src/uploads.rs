@@ -1,4 +1,5 @@
-//! Uploads that are under way. No record names their pieces yet, so a collection must know of them.
+//! Tracks uploads in progress. No record refers to their pieces yet, so garbage collection must know about
+//! them.
 //!
 //! A sender announces its upload, and repeats that until the upload ends. A collection keeps all pieces that
 //! were stored since the oldest upload began. If a node forgets an upload, the upload fails at its end, when

@@ -1,4 +1,4 @@
-//! What all collections do: they append changes to a log and follow it.
+//! The code that all collections share: appends changes to a log, and follows that log.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! All collections of a mesh.
+//! [`NetDb`]: opens the collections of a mesh.
 //!
-//! Invariant: a collection is followed from its first use on, once for all who use it.
+//! Invariant: a collection is followed from its first use, by one task for all its users.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

@@ -1,4 +1,4 @@
-//! Why something with a fold or a collection failed.
+//! Errors of folds and collections.
 
 use net_redex::LogsError;
 use thiserror::Error;

@@ -1,6 +1,6 @@
-//! What a fold is, and its place in a log.
+//! The [`Fold`] trait, which turns the events of a log into state, and a state's position in its log.
 //!
-//! Invariant: the same events give the same state, on every node and from every saved state on.
+//! Invariant: the same events give the same state, on every node and from every snapshot.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -50,7 +50,7 @@ pub enum OnError {
     Skip,
 }
 
-/// A state and its place in the log.
+/// A state and its position in the log.
 #[derive(Debug, Default)]
 pub struct Positioned<F> {
     /// The state.

@@ -1,7 +1,9 @@
-//! A fold at work on a node.
+//! Runs a fold on a node: follows the log, applies the events, and saves snapshots.
 //!
-//! Invariants: who waits for an event continues once the state has it, and not before; a state that stopped
-//! tells all who wait. If a recovery of the log loses events that the state has, the state is built again.
+//! Invariants:
+//! - A caller that waits for an event resumes once the state includes the event, and not before.
+//! - If the fold stops, all waiting callers get an error.
+//! - If a recovery of the log loses applied events, the state is rebuilt.
 
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};

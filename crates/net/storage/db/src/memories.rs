@@ -1,4 +1,4 @@
-//! Memories: texts that agents and people want to find again.
+//! The collection of memories: tagged texts that agents and people store and search.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -62,7 +62,7 @@ pub trait Model: Default + Serialize + DeserializeOwned + Send + Sync + 'static 
     /// Takes rows out until those that stay have about `bytes`; `None` if they had no more.
     fn split(&mut self, bytes: usize) -> Option<Self>;
 
-    /// Adds rows, in the place of those that have their keys.
+    /// Adds rows, and replaces those that have their keys.
     fn merge(&mut self, rows: Self);
 }
 

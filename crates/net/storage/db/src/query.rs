@@ -1,4 +1,4 @@
-//! What the queries of all collections share.
+//! Filter and sort helpers for the queries of all collections.
 
 use std::sync::Arc;
 

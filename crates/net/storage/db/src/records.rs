@@ -1,4 +1,4 @@
-//! Records: values of any type by their keys.
+//! The collection of records: a key-value map with values of any type.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -78,7 +78,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         serde_json::from_str(text).map_err(|error| DbError::Invalid(error.to_string()))
     }
 
-    /// Stores a value, in the place of an older one.
+    /// Stores a value, and replaces an older one.
     pub async fn put(&self, key: &str, value: &T) -> Result<Write, DbError> {
         if key.is_empty() {
             return Err(DbError::Invalid("the key is empty".to_owned()));

@@ -1,4 +1,4 @@
-//! Saved states in files, alone or in bundles. The bytes are the same for every language.
+//! The file format of fold snapshots, alone or in bundles. The format is the same in every language.
 //!
 //! ```text
 //! "NDB1" · count u16 · for each state:
@@ -51,7 +51,7 @@ pub enum SnapshotError {
     File(#[from] io::Error),
 }
 
-/// A state at a place of its log.
+/// A state at a position of its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedState {
     /// Name of the fold, up to 255 bytes.

@@ -1,4 +1,4 @@
-//! Tasks: things to do.
+//! The collection of tasks: a to-do list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Lists of texts in changes.
+//! The encoding of string lists in changes.
 
 use net_wire::schema::{Bounded, Input, Wire};
 use net_wire::{DecodeError, put_varint, within};

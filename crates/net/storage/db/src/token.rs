@@ -1,4 +1,4 @@
-//! Tokens of writes: who has one reads the write, on any node.
+//! Write tokens for read-your-writes: a reader that presents the token sees the write, on any node.
 //!
 //! ```text
 //! version u8 = 1 · hash of the log's id u64 · sequence number u64     little-endian; as text, hexadecimal

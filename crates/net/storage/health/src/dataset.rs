@@ -1,4 +1,4 @@
-//! What each kind of replicated data tells about itself.
+//! The [`Dataset`] trait: each kind of replicated data lists its units and their holders.
 
 use core::pin::Pin;
 use std::collections::BTreeSet;

@@ -1,10 +1,12 @@
-//! Which data exists and who holds it, and one verdict about all nodes.
+//! Computes one health verdict for a mesh from its replicated data and the faults of its nodes.
 //!
 //! Each kind of replicated data is a [`Dataset`], which lists its [`Unit`]s. A [`Survey`] of all units answers
 //! a [`Question`]: what is wrong now, or what would go wrong without some nodes. Its [`Fault`]s and the faults
 //! that nodes report make the [`Verdict`]. This crate decides; `net-host` asks the nodes.
 //!
-//! Invariants: nothing here knows a system; data that cannot be listed never counts as sound or as absent.
+//! Invariants:
+//! - This crate depends on no particular system.
+//! - Data that cannot be listed never counts as healthy or as absent.
 
 mod dataset;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! The one name that people see for each node.
+//! Chooses the display name of each node.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Counts the units that are in trouble, or that would be without some nodes.
+//! Counts the units of data that are at risk now, or would be at risk without given nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +81,7 @@ impl Finding {
         let status = || format!("log status {}", crate::verdict::quoted(first));
         match (self, kind == "log") {
             (Self::Is(Condition::Short), is_log) => (
-                "The nodes make new copies as soon as enough of them answer, have room and no cordon",
+                "The nodes make new copies as soon as enough of them answer, have free space and no cordon",
                 if is_log { status() } else { String::new() },
             ),
             (Self::Is(Condition::Stopped) | Self::CannotMove, true) => (

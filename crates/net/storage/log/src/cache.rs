@@ -1,6 +1,8 @@
-//! The newest entries, in memory.
+//! An in-memory cache of the newest log entries.
 //!
-//! Invariants: entries are consecutive; `bytes` is the cost of all of them together.
+//! Invariants:
+//! - The entries are consecutive.
+//! - `bytes` is the total cost of all entries.
 
 use std::collections::VecDeque;
 

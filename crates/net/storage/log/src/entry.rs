@@ -1,4 +1,4 @@
-//! What the log holds.
+//! [`Known`]: facts about a log that are stored outside it. Recovery uses them to detect lost entries.
 
 pub use net_wire::{EntryId, LogEntry, RecordKind, StoredVote};
 

@@ -1,5 +1,5 @@
-//! Why the log cannot be opened, read or written. The variants tell damage, which needs an
-//! operator, from a failed medium, which a restart may cure.
+//! Errors of opening, reading and writing a log. The variants separate corruption, which needs an operator,
+//! from an I/O failure, which a restart may fix.
 
 use std::io;
 

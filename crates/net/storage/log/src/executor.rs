@@ -1,4 +1,4 @@
-//! Where the writer runs and how it is woken.
+//! Runs the log's writer on its own thread, on a shared thread pool, or by hand in tests, and wakes it.
 
 use std::collections::VecDeque;
 use std::io;

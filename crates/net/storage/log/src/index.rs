@@ -1,8 +1,10 @@
-//! The log without its payloads: the position of each entry's record, 12 bytes an entry, and the
-//! first index of each term.
+//! The in-memory index of a log: the file position of each entry (12 bytes per entry), and the first index of
+//! each term.
 //!
-//! Invariants: entries are consecutive; terms never fall; all entries are above the purged one;
-//! records of later entries have later positions.
+//! Invariants:
+//! - Entries are consecutive, and all come after the last purged entry.
+//! - Terms never decrease.
+//! - A later entry has a later position.
 
 use std::collections::VecDeque;
 

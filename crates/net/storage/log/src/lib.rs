@@ -1,15 +1,14 @@
-//! A durable log of consensus entries: append-only segments, checksummed and hash-chained, with
-//! one sync for each batch of appends.
+//! A write-ahead log for Raft: append-only segment files with checksums, a hash chain and group commit.
 //!
-//! [`Log`] stores entries, votes, truncations and purges as records of one sequence. One writer
-//! owns the files. It syncs after each batch, and what is appended during a sync becomes the next
-//! batch. The newest entries stay in memory for replication and apply; older entries are read from
-//! their segments. `docs/format-log.md` describes the bytes, and [`net_disk`] what a disk must promise.
+//! [`Log`] stores entries, votes, truncations and purges as one sequence of records. A single writer owns the
+//! files and syncs once per batch. Appends that arrive during a sync form the next batch. The newest entries
+//! stay in memory for replication and apply; older entries are read from their segments. `docs/format-log.md`
+//! describes the file format, and [`net_disk`] the guarantees that a disk must give.
 //!
-//! The log does not know what an entry means, who its leader is, or how members talk.
+//! The log does not interpret entries, and knows nothing about leaders or the network.
 //!
-//! Modules form a chain; each names only those before it: `entry`, `record`, `error`, `cache`, `index`,
-//! `segment`, `search`, `recover`, `repair`, `executor`, `state`, `shared`, `read`, `scrub`, `writer`, `log`.
+//! Each module uses only the modules before it: `entry`, `record`, `error`, `cache`, `index`, `segment`,
+//! `search`, `recover`, `repair`, `executor`, `state`, `shared`, `read`, `scrub`, `writer`, `log`.
 
 mod cache;
 mod entry;

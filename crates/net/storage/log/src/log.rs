@@ -1,8 +1,10 @@
-//! The log as its users see it.
+//! [`Log`], the public handle: append, read, truncate and purge entries, and save votes.
 //!
-//! Invariants: what [`Log::append`] took is readable at once and durable when its completion says
-//! so; after a failed write nothing is taken until the log is opened again. A disk without room is no
-//! failure: what is appended then is completed once there is room.
+//! Invariants:
+//! - An entry is readable as soon as [`Log::append`] accepts it, and durable when its completion reports
+//!   success.
+//! - After a failed write, the log rejects all writes until it is reopened.
+//! - A full disk is not a failed write: appends wait, and complete after space is freed.
 
 use std::io;
 use std::ops::Range;
@@ -313,23 +315,23 @@ impl<D: Completion> Log<D> {
         self.shared.lock().index.term_ends()
     }
 
-    /// Whether what was appended waits for room on the disk.
+    /// Whether what was appended waits for free space on the disk.
     pub fn is_waiting(&self) -> bool {
         self.shared.lock().is_waiting()
     }
 
-    /// Tries again what waits for room on the disk.
+    /// Tries again what waits for free space on the disk.
     pub fn retry(&self) {
         self.shared.lock().retry();
         self.shared.wake_writer();
     }
 
-    /// Whether what finds no room on the disk waits for it.
+    /// Whether a write waits on a full disk instead of failing.
     pub fn waits_for_space(&self) -> bool {
         self.shared.lock().waits_for_space
     }
 
-    /// Lets writes fail from now on that find no room, those that wait included. For the end of a node.
+    /// Lets writes fail from now on that find no free space, those that wait included. For the end of a node.
     pub fn stop_waiting_for_space(&self) {
         self.shared.lock().waits_for_space = false;
         self.retry();
@@ -360,7 +362,7 @@ impl<D: Completion> Log<D> {
         self.shared.lock().kept_bytes()
     }
 
-    /// The part of [`Log::file_bytes`] that takes room on the disk.
+    /// The part of [`Log::file_bytes`] that takes space on the disk.
     pub fn disk_bytes(&self) -> u64 {
         self.shared.lock().disk_bytes()
     }

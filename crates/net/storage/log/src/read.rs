@@ -1,7 +1,6 @@
-//! Reading entries: from memory, or from their segments with few large reads.
+//! Reads entries from the cache, or from their segments with a few large reads.
 //!
-//! Invariant: an entry that is read from a segment has passed its checksum and has the index that
-//! was asked for.
+//! Invariant: an entry that is read from a segment has a valid checksum and the requested index.
 
 use std::io;
 use std::ops::Range;

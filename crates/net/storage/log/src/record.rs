@@ -1,9 +1,9 @@
-//! The bytes of segment headers and records, as `docs/format-log.md` describes them.
+//! Encodes and decodes segment headers and records. `docs/format-log.md` describes the layout.
 //!
-//! Invariants: the checksum of a record covers the log's identity and the segment's sequence, so
-//! that neither another log's bytes nor what a recycled file held before read as a record. The hash
-//! of an entry covers its predecessor's hash, so that replacing one entry means replacing all later
-//! ones.
+//! Invariants:
+//! - A record's checksum covers the log's identity and the segment's sequence number. So bytes of another log,
+//!   or old bytes of a recycled file, never pass as a record.
+//! - An entry's hash covers the previous entry's hash. So changing one entry changes all later hashes.
 
 use net_wire::{DecodeError, Reader};
 

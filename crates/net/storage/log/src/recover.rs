@@ -1,12 +1,14 @@
-//! Reading the log back after a stop of any kind.
+//! Crash recovery: reads all segments when the log opens, and rebuilds the index.
 //!
-//! Invariant: recovery returns every acknowledged record or fails.
+//! Invariant: recovery returns every acknowledged record, or fails.
 //!
-//! A batch is written only after the batch before it is durable, and each record states the offset
-//! below which everything was durable when it was made. A segment ends where no valid record
-//! stands. That is a torn write, which was never acknowledged, unless a later record of the segment
-//! or the header of the next one states that this offset was durable. Acknowledged bytes are then
-//! lost, and the log does not open.
+//! The writer starts a batch only after the previous batch is durable. Each record stores the offset up to
+//! which the segment was durable at that time. A segment ends at the first invalid record, which is one of two
+//! cases:
+//!
+//! - A torn write that was never acknowledged. Recovery drops it.
+//! - Corruption: a later record, or the next segment's header, says that this offset was durable. Acknowledged
+//!   data is lost, and the log does not open.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,11 +1,13 @@
-//! Fixes damage of a log that is closed, in its files.
+//! Repairs the corrupt segment files of a closed log.
 //!
-//! A single flipped bit is found by the checksum, wherever it is. More damage leaves a [`Hole`]: its entries
-//! come from another replica, whose files may be damaged too, elsewhere.
+//! The checksum locates a single flipped bit, so that case needs no other copy. Larger damage leaves a
+//! [`Hole`], which is filled with entries from another replica. That replica may itself be damaged at other
+//! offsets.
 //!
-//! Invariants: bytes are written only if the records continue with them as the hash chain, the later records
-//! and the next segment say. Entries must fill a hole to the byte, so that it had no vote, truncation or purge.
-//! A crash during a write leaves a hole, which is fixed again.
+//! Invariants:
+//! - A repair writes only bytes that agree with the hash chain, the later records and the next segment.
+//! - The entries must fill a hole exactly, which proves that it held no vote, truncation or purge.
+//! - A crash during a repair leaves a hole, which the next repair fills.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -155,7 +157,7 @@ pub fn read_damaged(
 struct Found {
     entries: BTreeMap<u64, LogEntry>,
     bytes: usize,
-    /// The wanted entries, as far as there is room.
+    /// The wanted entries, as far as there is space.
     range: Range<u64>,
     max_bytes: usize,
     committed: u64,
@@ -205,7 +207,7 @@ impl Found {
     }
 }
 
-/// A segment, up to the first place where no valid record stands.
+/// A segment, up to the first offset where no valid record stands.
 struct Site {
     segment: Segment,
     bytes: Vec<u8>,

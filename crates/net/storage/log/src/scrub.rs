@@ -1,6 +1,8 @@
-//! Checks the segments of a log that is open, byte for byte as the next opening will.
+//! Verifies the segments of an open log, with the same checks as recovery.
 //!
-//! Invariants: nothing is written; only durable bytes are read, which the writer never changes.
+//! Invariants:
+//! - A scrub writes nothing.
+//! - It reads only durable bytes, which the writer never changes.
 
 use std::io::{self, ErrorKind};
 

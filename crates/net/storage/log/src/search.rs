@@ -1,7 +1,7 @@
-//! Finding the next valid record of a segment after bytes that are none.
+//! Finds the next valid record after a corrupt range of a segment.
 //!
-//! Invariant: the time is linear in the bytes, whatever they are. Values that were stored may look like a
-//! header at every offset, each of a long record.
+//! Invariant: the search takes linear time for any input, even if payloads look like the header of a long
+//! record at every offset.
 
 use std::ops::Range;
 

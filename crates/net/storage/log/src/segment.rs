@@ -1,7 +1,8 @@
 //! A segment: one file of the log.
 //!
-//! Invariants: the file is set after its header is durable, and kept open while it is written; the file never
-//! outgrows `capacity`.
+//! Invariants:
+//! - The file handle is set once the header is durable, and stays open while the segment is written.
+//! - The file never grows beyond `capacity`.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};

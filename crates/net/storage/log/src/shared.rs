@@ -1,6 +1,6 @@
-//! What the log's handles, its readers and its writer share: the state under one lock.
+//! The lock around the log's state. Handles, readers and the writer share it.
 //!
-//! Invariant: no disk is touched and no completion is called under the lock.
+//! Invariant: no disk I/O and no completion callback runs under the lock.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use crate::state::{LogOptions, State};
 use net_disk::{Disk, DiskFile};
 use net_types::{Guard, lock};
 
-/// With room for fewer segments than these, a log starts with a small one.
+/// With space for fewer segments than these, a log starts with a small one.
 const FRUGAL_SEGMENTS: u64 = 16;
 
 /// Makes the records between two offsets, which were read just now, durable. A process may have ended

@@ -1,8 +1,10 @@
-//! The state of the log under its lock: index, cache, segments and the writer's queue.
+//! The mutable state of a log: index, cache, segments and the writer's queue.
 //!
-//! Invariants: an entry is in the index, in the cache and in the queue from the same moment on; the
-//! cache holds the newest entries, and at least those that are not written; records are queued in
-//! the order of their positions; only the newest segment grows.
+//! Invariants:
+//! - An entry enters the index, the cache and the queue at the same time.
+//! - The cache holds the newest entries, including all unwritten entries.
+//! - Records are queued in the order of their positions.
+//! - Only the newest segment grows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -99,7 +101,7 @@ impl Failure {
     }
 }
 
-/// What the writer does between two looks at the queue.
+/// What the writer does between two checks of the queue.
 pub(crate) struct Batch<D> {
     /// The work that is left, in the order in which it was queued.
     pub ops: VecDeque<Op>,
@@ -149,16 +151,16 @@ pub(crate) struct State<D> {
     pub idle: bool,
     /// Whether the writer ends once nothing is queued.
     pub closing: bool,
-    /// What waits for room on the disk, and whether it is to be tried again.
+    /// What waits for free space on the disk, and whether it is to be tried again.
     waiting: Option<Batch<D>>,
     is_retry_due: bool,
-    /// Whether a batch waits for room instead of failing.
+    /// Whether a batch waits for free space instead of failing.
     pub waits_for_space: bool,
     /// Bytes of the next segment.
     next_bytes: u64,
     /// Bytes that a new segment has at most, unless it is frugal or its first record needs more.
     pub segment_limit: u64,
-    /// The first segment of this opening. The unused ends of earlier ones take no room.
+    /// The first segment of this opening. The unused ends of earlier ones take no space.
     pub first_opened: u64,
     /// Whether new segments are small, since the disk is almost full.
     pub is_frugal: bool,
@@ -373,7 +375,7 @@ impl<D> State<D> {
         self.segments.values().map(|segment| segment.capacity).sum()
     }
 
-    /// Bytes of the files that take room on the disk.
+    /// Bytes of the files that take space on the disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let pairs = self.segments.values().zip(self.segments.values().skip(1));
         let old = pairs.take_while(|(segment, _)| segment.sequence < self.first_opened);
@@ -444,17 +446,17 @@ impl<D> State<D> {
         }
     }
 
-    /// Whether a batch waits for room on the disk.
+    /// Whether a batch waits for free space on the disk.
     pub(crate) fn is_waiting(&self) -> bool {
         self.waiting.is_some()
     }
 
-    /// Lets the writer try again what waits for room.
+    /// Lets the writer try again what waits for free space.
     pub(crate) fn retry(&mut self) {
         self.is_retry_due = true;
     }
 
-    /// Takes everything queued, or first what waited for room, unless nothing can be done.
+    /// Takes everything queued, or first what waited for free space, unless nothing can be done.
     pub(crate) fn begin_batch(&mut self) -> Option<Batch<D>> {
         if !self.has_work() {
             return None;
@@ -476,7 +478,7 @@ impl<D> State<D> {
         })
     }
 
-    /// Keeps the rest of a batch until there is room for it. Nothing after it is written before.
+    /// Keeps the rest of a batch until there is free space for it. Nothing after it is written before.
     pub(crate) fn hold(&mut self, batch: Batch<D>) {
         self.waiting = Some(batch);
     }

@@ -297,7 +297,7 @@ fn a_missing_segment_and_a_foreign_log_are_refused() {
 
 #[test]
 fn a_failed_write_closes_the_log_and_fails_every_completion() {
-    // The first call writes, the second syncs: after that even a disk without room is a failure.
+    // The first call writes, the second syncs: after that even a disk without space is a failure.
     for kind in [io::ErrorKind::StorageFull, io::ErrorKind::Other] {
         let disk = CrashDisk::new(1);
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -356,7 +356,7 @@ fn what_waits_for_room_fails_when_the_log_is_closed() {
 
 const FILLER: &str = "filler";
 
-/// A log that needs a third segment for its next entry, on a disk without room.
+/// A log that needs a third segment for its next entry, on a disk without space.
 fn full_with_two_segments() -> (MemoryDisk, Log<Ack>) {
     let disk = MemoryDisk::of_size(16 * options().segment_bytes);
     let log = filled(&(Arc::new(disk.clone()) as Arc<dyn Disk>), 20);
@@ -364,7 +364,7 @@ fn full_with_two_segments() -> (MemoryDisk, Log<Ack>) {
     (disk, log)
 }
 
-/// The files of `disk` on one that has room.
+/// The files of `disk` on one that has space.
 fn copy_of(disk: &MemoryDisk) -> MemoryDisk {
     let copy = MemoryDisk::new();
     for name in disk.list().unwrap() {

@@ -1,14 +1,15 @@
-//! The writer, which alone touches the files of an open log.
+//! The log's writer, the only code that changes the files of an open log.
 //!
-//! It takes everything queued as one batch, writes it, syncs once and calls the completions, until
-//! nothing is queued. A batch for which none waits to be durable is written without a sync; a later one
-//! syncs it.
+//! The writer takes all queued records as one batch, writes them, syncs once and calls the completions (group
+//! commit). It skips the sync if no caller waits for durability; a later batch then syncs the data.
 //!
-//! A batch that finds no room on the disk waits, with all that is queued after it, until it is tried again.
+//! If the disk is full, the batch and all later records wait for a retry.
 //!
-//! Invariants: one batch is written at a time; a segment has its name only once its header is durable; a
-//! purge is durable before the segments that it empties are removed; after a failed sync nothing is written
-//! or acknowledged any more, whatever the reason for the failure.
+//! Invariants:
+//! - One batch is written at a time.
+//! - A segment gets its final name only after its header is durable.
+//! - A purge is durable before the segments that it empties are deleted.
+//! - After a failed sync, nothing is written or acknowledged, whatever the cause.
 
 use std::collections::VecDeque;
 use std::io;
@@ -108,7 +109,7 @@ pub(crate) fn start<D: Completion>(
                     let others = pool.clone();
                     pool.run(move || {
                         while work_once(&shared) {
-                            // A busy log leaves others their turn.
+                            // A busy log yields to other logs.
                             if others.is_busy() {
                                 return shared.wake.wake();
                             }

@@ -1,4 +1,4 @@
-//! Blocks in memory, shared by all files of a tree.
+//! The block cache, shared by all files of a tree.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Which keys a file may hold: a Bloom filter of ten bits a key, wrong once in a hundred times.
+//! A Bloom filter for the keys of a file: ten bits per key, with 1% false positives.
 //!
 //! Probes are derived from one hash (Kirsch and Mitzenmacher, 2006).
 

@@ -105,7 +105,7 @@ impl Manifest {
         write().map_err(TreeError::io(NAME))
     }
 
-    /// Puts the next manifest in the place of the present one, durably.
+    /// Replaces the current manifest with the next manifest, durably.
     pub(crate) fn publish(disk: &dyn Disk) -> Result<(), TreeError> {
         disk.rename(NEXT_NAME, NAME).and_then(|()| disk.sync_dir()).map_err(TreeError::io(NAME))
     }

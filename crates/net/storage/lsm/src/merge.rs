@@ -1,4 +1,4 @@
-//! The rows of several runs as one sequence. Invariant: of the rows of a key the newest is shown, once.
+//! A merging iterator over several sorted runs. It returns only the newest row of each key.
 
 use crate::block::Row;
 use crate::error::TreeError;

@@ -1,12 +1,12 @@
-//! Which files to merge next: leveled compaction, as in LevelDB.
+//! Chooses the files to merge next: leveled compaction, as in LevelDB.
 //!
-//! New runs are at level 0, where runs overlap. A few of them are merged into level 1. Each level below holds
-//! ten times as much as the one above; the fullest gives a file to the next. So a row is rewritten about ten
-//! times a level, and a read looks at one file of each.
+//! New runs enter level 0, where runs overlap. A few of them are merged into level 1. Each further level holds
+//! ten times as much as the level above, and the fullest level passes a file to the next. So a row is rewritten
+//! about ten times per level, and a read checks one file per level.
 //!
-//! A merge into level 1 writes again what it overlaps, which is mostly all of it. So runs of level 0 are only
-//! joined among themselves while they are small beside that, and each of them only with newer ones that have a
-//! tenth of it together.
+//! A merge into level 1 usually rewrites that whole level. So while the runs of level 0 are small in
+//! comparison, they are only merged with each other. A run joins such a merge only if the newer runs together
+//! have a tenth of its size.
 
 use std::sync::Arc;
 

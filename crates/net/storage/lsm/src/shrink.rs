@@ -1,9 +1,9 @@
-//! Frees space on a disk that is too full for a merge.
+//! Frees space on a disk that is too full for a normal merge.
 //!
-//! A merge needs as much space as its inputs have. The newest runs are small, and can be joined among
-//! themselves, so that reads look at few. A single file can be written again without the rows that newer
-//! files hide, and needs room for what is left alone; which files are worth it is judged by some of their
-//! keys, which are in memory.
+//! A merge needs as much free space as its inputs take. Two cheaper steps remain. The newest runs are small,
+//! and merging only them keeps reads fast. A single file can be rewritten without the rows that newer files
+//! hide, which needs space only for the remaining rows. Key samples in memory show which files are worth
+//! rewriting.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::view::{Run, View};
 const WORTHWHILE_SHARE: u64 = 4;
 /// Blocks of a file that are looked at.
 const SAMPLES: usize = 64;
-/// The part of the room on the disk that the newest runs may take when they are joined.
+/// The part of the free space on the disk that the newest runs may take when they are joined.
 const JOINED_SHARE: u64 = 4;
 
 /// A file that can be smaller.
@@ -77,8 +77,8 @@ impl View {
 }
 
 impl Tree {
-    /// Writes one file again without the rows that newer ones hide, if that is worth it and there is room;
-    /// whether it was. Blocks on the medium.
+    /// Writes one file again without the rows that newer ones hide, if that is worth it and there is free
+    /// space; whether it was. Blocks on the medium.
     pub fn shrink(&self) -> Result<bool, TreeError> {
         match self.begin_merge() {
             Some(_merging) => self.shrink_one(&self.view()),
@@ -86,7 +86,7 @@ impl Tree {
         }
     }
 
-    /// Does what is possible instead of a merge that there is no room for; whether that was anything.
+    /// Does what is possible instead of a merge that there is no space for; whether that was anything.
     pub(crate) fn merge_less(&self, view: &View) -> Result<bool, TreeError> {
         Ok(self.join_newest(view)? || self.shrink_one(view)?)
     }

@@ -221,7 +221,7 @@ pub(crate) struct Sst {
 #[derive(Clone)]
 pub(crate) struct Position {
     block: Arc<Block>,
-    /// The block's place in the index.
+    /// The block's position in the index.
     block_at: usize,
     row_at: usize,
     /// Whether the block was in memory.

@@ -102,7 +102,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn the_tree_is_a_map(steps in prop::collection::vec(step(), 0..40), is_small: bool) {
-        // A small disk has room for what is added, and seldom for a merge.
+        // A small disk has space for what is added, and seldom for a merge.
         let disk = if is_small { MemoryDisk::of_size(20_000) } else { MemoryDisk::new() };
         let _rest = is_small.then(|| disk.create("other", 12_000).unwrap());
         let mut tree = open(&disk);

@@ -170,7 +170,7 @@ impl Tree {
         note: Bytes,
         fill: impl FnOnce(&mut Writer<'_>) -> Result<(), E>,
     ) -> Result<View, E> {
-        // A merge of what is replaced has no place afterwards.
+        // A merge of what is replaced is useless afterwards.
         let _merging = lock_for_disk(&self.merging);
         let files = self.write(&self.added_bytes, fill)?;
         let bytes = files.iter().map(|file| file.record.bytes).sum();
@@ -207,7 +207,7 @@ impl Tree {
     /// Held by the one merge under way; `None` once none may begin.
     pub(crate) fn begin_merge(&self) -> Option<MutexGuard<'_, ()>> {
         let merging = lock_for_disk(&self.merging);
-        // A merge needs the room that the last one has left.
+        // A merge needs the space that the last one has left.
         self.free_retired();
         (!self.is_closed.load(Ordering::Acquire)).then_some(merging)
     }
@@ -332,7 +332,7 @@ impl Tree {
     }
 }
 
-/// The runs of `view` once `files` have taken the place of what a plan merged.
+/// The runs of `view` once `files` have replaced what a plan merged.
 fn merged(view: &View, plan: &Plan, files: &[Arc<Sst>]) -> Vec<Run> {
     let inputs: BTreeSet<u64> = plan.inputs.iter().flat_map(Run::numbers).collect();
     let mut runs: Vec<Run> = Vec::new();

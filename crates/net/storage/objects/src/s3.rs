@@ -111,7 +111,7 @@ impl Server {
         format!("{}{name}", self.prefix)
     }
 
-    /// Sends a request until the server neither fails nor asks for patience.
+    /// Sends a request until the server neither fails nor asks for a retry.
     fn send(
         &self,
         what: &str,

@@ -1,4 +1,4 @@
-//! What other nodes may do with the logs of this one.
+//! Access control for logs: decides which requests of other nodes this node accepts.
 
 use core::fmt;
 use std::sync::Arc;

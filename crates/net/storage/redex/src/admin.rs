@@ -1,6 +1,7 @@
-//! The system logs: the list of names, the commands of operators, and the notes for the audit.
+//! Special rules for the system logs: the name list, the operators' commands, and the audit notes.
 //!
-//! Invariant: their replicas refuse removal, trimming and invalid events, whatever the rights of the caller.
+//! Invariant: replicas of a system log reject removal, trimming and invalid events, whatever rights the caller
+//! has.
 
 use std::sync::Arc;
 

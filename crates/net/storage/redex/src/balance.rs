@@ -1,9 +1,12 @@
-//! Moves replicas of healthy logs to better nodes, one at a time; the module `improve` chooses them.
+//! The balancer task: moves replicas of healthy logs to better nodes, one at a time. The module `move_choice`
+//! picks the moves.
 //!
-//! The leader reserves both nodes of a move, and decides again with the loads that they tell then. So leaders
-//! do not fill or empty a node together.
+//! The leader reserves the source and the target node, gets their current loads, and decides again. So several
+//! leaders never fill or empty the same node at once.
 //!
-//! Invariants: a move yields to freezes, cordons and repairs; after it, both nodes pause by its size.
+//! Invariants:
+//! - Freezes, cordons and repairs take priority over a move.
+//! - After a move, both nodes pause in proportion to its size.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,9 +29,9 @@ use crate::replicate::{JOIN_TIME, PUNISHMENT};
 use crate::store::{ReplicaHandle, id_bytes};
 use crate::{Logs, Manifest};
 
-/// The longest time between two looks for new nodes, and until a busy node is asked again.
+/// The longest time between two checks for new nodes, and until a busy node is asked again.
 const LOOK: Duration = Duration::from_secs(2);
-/// Time between two looks at a move.
+/// Time between two checks of a move.
 const MOVE_LOOK: Duration = Duration::from_millis(100);
 /// Time for which a reservation lasts; it is renewed after a third of it.
 const RESERVATION: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Events that were appended together: one entry of a log.
+//! The encoding of a log entry: a batch of events that were appended together.
 //!
 //! ```text
 //! first sequence LEB128 · time LEB128, Unix milliseconds · id of the append [16] · count LEB128
@@ -6,10 +6,11 @@
 //!   · for each event: bytes LEB128, bytes
 //! ```
 //!
-//! A recovery leaves numbers unused, since readers may have seen lost events under them.
+//! A recovery skips sequence numbers, because readers may have seen lost events with those numbers.
 //!
-//! Invariants: the entry says where its sequence numbers begin, also without events, so that any place of a log
-//! is found without reading what is before. Decoding copies no event.
+//! Invariants:
+//! - Every entry stores its first sequence number, even if it has no events. So binary search finds any event.
+//! - Decoding copies no event.
 
 use bytes::Bytes;
 use net_types::UnixMillis;

@@ -1,8 +1,10 @@
-//! Compares the list of names with the replicas of this node. They disagree after a recovery of the list, after
-//! a creator has failed, and when files are lost.
+//! Reconciles the name list with this node's replicas. The two can disagree after a recovery of the list, a
+//! crash during the creation of a log, or a loss of files.
 //!
-//! Invariants: a node acts only on a list that a majority has confirmed. It gives no name to a log that may
-//! have been removed, and creates no replica of a log that has begun.
+//! Invariants:
+//! - A node acts only on a list that a majority has confirmed.
+//! - It never lists a log that may have been removed.
+//! - It never creates an empty replica of a log that has already started.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

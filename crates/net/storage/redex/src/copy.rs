@@ -1,6 +1,6 @@
-//! Copies of logs outside of the mesh, such as backups: entries with their sequence numbers and times.
+//! Exports and imports log entries with their sequence numbers and timestamps, for example for backups.
 //!
-//! Invariant: an imported entry continues the log exactly, or nothing of its append is stored.
+//! Invariant: an imported entry continues the log exactly. Otherwise the whole append is rejected.
 
 use bytes::Bytes;
 use net_node::wall_clock;

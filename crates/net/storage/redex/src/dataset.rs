@@ -1,6 +1,6 @@
-//! The logs of the mesh, for health and for the removal of nodes.
+//! Lists the mesh's logs as a dataset, for health checks and for the removal of nodes.
 //!
-//! Invariant: the list of names says which logs exist, so a log without any replica is listed too.
+//! Invariant: the name list decides which logs exist, so a log that has lost all replicas is still reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 

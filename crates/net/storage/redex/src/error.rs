@@ -1,4 +1,4 @@
-//! Why something with a log failed. Nodes send these errors to each other.
+//! Errors of log operations. Nodes send these errors to each other.
 
 use net_node::{NameError, RpcError};
 use net_types::{Exit, Failure};
@@ -94,7 +94,7 @@ pub enum LogsError {
     /// The disk of the leader is full. Nothing was appended.
     #[error("the disk of the log's leader is full. Free space, or drop old events with `log trim`")]
     DiskFull,
-    /// The log's team has used its share of a node's disk, or of its logs. Nothing was appended or created.
+    /// The log's team has used its quota of a node's disk, or of its logs. Nothing was appended or created.
     #[error("{0}")]
     ShareFull(String),
     /// A replica cannot read or write its files.

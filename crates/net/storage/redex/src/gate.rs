@@ -1,4 +1,5 @@
-//! The node through which a program uses what others store and run.
+//! [`Gate`]: the node to which a client sends its requests for logs, blobs and daemons. Its owner can switch to
+//! another node after a failure.
 
 use net_node::NodeId;
 use tokio::sync::watch;

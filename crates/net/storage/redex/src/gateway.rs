@@ -1,6 +1,6 @@
-//! Answers those that ask this node about a log, whichever nodes hold it.
+//! Serves a client's requests for any log, and forwards them to the nodes that hold the log.
 //!
-//! A command line or another program that is a node for a moment needs to know no other node than this one.
+//! So a short-lived client, such as a command, needs to know only this node.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

@@ -1,10 +1,11 @@
-//! Concurrent appends of one program share a request and an entry, as the records of a Kafka producer do.
+//! Batches the concurrent appends of one program into one request and one entry, like a Kafka producer.
 //!
-//! No append waits for a timer. A lone append leaves at once. Further appends let the other ready tasks run
-//! once, and then leave together.
+//! There is no linger timer. A single append is sent at once. Further appends yield once to other ready tasks,
+//! and are then sent together.
 //!
-//! Invariants: the events of an append stay together and in order; any member of a group drives its request, so
-//! a caller that gives up delays no other.
+//! Invariants:
+//! - The events of an append stay together and in order.
+//! - Any caller in a group can drive its request, so a cancelled caller delays no other caller.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, Weak};
@@ -34,7 +35,7 @@ pub(crate) struct Grouping {
     newest: Mutex<Weak<Mutex<Group>>>,
 }
 
-/// The place of an append in a group.
+/// The position of an append in a group.
 struct Member {
     group: Arc<Mutex<Group>>,
     /// Events before its own.

@@ -1,7 +1,8 @@
-//! Which replica of a healthy log is better on another node: a decision without clock or network.
+//! Chooses which replica of a healthy log should move to which node. A pure function, without clock or network.
 //!
-//! Invariants: safety comes before readers, and readers before even disks; no move undoes one with a better
-//! reason, so that moves end.
+//! Invariants:
+//! - Fault tolerance comes first, then closeness to readers, then even disk usage.
+//! - No move undoes a move with a higher priority, so rebalancing terminates.
 
 use net_node::NodeId;
 use net_placement::{Move, Topology};

@@ -1,4 +1,4 @@
-//! Logs of the mesh: lists of events that nodes keep on disk, replicate and follow.
+//! Replicated event logs on the mesh: programs append events to a named log, and follow it from any node.
 //!
 //! ```no_run
 //! # async fn example(node: net_node::MeshNode) -> Result<(), Box<dyn std::error::Error>> {
@@ -16,12 +16,12 @@
 //! # }
 //! ```
 //!
-//! A log is on some nodes of the mesh, its replicas. One of them leads; [`net_replica`] says how. [`Logs`]
-//! finds the replicas of a log, so that any node can append to it and follow it. Each replica writes its log
-//! with [`net_log`].
+//! Each log has replicas on a few nodes. [`net_replica`] elects a leader among them and replicates the entries,
+//! and [`net_log`] stores them on disk. [`Logs`] is the client: it finds the replicas of a log by its name.
 //!
-//! Invariants: sequence numbers of events begin with 0, and only a recovery leaves some unused. A reader sees
-//! only events that a majority of the replicas has stored, so that none disappears again.
+//! Invariants:
+//! - Sequence numbers start at 0, and only a recovery skips numbers.
+//! - Readers see only events that a majority of the replicas has stored, so a visible event never disappears.
 
 mod access;
 mod admin;

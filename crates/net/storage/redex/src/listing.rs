@@ -1,6 +1,6 @@
 //! Lists the logs of the mesh.
 //!
-//! Invariant: [`Logs::list`] names every log, or fails.
+//! Invariant: [`Logs::list`] returns every log, or fails.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,9 @@
-//! What storage nodes tell each other for the placement of logs: how full they are, and which logs they read.
+//! Load reports for the placement of logs: each storage node's disk usage and most-read logs. Also reserves
+//! nodes for moves.
 //!
-//! Invariants: a node asks [`MAX_SURVEYED_NODES`] others at most in one interval; it takes part in one optional
-//! move at a time, whichever leaders ask.
+//! Invariants:
+//! - A node polls at most [`MAX_SURVEYED_NODES`] other nodes per interval.
+//! - A node takes part in one optional move at a time, however many leaders ask.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A log, for programs.
+//! [`Log`], the client's handle for one log: append, read, follow and trim.
 
 use std::sync::Arc;
 

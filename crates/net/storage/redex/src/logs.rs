@@ -1,10 +1,11 @@
-//! The logs of the mesh, for programs.
+//! [`Logs`], the client for all logs of the mesh: create, open and remove logs by name.
 //!
-//! A log begins on the nodes that [`net_placement`] chooses. The list of names says which log has a name, and
-//! where it is; see the module `registry`.
+//! [`net_placement`] chooses the nodes for a new log. The name list maps each name to a log and its replicas;
+//! see the module `registry`.
 //!
-//! Invariants: a log is created once a majority of its replicas has its manifest on disk, and it is in the
-//! list. It leaves the list once its replicas take no events any more.
+//! Invariants:
+//! - A log exists once a majority of its replicas has stored its manifest, and the name list contains it.
+//! - A log leaves the list only after its replicas have stopped accepting events.
 
 mod create;
 
@@ -42,7 +43,7 @@ pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(5);
 pub(crate) const USUAL_REPLICAS: usize = 3;
 /// Nodes that are asked at once.
 pub(crate) const ASKED: usize = 16;
-/// Appends of one program that are under way at once; others wait for their turn.
+/// Appends of one program that are under way at once; others wait for a permit.
 const MAX_APPENDING: usize = 1_024;
 
 /// The logs of the mesh. Cheap to clone.
@@ -212,7 +213,7 @@ impl Logs {
         Self { patience, ..self }
     }
 
-    /// The same logs; new ones count for a team's share of the disks. Only a node that stores logs names the
+    /// The same logs; new ones count for a team's disk quota. Only a node that stores logs names the
     /// team: for other nodes, the node that they ask finds it.
     #[must_use]
     pub fn for_team(&self, team: Option<&str>) -> Self {
@@ -227,7 +228,7 @@ impl Logs {
         request: &Q,
     ) -> LogsResult<A> {
         let node = gate.node();
-        // It has the usual patience with others, and then says what is wrong.
+        // It waits for others as long as usual, and then says what is wrong.
         let client = self.client(node).deadline(self.patience.max(PATIENCE) + ANSWER_TIME);
         let answer = gate.while_at(node, ask(&client, method, request)).await;
         let lost = || LogsError::Unreachable(format!("the node {node} was lost. Try again"));
@@ -279,7 +280,7 @@ impl Logs {
             nodes.push(self.node.node_id());
         }
         sort_by_rank(&mut nodes, name.as_bytes());
-        // Programs that end soon are not the best place.
+        // Programs that end soon are not the best choice.
         let steady = self.providers(JOIN);
         nodes.sort_by_key(|node| !steady.contains(node));
         nodes

@@ -1,7 +1,8 @@
-//! What a log is, as each of its replicas knows it.
+//! A log's manifest: its identity, settings and members. Every replica stores a copy.
 //!
-//! Invariant: a replica stores the manifest before it says that it has the log. Later only the members change,
-//! by the log's own consensus.
+//! Invariants:
+//! - A replica stores the manifest before it reports that it has the log.
+//! - Afterwards only the members change, through the log's own consensus.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -90,7 +91,7 @@ pub struct Manifest {
     /// The id of the list of names in which it was created.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub list: String,
-    /// The team that created it, whose share of each replica's disk it uses.
+    /// The team that created it, whose quota of each replica's disk it uses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
     /// Nodes that are to keep the log once there are so many; 0 if its creator has chosen the number.

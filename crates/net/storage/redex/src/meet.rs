@@ -1,9 +1,9 @@
-//! Finds out which lists of names other nodes follow.
+//! Asks other nodes which name list they follow, and joins that list if this node has none.
 //!
-//! A node without a list follows the list of its peers, and never begins one. Nodes with different lists keep
-//! them, and share no logs. Only a list without logs gives way by itself.
+//! A node without a list adopts the list of its peers, and never creates one. Nodes with different lists keep
+//! them, and share no logs. Only an empty list is given up automatically.
 //!
-//! Invariant: a node does not leave a list that answers and is open, whatever other nodes say.
+//! Invariant: a node never leaves a list that is reachable and open, whatever other nodes report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl ListExchange {
     pub(crate) async fn run(mut self) {
         loop {
             if let Err(error) = self.round().await {
-                tracing::debug!(target: "net::logs", %error, "cannot tend the list of names");
+                tracing::debug!(target: "net::logs", %error, "cannot maintain the list of names");
             }
             let has_list = self.registry.home().is_some();
             tokio::time::sleep(if has_list { ROUNDS.0 } else { ROUNDS.1 }).await;
@@ -155,7 +155,7 @@ impl ListExchange {
         is_open() && matches!(timeout(ALIVE_TIME, read).await, Ok(Ok(()))) && is_open()
     }
 
-    /// Asks the nodes whose turn it is. Returns the lists that they follow.
+    /// Asks the nodes that are due. Returns the lists that they follow.
     async fn ask(&mut self) -> Vec<Followed> {
         let own = self.logs.node.node_id();
         let now = Instant::now();
@@ -166,7 +166,7 @@ impl ListExchange {
         self.due.retain(|node, _| is_same_list && nodes.contains(node));
         lock(&self.registry.others).retain(|node, _| nodes.contains(node));
         nodes.retain(|node| self.due.get(node).is_none_or(|due| *due <= now));
-        // Each has its turn, however many there are.
+        // Each node is asked eventually, however many there are.
         nodes.sort_by_key(|node| self.due.get(node).copied());
         nodes.truncate(ASKED);
         let answers = join_all(nodes.iter().map(|node| self.logs.list_of_node(*node))).await;

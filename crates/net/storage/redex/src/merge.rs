@@ -1,10 +1,13 @@
-//! Merges one list of names into another.
+//! Merges one name list into another, for example after two meshes were joined.
 //!
-//! The first list is closed, so that it gives out no more names. The second list then takes all its logs in one
-//! event. Only after that do nodes change over. Any node of the closed list continues an interrupted merge.
+//! The source list is closed first, so that it assigns no more names. The target list then takes all its logs
+//! in one event. Only then do the nodes switch lists. Any node of the closed list can resume an interrupted
+//! merge.
 //!
-//! Invariants: at no moment is the name of a log free on the nodes of its list. A list with logs is closed only
-//! by a person. The leader of a list refuses to close it while it has operators or is frozen.
+//! Invariants:
+//! - The name of a log is never free on the nodes of its list during a merge.
+//! - Only an operator closes a list that has logs.
+//! - The leader of a list refuses to close it while the list's mesh has operators or is frozen.
 
 use bytes::Bytes;
 use net_node::NodeId;

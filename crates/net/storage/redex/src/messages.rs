@@ -1,4 +1,5 @@
-//! What nodes of other versions send and expect. MessagePack has the same names as JSON.
+//! Tests that pin the messages for logs, so that nodes of different versions stay compatible. The tests use
+//! JSON, which has the same field names as MessagePack.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::protocol::{

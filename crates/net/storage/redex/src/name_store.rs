@@ -1,4 +1,5 @@
-//! Names of logs in a consistent store, for meshes that have one.
+//! [`NameStore`]: keeps the names of logs in a consistent store, such as a cluster's, instead of the log
+//! `sys/names`.
 
 use futures_util::future::BoxFuture;
 

@@ -1,7 +1,9 @@
-//! The list of a mesh's logs, which says what log has a name.
+//! The name list: a map from the name of each log to its id and replicas. It is folded from the log
+//! `sys/names`.
 //!
-//! It is a fold of the log `sys/names`. Invariants: a name belongs to the log that was listed first, until that
-//! is removed; all nodes that have read as many events have the same list.
+//! Invariants:
+//! - A name belongs to the first log that was listed with it, until that log is removed.
+//! - Nodes that have read the same number of events have the same list.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -37,7 +39,7 @@ pub struct Listed {
 /// Where people want the replicas of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wish {
-    /// Counts the wishes for the log; the greater is newer.
+    /// Counts the policy changes for the log; the greater is newer.
     pub version: u64,
     /// The number of replicas, in place of that of the manifest.
     pub replicas: Option<usize>,
@@ -71,7 +73,7 @@ impl Listed {
         self.id == known.id && age(self) > age(known)
     }
 
-    /// Takes over the members and the wish of another state of the same log, as far as they are newer.
+    /// Takes over the members and the policy of another state of the same log, as far as they are newer.
     pub fn update(&mut self, other: Self) {
         let version = |log: &Self| log.wish.as_ref().map(|wish| wish.version);
         if self.id == other.id && version(&other) > version(self) {

@@ -1,7 +1,8 @@
-//! Remembers that a mesh is new, from when its secret is created until a node begins its list of logs.
+//! A marker file that says that a mesh is new. It exists from the creation of the secret until a node creates
+//! the name list.
 //!
-//! The mark lies beside the secret and has its hash. So a secret that is copied to another machine brings none,
-//! and no second list begins there.
+//! The marker is stored beside the secret and contains its hash. A secret that is copied to another machine has
+//! no marker, so that machine does not create a second list.
 
 use std::fs;
 use std::io::{self, ErrorKind};

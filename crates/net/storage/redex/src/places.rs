@@ -1,6 +1,6 @@
-//! Finding places in a log: by sequence number, by time, by what is to be kept.
+//! Finds positions in a log: by sequence number, by timestamp, or by retention settings.
 //!
-//! Invariant: sequence numbers and times of entries never fall, so that a place is found by halving.
+//! Invariant: sequence numbers and timestamps never decrease, so binary search finds any position.
 
 use net_log::{Completion, Log, LogEntry, LogError};
 use net_types::UnixMillis;

@@ -1,8 +1,11 @@
-//! Which nodes are to keep a log: a decision without clock or network, from what a node knows of the others.
+//! Decides which nodes should hold the replicas of a log. A pure function of this node's view of the other
+//! nodes.
 //!
-//! Invariants: a log gets fewer replicas only if no node can replace a removed one; its number of replicas
-//! stays odd while it grows, unless a cluster needs an even one for its promise; nothing is replaced while a
-//! third of the nodes is gone, since the fault may then be in the network.
+//! Invariants:
+//! - A log loses a replica only if no node can replace a removed node.
+//! - A growing log keeps an odd number of replicas, unless a cluster needs an even number for its fault
+//!   tolerance.
+//! - No replica is replaced while a third of the nodes is offline, because the network may be at fault.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What nodes ask each other about logs. All of it is a service of the mesh with typed methods.
+//! The RPC messages for logs. All methods belong to typed services of the mesh.
 //!
 //! Values are MessagePack, in which structs have the names of their fields. A new field needs
 //! `#[serde(default, skip_serializing_if = ..)]`, so that nodes of different versions understand each other;
@@ -246,7 +246,7 @@ impl LogSummary {
     }
 }
 
-/// The role of a follower that stays behind, since the share of its log is full on its node.
+/// The role of a follower that stays behind, since the quota of its log is full on its node.
 pub(crate) const SHARE_FULL: &str = "share full";
 
 /// A replica's status.

@@ -1,4 +1,4 @@
-//! Ways out for people: a list of names for a mesh without one, and a log that has lost most of its replicas.
+//! Manual recovery: creates a name list for a mesh without one, and revives a log that has lost its majority.
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;

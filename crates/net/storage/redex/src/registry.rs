@@ -1,13 +1,12 @@
-//! Which list of names this mesh has, and what is in it: the part that nodes play which store logs.
+//! A storage node's view of the name list: follows the list, looks up names, and proposes changes.
 //!
-//! The list is a log, `sys/names`, with replicas like any other. Each node that stores logs follows it, and so
-//! knows most names without asking. What it does not know, and what changes, a majority of the log's replicas
-//! decides.
+//! The list is the replicated log `sys/names`. Every storage node follows it, and so resolves most names
+//! locally. Unknown names and all changes need a majority of the list's replicas.
 //!
-//! Only a person or a new secret begins a list. Nodes that follow different lists share no logs until the
-//! lists are merged: see the modules `meet` and `merge`.
+//! Only an operator or a new mesh secret creates a list. Nodes that follow different lists share no logs until
+//! the lists are merged; see the modules `list_exchange` and `merge`.
 //!
-//! In a mesh with a consistent store, that decides instead ([`NameStore`]).
+//! A mesh with a consistent store keeps the names there instead ([`NameStore`]).
 //!
 //! Invariant: a node follows one list, and remembers which.
 

@@ -1,8 +1,9 @@
-//! Has replicas moved away from machines that are gone, lets logs grow when nodes come, and gives the
-//! leadership of logs to others while this node is in maintenance.
+//! Keeps logs fully replicated: replaces replicas on lost machines, and adds replicas when nodes join. Also
+//! transfers leadership while this node is in maintenance.
 //!
-//! Invariants: of the logs that a node leads, one changes its replicas at a time. Replicas on a node in
-//! maintenance are not replaced, even while it is away.
+//! Invariants:
+//! - Of the logs that a node leads, only one changes its replicas at a time.
+//! - Replicas on a node in maintenance are not replaced, even while the node is offline.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,8 @@
-//! Finding the replicas of a log, and its leader.
+//! Finds the replicas and the leader of a log, and retries requests until they reach the leader.
 //!
-//! Invariants: an append is repeated with its id until its fate is known or the time is over; what is known of
-//! a log only says where to ask first.
+//! Invariants:
+//! - An append is retried with the same id until its outcome is known or it times out.
+//! - Cached locations are only hints for where to ask first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -338,7 +339,7 @@ impl Logs {
                         self.forget(id);
                         last = Some(error);
                     }
-                    // Another replica may have room.
+                    // Another replica may have free space.
                     Err(LogsError::DiskFull) if known.members.len() > 1 => {
                         last = Some(LogsError::DiskFull);
                     }

@@ -1,4 +1,4 @@
-//! The logs that a node stores for its mesh, and how.
+//! [`Storage`] and its options: starts and stops the storage of logs on a node, and reports its health.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -41,14 +41,14 @@ pub struct StorageOptions {
     pub is_steady: bool,
     /// Time after which the replicas of a node that is gone are given to others.
     pub replace_after: Duration,
-    /// Time between two looks for better nodes for healthy logs. A node takes part in such moves once it has
+    /// Time between two checks for better nodes for healthy logs. A node takes part in such moves once it has
     /// run for so long.
     pub balance_interval: Duration,
     /// What each node may do here. By default, all nodes of the mesh may do everything.
     pub admission: Option<Admission>,
     /// The team of each node that creates logs. By default there are no teams.
     pub teams: Option<Teams>,
-    /// The room of the disk, in which the logs of each team count for its share. By default there are no
+    /// The disk's quotas, against which the logs of each team count. By default there are no
     /// limits.
     pub room: Room,
     /// The nodes that store logs together. By default, all that say that they store logs.

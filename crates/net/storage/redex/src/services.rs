@@ -1,7 +1,8 @@
-//! The services by which nodes hold logs for each other, and answer those that use logs.
+//! The RPC handlers for logs: replication between storage nodes, and requests of clients.
 //!
-//! Invariants: a node does only what its [`Guard`] lets the caller do. A replica takes messages only from nodes
-//! that its log names; the sessions of the mesh prove who sends.
+//! Invariants:
+//! - The [`Guard`] authorizes every request.
+//! - A replica accepts messages only from members of its log. The mesh session authenticates the sender.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +115,7 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
         if !append.is_routed {
             guard.check_replica(caller)
         } else if append.is_import {
-            // Imports choose their times, and pass the shares of teams.
+            // Imports choose their times, and pass the quotas of teams.
             guard.check(caller, Intent::Store)?;
             guard.logs.check_client("append to", &append.log_id)
         } else if append.events.is_empty() {

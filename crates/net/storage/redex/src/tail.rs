@@ -1,7 +1,8 @@
-//! Following a log.
+//! Follows a log: a stream of its existing and future events.
 //!
-//! Invariants: events come in order, each once, whichever replicas fail meanwhile. Events that were dropped
-//! before they could be read are left out, which [`Event::follows`] shows.
+//! Invariants:
+//! - Events arrive in order and once each, even if replicas fail.
+//! - Events that were trimmed before they were read are skipped. [`Event::follows`] shows the gap.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -173,7 +174,8 @@ impl Pages {
                     // A replica that had no events for a long time did not fail meanwhile.
                     self.failing_since.take_if(|_| asked.elapsed() > PATIENCE);
                     match next {
-                        // The gate has had the patience. A reader that is under way waits for the log's return.
+                        // The gate has applied the timeout. A reader that is under way waits for the log's
+                        // return.
                         Ok(Err(error @ LogsError::Unreachable(_)))
                             if self.logs.gate.is_some() && !self.has_read =>
                         {
@@ -233,7 +235,7 @@ impl Pages {
     }
 }
 
-/// The place of the shortest round trip, if it is clearly shorter than the first one.
+/// The position of the shortest round trip, if it is clearly shorter than the first one.
 fn clearly_nearest(distances: &[Option<Duration>]) -> Option<usize> {
     let first = (*distances.first()?)?;
     let known = distances.iter().enumerate().filter_map(|(at, distance)| Some(((*distance)?, at)));

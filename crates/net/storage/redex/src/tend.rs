@@ -1,5 +1,5 @@
-//! What a node does for the logs of the mesh without being asked: it has replicas moved (see the module
-//! `replicate`), keeps the list of names up to date, and obeys that list.
+//! A node's background maintenance of logs: moves replicas (see the module `replicate`), updates the name list,
+//! and applies that list to the local replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::replicate::Replication;
 use crate::store::{Held, ReplicaHandle, Store, id_bytes};
 use crate::{Logs, Manifest, StorageOptions};
 
-/// Time between two looks.
+/// Time between two checks.
 const LOOK: Duration = Duration::from_secs(1);
 /// The same while logs move one after the other.
 const BUSY_LOOK: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! What each node stores of the logs, for operators.
+//! Reports how much log data each node stores, for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,8 @@
-//! How many replicas a log is to have and where, and the commands that change that.
+//! The replica policy of a log: how many replicas it should have, and on which nodes. Also the commands that
+//! change the policy.
 //!
-//! A wish is part of the log's entry in the list of names, so it outlasts leaders and restarts. The leader of
-//! the log carries it out.
+//! The policy is stored in the log's entry in the name list, so it survives leader changes and restarts. The
+//! log's leader applies it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl Logs {
         (nodes.len() == log.members.len()).then(|| nodes.into_iter().map(NodeId).collect())
     }
 
-    /// The next replicas of a log that this node leads, if a wish can be carried out now.
+    /// The next replicas of a log that this node leads, if a replica policy can be carried out now.
     pub(crate) fn wished_move(
         &self,
         log: &Manifest,
@@ -167,7 +168,7 @@ impl Logs {
         .await
     }
 
-    /// Stores the wish that `decide` makes of a log, its last wish, and the nodes that take logs.
+    /// Stores the policy that `decide` makes of a log, its last policy, and the nodes that take logs.
     async fn make_wish(
         &self,
         name: &str,

@@ -1,9 +1,11 @@
-//! How the members of a log change, and how it ends.
+//! Membership changes of a replicated log (joint consensus), and the end of a log.
 //!
-//! The next voters get the log first. Then old and new ones decide together, and at last the new ones alone.
+//! The new voters first catch up. Then the old and the new voters decide together, and finally the new voters
+//! alone.
 //!
-//! Invariant: the leader takes other voters only once a quorum of the present members has stored who they
-//! are, in the leader's term, and has all that was committed before. So no older members can elect a leader.
+//! Invariant: the leader changes the voters only after a quorum of the current members has stored the current
+//! membership in the leader's term, and has all earlier commits. So an outdated membership cannot elect a
+//! leader.
 
 use net_types::{Instant, NodeId};
 

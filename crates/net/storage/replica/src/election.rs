@@ -1,7 +1,7 @@
-//! How a member becomes the leader.
+//! Leader election with pre-vote.
 //!
-//! A member first asks how an election would end, and begins one only if it would win: so one that was cut off
-//! and comes back disturbs no leader.
+//! A member first asks whether it would win, and starts a real election only then. So a member that returns
+//! from a partition does not disrupt the leader.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
-//! What a member does with entries of the leader.
+//! The follower's side of replication: appends, truncates and commits entries as the leader directs.
 //!
-//! Invariant: a member reports a position only if its log is the leader's up to there, and safe.
+//! Invariant: a follower acknowledges a position only if its log matches the leader's up to there, and is
+//! stored.
 
 use net_types::{Instant, NodeId};
 use net_wire::{EntryId, LogEntry, StoredVote};

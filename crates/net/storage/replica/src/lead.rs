@@ -1,8 +1,10 @@
-//! What the leader does: it sends entries, counts who has them and commits.
+//! The leader's side of replication: sends entries, tracks each follower's progress and advances the commit
+//! index.
 //!
-//! Invariants: only entries of the leader's own term are committed by counting (Raft, 5.4.2), and older ones
-//! with them; a leader that does not hear from enough members steps down, so that its callers look for another
-//! one.
+//! Invariants:
+//! - The leader commits only entries of its own term by counting replicas (Raft, 5.4.2). Older entries commit
+//!   with them.
+//! - A leader that loses contact with a quorum steps down, so that clients look for the new leader.
 
 use std::collections::BTreeMap;
 

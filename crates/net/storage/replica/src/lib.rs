@@ -1,16 +1,21 @@
-//! Replication of one log between its members, after Raft (Ongaro and Ousterhout, 2014) with trial votes.
+//! Raft (Ongaro and Ousterhout, 2014) with pre-vote for one log, as a state machine without I/O.
 //!
-//! One member leads and alone appends. An entry is committed once a majority of the members has stored it; from
-//! then on it neither disappears nor moves, and readers see it. A [`Replica`] is what one member knows and
-//! decides. It gets messages, the time and news from its [`Store`], and gives out [`Output`]s.
+//! Only the leader appends. An entry is committed once a majority of the members has stored it. A committed
+//! entry never disappears or moves, and readers can see it. A [`Replica`] is the state of one member. Its
+//! inputs are messages, the time and completions from its [`Store`]; it returns [`Output`]s.
 //!
-//! The leader can have other nodes keep the log ([`Replica::change`]).
+//! The leader can move the log to other nodes with [`Replica::change`].
 //!
-//! Invariants: nothing here reads a clock or waits. A member votes once in a term, for a log that is at least
-//! as new as its own, and tells it only once the vote is durable. A member whose log was lost neither votes nor
-//! leads until it has caught up, since others may count on what it had. If too few may vote, and all members
-//! have said what they have, the newest log leads. Members compare checksums as well as terms, so a member
-//! whose log differs from the leader's always finds out.
+//! Invariants:
+//! - This crate reads no clock and never waits.
+//! - A member votes once per term, only for a log at least as new as its own, and replies only after the vote
+//!   is durable.
+//! - A member that lost entries neither votes nor leads until it has caught up, because others may rely on
+//!   those entries.
+//! - If too few members may vote, and all members have reported their logs, the member with the newest log
+//!   becomes leader.
+//! - Members compare checksums as well as terms, so a member always detects that its log differs from the
+//!   leader's.
 
 mod change;
 mod election;

@@ -1,10 +1,10 @@
-//! Who takes part in a log.
+//! The membership of a replicated log, and its quorums.
 //!
-//! Members are no entry of the log: each one stores the newest that it has heard of beside it. The method is
-//! that of Schultz, Dardik and Tripakis ("Design and Analysis of a Logless Dynamic Reconfiguration Protocol",
-//! 2021), with a step between, in which majorities of the old and of the new voters decide together.
+//! The membership is not a log entry: each member stores the newest membership beside the log. The method is
+//! from Schultz, Dardik and Tripakis ("Design and Analysis of a Logless Dynamic Reconfiguration Protocol",
+//! 2021). We add a joint stage, which needs majorities of both the old and the new voters.
 //!
-//! Invariant: any quorum of members and any quorum of those that follow them have a member in common.
+//! Invariant: every quorum of a membership overlaps every quorum of the next membership.
 
 use net_types::NodeId;
 use net_wire::{numbers, record};

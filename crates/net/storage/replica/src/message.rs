@@ -1,6 +1,6 @@
-//! What members tell each other about one log. The bytes are pinned by a test.
+//! The Raft messages between the members of one log. A test pins their encoding.
 //!
-//! A position is an index after an entry, so that 0 stands for none.
+//! A position is an entry's index plus one, so that 0 means "no entry".
 
 use bytes::Bytes;
 use net_wire::{EntryId, LogEntry, choice};

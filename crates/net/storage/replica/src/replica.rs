@@ -1,7 +1,9 @@
-//! A member of a log, and what it has in any role.
+//! [`Replica`]: the Raft state that a member has in every role, and the dispatch of messages and timers.
 //!
-//! Invariants: the term never falls; `committed` never falls and is never above what this member has; entries
-//! below it are never replaced. The members that count are on this one's disk.
+//! Invariants:
+//! - The term never decreases.
+//! - `committed` never decreases and never exceeds this member's log. Entries below it are never replaced.
+//! - The membership in effect is stored on this member's disk.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

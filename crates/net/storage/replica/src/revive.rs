@@ -1,9 +1,9 @@
-//! How a log comes back to life of which too few members may vote.
+//! Elects a leader when too few members may vote.
 //!
-//! A member that may have lost entries does not vote, since others may count on what it had. If that is true of
-//! so many that no leader can be elected, nothing better will come than what the members have together. So once
-//! all of them have said what they have, such members vote again, and only for a log that is as new as the
-//! newest. A member that decides alone has no copy to compare with, and waits for a person.
+//! A member that may have lost entries does not vote, because others may rely on those entries. If this leaves
+//! no quorum, waiting cannot bring the entries back. So all members report their logs, and the affected members
+//! then vote again, but only for a log as new as the newest report. A sole voter has no copy to compare with,
+//! and waits for an operator.
 
 use net_types::{Instant, NodeId};
 use net_wire::{EntryId, StoredVote};

@@ -1,10 +1,10 @@
-//! The pass that reads all data of a store to find damage: its schedule, its pace and its position.
+//! Schedules scrubs: passes that read all data of a store to find damage.
 //!
 //! A store implements [`Source`], which reads and repairs, and runs a [`Scrub`]. A pass runs once a week at a
-//! low pace, or at full speed after [`Control::start`]. Its position is on disk, so a node that restarts often
-//! still reads everything.
+//! limited rate, or at full speed after [`Control::start`]. Its position is stored on disk, so a node that
+//! restarts often still reads everything.
 //!
-//! Invariant: a pass that another one has replaced changes neither the status nor the position.
+//! Invariant: a pass that a newer pass has replaced changes neither the status nor the position.
 
 pub mod limits;
 mod state;

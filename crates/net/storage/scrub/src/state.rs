@@ -1,4 +1,4 @@
-//! How far a scrub is, as the disk and the operators see it.
+//! The progress of a scrub: the position on disk, and the status for operators.
 
 use std::sync::Mutex;
 

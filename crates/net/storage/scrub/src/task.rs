@@ -1,4 +1,4 @@
-//! Runs the passes of a store.
+//! The background task that runs the scrub passes of a store.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use crate::limits::{LEAST_SCRUBBED_BYTES, SCRUB_BYTES_PER_SECOND};
 use crate::{Control, State};
 
-/// Time between two looks whether a pass is due, and until the next attempt after an error.
+/// Time between two checks whether a pass is due, and until the next attempt after an error.
 const LOOK: Duration = Duration::from_secs(60);
 /// Time between two writes of the position.
 const SAVE_TIME: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub struct Pass<P> {
 
 impl<P: Clone + Default> Pass<P> {
     /// Counts a read, saves the position now and then, and keeps the pace. Returns `false` if another pass has
-    /// taken the place of this one.
+    /// replaced this one.
     pub async fn read(&mut self, source: &impl Source<Position = P>, bytes: u64) -> bool {
         let control = self.control.clone();
         let asked = control.asked.notified();

@@ -1,9 +1,11 @@
-//! What a host says first, and names of inputs and outputs that come to mean other logs: after a removal, or
-//! after a merge of two lists of logs.
+//! Binds the names of a daemon's inputs and output to log ids when a host starts. Detects a name that now
+//! refers to another log, after a removal or a merge of name lists.
 //!
-//! Invariant: the host reads or writes another log than before only after an operator has started the daemon
-//! again. A group whose number of replicas has changed cannot continue so: its shares name places in the old
-//! log. The same holds for a state that lacks events: see the module `gaps`.
+//! Invariants:
+//! - The host switches to another log only after an operator has restarted the daemon. The same holds for a
+//!   state with missing events; see the module `gaps`.
+//! - A group that has changed its number of replicas cannot switch, because its partitionings refer to
+//!   positions in the old log.
 
 use net_daemon::Control;
 

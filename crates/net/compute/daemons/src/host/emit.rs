@@ -1,10 +1,10 @@
-//! Appending the outputs of a daemon to their log.
+//! Appends a daemon's outputs to its output log, exactly once.
 //!
-//! The history gives outputs their place in the log before they are appended. Each append has an id that
-//! follows from the record of the history, so that the log tells any host whether it was done. If others have
-//! taken the place, the history gives the outputs the next place.
+//! The history records the position of the outputs before they are appended. The id of the append derives from
+//! that record, so any later host can ask the log whether the append happened. If another writer has taken the
+//! position, the history records a new position.
 //!
-//! Invariant: outputs are at the place that the history named last, or nowhere.
+//! Invariant: outputs are at the position that the history recorded last, or not in the log at all.
 
 use tokio::time::timeout;
 
@@ -71,8 +71,9 @@ impl<W: World> Host<W> {
         Ok(true)
     }
 
-    /// The place for new outputs. Replicas share their log, so a replica asks where that ends now. Its own last
-    /// place may be long trimmed, and the next host would then take the outputs for appended and dropped.
+    /// The position for new outputs. Replicas share their log, so a replica asks where that ends now. Its own
+    /// last position may be long trimmed, and the next host would then take the outputs for appended and
+    /// dropped.
     pub(super) async fn next_place(&mut self) -> u64 {
         let own = self.history.output_at;
         match self.output.clone().filter(|_| !self.history.group.shares.is_empty()) {
@@ -81,8 +82,8 @@ impl<W: World> Host<W> {
         }
     }
 
-    /// Gives the last outputs another place, since others have appended to their log. Returns false if another
-    /// node is the host.
+    /// Gives the last outputs another position, since others have appended to their log. Returns false if
+    /// another node is the host.
     async fn place(&mut self, last: Last, at: u64) -> Result<bool, HostFault> {
         let outputs = last.outputs.into_iter().map(|data| Output { data }).collect();
         self.ran(self.history.read.clone(), at, outputs).await

@@ -1,8 +1,9 @@
-//! Events of the inputs that cannot be read: dropped, removed with their log, or lost in a recovery.
+//! Handles input events that cannot be read: trimmed, removed with their log, or lost in a recovery.
 //!
-//! A host saves its state at each gap, before it reads on. So a node that repeats steps meets a gap only where
-//! handled events have disappeared. Its state then lacks them, and it writes nothing until a newer state is
-//! saved or a person has accepted the loss. A recovery counts as accepted, since a person has confirmed it.
+//! A host saves its state at each gap before it continues. So a replaying node meets a gap only where already
+//! handled events have disappeared. Its state then lacks these events, and it writes nothing until a newer
+//! state is saved or an operator accepts the loss. A recovery counts as accepted, because an operator has
+//! confirmed it.
 
 use super::{Host, HostFault};
 use crate::inputs::{Cause, Gap};

@@ -1,4 +1,4 @@
-//! What a node shows of a daemon that it looks after.
+//! The status that a node reports for a daemon that it hosts or stands by for.
 
 use std::sync::Arc;
 use std::time::Duration;

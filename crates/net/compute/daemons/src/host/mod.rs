@@ -1,8 +1,10 @@
-//! One daemon on one node: waiting beside its host, or being its host.
+//! Runs one daemon on one node, as its host or as a standby.
 //!
-//! Invariants: an output leaves this node only once the history has it, and the history takes it only from its
-//! host; so there is one host that emits, whatever others believe. A program handles each event of its inputs
-//! once, in the order of the history. A state that lacks handled events is never used without a word.
+//! Invariants:
+//! - An output leaves the node only after the history has recorded it, and the history accepts outputs only
+//!   from the current host. So only one node emits, even if several believe that they are the host.
+//! - The program handles each input event once, in the order of the history.
+//! - A state that lacks handled events is never used silently.
 
 mod bind;
 mod emit;
@@ -117,14 +119,14 @@ pub(crate) struct Host<W: World> {
     saved_at: Instant,
     state_bytes: usize,
     saving: Option<Saving>,
-    /// Why the last state was refused, if the share of the team is full.
+    /// Why the last state was refused, if the quota of the team is full.
     refusal: Option<String>,
     is_draining: bool,
     /// [`Signal::restarts`] when the program started.
     restarts: u64,
     /// Whether the last outputs are yet to be appended to their log.
     owes: bool,
-    /// Number of the last record in which this host gave outputs a place. No earlier host has appended them.
+    /// Number of the last record in which this host gave outputs a position. No earlier host has appended them.
     placed: Option<u64>,
     /// Whether a log takes nothing, which the program knows.
     is_blocked: bool,

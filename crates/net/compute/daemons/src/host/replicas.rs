@@ -1,4 +1,5 @@
-//! A replica of a group: stopping where it is while their number changes, and ending once it is needed no more.
+//! The host of one replica in a group: pauses while the group is resized, and ends when the replica is no
+//! longer needed.
 
 use super::{Host, HostFault, LOOK};
 use crate::history::History;

@@ -1,4 +1,4 @@
-//! Saving the state where other nodes find it, while the program continues.
+//! Saves snapshots of a daemon's state for other nodes, while the program keeps running.
 
 use std::time::Duration;
 
@@ -99,7 +99,7 @@ impl<W: World> Host<W> {
     }
 
     /// Waits before the next attempt. A daemon that is to end does so without its state, as after a crash:
-    /// removing it may be the only way to make room.
+    /// removing it may be the only way to free space.
     async fn wait_for_room(&mut self) -> Result<(), HostFault> {
         self.show("waiting", self.refusal.clone());
         if let Ok(events) = timeout(RETRY, self.tail.next()).await {

@@ -1,4 +1,4 @@
-//! What a host says in the history.
+//! Appends the host's records to the daemon's history.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Beside the host: making the steps that it makes, and taking its place.
+//! The standby role: replays the host's steps, and takes over on a move or a failure.
 
 use std::time::Duration;
 
@@ -89,7 +89,7 @@ impl<W: World> Host<W> {
         self.inputs.ids()
     }
 
-    /// Follows the host until this node may take its place. Returns false if it will not.
+    /// Follows the host until this node may take over. Returns false if it will not.
     pub(super) async fn stand_by(&mut self) -> Result<bool, HostFault> {
         let own = self.world.own();
         let known = self.history.incarnation;

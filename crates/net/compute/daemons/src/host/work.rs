@@ -1,4 +1,4 @@
-//! Being the host: doing what operators want, and handling events.
+//! The host role: applies the commands of operators, and feeds input events to the program.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -169,7 +169,7 @@ impl<W: World> Host<W> {
         Ok(())
     }
 
-    /// Has the program handle what there is, and cuts its outputs into parts that a record has room for.
+    /// Has the program handle what there is, and cuts its outputs into parts that fit in a record.
     async fn process(
         &mut self,
         mut read: Vec<u64>,

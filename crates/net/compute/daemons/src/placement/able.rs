@@ -1,4 +1,4 @@
-//! Which nodes can run a daemon, and why none can.
+//! Finds the nodes that can run a daemon, or explains why no node can.
 
 use net_node::NodeId;
 use net_node::caps::Predicate;

@@ -1,7 +1,7 @@
 //! Moves daemons to better nodes, one at a time.
 //!
-//! The runner with the lowest id does so for the whole mesh. It keeps no state that matters: if two nodes
-//! believe that it is their turn, each waits while it sees a move of the other.
+//! Of the nodes that run daemons, the node with the lowest id balances the whole mesh. It keeps no essential
+//! state. If two nodes both act as the balancer, each waits while it sees the other's move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::world::Fault;
 
 /// Time between two surveys, and the same while the mesh has no daemons.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
-/// Time between two moves, and between two looks at a move.
+/// Time between two moves, and between two checks of a move.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Time after which a move is given up. The daemon works on its host meanwhile.
 const MOVE_TIME: Duration = Duration::from_secs(120);
@@ -176,7 +176,7 @@ impl<N: Nodes> Task for Balancer<N> {
         let Some(begun) = begun.flatten() else { return INTERVAL.0 };
         let moved = self.carry_out(&daemon, host, &proposal).await;
         if let Err(fault) = &moved {
-            // Other daemons get their turn while this history cannot be read.
+            // Other daemons continue while this history cannot be read.
             let rest = if matches!(fault, Fault::Final(_)) { RETRY_AFTER } else { MOVE_TIME };
             self.failed.insert(daemon.name, Instant::now() + rest);
         }

@@ -1,9 +1,9 @@
-//! How much of this machine's processors other programs use (proc(5)).
+//! Measures the CPU load that other programs put on this machine (proc(5)).
 
 /// Ticks of each core that a measurement covers at least: ten seconds.
 const WINDOW_TICKS: u64 = 1_000;
 
-/// Averages the load between two looks.
+/// Averages the load between two checks.
 pub(crate) struct CpuMeter {
     cores: u32,
     last: Option<(u64, u64)>,

@@ -1,8 +1,8 @@
-//! Where daemons run.
+//! Chooses the node on which a daemon runs.
 //!
-//! Each node [reports](report) its daemons and how it fares. A [`Survey`](score::Survey) of these reports gives
-//! each node a score for a daemon. The same scores place a new daemon, find the next host after a failure, let
-//! the [`Balancer`] move daemons, and answer `daemon why`.
+//! Each node [reports](report) its daemons and its load. A [`Survey`](score::Survey) of these reports scores
+//! each node for a daemon. The same scores place a new daemon, choose the next host after a failure, drive the
+//! [`Balancer`], and answer `daemon why`.
 
 mod able;
 mod balancer;

@@ -1,4 +1,4 @@
-//! What a node tells those that place daemons.
+//! A node's report for placement: its load, its daemons and its round-trip times.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,7 +64,7 @@ pub(crate) struct DaemonReport {
     pub(crate) rest_secs: u64,
 }
 
-/// The part of a daemon's settings that decides about its place.
+/// The part of a daemon's settings that decides about its placement.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Needs {
     pub(crate) program: String,

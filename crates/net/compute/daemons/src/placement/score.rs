@@ -1,10 +1,11 @@
-//! The score of each node for a daemon, and the decision to move it: without clock or network.
+//! Scores each node for a daemon, and decides whether the daemon should move. Pure functions, without clock or
+//! network.
 //!
-//! Zones and machines come first, by the [`Topology`] that also places blobs and logs. Then points decide, and
-//! fewer are better.
+//! Zones and machines come first, using the [`Topology`] that also places blobs and logs. Then the node with
+//! the fewest points wins.
 //!
-//! Invariant: a score leaves out the daemon's own load, so the move of a daemon does not change its scores, and
-//! it never moves back unless something else has changed.
+//! Invariant: a score excludes the daemon's own load. So a move does not change the daemon's scores, and the
+//! daemon moves back only if something else has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ use crate::group::{group_of, replica};
 const FREE_CPU: (f64, f64) = (50.0, 25.0);
 /// Milliseconds beyond the node nearest to the inputs that cost no points, and the most points for distance.
 const DISTANCE: (f64, f64) = (20.0, 20.0);
-/// A move must save this share of the target's points, and so many more.
+/// A move must save this fraction of the target's points, and so many more.
 const CLEAR_GAIN: (f64, f64) = (0.05, 0.5);
 
 /// How well a node suits a daemon.
@@ -67,7 +68,7 @@ impl NodeScore {
     }
 }
 
-/// A daemon that looks for a place.
+/// A daemon that looks for a host.
 pub(super) struct Subject<'a> {
     pub(super) name: &'a str,
     pub(super) host: Option<u64>,
@@ -164,7 +165,7 @@ impl Survey {
         [risk.zone_pairs + own, risk.machine_pairs + own, own]
     }
 
-    /// The nodes that may take a daemon that needs a place, the best first.
+    /// The nodes that may take a daemon that needs a host, the best first.
     pub(super) fn candidates(&self, subject: &Subject<'_>) -> Vec<u64> {
         let (group, index) = group_of(subject.name);
         let mut scores = self.scores(subject);
@@ -183,7 +184,7 @@ impl Survey {
             a.class().cmp(&b.class()).then(points(a).total_cmp(&points(b)))
         };
         scores.sort_by(order);
-        // Replicas look for places at the same time, so each leaves the better places to those before it.
+        // Replicas look for hosts at the same time, so each leaves the better nodes to those before it.
         let placed: BTreeSet<_> = self.group(subject.name).iter().map(|(_, name)| name).collect();
         let unplaced = (0..index).filter(|index| !placed.contains(&replica(group, *index))).count();
         for _ in 0..unplaced % scores.len().max(1) {

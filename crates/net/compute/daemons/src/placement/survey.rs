@@ -1,4 +1,4 @@
-//! Asking the nodes for their reports.
+//! Collects the placement reports of the nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::history::History;
 use crate::record::Spec;
 use crate::world::World;
 
-/// Time for reports while a daemon waits for a place. Nodes that take longer come last.
+/// Time for reports while a daemon waits for a host. Nodes that take longer come last.
 const URGENT_TIME: Duration = Duration::from_millis(300);
 /// Time for reports otherwise.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(2);

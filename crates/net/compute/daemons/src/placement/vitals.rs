@@ -1,7 +1,7 @@
-//! A node's avoid list, without clock or network.
+//! A node's avoid list for placement. Pure state, without clock or network.
 //!
-//! A node lists others that have failed it, and itself while it is slow. Only the second kind makes daemons
-//! leave: a node with a bad link would otherwise drive the daemons off all others.
+//! A node lists peers that have failed its requests, and lists itself while it is slow. Only a node that lists
+//! itself loses its daemons. Otherwise one node with a bad link would drive the daemons off all other nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -68,7 +68,7 @@ async fn five_hundred_daemons_settle_on_fifty_nodes_and_then_nothing_happens() {
     }
     shared.is_calm.store(true, Ordering::Relaxed);
     settle(&shared, DAEMONS).await;
-    // The balancer would try a liar again every few minutes.
+    // The balancer would try a node with false reports again every few minutes.
     lock(&shared.liars).clear();
     tokio::time::sleep(Duration::from_secs(1_200)).await;
     let before = settle(&shared, DAEMONS).await;

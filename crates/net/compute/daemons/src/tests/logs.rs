@@ -52,7 +52,7 @@ pub(super) fn end(shared: &Arc<Shared>, nodes: &mut [Node]) {
     (0..).zip(nodes).for_each(|(own, node)| kill(shared, own, node));
 }
 
-/// Both count the same events, so that their outputs are equal, and are to be at the same places.
+/// Both count the same events, so that their outputs are equal, and are to be at the same positions.
 #[tokio::test(start_paused = true)]
 async fn daemons_never_take_equal_outputs_of_others_for_theirs() {
     const EVENTS: usize = 40;

@@ -78,7 +78,7 @@ pub(super) struct Shared {
     pub(super) calls: AtomicU64,
     /// Whether nodes believe nothing that is wrong, and calls do not fail.
     pub(super) is_calm: AtomicBool,
-    /// Whether the share of the daemons' team has no room for states.
+    /// Whether the quota of the daemons' team has no space for states.
     pub(super) is_full: AtomicBool,
 }
 

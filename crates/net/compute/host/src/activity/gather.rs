@@ -1,7 +1,8 @@
-//! Asks all nodes for their activity.
+//! Collects the activity of all nodes.
 //!
-//! Invariants: a node is asked once a second at most, however many people watch. A node that does not answer
-//! delays the others by [`GATHER_TIME`] at most, and stays in the list with its last answer.
+//! Invariants:
+//! - Each node is asked at most once per second, however many clients watch.
+//! - An unresponsive node delays the result by at most [`GATHER_TIME`], and stays listed with its last reply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -140,7 +141,7 @@ impl Gather {
     }
 }
 
-/// Leaves out as much as an answer has no room for, of the nodes with the longest lists.
+/// Leaves out what does not fit in a reply, starting with the nodes with the longest lists.
 fn fit(nodes: &mut [NodeRow]) {
     let sum = |most: usize, count: fn(&Activity) -> usize| -> usize {
         nodes.iter().flat_map(|node| &node.activity).map(|it| count(it).min(most)).sum()

@@ -1,4 +1,4 @@
-//! Limits of what nodes tell about the mesh.
+//! Limits of the activity overview.
 
 use core::time::Duration;
 

@@ -1,6 +1,6 @@
-//! An answer that many ask for, and that takes time to find.
+//! Caches a slow result that many callers request.
 //!
-//! Invariant: it is looked for once at a time, and not again while it is fresh.
+//! Invariant: the result is computed once at a time, and not again while it is fresh.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The daemons of the mesh as a dataset: the nodes that can run them, and their blobs that no disk knows.
+//! Lists the daemons as a dataset for health checks: the nodes that can run each daemon, and its blobs that are
+//! on no disk.
 
 use std::sync::{Arc, Mutex, Weak};
 

@@ -1,4 +1,4 @@
-//! What is wrong with the logs, blobs and daemons of this node, and what it has yet to hand over.
+//! Collects the faults of this node's logs, blobs and daemons, and the data that the node must still hand over.
 
 use std::sync::{Arc, Mutex, Weak};
 

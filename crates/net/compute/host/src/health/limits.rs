@@ -1,4 +1,4 @@
-//! Limits of the work for verdicts.
+//! Limits of health checks.
 
 use core::time::Duration;
 

@@ -1,7 +1,7 @@
-//! The verdict for Prometheus.
+//! Exports the health verdict as Prometheus metrics.
 //!
-//! A reading of the metrics cannot wait for other nodes. So the first one says `unknown`, and from then on the
-//! node keeps a verdict at hand for as long as the readings continue.
+//! A scrape cannot wait for other nodes. So the first scrape reports `unknown`, and the node then refreshes the
+//! verdict in the background while scrapes continue.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -1,6 +1,6 @@
-//! Lists all datasets in the background, so that many questions cost one listing.
+//! Lists all datasets in the background, so that many health requests share one listing.
 //!
-//! Invariant: a result is used only while the same nodes answer as when its listing began.
+//! Invariant: a result is reused only while the set of responsive nodes is unchanged.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! The file with the mesh secret: it is read, changed and followed.
+//! Reads, rotates and watches the file with the mesh secret.
 
 use std::convert::Infallible;
 use std::fs;

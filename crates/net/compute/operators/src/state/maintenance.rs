@@ -1,6 +1,7 @@
-//! How a maintenance begins: an operator asks, and the node answers whether the mesh can do without it.
+//! The start of a maintenance: an operator requests it, and the node answers whether the mesh can run without
+//! that node.
 //!
-//! Invariant: one node is asked at a time, so that each answer counts all maintenances that were agreed before.
+//! Invariant: one node is asked at a time, so that each answer accounts for all earlier maintenances.
 
 use net_types::{NodeId, UnixMillis};
 

@@ -114,7 +114,7 @@ impl Reading<'_> {
                 |(hash, _): &&(BlobHash, String)| page.next.is_none_or(|last| *hash <= last);
             let chosen = self.choose(page.blobs, std::iter::from_fn(|| needed.next_if(is_covered)));
             let saved = iter(chosen).map(|(blob, is_needed)| self.save_or_note(blob, is_needed));
-            // All at once: a blob that waits for its turn must not wait for the list below.
+            // All at once: a blob that waits for a permit must not wait for the list below.
             let saved: Vec<_> = pin!(saved.buffered(PARALLEL_BLOBS)).try_collect().await?;
             for blob in saved.into_iter().flatten() {
                 list.push(&blob.hash.0, &encode(&blob)).await?;

@@ -1,9 +1,10 @@
-//! Deletes the uploads that no record names, in two steps. A collection marks such an upload with the empty
-//! object `unused-TIME` in its folder. A later collection deletes the upload, or the mark if a record names it.
+//! Garbage collection of the cold tier: deletes uploads that no record refers to, in two passes. The first pass
+//! marks the upload with the empty object `unused-TIME` in its folder. A later pass deletes the upload, or
+//! deletes the mark if a record refers to the upload.
 //!
-//! The mark is on the server, so nodes that are cut off from each other remove each other's wrong marks.
+//! The mark is on the S3 server, so partitioned nodes remove each other's wrong marks.
 //!
-//! Invariant: an upload is deleted only if all nodes have denied it twice, [`UNUSED_MS`] apart.
+//! Invariant: an upload is deleted only after all nodes have reported it as unused twice, [`UNUSED_MS`] apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +57,7 @@ impl Upload {
 }
 
 impl Peers {
-    /// Marks and deletes the unused uploads of a place. While a node is silent, it only removes marks, and
+    /// Marks and deletes the unused uploads of a location. While a node is silent, it only removes marks, and
     /// fails.
     pub(crate) async fn collect_cold(&self, place: &ColdPlace, now_ms: u64) -> BlobResult<()> {
         let server = self.server(place).await?;

@@ -23,7 +23,7 @@ use crate::record::Record;
 use crate::store::unix_ms;
 use crate::{BlobError, BlobHash};
 
-/// Time between two looks at the policies and the servers.
+/// Time between two checks of the policies and the servers.
 const LOOK: Duration = Duration::from_secs(10);
 /// The pause after a pass over the records, for each of them.
 const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
@@ -74,7 +74,7 @@ impl Task for Cooler {
     }
 }
 
-/// The place of a blob now, and whether its time has come.
+/// The location of a blob now, and whether its time has come.
 fn place_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
     match policies.of(record)? {
         (Tier::Cold(place), due_ms) => Some((place, due_ms <= unix_ms())),

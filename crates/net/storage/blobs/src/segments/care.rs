@@ -1,4 +1,4 @@
-//! Losses of files, the checkpoint of a quiet map, and the reserve.
+//! Maintenance of the segment files: detects lost files, checkpoints an idle map, and manages the reserve file.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -8,7 +8,7 @@ use net_types::{lock, lock_for_disk};
 
 use super::{Segments, parse_name};
 
-/// A file of zeros. Even deletions need room, so a full disk gets this file's room for them.
+/// A file of zeros. Even deletions need space, so a full disk gets this file's space for them.
 const RESERVE: &str = "reserve";
 /// Its bytes at most: the deletions of some thousand pieces, and a checkpoint.
 const RESERVE_BYTES: u64 = 8 << 20;

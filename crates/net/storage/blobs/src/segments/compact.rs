@@ -1,5 +1,5 @@
-//! Frees the room of replaced and deleted frames: the live frames of a segment are appended again, and its file
-//! is removed.
+//! Compaction: reclaims the space of replaced and deleted frames. It appends the live frames of a segment
+//! again, and deletes the segment's file.
 //!
 //! Plain bodies are encrypted on the way, if the map is encrypted.
 //!
@@ -19,14 +19,14 @@ const SMALL_SEGMENTS: usize = 16;
 /// Entries that one step of a search reads.
 const PAGE: usize = 4_096;
 
-/// How much unused room a segment may keep.
+/// How much unused space a segment may keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Thoroughness {
     /// Half, as between collections.
     Light,
     /// A fifth, so that a byte is copied four times at most to free one.
     Usual,
-    /// A thirty-second, for a disk that is short of room.
+    /// A thirty-second, for a disk that is low on space.
     Tight,
 }
 
@@ -45,7 +45,7 @@ impl Segments {
     pub(super) fn compact(&self, thoroughness: Thoroughness) -> io::Result<()> {
         self.make_room()?;
         let chosen = self.choose(thoroughness)?;
-        // Empty segments need no copy, so they go first and make room for the others.
+        // Empty segments need no copy, so they go first and make space for the others.
         let (empty, others) = chosen.split_at(chosen.partition_point(|fill| fill.live_bytes == 0));
         if !empty.is_empty() {
             self.remove(&empty.iter().map(|fill| fill.number).collect::<Vec<_>>())?;

@@ -1,7 +1,7 @@
-//! Where each key is: recent changes in memory, and all others in a tree on disk.
+//! The index from keys to frames: recent changes in memory, and all others in an LSM tree on disk.
 //!
-//! Invariant: a damaged index answers nothing, since an entry that seems absent would let a collection remove
-//! data.
+//! Invariant: a damaged index fails every lookup, because a missing entry would let garbage collection delete
+//! live data.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

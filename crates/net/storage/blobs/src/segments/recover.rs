@@ -1,6 +1,6 @@
-//! Loads the map at a start, and builds a damaged index again.
+//! Loads the segment map at startup, and rebuilds a damaged index.
 //!
-//! Invariant: no segment is taken for empty only because the index does not know it.
+//! Invariant: a segment never counts as empty only because the index does not know it.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Appends, syncs and checkpoints.
+//! Appends frames to the newest segment, syncs it, and writes checkpoints of the index.
 //!
 //! Invariants: a segment is durable before the next one begins; a process never appends to a segment of an
 //! earlier process; after a failed sync nothing is written, since Linux then forgets the unwritten pages.
@@ -147,7 +147,7 @@ impl Open {
             written = self.file.write_at(apart, u64::from(offset) + front.len() as u64);
         }
         if written.is_err() {
-            // Gives a full disk its room back.
+            // Gives a full disk its space back.
             let _ = self.file.set_len(offset.into());
         }
         written?;
@@ -198,7 +198,7 @@ impl Segments {
         writer.ensure_sound()?;
         if self.is_checkpoint_due(writer) {
             let written = self.checkpoint(writer);
-            // Deletions make the room that a checkpoint needs.
+            // Deletions make the space that a checkpoint needs.
             if frame.kind != Kind::Delete {
                 written?;
             }

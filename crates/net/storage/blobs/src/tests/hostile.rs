@@ -61,13 +61,13 @@ async fn wrong_bytes_never_reach_a_reader() {
     let reading = start(&reader, &second).await;
     let data: Vec<u8> =
         (0..3_000_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
-    // Only this node has it, and the liar says that it has.
+    // Only this node has it, and the attacker says that it has.
     let sent = stored.blobs().send(std::io::Cursor::new(data.clone())).await.unwrap();
     let mut read = Vec::new();
     reading.blobs().get(sent.hash, &mut read).await.unwrap();
     assert!(read == data);
 
-    // What only the liar has is an error.
+    // What only the attacker has is an error.
     let unknown = BlobHash::of(b"never stored", false);
     let patient = reading.blobs().clone().with_timeout(std::time::Duration::from_secs(2));
     let mut read = Vec::new();

@@ -1,4 +1,4 @@
-//! Teams' shares of the room on each node.
+//! The disk quotas of teams on each node.
 
 use std::io::Cursor;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,7 +14,7 @@ use crate::mesh::noise;
 
 /// A blob of this size is one piece, and counts 8 KiB more at most.
 const PIECE: usize = 200_000;
-/// The room of a node, in pieces. Teams get 22.5 of them.
+/// The capacity of a node, in pieces. Teams get 22.5 of them.
 const ROOM: usize = 25;
 
 fn keys(seed: u8) -> EntityKeypair {
@@ -50,7 +50,7 @@ async fn member(node: &MeshNode, folder: &TempDir, count: u8) -> BlobStorage {
     BlobStorage::start_with(node, &folder, options).await.unwrap()
 }
 
-/// Sends pieces until the share is full, and keeps none. Returns those that the node has stored.
+/// Sends pieces until the quota is full, and keeps none. Returns those that the node has stored.
 async fn fill(blobs: &Blobs, seed: u64) -> Vec<Part> {
     let send = |at| blobs.send(Cursor::new(noise(seed * 100 + 2 * at as u64, PIECE)));
     join_all((0..ROOM).map(send)).await;
@@ -103,7 +103,7 @@ async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_othe
     put(None, 407).await.unwrap();
 
     storage.blobs().collect(Duration::ZERO, false).await.unwrap();
-    // Younger pieces would be left, and must not wait for a day because the first collection made some room.
+    // Younger pieces would be left, and must not wait for a day because the first collection made some space.
     assert!(storage.blobs().usage().await.unwrap()[&id(1)].as_ref().unwrap().has_full_share);
     assert!(!fill(&client, 3).await.is_empty());
 }

@@ -1,4 +1,4 @@
-//! Damage at any place is fixed, or refused without a write.
+//! Damage at any position is fixed, or refused without a write.
 
 use std::sync::Arc;
 
@@ -231,7 +231,7 @@ proptest! {
         let found = read_damaged(&*disk_of(&files), &ID, from..from + count, max).unwrap();
         let first = log.purged().map_or(0, |id| id.index + 1);
         let expected = log.read(from..from + count, max).unwrap();
-        // Purged entries may still be there, and take their part of the room, as truncated ones do.
+        // Purged entries may still be there, and take their part of the space, as truncated ones do.
         if from >= first {
             prop_assert!(expected.starts_with(&found), "{:?} {:?}", found, expected);
             prop_assert_eq!(found.is_empty(), expected.is_empty());

@@ -1,4 +1,4 @@
-//! How a log begins: its manifest goes to its replicas, and its name into the list.
+//! Creates a log: sends the manifest to the replicas, and adds the name to the name list.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! Logs that come and go.
+//! Creates and deletes the replicas on this node.
 //!
-//! Invariant: a replica is removed only if its log was removed, or if other nodes keep all that it has.
+//! Invariant: a replica is deleted only if its log was removed, or if other nodes hold all its events.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! A replica's log, as the state machine of its replication writes it.
+//! Connects a replica's Raft state machine to its log files.
 //!
-//! Invariants: after a failed write the replica takes part in nothing until its node starts again; what is cut
-//! off is kept in the quarantine first.
+//! Invariants:
+//! - After a failed write, the replica stays inactive until the node restarts.
+//! - Truncated entries are copied to the quarantine first.
 
 use std::io;
 use std::path::PathBuf;
@@ -134,8 +135,8 @@ impl Disk {
         Ok(())
     }
 
-    /// The entry of an append that was done. An append that names its place is found as long as the log keeps
-    /// it.
+    /// The entry of an append that was done. An append that names its position is found as long as the log
+    /// keeps it.
     pub(crate) fn done(
         &self,
         id: &AppendId,

@@ -1,6 +1,7 @@
-//! Gives up a replica that differs from the others.
+//! Discards a replica whose log has diverged from the other replicas.
 //!
-//! Invariant: the node's health names the files, unless another replica has shown that it has all their events.
+//! Invariant: the node's health report names the discarded files, unless another replica has proved that it has
+//! all their events.
 
 use std::sync::Weak;
 use std::time::Duration;

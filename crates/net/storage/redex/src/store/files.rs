@@ -1,4 +1,4 @@
-//! The data folder.
+//! The layout of the data folder for logs.
 //!
 //! ```text
 //! DIR/lock                    held by the process that uses the folder
@@ -17,11 +17,12 @@
 //! DIR/new/                    emptied at each start
 //! ```
 //!
-//! In folder names, a slash of the log's name is `%2F`. A second log of the same name has the folder `NAME.ID`.
-//! Of a log that other nodes keep now, `log.json` stays, which names them.
+//! In folder names, a slash in the log's name becomes `%2F`. A second log with the same name gets the folder
+//! `NAME.ID`. When a log moves to other nodes, its `log.json` stays and lists those nodes.
 //!
-//! Invariants: a log appears and disappears as a whole, by a rename. Events that were acknowledged are removed
-//! only with their log or by its settings.
+//! Invariants:
+//! - A log's folder is created and removed atomically, by a rename.
+//! - Acknowledged events are deleted only with their log, or by its retention settings.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};

@@ -1,7 +1,9 @@
-//! Nodes compare their memories of each other's starts before their replicas talk. See the module `starts`.
+//! The greeting between two storage nodes: before they replicate, each checks the other's record of its last
+//! run. This detects stale data folders; see the module `runs`.
 //!
-//! Invariant: a node takes replication frames only from the run of a peer that it remembers, and sends frames
-//! only after it has checked the peer's memory of itself.
+//! Invariants:
+//! - A node accepts replication frames only from the run of a peer that it has recorded.
+//! - A node sends frames only after it has checked the peer's record of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};

@@ -1,6 +1,6 @@
-//! A replica as the rest of the node holds it: opening it, asking it, reading its events, ending it.
+//! [`ReplicaHandle`]: opens a replica, sends requests to its task, reads its events, and stops it.
 //!
-//! Invariant: only its task writes to the log.
+//! Invariant: only the replica's task writes to the log.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -45,7 +45,7 @@ const ELECTION_TIME: Duration = Duration::from_secs(5);
 pub(crate) struct Shared {
     pub(crate) pool: WriterPool,
     pub(crate) peers: Arc<Peers>,
-    /// Whether the disk is almost full. What frees space still has room then.
+    /// Whether the disk is almost full. Writes that free space still succeed then.
     pub(crate) is_full: Arc<AtomicBool>,
     /// Counts the files of logs for their teams.
     pub(crate) room: Room,
@@ -65,7 +65,7 @@ pub(crate) struct View {
     /// The position up to which entries are committed.
     pub(crate) committed: u64,
     pub(crate) fault: Option<String>,
-    /// Why the replica stays behind its leader, if the share of its team is full on this node.
+    /// Why the replica stays behind its leader, if the quota of its team is full on this node.
     pub(super) share_fault: Option<String>,
     pub(super) role: Role,
     pub(super) is_late: bool,

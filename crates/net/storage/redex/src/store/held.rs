@@ -1,4 +1,4 @@
-//! A log of which this node has something.
+//! An entry in this node's table of logs: the local replica, whether or not it runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! The logs that this node leads, for people who watch the mesh.
+//! Lists the logs that this node leads, for monitoring.
 //!
-//! Invariant: a look reads no disk, so that it costs a few microseconds for each log.
+//! Invariant: listing reads no disk, and costs a few microseconds per log.
 
 use std::sync::Arc;
 

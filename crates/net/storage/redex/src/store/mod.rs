@@ -1,7 +1,8 @@
-//! The replicas that this node holds.
+//! The table of all log replicas on this node. It is keyed by log id, because two logs can have the same name.
 //!
-//! Invariants: a replica is listed once its manifest is durable; a folder that is damaged or unknown is moved
-//! aside or reported, and never removed. Logs are known by their ids, since two may have one name.
+//! Invariants:
+//! - A replica is listed once its manifest is durable.
+//! - A damaged or unknown folder is quarantined or reported, and never deleted.
 
 mod changes;
 mod disk;
@@ -57,7 +58,7 @@ use starts::Starts;
 
 /// Threads that write all logs; a sync keeps one busy.
 const WRITERS: usize = 4;
-/// Time between two looks at the room on the disk.
+/// Time between two checks of the free space on the disk.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of a log's id in frames.
 const ID_BYTES: usize = 16;
@@ -227,16 +228,16 @@ impl Store {
         Ok(usage.available_bytes.saturating_sub(usage.low_bytes()))
     }
 
-    /// Notes whether the disk has room for events, beside what is needed to free some.
+    /// Notes whether the disk has free space for events, beside what is needed to free some.
     fn update_disk_state(&self) {
-        // A disk that does not say is taken to have room; writes will tell.
+        // A disk that does not say is taken to have free space; writes will tell.
         let is_full = self.folder.usage().is_ok_and(|usage| usage.check_disk_space(0).is_err());
         if is_full != self.shared.is_full.swap(is_full, Ordering::Relaxed) {
             let folder = self.folder.path().display();
             if is_full {
                 tracing::error!(target: "net::logs", %folder, "the disk is almost full; logs take no events");
             } else {
-                tracing::info!(target: "net::logs", %folder, "the disk has room again")
+                tracing::info!(target: "net::logs", %folder, "the disk has free space again")
             }
         }
     }

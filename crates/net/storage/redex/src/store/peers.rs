@@ -1,7 +1,8 @@
-//! Frames between the nodes that hold logs: one stream to each node carries those of all logs.
+//! The replication transport: one stream to each peer carries the Raft frames of all logs.
 //!
-//! Invariants: frames arrive in order or not at all; what a node does not take in time is dropped, and replicas
-//! send it again.
+//! Invariants:
+//! - Frames arrive in order or not at all.
+//! - Frames for a slow peer are dropped, and the replicas resend them.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -51,7 +52,7 @@ impl Line {
         Self { frames: sender, bytes }
     }
 
-    /// Queues a frame; false if there is no room, and `None` if the line has ended.
+    /// Queues a frame; false if there is no space, and `None` if the line has ended.
     fn send(&self, frame: Bytes) -> Option<bool> {
         let len = frame.len();
         if self.bytes.load(Ordering::Relaxed) > MAX_WAITING_REPLICATION_BYTES {
@@ -91,7 +92,7 @@ pub(crate) struct Peers {
     lines: Mutex<BTreeMap<NodeId, Line>>,
     /// Nodes that this one keeps a session with.
     kept: Mutex<BTreeMap<NodeId, AbortHandle>>,
-    /// Frames that found no room.
+    /// Frames that did not fit.
     dropped: AtomicU64,
 }
 

@@ -1,4 +1,4 @@
-//! Reads committed events, and waits for more.
+//! Reads the committed events of a local replica, and waits for new events.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::protocol::{Page, Position};
 /// Bytes of events in one page, beyond its first entry.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// Time between two looks whether the disk has room, while a reader waits.
+/// Time between two checks whether the disk has free space, while a reader waits.
 const ROOM_TIME: Duration = Duration::from_secs(2);
 
 /// Sends readers to other replicas while this one takes no events.

@@ -1,6 +1,6 @@
-//! The newest appends by their ids, so that an append that is repeated after a lost answer is done once.
+//! Remembers the ids of recent appends, so that a retried append is applied only once.
 //!
-//! Invariant: an append that was tried first after [`Recent::since`] is here if it was done.
+//! Invariant: every successful append that was first tried after [`Recent::since`] is in the table.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,11 +1,13 @@
-//! Fixes replicas whose files are damaged, with entries that other replicas have.
+//! Repairs a replica with corrupt files by fetching entries from other replicas.
 //!
-//! The other replicas may be damaged too, so members read entries for each other from files that do not open.
-//! What is damaged and how entries fit is up to [`net_log`].
+//! The other replicas may be damaged too, so members also serve entries from logs that do not open. [`net_log`]
+//! finds the damage and checks that the entries fit.
 //!
-//! Invariants: a replica is given up only if it cannot be fixed and a sound one leads the log, or has all
-//! that it has committed; a replica that runs is stopped only once another one has shown that it has the
-//! damaged entry.
+//! Invariants:
+//! - A replica is discarded only if it cannot be repaired, and a healthy replica leads the log or has all its
+//!   committed entries.
+//! - A running replica is stopped for a repair only after another replica has shown that it has the damaged
+//!   entry.
 
 use std::ops::Range;
 use std::path::Path;
@@ -264,7 +266,7 @@ impl Store {
                 (found, Some(Need::Leader(fault.clone())))
             }
         };
-        // Entries that were never committed may differ, so that each replica must have had its turn.
+        // Entries that were never committed may differ, so that each replica must have been tried.
         // Attempts from before there was a leader do not count: the replica with the entries was away.
         *led = if found.is_led() { *led + 1 } else { 0 };
         let is_tried = matches!(need, Need::Leader(_)) || *led >= manifest.members.len();

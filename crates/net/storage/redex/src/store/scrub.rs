@@ -1,4 +1,4 @@
-//! Reads all segments of all replicas of this node. The module `repair` fixes the damage that it finds.
+//! Scrubs all segments of all replicas on this node. The module `repair` fixes the damage that the scrub finds.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::protocol::LogsResult;
 use crate::usage::{DamagedLog, Usage};
 
 const FILE: &str = "log-scrub";
-/// Time that a pass waits for repairs before it ends, and between two looks at them.
+/// Time that a pass waits for repairs before it ends, and between two checks of them.
 const REPAIR_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(100));
 
 /// Where a pass continues.

@@ -1,10 +1,10 @@
-//! The share of a team in this node's disk, as one replica uses it.
+//! Counts the files of a replica against its team's disk quota on this node.
 //!
-//! A log counts for the team that created it. The logs of administrators have one share together, since any
-//! team may get the right to append to them, and each of them gets a part of it by the same rule. Files grow by
-//! whole segments, so only the first append into each segment is checked.
+//! A log counts for the team that created it. All logs of administrators have one quota together, because any
+//! team may get the right to append to them. The same rule then limits each of these logs to a part of that
+//! quota. Files grow by whole segments, so only the first append to each segment is checked.
 //!
-//! Invariant: the mesh's own logs count for no team, and are never refused.
+//! Invariant: the mesh's own logs count for no team, and are never rejected.
 
 use net_disk::limits::TEAM_RESERVE_PARTS;
 use net_disk::{Account, Growth, Pending, Room, ShareFull};
@@ -15,13 +15,13 @@ use super::disk::Done;
 use crate::limits::{LOG_SEGMENT_BYTES, MAX_LOGS};
 use crate::{LogsError, Manifest};
 
-/// A new segment takes at most one of so many parts of the rest of a share, so that other logs find room too.
+/// A new segment takes at most one of so many parts of the rest of a quota, so that other logs find space too.
 const SEGMENT_PARTS: u64 = 4;
 
-/// The share of all logs without a team.
+/// The quota of all logs without a team.
 const ADMINISTRATORS: &str = "logs of administrators";
 
-/// The name of the share that a log counts for.
+/// The name of the quota that a log counts for.
 fn owner(log: &Manifest) -> Option<String> {
     match &log.team {
         _ if log.name.starts_with("sys/") => None,
@@ -30,7 +30,7 @@ fn owner(log: &Manifest) -> Option<String> {
     }
 }
 
-/// Fails unless a team has room for one more replica, if the node has `all` replicas, and the team has `own`.
+/// Fails unless a team has space for one more replica, if the node has `all` replicas, and the team has `own`.
 pub(super) fn check_new(
     (room, node): (&Room, NodeId),
     log: &Manifest,
@@ -62,7 +62,7 @@ fn refusal(node: NodeId, full: &ShareFull) -> LogsError {
 pub(crate) struct Share {
     account: Option<Account>,
     node: NodeId,
-    /// The name of the log, if it has only a part of its share.
+    /// The name of the log, if it has only a part of its quota.
     part: Option<String>,
     /// The segments that the log may fill. Votes and trims begin further segments, and are never refused.
     granted: u64,
@@ -82,7 +82,7 @@ impl Share {
         share
     }
 
-    /// Fails if entries with these payloads begin to fill a segment, and the share has no room for them.
+    /// Fails if entries with these payloads begin to fill a segment, and the quota has no space for them.
     pub(super) fn check(
         &mut self,
         log: &Log<Done>,

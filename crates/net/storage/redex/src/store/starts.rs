@@ -1,10 +1,10 @@
-//! Detects a data folder that is an old copy, or that two processes use.
+//! Detects a data folder that was restored from an old copy, or that two processes use.
 //!
-//! A restored folder cannot know that it is old, so peers remember. Each start of a node is a run with a random
-//! number, and the run takes a step after writes. A node stores its [`Mark`] before it tells a peer. If a peer
-//! remembers a mark that the folder lacks, the node has done things that the folder does not hold.
+//! A restored folder cannot know that it is stale, so peers keep a record. Each start of a node is a *run* with
+//! a random id and a counter, which advances after writes. A node stores this [`Mark`] before it sends it to a
+//! peer. If a peer has a mark that the folder lacks, the folder is missing writes of the node.
 //!
-//! Invariant: a node replaces its memory of a peer's run only after the peer has checked that memory.
+//! Invariant: a node replaces its record of a peer's run only after the peer has checked that record.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

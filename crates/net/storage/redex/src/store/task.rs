@@ -1,10 +1,11 @@
-//! One replica at work: a task that owns the state machine of the replication and the log.
+//! The task of one replica. It owns the Raft state machine and the log.
 //!
-//! Each turn handles what has arrived meanwhile, so that appends that come together cost one sync and one
-//! message to each other replica.
+//! Each iteration handles all queued inputs. So concurrent appends cost one sync, and one message to each other
+//! replica.
 //!
-//! Invariants: an append is answered once enough replicas have stored it, or with an error that says to ask
-//! again; the view changes after what it shows is true.
+//! Invariants:
+//! - An append is answered once enough replicas have stored it, or with a retryable error.
+//! - The published view changes only after the state that it shows.
 
 use std::collections::VecDeque;
 use std::iter::once;
@@ -36,7 +37,7 @@ use crate::{Appended, LogsError, Manifest, Settings};
 
 /// Things that one turn handles at most.
 const MAX_TURN: usize = 256;
-/// Time between two looks at what the settings drop.
+/// Time between two checks of what the settings drop.
 pub(super) const SWEEP: Duration = Duration::from_secs(10);
 /// Milliseconds by which clocks of replicas may differ for the memory of appends.
 const CLOCK_SLACK_MS: u64 = 2_000;
@@ -118,7 +119,7 @@ pub(super) struct Task {
     pub(super) known_next: u64,
     /// Whether a damaged record was reported.
     pub(super) is_damaged: bool,
-    /// When the last entries of the leader were refused for a full share, and why.
+    /// When the last entries of the leader were refused for a full quota, and why.
     pub(super) share_fault: Option<(Clock, String)>,
     /// Whether the log was recovered on another node, without this replica.
     pub(super) was_recovered: bool,
@@ -202,7 +203,7 @@ impl Task {
                 if let Message::Append { entries, checksum, .. } = &mut message
                     && !self.has_room_for(entries)
                 {
-                    // The member stays behind until there is room again.
+                    // The member stays behind until there is free space again.
                     entries.clear();
                     checksum.clear();
                 }
@@ -437,7 +438,7 @@ impl Task {
             self.disk.log.retry();
         }
         if self.shared.is_full.load(Ordering::Relaxed) && self.manifest.members.len() > 1 {
-            // Another replica may have room.
+            // Another replica may have free space.
             let now = self.now();
             self.replica.resign(now);
         }

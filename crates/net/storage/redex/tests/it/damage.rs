@@ -18,7 +18,7 @@ fn first_segment(folder: &Path) -> PathBuf {
     folder.join("logs/x/events/0000000000000000.seg")
 }
 
-/// Changes bytes of the first segment of the log `x`, at a share of its records.
+/// Changes bytes of the first segment of the log `x`, at a fraction of its records.
 fn damage(folder: &Path, share: f64, change: impl FnOnce(&mut [u8])) {
     let segment = first_segment(folder);
     let mut bytes = fs::read(&segment).unwrap();

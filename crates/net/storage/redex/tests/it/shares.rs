@@ -1,4 +1,4 @@
-//! Logs within the shares of their teams.
+//! Logs within the quotas of their teams.
 
 use bytes::Bytes;
 use net_disk::{Room, TeamId};
@@ -6,10 +6,10 @@ use net_redex::{LogsError, Position, Settings};
 
 use crate::mesh::{Mesh, read, until};
 
-/// More than any share of any disk.
+/// More than any quota of any disk.
 const ALL: u64 = 1 << 60;
 
-/// Starts a member again with a room that has shares.
+/// Starts a member again with disk quotas.
 async fn with_shares(mesh: &mut Mesh, at: usize) -> Room {
     mesh.stop(at).await;
     mesh.options.room = Room::with_shares(mesh.folder(at));

@@ -75,7 +75,7 @@ fn id(at: usize) -> NodeId {
 }
 
 impl World {
-    /// So many members, and nodes that may take their places.
+    /// So many members, and nodes that may replace them.
     pub(crate) fn new(seed: u64, size: usize, spare: usize) -> Self {
         let mut rng = SimRng::new(seed, "replicas");
         let member = |rng: &mut SimRng, at: usize| Member {

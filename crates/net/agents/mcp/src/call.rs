@@ -1,4 +1,4 @@
-//! One call of a tool: its events become progress, and its end a result.
+//! Runs one tool call, and converts its events to MCP progress notifications and a result.
 
 use futures_util::StreamExt;
 use net_tools::{ToolEvent, ToolFailure, ToolRun, exact_numbers};

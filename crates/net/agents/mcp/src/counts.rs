@@ -1,4 +1,4 @@
-//! What a server counts.
+//! The metrics of an MCP server.
 
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;

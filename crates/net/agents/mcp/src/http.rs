@@ -1,9 +1,11 @@
-//! The protocol over HTTP, for clients on this machine.
+//! MCP over HTTP, for clients on this machine.
 //!
-//! Invariants: web pages and other users' programs get nothing, since each request names an expected host,
-//! comes from no foreign page and has the token. Only `/health` and `/ready` answer without: whether the server
-//! runs, and whether its tools are there. An answer is plain JSON if it comes soon, as some clients take no
-//! large events.
+//! A reply is plain JSON if it is ready soon, because some clients reject large server-sent events.
+//!
+//! Invariants:
+//! - Each request needs an expected `Host`, no foreign `Origin`, and the token. So web pages and programs of
+//!   other users get nothing.
+//! - Only `/health` (the server runs) and `/ready` (its tools are available) need no token.
 
 use core::sync::atomic::Ordering::Relaxed;
 use std::borrow::Cow;
@@ -53,7 +55,7 @@ pub struct HttpOptions {
     /// Names with which a proxy on this machine passes requests on, each with its port if that is not the
     /// scheme's.
     pub hosts: Vec<String>,
-    /// Whether the place that the tools come from is there, where it may go. `/ready` fails while it is not.
+    /// Whether the source of the tools is available, if that can change. `/ready` fails while it is not.
     pub is_ready: Option<watch::Receiver<bool>>,
 }
 

@@ -1,12 +1,14 @@
-//! The Model Context Protocol, through which clients such as editors and chat programs reach tools.
+//! A server for the Model Context Protocol (MCP), through which editors and chat programs call tools.
 //!
 //! [`McpServer`] serves any [`ToolHost`] in two ways: over the standard streams of a
 //! process that the client starts, and over HTTP on this machine. Both speak all revisions from 2024-11-05 to
 //! 2026-07-28, the last of which has no sessions.
 //!
-//! Invariants: a client first sees at most 40 tools, whatever the host has, and finds the others by a search.
-//! What a tool does wrong is a result that a model reads; what a client does wrong is an error of the protocol.
-//! Nothing but messages is ever written to the client's stream, and the process ends soon after the client.
+//! Invariants:
+//! - A client first sees at most 40 tools, and finds the others by a search.
+//! - A tool's failure is a result for the model to read. A client's mistake is a protocol error.
+//! - Only protocol messages are written to the client's stream.
+//! - The process exits soon after the client.
 
 mod call;
 mod counts;

@@ -1,4 +1,4 @@
-//! Limits of the door for AI agents.
+//! Limits of the MCP server.
 
 use core::time::Duration;
 
@@ -36,11 +36,11 @@ pub const MCP_SESSION_IDLE: Duration = Duration::from_secs(30 * 60);
 pub const MCP_PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two notices that the tools have changed.
 pub const MCP_CHANGES_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two looks whether a client is there that is told of them.
+/// Time between two checks whether a client is there that is told of them.
 pub const MCP_GONE_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which calls may finish after the input of a server has ended. Clients kill a server after 2 s.
 pub const MCP_DRAIN: Duration = Duration::from_secs(1);
-/// Time between two looks whether the process that started a server is there.
+/// Time between two checks whether the process that started a server is there.
 pub const MCP_PARENT_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for which an answer over HTTP may be plain JSON. After it, a stream of events begins, which shows the
 /// client that the call is alive and lets it ask for the answer again.

@@ -1,7 +1,7 @@
-//! Messages over a pair of streams, one in a line, with the answers that rmcp does not give.
+//! A transport for newline-delimited JSON-RPC over a pair of streams. It works around two gaps in rmcp.
 //!
-//! rmcp ignores a line that is not JSON, so its client would wait for ever. And before the first other request,
-//! it answers `ping` also in revision 2026-07-28, which does not have that method.
+//! rmcp ignores a line that is not JSON, so the client would wait forever. Before the first other request, it
+//! also answers `ping` in revision 2026-07-28, which does not have that method.
 
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};

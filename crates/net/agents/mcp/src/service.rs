@@ -1,4 +1,4 @@
-//! Answers to the requests of one client.
+//! Handles the MCP requests of one client.
 
 use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! Calls that last longer than their client waits: one request starts such a call, others ask for its answer.
+//! Background calls, for tools that outlast the client's timeout: one request starts the call, and later
+//! requests poll for its result.
 //!
-//! Invariants: a bounded number of calls is kept, and each for a bounded time; one that is no longer kept does
-//! not run. The ids of calls cannot be guessed, and no other process gives the same ones.
+//! Invariants:
+//! - The number of kept calls and their lifetime are bounded. An evicted call is cancelled.
+//! - Call ids cannot be guessed, and are unique across processes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

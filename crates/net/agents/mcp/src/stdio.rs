@@ -1,9 +1,9 @@
-//! The standard streams as a client that started this process has them.
+//! MCP over stdin and stdout, for a client that started this process.
 //!
-//! Invariants: while they are served, only messages reach the client's end of stdout. Whatever else writes
-//! there, a print, a panic or a child, writes to the log. The log is never waited for: what a client does not
-//! read is left out. Without input, without a reader, or without the process that started this one, serving
-//! ends.
+//! Invariants:
+//! - Only protocol messages reach the client's stdout. Prints, panics and output of children go to the log.
+//! - Logging never blocks: lines that the client does not read are dropped.
+//! - Serving ends when stdin closes, stdout has no reader, or the parent process exits.
 
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};
@@ -184,7 +184,7 @@ struct Log {
     copied: mpsc::Receiver<()>,
 }
 
-/// Bytes that fit into a pipe or a socket that has any room (POSIX, PIPE_BUF).
+/// Bytes that fit into a pipe or a socket that has any space (POSIX, PIPE_BUF).
 const CHUNK: usize = 4_096;
 
 impl Log {

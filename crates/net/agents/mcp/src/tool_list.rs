@@ -1,8 +1,8 @@
-//! The first list of tools that a client gets.
+//! Builds the tool list that a client gets first.
 //!
-//! A model reads it again with every request, and some clients take no long one. So a host with more tools than
-//! fit shows those that it puts first, and tools of this module to find and call the others. They are also
-//! there if tools may change: many clients list tools once only.
+//! A model reads the list with every request, and some clients reject long lists. So a host with many tools
+//! shows only its first tools, plus helper tools to search and call the others. The helpers are also listed if
+//! the tools may change, because many clients list tools only once.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The tools of all other nodes as one host.
+//! [`MeshTools`]: a tool host that collects the tools of all other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub struct Selection {
     pub patience: Option<Duration>,
 }
 
-/// All tools that the other nodes of a mesh offer. Nodes that say the same of a tool take turns with its calls.
+/// All tools that the other nodes of a mesh offer. Nodes that offer the same tool get its calls round robin.
 pub struct MeshTools {
     node: MeshNode,
     table: Arc<watch::Sender<Table>>,
@@ -181,7 +181,7 @@ async fn scan_mesh(
         });
         let mut has_changed = is_first || known.len() < before || has_new_approvals;
         let mut new: Vec<_> = there.into_iter().filter(|(id, _)| !known.contains_key(id)).collect();
-        // Those that never answer leave the others their turn.
+        // Nodes that never answer must not block the others.
         new.sort_by_key(|(id, _)| failures.get(id).map(|failures| failures.count));
         let mut new = new.into_iter();
         let patience = if is_first { first_patience } else { MESH_TOOLS_INTERVAL };

@@ -1,12 +1,12 @@
-//! Tools that nodes offer to the agents of a mesh.
+//! Lets nodes offer tools to AI agents across the mesh.
 //!
-//! A node serves its functions with [`offer_tools`], and [`MeshTools`] is a host of all that the other nodes
-//! offer: a door such as `net-mcp` lets agents call them.
+//! A node serves its functions with [`offer_tools`]. [`MeshTools`] collects the tools of the other nodes, and a
+//! server such as `net-mcp` lets agents call them.
 //!
-//! Invariants: what a node says of its tools is untrusted text. It is checked like any descriptor and marked,
-//! and a tool's name ends with a hash of all that the tool says of itself. So one that changes gets another
-//! name, and what people allowed their agents under the old one does not hold for it; nor can a second node
-//! take a name over with other words.
+//! Invariants:
+//! - A node's tool descriptions are untrusted text. They are validated and marked as untrusted.
+//! - A tool's name ends with a hash of its descriptor. So a changed tool gets a new name and loses its
+//!   approvals, and another node cannot take over the name with a different description.
 
 mod host;
 pub mod limits;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// Time between two looks at what tools the nodes of a mesh offer; without a change it costs microseconds.
+/// Time between two checks of what tools the nodes of a mesh offer; without a change it costs microseconds.
 pub const MESH_TOOLS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for a node to tell all its tools.
 pub const MESH_TOOLS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -14,5 +14,5 @@ pub const MAX_MESH_TOOLS_ASKED: usize = 32;
 pub const TOOL_PAGE_BYTES: usize = 1 << 20;
 /// Bytes of descriptors that are kept of one node: about 8,000 tools. The rest is left out.
 pub const MAX_NODE_TOOLS_BYTES: usize = 4 << 20;
-/// The same for all nodes of a mesh. Further nodes are left out until there is room.
+/// The same for all nodes of a mesh. Further nodes are left out until there is capacity.
 pub const MAX_MESH_TOOLS_BYTES: usize = 256 << 20;

@@ -1,4 +1,4 @@
-//! A node's own tools, as other nodes call them.
+//! Serves this node's tools to other nodes.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ fn announce(node: &MeshNode, tools: &LocalTools) -> Result<(), OfferError> {
 ///
 /// # Errors
 ///
-/// If the node offers tools already, or has no room to announce them.
+/// If the node offers tools already, or has no space to announce them.
 pub fn offer_tools(
     node: &MeshNode,
     tools: LocalTools,
@@ -100,7 +100,7 @@ impl OfferedTools {
     ///
     /// # Errors
     ///
-    /// If the node has no room to announce them. The tools then stay as they are.
+    /// If the node has no space to announce them. The tools then stay as they are.
     pub fn replace(&self, tools: LocalTools) -> Result<(), OfferError> {
         announce(&self.node, &tools)?;
         self.tools.send_replace(Arc::new(tools));
@@ -115,7 +115,7 @@ impl Drop for OfferedTools {
     }
 }
 
-/// The descriptors from a place on, as many as fit and at least one.
+/// The descriptors from a position on, as many as fit and at least one.
 fn page<'a>(tools: impl Iterator<Item = &'a Arc<ToolDescriptor>>, from: u32) -> Page {
     let mut page = Page { tools: Vec::new(), next: None };
     let mut room = TOOL_PAGE_BYTES;

@@ -1,7 +1,7 @@
-//! One call of a tool of the mesh.
+//! Calls a tool on another node, with failover.
 //!
-//! Invariants: a call that may have been worked on begins elsewhere only if that does no harm, and only while
-//! its caller has no part of its output; another node is asked only if there is one.
+//! Invariant: a call that may have started is retried on another node only if that is harmless, and only before
+//! the caller has received any output.
 
 use std::vec::IntoIter;
 

@@ -1,4 +1,4 @@
-//! What the attribute writes beside a function.
+//! Generates the code for the `#[tool]` attribute.
 
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};

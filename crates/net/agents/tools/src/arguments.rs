@@ -1,4 +1,4 @@
-//! Whether arguments fit a schema, in words from which a model can mend its call.
+//! Validates a tool's arguments against its schema, with error messages from which a model can fix its call.
 
 use core::fmt;
 
@@ -8,7 +8,7 @@ use crate::ToolDescriptor;
 use crate::limits::{MAX_TOOL_CHECK_DEPTH, MAX_TOOL_CHECK_STEPS};
 use crate::schema::{has_type, target};
 
-/// The first place where a value does not fit its schema.
+/// The first location where a value does not fit its schema.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{path}` {problem}")]
 pub struct Mismatch {
@@ -23,7 +23,7 @@ pub struct Mismatch {
 ///
 /// # Errors
 ///
-/// With the first place that does not fit.
+/// With the first location that does not fit.
 pub fn check_arguments(tool: &ToolDescriptor, arguments: &Value) -> Result<(), Mismatch> {
     let root = tool.input_schema();
     let mut check = Check { root, path: Vec::new(), steps: MAX_TOOL_CHECK_STEPS, depth: 0 };

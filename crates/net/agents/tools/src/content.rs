@@ -1,4 +1,4 @@
-//! Results that are more than JSON: images, and documents with their place.
+//! Tool results other than JSON: images, and documents with their location.
 
 use data_encoding::BASE64;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};

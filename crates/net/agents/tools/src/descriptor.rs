@@ -1,4 +1,4 @@
-//! What a tool says of itself.
+//! A tool's descriptor: its name, description and schemas.
 
 use core::fmt;
 

@@ -1,4 +1,4 @@
-//! What a call yields, and numbers that survive every JSON reader.
+//! The events of a tool call, and an encoding of 64-bit numbers that every JSON reader preserves.
 
 use core::fmt;
 use std::borrow::Cow;

@@ -1,4 +1,4 @@
-//! Whatever offers tools to agents.
+//! The [`ToolHost`] trait: a source of tools for agents.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{ToolDescriptor, ToolId, ToolRun};
 
-/// A set of tools that doors for agents serve: functions of this process, or all that a mesh has.
+/// A set of tools that servers offer to agents: functions of this process, or all that a mesh has.
 pub trait ToolHost: Send + Sync + 'static {
     /// Up to `most` tools, those first that agents should know without a search.
     fn list(&self, most: usize) -> BoxFuture<'_, Listing>;

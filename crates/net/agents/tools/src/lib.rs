@@ -1,13 +1,14 @@
-//! Functions that AI agents call: what a tool says of itself, what a call yields, and how model providers write
-//! both.
+//! Tools for AI agents: descriptors, call events, and their formats for each model provider.
 //!
-//! A tool comes from an async function by [`tool`], or from a descriptor that another process sent.
-//! [`ToolHost`] is whatever offers tools, such as [`LocalTools`], the functions of this process; doors for
-//! agents serve any of them.
+//! A tool comes from an async function with [`tool`], or from a descriptor that another process sent. A
+//! [`ToolHost`] is a source of tools, such as [`LocalTools`], the functions of this process. A server for
+//! agents can serve any host.
 //!
-//! Invariants: nothing here performs I/O or names a runtime. A [`ToolDescriptor`] exists only if every common
-//! provider takes it, since most refuse a whole request for one bad tool. Numbers that JavaScript would round
-//! are strings in every JSON.
+//! Invariants:
+//! - This crate performs no I/O and needs no runtime.
+//! - A [`ToolDescriptor`] exists only if every common provider accepts it, because most reject a whole request
+//!   for one bad tool.
+//! - Numbers that JavaScript would round are always JSON strings.
 
 mod arguments;
 mod content;

@@ -1,4 +1,4 @@
-//! Tools and calls as model providers write them.
+//! Converts tools and tool calls to and from the formats of model providers.
 
 use serde_json::{Map, Value, json};
 
@@ -233,7 +233,7 @@ fn one_type(fields: &mut Map<String, Value>) {
         let only = core::mem::take(only);
         fields.remove("anyOf");
         for (keyword, value) in only {
-            // What is said of the value in this place wins.
+            // Keywords beside the reference override its target.
             fields.entry(keyword).or_insert(value);
         }
     }

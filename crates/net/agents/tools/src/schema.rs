@@ -1,7 +1,7 @@
-//! JSON Schemas that every common provider of models takes.
+//! Restricts JSON Schemas to the subset that every common model provider accepts.
 //!
-//! Providers refuse a whole request for one schema that they do not take, and with it every other tool. So the
-//! rules here are the strictest of each.
+//! A provider rejects a whole request, with all its tools, for one unsupported schema. So these rules combine
+//! the strictest rules of all providers.
 
 use std::collections::BTreeSet;
 
@@ -271,7 +271,7 @@ pub(crate) fn target<'a>(root: &'a Value, reference: &str) -> Option<&'a Value> 
     root.pointer(pointer).filter(|found| is_known && (found.is_object() || found.is_boolean()))
 }
 
-/// The schemas within a schema, by keyword and by name or place.
+/// The schemas within a schema, by keyword and by name or index.
 pub(crate) fn parts(
     fields: &Map<String, Value>,
 ) -> impl Iterator<Item = (&'static str, Option<String>, &Value)> {

@@ -1,7 +1,9 @@
-//! Types and call helpers for programs that know at build time which tools they call.
+//! Generates types and call helpers for programs that know at build time which tools they call.
 //!
-//! Invariants: equal snapshots give equal files, whatever the order of their tools. Whatever a descriptor says
-//! is written as a string literal, a part of a comment that it cannot end, or a name of letters and digits.
+//! Invariants:
+//! - Equal snapshots give equal files, whatever the order of their tools.
+//! - Text from a descriptor cannot inject code: it becomes a string literal, an escaped comment, or an
+//!   alphanumeric name.
 
 mod model;
 mod names;

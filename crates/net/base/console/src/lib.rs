@@ -1,6 +1,5 @@
-//! What programs for people share: logs on stderr ([`start_logs`]), how far work is ([`watch`]),
-//! tables ([`Table`]), numbers with their units, completions
-//! ([`completions`]) and man pages ([`write_man_pages`]).
+//! Terminal output for command-line programs: logs on stderr ([`start_logs`]), progress ([`watch`]), tables
+//! ([`Table`]), numbers with units, shell completions ([`completions`]) and man pages ([`write_man_pages`]).
 
 mod manual;
 mod progress;

@@ -1,4 +1,4 @@
-//! Scripts for shells and man pages, made from the definition of a command line.
+//! Generates shell completions and man pages from the definition of a command line.
 
 use std::io;
 use std::path::Path;

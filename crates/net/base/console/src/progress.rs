@@ -1,4 +1,4 @@
-//! How far long work is, on stderr if that is a terminal.
+//! Shows the progress of long work on stderr, if stderr is a terminal.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use net_types::Progress;
 
-/// Time between two looks at the progress.
+/// Time between two checks of the progress.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Does work that may take long, and shows how far it is. The line disappears at the end.

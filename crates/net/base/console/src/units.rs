@@ -1,4 +1,4 @@
-//! Numbers as people read them.
+//! Formats numbers, sizes and ages for people.
 
 use std::fmt::{self, Display, Formatter, Write};
 

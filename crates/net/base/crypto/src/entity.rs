@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn keys_and_signatures_match_rfc_8032() {
-        // RFC 8032, section 7.1, test 2; the domain takes the place of the one-byte message.
+        // RFC 8032, section 7.1, test 2; the domain replaces the one-byte message.
         let keys = EntityKeypair::from_seed(hex32(
             "4ccd089b28ff96da9db6c346ec114e0f5b8a319f35aba624da8cf6ed4fb8a6fb",
         ));

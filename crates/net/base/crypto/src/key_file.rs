@@ -1,4 +1,4 @@
-//! Where a node keeps its identity: a file of 64 hexadecimal digits and a newline, mode 0600.
+//! Loads or creates a node's identity key file: 64 hexadecimal digits and a newline, mode 0600.
 //!
 //! Invariants: a key file is complete or absent, whatever instant the machine dies at; an existing
 //! file is never overwritten, not even by a second process that creates it at the same time.

@@ -1,7 +1,7 @@
-//! Short texts that a single entity can read.
+//! Encrypts short messages so that only one entity can read them.
 //!
-//! The sender makes a key for one text and agrees with the entity on a secret (X25519), as "sealed boxes" of
-//! libsodium do. Nothing tells who sealed a text.
+//! The sender creates an ephemeral key and agrees on a secret with the entity (X25519), like libsodium's sealed
+//! boxes. The sender stays anonymous.
 
 use curve25519_dalek::montgomery::MontgomeryPoint;
 use net_types::EntityId;

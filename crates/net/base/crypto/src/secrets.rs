@@ -1,4 +1,4 @@
-//! The secrets of a mesh that changes to a new one.
+//! The set of secrets that a mesh accepts while it rotates its secret.
 //!
 //! Nodes accept the old and the new secret until each has the new one. So the order in which they learn it does
 //! not matter, and no node loses its peers.

@@ -40,7 +40,7 @@ impl Scope {
     pub const DELEGATE: Self = Self(8);
     /// Any channel.
     pub const WILDCARD: Self = Self(16);
-    /// Be a member of the group whose name's hash stands in the place of the channel's.
+    /// Be a member of the group whose name's hash replaces the channel's.
     pub const MEMBER: Self = Self(32);
     const KNOWN: u32 = 63;
 

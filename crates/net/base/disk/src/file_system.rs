@@ -1,4 +1,5 @@
-//! The kernel's files, and the lock that keeps a second process from a data folder.
+//! The `Disk` implementation on the real file system, and the lock that keeps a second process out of a data
+//! folder.
 //!
 //! Invariant: only the owner may read what is created here.
 
@@ -49,8 +50,8 @@ fn options() -> OpenOptions {
     options
 }
 
-/// Reserves space, so that writes within it change no metadata and find room. On file systems without
-/// the call the zeros are written.
+/// Reserves space, so that writes within it change no metadata and cannot fail on a full disk. On file systems
+/// without the call the zeros are written.
 fn reserve(file: &File, len: u64) -> io::Result<()> {
     if len == 0 {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Folders and files as storage needs them, so that a simulation can replace the kernel.
+//! Traits for the folders and files that storage uses, so that a simulation can replace the file system.
 //!
 //! Invariants of every implementation: a write is durable once a later `sync_data` returns; before
 //! that a crash may keep any of its sectors of 512 bytes, each of them whole; `rename` replaces

@@ -12,13 +12,13 @@ pub const DISK_RESERVE_PIECES: u64 = 8;
 pub const DISK_LOW_BYTES: u64 = 1 << 30;
 /// The part of a small disk that counts as low at most.
 pub const DISK_LOW_SHARE: u64 = 20;
-/// A database may store one of so many parts of the room that it shares with files.
+/// A database may store one of so many parts of the capacity that it shares with files.
 pub const DATABASE_ROOM_PARTS: u64 = 5;
 /// Bytes of a disk that files leave for the log and the history of such a database.
 pub const DATABASE_LOG_BYTES: u64 = 256 << 20;
 /// These are at most one of so many parts of a small disk.
 pub const DATABASE_LOG_PARTS: u64 = 10;
-/// Files leave one of so many parts of the room for the rows of teams.
+/// Files leave one of so many parts of the capacity for the rows of teams.
 pub const ROW_ROOM_PARTS: u64 = 20;
 /// These are at most so many bytes: the default quota of etcd.
 pub const ROW_ROOM_BYTES: u64 = 2 << 30;
@@ -31,8 +31,8 @@ pub const SMALL_TEAM_PARTS: u64 = 6;
 pub const NEW_SHARE_FACTOR: u64 = 4;
 /// The same for copies of its data.
 pub const COPY_SHARE_FACTOR: u64 = 9;
-/// Teams leave one of so many parts of the room for files to administrators and to the cluster.
+/// Teams leave one of so many parts of the capacity for files to administrators and to the cluster.
 pub const TEAM_RESERVE_PARTS: u64 = 10;
 
-// A reserve that is made again leaves enough room to accept writes.
+// A reserve that is made again leaves enough free space to accept writes.
 const _: () = assert!(DISK_RESERVE_SHARE * DISK_RESERVE_PIECES > 2 * DISK_LOW_SHARE);

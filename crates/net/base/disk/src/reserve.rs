@@ -1,11 +1,11 @@
-//! Space that a node keeps back for the time when its disk is full.
+//! Disk space that a node reserves for the time when its disk is full.
 //!
-//! Files of real blocks stand for the space. A write that finds no room gives up one of them and is
-//! tried again, so that what frees space, and what ends a full disk, has room itself. The files are made
-//! again once there is room.
+//! Preallocated files hold the space. A write that fails on a full disk deletes one of these files and retries.
+//! So the writes that free space can still succeed. The files are created again once there is free space.
 //!
-//! Invariants: a write fails for want of room only when nothing is left that it may take; what is taken
-//! is free for other programs as well, so the reserve is given up piece by piece.
+//! Invariants:
+//! - A write fails for lack of space only after it has used all the reserve that it may take.
+//! - The reserve is released one file at a time, because other programs can take the released space too.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ const FOLDER: &str = "reserve";
 /// Pieces that are for the log alone.
 const LAST_PIECES: usize = DISK_RESERVE_PIECES as usize / 4;
 
-/// Whether an error says that the disk is full, or the owner's share of it.
+/// Whether an error says that the disk is full, or the owner's quota of it.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
@@ -88,7 +88,8 @@ impl Reserve {
         }
     }
 
-    /// Makes missing pieces while there is room for two; whether all are there then. Blocks on the medium.
+    /// Makes missing pieces while there is free space for two; whether all are there then. Blocks on the
+    /// medium.
     pub fn restore(&self) -> io::Result<bool> {
         let mut pieces = lock_for_disk(&self.pieces);
         loop {
@@ -171,7 +172,7 @@ struct Backing {
 }
 
 impl Backing {
-    /// Writes, with as much of the reserve as it takes. A write that found no room has changed nothing
+    /// Writes, with as much of the reserve as it takes. A write that did not fit has changed nothing
     /// that a second one does not change in the same way.
     fn with_room<T>(&self, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {

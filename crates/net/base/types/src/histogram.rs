@@ -1,4 +1,4 @@
-//! How long things take, counted in a few buckets, as metrics show it.
+//! A latency histogram with a few buckets, for metrics.
 
 use core::time::Duration;
 

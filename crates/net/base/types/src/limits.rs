@@ -36,13 +36,13 @@ pub const DEFAULT_STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// Bytes queued for sending on one session before a send is refused.
 pub const MAX_SESSION_QUEUE_BYTES: usize = 64 << 20;
 /// What a message in memory costs beside its bytes. It counts in the window of its stream, so that a reader who
-/// rests holds no more than the window, however short the messages are.
+/// pauses holds no more than the window, however short the messages are.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 64;
 
 const _: () =
     assert!(MAX_PEER_STREAMS * DEFAULT_STREAM_WINDOW_BYTES as usize <= MAX_PEER_WINDOW_BYTES);
 
-/// Bytes of keys and values in one command; it must fit one append to a follower with room to
+/// Bytes of keys and values in one command; it must fit one append to a follower with space to
 /// spare.
 pub const MAX_COMMAND_BYTES: usize = 8 << 20;
 
@@ -51,16 +51,16 @@ const _: () = assert!(MAX_COMMAND_BYTES + MAX_RPC_HEADERS_BYTES < MAX_UNARY_BODY
 /// Body of a unary call or reply.
 ///
 /// The client protocol of the cluster carries messages up to 16 MiB in one call, so the limit is
-/// the transport's message minus room for the frame around the body.
+/// the transport's message minus space for the frame around the body.
 pub const MAX_UNARY_BODY_BYTES: usize = MAX_MESSAGE_BYTES - RPC_FRAME_ALLOWANCE_BYTES;
-/// Room for the frame, headers included, around a unary body.
+/// Space for the frame, headers included, around a unary body.
 pub const RPC_FRAME_ALLOWANCE_BYTES: usize = 32 << 10;
 /// Bytes of all headers of a call.
 pub const MAX_RPC_HEADERS_BYTES: usize = 16 << 10;
 /// Calls one service works on; about 2 KiB each if its handler waits.
 pub const MAX_IN_FLIGHT_PER_SERVICE: usize = 32_768;
-/// Calls for which a service still has room for each one of a caller: a few callers that take all that they get
-/// keep no further one out.
+/// Free slots that a service must have for each open call of a caller: a few callers that take all that they
+/// get keep no further one out.
 pub const FREE_PLACES_PER_CALL: usize = 8;
 /// Calls one caller has open at this node.
 pub const MAX_IN_FLIGHT_PER_CALLER: usize = 1_024;

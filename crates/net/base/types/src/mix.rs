@@ -1,4 +1,4 @@
-//! A cheap mix of the bits of a number.
+//! A cheap function that mixes the bits of a number, for hashing.
 
 /// Spreads each bit over all others: the finalizer of SplitMix64 (Steele, Lea, Flood 2014). It hides nothing.
 #[inline]

@@ -1,4 +1,4 @@
-//! How far long work is.
+//! The progress of a long operation.
 
 use std::sync::atomic::AtomicU64;
 

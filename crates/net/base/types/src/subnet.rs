@@ -1,16 +1,16 @@
-//! Subnets: a tree of places in the mesh, and how far what is said in one of them is heard.
+//! Subnets: a hierarchy of groups of nodes, which limits how far announcements and events spread.
 //!
-//! A subnet is a path of up to four numbers, such as `3.1`. Subnets bound who hears something, not who may:
-//! access is a matter of identities.
+//! A subnet is a path of up to four numbers, such as `3.1`. Subnets limit visibility, and are not access
+//! control: access depends on identities.
 //!
-//! Invariant: levels behind an unset one are unset.
+//! Invariant: all levels after an unset level are unset.
 
 use core::fmt;
 use core::str::FromStr;
 
 const LEVELS: usize = 4;
 
-/// A place in the tree; the default is its root, where nodes without a subnet are.
+/// A subnet in the tree; the default is its root, where nodes without a subnet are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SubnetPath([u8; LEVELS]);
 

@@ -1,4 +1,4 @@
-//! Text from others, made harmless for terminals.
+//! Escapes untrusted text, so that it cannot control a terminal.
 
 use std::borrow::Cow;
 use std::fmt::{Debug, Result, Write};
@@ -27,7 +27,7 @@ pub fn visible(text: &str) -> Cow<'_, str> {
 /// Writes a field of a line in a log, the message without its name. Errors among the fields may have words of
 /// peers, which do not begin lines that look like others of the log.
 pub fn write_log_field(out: &mut dyn Write, name: &str, value: &dyn Debug) -> Result {
-    // A record of the `log` crate has its place among its fields, which the line begins with.
+    // A record of the `log` crate has its location among its fields, which the line begins with.
     if name.starts_with("log.") {
         return Ok(());
     }

@@ -15,7 +15,7 @@ numbered! {
         Replaced = 1,
         /// The application disconnected the peer.
         Disconnected = 2,
-        /// This side has no room for the session.
+        /// This side has no capacity for the session.
         Overloaded = 3,
     }
 }

@@ -1,4 +1,4 @@
-//! The packets of a handshake, taken apart.
+//! Splits handshake packets into their parts.
 //!
 //! Init: `header, Noise message (96 + hello), mac1 16, mac2 16`. Response: `header, Noise message
 //! (48 + hello), mac1 16`. The header's session id is the initiator's random handshake id; its

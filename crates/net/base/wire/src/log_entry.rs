@@ -1,4 +1,4 @@
-//! What replicated logs hold, entries and votes, and their encoding in messages between members.
+//! The entries and votes of replicated logs, and their encoding in messages between members.
 //!
 //! Invariants: the numbers of [`RecordKind`] are never reused; an index that was decoded has a
 //! successor.

@@ -1,4 +1,4 @@
-//! Gaps that a receiver sees in a reliable stream.
+//! The NACK frame, which reports the gaps that a receiver sees in a reliable stream.
 //!
 //! `stream u64, next expected u64, from u64, below u64, count u8 <= 32`, then `start u64, length
 //! u16` for each gap. Of the sequences from `from` to `below`, those in a gap are missing and all

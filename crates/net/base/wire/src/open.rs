@@ -2,8 +2,10 @@
 //!
 //! `mode u8, weight u8, reserved u16 = 0, window u32`.
 //!
-//! Invariants: an ordered stream is reliable; a weight is not 0; the block has 8 bytes, so that
-//! every packet keeps room for it.
+//! Invariants:
+//! - An ordered stream is reliable.
+//! - A weight is not 0.
+//! - The block has 8 bytes, and every packet leaves space for it.
 
 use crate::{DecodeError, Reader};
 
@@ -46,7 +48,7 @@ impl StreamMode {
 pub struct StreamOpen {
     /// How the stream delivers.
     pub mode: StreamMode,
-    /// Share among scheduled streams, 1..=255.
+    /// Weight among scheduled streams, 1..=255.
     pub weight: u8,
     /// Bytes the sender may have outstanding.
     pub window_bytes: u32,

@@ -59,9 +59,9 @@ numbered! {
         ResponseEnd = 0x17,
         /// A failed reply; ends the call.
         ResponseError = 0x18,
-        /// Room for chunks of the response.
+        /// Credit for chunks of the response.
         ResponseGrant = 0x19,
-        /// Room for chunks of the request.
+        /// Credit for chunks of the request.
         RequestGrant = 0x1A,
     }
 }
@@ -93,7 +93,7 @@ impl Status {
     pub const UNAUTHORIZED: Self = Self(2);
     /// The budget ran out.
     pub const TIMEOUT: Self = Self(3);
-    /// The service has no room.
+    /// The service has no capacity.
     pub const BACKPRESSURE: Self = Self(4);
     /// The call was cancelled.
     pub const CANCELLED: Self = Self(5);
@@ -238,7 +238,7 @@ pub enum Body<'a> {
     Chunks {
         /// Who sends them.
         side: Side,
-        /// Place of the first, from 0 without gaps.
+        /// Position of the first, from 0 without gaps.
         sequence: u64,
         /// How many there are.
         count: u32,
@@ -254,9 +254,9 @@ pub enum Body<'a> {
         /// Headers that follow the chunks of a response; a request has none.
         headers: Headers<'a>,
     },
-    /// Room for more chunks.
+    /// Credit for more chunks.
     Grant {
-        /// Whose chunks there is room for; the other side sends the grant.
+        /// Whose chunks there is credit for; the other side sends the grant.
         side: Side,
         /// Chunks beyond those that were granted before.
         chunks: u32,
@@ -453,7 +453,7 @@ impl FrameWriter {
         });
     }
 
-    /// Appends room for further chunks of `side`, which is the other one.
+    /// Appends credit for further chunks of `side`, which is the other one.
     pub fn grant(&self, side: Side, chunks: u32, out: &mut Vec<u8>) {
         let frame = match side {
             Side::Caller => FrameType::RequestGrant,

@@ -1,7 +1,8 @@
-//! What a backend has acknowledged, so that one that comes back with less is found out.
+//! Records what a backend has acknowledged, to detect a backend that comes back with lost data.
 //!
-//! Invariants: the last acknowledged record of each shard only grows until a person forgets it; the file, if
-//! there is one, is replaced as a whole and synced, so that it is old or new and never half.
+//! Invariants:
+//! - The last acknowledged record of each shard only advances, until an operator accepts a loss.
+//! - The file, if any, is replaced atomically and synced.
 
 use std::collections::BTreeMap;
 use std::fs::File;

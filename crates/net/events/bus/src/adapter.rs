@@ -1,8 +1,9 @@
-//! Where the events of a bus go, and where consumers read them.
+//! The [`Adapter`] trait: the backend that stores the events of a bus and serves them to consumers.
 //!
-//! Invariants of every adapter: a batch that is offered again, after an error or without an answer, is stored
-//! once; what it calls stored, it can be asked for; it never makes a place for events again that it had and
-//! lost, but says so.
+//! Invariants:
+//! - A batch that is retried after an error or a timeout is stored once.
+//! - An acknowledged event can be read back.
+//! - An adapter that has lost a stream reports the loss, and does not silently create the stream again.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -77,7 +78,7 @@ pub enum AdapterError {
     },
 }
 
-/// A place in a shard, as its backend counts: the next event is the first that is not before it.
+/// A position in a shard, as its backend counts: the next event is the first that is not before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position(pub u64, pub u64);
 
@@ -88,8 +89,8 @@ pub struct Page {
     pub events: Vec<(Stored, Position)>,
     /// Whether more follow now.
     pub has_more: bool,
-    /// Events between the place that was asked for and the first of these that are gone, as far as the backend
-    /// can tell.
+    /// Events between the position that was asked for and the first of these that are gone, as far as the
+    /// backend can tell.
     pub missing: u64,
 }
 

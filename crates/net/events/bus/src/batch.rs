@@ -1,7 +1,9 @@
-//! Events in a row: how a shard collects them, and the batch that an adapter gets.
+//! The buffer in which a shard collects events, and the batch that an adapter receives.
 //!
-//! Invariants: the bytes of all events stand in one buffer, in order, and a mark tells where each ends;
-//! an event costs one copy and no allocation. Times rise strictly from event to event.
+//! Invariants:
+//! - The bytes of all events are in one buffer, in order, and a mark records where each event ends.
+//! - An event costs one copy and no allocation.
+//! - Timestamps increase strictly from event to event.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -179,7 +181,7 @@ impl Batch {
 /// An event as an adapter keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Its place in its shard.
+    /// Its position in its shard.
     pub sequence: u64,
     /// When it was ingested, nanoseconds since 1970; rises strictly within a shard.
     pub unix_nanos: u64,

@@ -1,4 +1,4 @@
-//! The bus as programs use it.
+//! [`Bus`], the public API of the event bus: ingest, flush, poll and shut down.
 //!
 //! Invariants: `ingested = dispatched + dropped + pending` at every moment, and nothing is pending after
 //! [`Bus::shutdown`]; a bus that is dropped without it counts what it had as dropped.
@@ -90,7 +90,7 @@ impl Bus {
         shared.held.store(held, Ordering::Release);
         let mut control = lock(&shared.control);
         for _ in 0..config.shards {
-            // Every place is free.
+            // Every slot is free.
             let _ = shared.activate(&mut control);
         }
         drop(control);

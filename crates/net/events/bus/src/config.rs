@@ -1,7 +1,7 @@
-//! What a bus is told at its start.
+//! The configuration of an event bus.
 //!
-//! Invariant: [`BusConfig::check`] refuses zeros and what is beyond the limits, so that the rest of the crate
-//! works with values that can be meant.
+//! Invariant: [`BusConfig::check`] rejects zeros and values beyond the limits, so the rest of the crate sees
+//! only valid values.
 
 use std::str::FromStr;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! What a consumer asks for and gets: the pages of all shards, merged and filtered.
+//! A consumer's poll: reads a page from each shard, and merges and filters the events.
 //!
-//! Invariants: of each shard a response holds the wanted events up to a point, and the next cursor stands
-//! there, past those that the filter left out; without progress it stays where it was. A shard that fails
-//! keeps its place and its events.
+//! Invariants:
+//! - For each shard, the next cursor points just after the last event that was returned or filtered out.
+//! - A shard that fails or has no new events keeps its position.
 
 use crate::adapter::{Page, Position, ReadError};
 use crate::batch::Stored;
@@ -156,7 +156,7 @@ fn missing(page: &Page, read: &[(Stored, Position)]) -> u64 {
 struct Chosen {
     /// The wanted events, by time.
     events: Vec<Choice>,
-    /// How many events of each page are read: up to the first that is wanted and finds no room.
+    /// How many events of each page are read: up to the first that is wanted and does not fit.
     ends: Vec<usize>,
 }
 

@@ -1,7 +1,9 @@
-//! Which events a consumer wants, by what stands in their JSON.
+//! Filters events by the fields of their JSON.
 //!
-//! Invariants: a filter is checked and its paths are cut once per poll; an event that is not JSON matches no
-//! comparison; matching allocates only what reading the JSON takes.
+//! Invariants:
+//! - A filter is validated and compiled once per poll.
+//! - An event that is not JSON matches no comparison.
+//! - Matching allocates only to parse the JSON.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,7 +15,7 @@ use crate::limits::{MAX_BUS_FILTER_DEPTH, MAX_BUS_FILTER_PARTS};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Filter {
-    /// The value at `path` equals `value`. A path is names of fields and places in lists, from the outside
+    /// The value at `path` equals `value`. A path is names of fields and indexes in lists, from the outside
     /// in, with points between them: `order.lines.0.name`. An empty path is the event itself.
     Eq {
         /// Where to look.

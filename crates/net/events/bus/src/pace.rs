@@ -1,7 +1,8 @@
-//! How many events are worth a batch.
+//! Adapts the batch size to the rate of events.
 //!
-//! Invariants: the size follows the pace of the events and stays between the configured bounds; one sample at
-//! most doubles or halves it, so that a pause or a burst does not upset it.
+//! Invariants:
+//! - The size stays within the configured bounds.
+//! - One sample at most doubles or halves the size, so a pause or a burst does not upset it.
 
 use std::time::Duration;
 

@@ -1,8 +1,11 @@
-//! One shard: the events that wait, what becomes of those that find no room, and the counts.
+//! The queue of one shard: pending events, the backpressure policy for a full queue, and counters. It reads no
+//! clock.
 //!
-//! Invariants: under the shard's lock `ingested = dispatched + dropped + waiting + in hand` always holds.
-//! Accepted events have positions without gaps; they settle, as dispatched or dropped, in that order within a
-//! batch in hand, and a [`Flush`] learns exactly what became of those before it. Nothing here reads a clock.
+//! Invariants:
+//! - Under the shard's lock, `ingested = dispatched + dropped + waiting + in flight`.
+//! - Accepted events have consecutive positions. Within a batch, they settle as dispatched or dropped in that
+//!   order.
+//! - A [`Flush`] learns exactly what happened to the events before it.
 
 use net_types::Instant;
 
@@ -46,7 +49,7 @@ pub struct Counts {
     pub ingested: u64,
     /// Stored by the adapter.
     pub dispatched: u64,
-    /// Lost: no room, sampled, not stored in time, or left at the end.
+    /// Lost: no space, sampled, not stored in time, or left at the end.
     pub dropped: u64,
     /// Refused and left with their producers; not among the ingested.
     pub refused: u64,

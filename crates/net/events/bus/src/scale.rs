@@ -1,7 +1,8 @@
-//! Whether a bus wants more shards or fewer.
+//! Decides when a bus adds or removes a shard.
 //!
-//! Invariants: one step at a time, and none within the cooldown after another or within a window after a
-//! change by hand; the number stays between the configured bounds.
+//! Invariants:
+//! - The number of shards changes by one at a time, and stays within the configured bounds.
+//! - There is no automatic change during the cooldown, or within one window after a manual change.
 
 use net_types::Instant;
 

@@ -1,7 +1,9 @@
-//! What producers, workers and consumers of a bus share.
+//! The state that the producers, workers and consumers of a bus share.
 //!
-//! Invariants: a producer finds its shard with one atomic read and takes that shard's lock alone; a shard that
-//! drains takes no event, which its lock decides. The first `active` places are the shards that take events.
+//! Invariants:
+//! - A producer finds its shard with one atomic read, and takes only that shard's lock.
+//! - A draining shard accepts no events; its lock decides.
+//! - The first `active` slots hold the shards that accept events.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
@@ -21,7 +23,7 @@ use crate::ring::{Counts, IngestError, Ring, ShardState};
 use crate::scale::Scaler;
 use crate::worker::Worker;
 
-/// The place of one shard, alone on its cache lines.
+/// The slot of one shard, alone on its cache lines.
 #[repr(align(128))]
 pub(crate) struct Slot {
     pub(crate) ring: Mutex<Ring>,
@@ -60,7 +62,7 @@ pub enum ScaleError {
     /// It is at its bound.
     #[error("the event bus has as many shards as it may, or as few")]
     Bound,
-    /// The shard whose turn it is still stores what it has.
+    /// The next shard to start is still storing its earlier events.
     #[error("the shard is still draining")]
     Draining,
     /// The bus is shut down.
@@ -108,7 +110,7 @@ impl Shared {
         // The second look follows a shard that stopped between the first look and its lock.
         for _ in 0..2 {
             let active = self.active.load(Ordering::Acquire);
-            // Multiply and shift: an even share of the hashes for each shard, without a division.
+            // Multiply and shift: an even part of the hashes for each shard, without a division.
             let place = ((u128::from(hash) * active as u128) >> 64) as usize;
             let Some(slot) = self.slots.get(place).filter(|_| active > 0) else {
                 return Err(IngestError::NotConnected);
@@ -182,7 +184,7 @@ impl Shared {
         }
     }
 
-    /// Lets the last shard take no more events and store those that it has. Returns its place.
+    /// Lets the last shard take no more events and store those that it has. Returns its slot.
     pub(crate) fn drain_last(&self) -> Result<usize, ScaleError> {
         let place = self.active.load(Ordering::Acquire).checked_sub(1).ok_or(ScaleError::Shut)?;
         if place == 0 {

@@ -1,7 +1,7 @@
-//! The task of one shard: takes what has collected and hands it to the adapter.
+//! The task of one shard: takes the collected events and passes them to the adapter.
 //!
-//! Invariant: every event that it takes settles exactly once, also when the adapter panics, the task is
-//! ended or its runtime goes.
+//! Invariant: every event that the task takes settles exactly once, even if the adapter panics, the task is
+//! aborted or its runtime shuts down.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

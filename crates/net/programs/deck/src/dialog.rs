@@ -1,4 +1,4 @@
-//! Keys that change the mesh: choose, see the preview, agree, see the result.
+//! The dialog for an operation that changes the mesh: choose, preview, confirm, and see the result.
 //!
 //! Invariant: an operation keeps the subject that was selected when its key was pressed, however the list
 //! changes.

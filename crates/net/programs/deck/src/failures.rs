@@ -1,4 +1,4 @@
-//! The faults of the verdict, each with the thing that it is about and the command that fixes it.
+//! Lists the faults of the health verdict, each with its subject and the command that fixes it.
 
 use net_health::{Fault, Verdict};
 

@@ -1,4 +1,4 @@
-//! The same as JSON, for scripts.
+//! The deck's overview as JSON, for scripts.
 //!
 //! Invariant: keys are stable, ids of nodes are text, and times and sizes are integers.
 

@@ -1,4 +1,4 @@
-//! What each key does to the model.
+//! Handles key presses by updating the model.
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
@@ -140,7 +140,7 @@ fn order(model: &mut Model, is_reversed: bool) {
     model.select(0);
 }
 
-/// Shows the list so many places to the right.
+/// Shows the list so many tabs to the right.
 fn turn(model: &mut Model, by: usize) {
     model.show(model.tabs[(model.tab + by) % model.tabs.len()].0);
 }

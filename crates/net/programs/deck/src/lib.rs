@@ -1,4 +1,4 @@
-//! The whole mesh on one screen: lists, a map, and keys that stop, scale, move and drain.
+//! A terminal dashboard for the whole mesh: lists, a latency map, and keys that stop, scale, move and drain.
 //!
 //! ```text
 //! Source ◀──requests── Model ──▶ views ──▶ terminal

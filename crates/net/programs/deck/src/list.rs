@@ -141,7 +141,7 @@ pub(crate) struct Sort {
 pub struct List {
     pub(crate) columns: Vec<Column>,
     pub(crate) rows: Vec<Row>,
-    /// Rows that had no room.
+    /// Rows that were left out.
     pub(crate) more: u64,
     pub(crate) filter: String,
     /// A line below the rows: a legend, or which rows are missing.

@@ -1,6 +1,6 @@
-//! The shape of the mesh: round trips between nodes, and subnets.
+//! The map tab: round-trip times between nodes, and subnets.
 //!
-//! The map is a matrix. Nine nodes have 36 links, and a drawing of them has no room for numbers in 80 columns.
+//! The map is a matrix. Nine nodes have 36 links, and a drawing with their numbers does not fit in 80 columns.
 
 use std::collections::BTreeMap;
 

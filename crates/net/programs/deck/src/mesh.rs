@@ -1,7 +1,7 @@
-//! The mesh as one answer shows it: each daemon and log once, and the names of nodes.
+//! A snapshot of the mesh from one overview reply: each daemon and log once, and the names of the nodes.
 //!
-//! Invariant: what a silent node said last is marked as unknown, and stays only until another node says
-//! something about the same thing.
+//! Invariant: the last report of a silent node is marked as unknown. It stays only until another node reports
+//! the same daemon or log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,7 @@ pub(crate) struct Mesh {
     pub(crate) frozen: Option<Frozen>,
     /// The avoid lists of all nodes.
     pub(crate) avoided: BTreeMap<u64, Avoided>,
-    /// Nodes, daemons and logs that the answer had no room for.
+    /// Nodes, daemons and logs that did not fit in the reply.
     pub(crate) more: [u64; 3],
     labels: BTreeMap<u64, String>,
     digits: usize,

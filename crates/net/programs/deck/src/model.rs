@@ -1,4 +1,4 @@
-//! What the screen shows, without a terminal and without a mesh.
+//! The state of the dashboard, independent of the terminal and the mesh.
 //!
 //! Invariants: the selection follows its row when the list changes. The page of a node, daemon or log stays
 //! open after the thing is gone.
@@ -249,7 +249,7 @@ impl Model {
             None => Some(0),
             Some(id) => self.shown.rows.iter().position(|row| row.id == *id),
         };
-        // The next one takes the place of a row that is gone.
+        // The next row replaces a row that is gone.
         self.select(found.unwrap_or(list.at));
     }
 

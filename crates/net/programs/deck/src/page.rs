@@ -1,4 +1,4 @@
-//! The pages of things: facts that stay on the screen, and lines below them that scroll.
+//! The detail page of a node, daemon or log: fixed facts at the top, and scrolling lines below.
 
 use net_console::{Number, age, size};
 use net_daemons::DaemonInfo;

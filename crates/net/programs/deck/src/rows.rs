@@ -1,4 +1,4 @@
-//! The lists that the overview fills.
+//! Builds the rows of the standard lists from the overview.
 
 use net_console::{age, size};
 use net_host::activity::{ActionRow, DaemonRow};

@@ -1,4 +1,4 @@
-//! The terminal while the deck has it.
+//! Takes over the terminal for the dashboard, and reads its keys.
 //!
 //! Invariants: the terminal is restored after the end, an error, a panic and a signal. Logs on stderr do not
 //! draw over the screen.
@@ -29,7 +29,7 @@ use crate::limits::MAX_WAITING_KEYS;
 use crate::model::Model;
 use crate::views::{Theme, draw};
 
-/// Time between two looks at whether keys are still wanted.
+/// Time between two checks whether keys are still wanted.
 const KEY_LOOK: Duration = Duration::from_millis(100);
 /// Time for a signal to stop all threads.
 const STOP_TIME: Duration = Duration::from_millis(50);

@@ -1,4 +1,4 @@
-//! Text as a terminal shows it.
+//! Cleans, measures, truncates and wraps text for a terminal.
 //!
 //! Invariant: text of other nodes cannot control the terminal, and a cell is as wide as it is measured.
 

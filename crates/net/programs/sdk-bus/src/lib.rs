@@ -46,7 +46,7 @@ operations! {
 struct OpenBus {
     bus: Bus,
     backend: Backend,
-    /// Whether producers wait for room in a full shard.
+    /// Whether producers wait for space in a full shard.
     waits: bool,
     is_closed: AtomicBool,
 }

@@ -1,4 +1,4 @@
-//! The summaries of subnets.
+//! The SDK's operations for reading subnet summaries from aggregators.
 //!
 //! Invariant: the program names the aggregator that it trusts, because any node can claim to be one.
 

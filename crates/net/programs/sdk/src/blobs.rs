@@ -1,4 +1,4 @@
-//! Files and folders of the mesh, by the hashes of their contents.
+//! The SDK's operations for blobs: files and folders, addressed by the hash of their contents.
 
 use std::io::Cursor;
 use std::path::Path;
@@ -46,7 +46,7 @@ impl From<BlobError> for Error {
     fn from(error: BlobError) -> Self {
         let (kind, hint) = match error {
             BlobError::NotFound(_) => (ErrorKind::NotFound, ""),
-            BlobError::Exists(_) => (ErrorKind::Conflict, "Choose another place"),
+            BlobError::Exists(_) => (ErrorKind::Conflict, "Choose another path"),
             BlobError::InUse(_) => (ErrorKind::Conflict, ""),
             BlobError::Denied(_) => (ErrorKind::Denied, ""),
             BlobError::IsFolder(_) | BlobError::IsFile(_) | BlobError::Invalid(_) => {

@@ -195,7 +195,7 @@ impl Node {
             Arc::new(move |call| {
                 let handler = handler.clone();
                 Box::pin(async move {
-                    // The first turn is the node's own.
+                    // The first poll runs on the node's driver task.
                     tokio::task::yield_now().await;
                     handler(call).await
                 })
@@ -203,7 +203,7 @@ impl Node {
         )
     }
 
-    /// The same for a handler that begins in the node's turn: it only hands the call on.
+    /// The same for a handler that begins on the node's driver task: it only hands the call on.
     pub(crate) fn serve_at_once(
         &self,
         service: &str,

@@ -1,4 +1,4 @@
-//! Publish and subscribe.
+//! The SDK's operations for publish and subscribe.
 //!
 //! Invariants: events of one program on one channel arrive in the order in which they were published; events
 //! that a subscriber misses are counted in the next one that it gets.

@@ -1,7 +1,9 @@
-//! Items that come one after the other: events, entries, changes, responses.
+//! An async stream of items for SDK languages: events, entries, changes or responses.
 //!
-//! Invariants: a reader that gives up loses no item; an item that fails ends the stream after those before it;
-//! closing ends a reader that waits.
+//! Invariants:
+//! - A cancelled read loses no item.
+//! - An error ends the stream after the items before it.
+//! - Closing the stream wakes a waiting reader.
 
 use std::sync::Arc;
 

@@ -1,13 +1,15 @@
-//! What the SDKs of all languages share: a node of the mesh and all that it can do.
+//! The shared core of the SDKs for all languages: a mesh node and its operations.
 //!
-//! A binding adds the types and the concurrency of its language, and no decisions. It holds [`Object`]s, begins
-//! their operations by name with [`Value`]s, and gives [`Function`]s that answer calls. Requests and responses
-//! are JSON text, so that each language uses its own JSON library.
+//! A binding adds only the types and the concurrency model of its language. It holds [`Object`]s, calls their
+//! operations by name with [`Value`]s, and supplies [`Function`]s that handle calls. Requests and responses are
+//! JSON text, so that each language uses its own JSON library.
 //!
 //! [`Node::start`] finds the mesh of this machine or starts one.
 //!
-//! Invariants: dropping a future cancels its work and loses nothing; an operation on a closed node fails with
-//! [`ErrorKind::Closed`]; code of the application never runs in the node's own turn.
+//! Invariants:
+//! - Dropping a future cancels its work and loses no data.
+//! - An operation on a closed node fails with [`ErrorKind::Closed`].
+//! - Application code never runs on the node's driver task.
 
 mod aggregators;
 mod blobs;

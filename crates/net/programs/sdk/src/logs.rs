@@ -1,4 +1,4 @@
-//! Logs, and the tasks and memories that are kept in them.
+//! The SDK's operations for logs, and for the task and memory collections that are stored in logs.
 
 use std::sync::Arc;
 

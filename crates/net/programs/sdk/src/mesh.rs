@@ -1,4 +1,4 @@
-//! Who is in the mesh, and what each node can do.
+//! The SDK's operations for listing the nodes of the mesh and their capabilities.
 
 use net_node::caps::{CapabilitySet, Predicate};
 use net_node::{EntityId, NodeId, OfferError};

@@ -1,7 +1,9 @@
-//! Sessions with the other nodes of this machine.
+//! Connects an SDK program to the other nodes on this machine.
 //!
-//! Invariants: nodes that start later, or start again at another port, are found within [`LOOK_INTERVAL`]; if
-//! none is left, this program takes their place, so that others still find the mesh.
+//! Invariants:
+//! - A node that starts later, or restarts on another port, is found within [`LOOK_INTERVAL`].
+//! - If no such node is left, this program becomes the machine's entry point, so that others still find the
+//!   mesh.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +18,7 @@ use crate::{Error, ErrorKind};
 
 /// Name under which a program is found as the node of this machine.
 const DOOR: &str = "program";
-/// Time between two looks at which nodes run.
+/// Time between two checks of which nodes run.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The same while this node is new: programs that start together find each other before they publish.
 const FIRST_LOOK_INTERVAL: Duration = Duration::from_millis(20);

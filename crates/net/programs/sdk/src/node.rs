@@ -1,7 +1,8 @@
-//! The node of a program.
+//! [`Node`]: the mesh node of an SDK program, with its start options and shutdown.
 //!
-//! Invariants: a node ends with [`Node::close`], or when it and all that was made from it are dropped; its
-//! events are delivered, as far as subscribers answer, before it ends.
+//! Invariants:
+//! - A node stops on [`Node::close`], or when it and all objects made from it are dropped.
+//! - Before it stops, it delivers its events to all responsive subscribers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;

@@ -1,8 +1,9 @@
-//! Objects that keep the object that they come from.
+//! Wraps an SDK object so that it keeps its parent alive.
 //!
-//! A language forgets what a program does not name again, such as the node behind a subscription that it reads.
+//! A garbage collector frees objects that the program no longer refers to, such as the node behind an open
+//! subscription.
 //!
-//! Invariant: a node ends only when it is closed, or when the language holds nothing that came from it.
+//! Invariant: a node stops only when it is closed, or when the language holds no object that came from it.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
-//! Functions of a language that answer calls of all four shapes.
+//! Serves RPC methods of all four shapes with functions of the SDK's language.
 //!
 //! A function gets the request, or an object with all requests, then the identity of the caller and, for a
 //! method with many responses, an object that sends them.
 //!
-//! Invariant: methods are served until they are closed or their node is, whatever the language forgets.
+//! Invariant: a method is served until it or its node is closed, even if the language drops its handle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What languages can do with a node.
+//! The table of operations that SDK languages can call on a node.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -18,7 +18,7 @@ use crate::node::Task;
 use crate::serving::{Serving, json_of};
 use crate::{Error, ErrorKind, Function, Items, Json, Node};
 
-/// Time between two looks for a tool: nodes tell theirs in answers, which no offer announces.
+/// Time between two checks for a tool: nodes tell theirs in answers, which no offer announces.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A function as a tool.

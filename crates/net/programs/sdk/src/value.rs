@@ -1,7 +1,8 @@
-//! Values on their way between a language and this engine.
+//! [`Value`]: the dynamic type that carries arguments and results between a language and the SDK core.
 //!
-//! Invariants: a language needs no knowledge of an operation to convert its arguments and result; numbers that
-//! do not fit are refused, never cut.
+//! Invariants:
+//! - A binding converts arguments and results without knowing the operation.
+//! - A number that does not fit is rejected, never truncated.
 
 use std::sync::Arc;
 use std::time::Duration;

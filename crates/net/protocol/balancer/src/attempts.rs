@@ -1,7 +1,8 @@
-//! The course of one call: its attempts one behind the other, or some at once.
+//! Schedules the attempts of one call: retries one after another, or hedged attempts in parallel.
 //!
-//! Invariants: no attempt begins after the deadline or beyond the number of the plan; the call has failed as
-//! soon as nothing runs and nothing more will.
+//! Invariants:
+//! - No attempt starts after the deadline, or beyond the plan's limit.
+//! - The call fails as soon as no attempt is running and no further attempt can start.
 
 use core::time::Duration;
 

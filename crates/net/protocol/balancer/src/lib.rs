@@ -1,12 +1,13 @@
-//! Which node of a service a call goes to, and when it is tried again.
+//! Client-side load balancing: chooses the node for a call to a service, and decides about retries.
 //!
-//! A [`Pool`] remembers how the providers of one service answered and picks one for each attempt. [`Attempts`]
-//! is the course of one call: when its first attempt begins, when another one does, and when it has failed.
-//! Both are states that get the time and randomness as arguments.
+//! A [`Pool`] tracks how the providers of one service have answered, and picks a provider for each attempt.
+//! [`Attempts`] decides for one call when each attempt starts, and when the call has failed. Both are state
+//! machines that get the time and randomness as arguments.
 //!
-//! Invariants: a provider that fails is left alone but for single probes, whatever their ending; while all
-//! fail, calls fail at once; attempts beyond the first of each call are a bounded share of these; a call makes
-//! no attempt after its deadline, and ends with its last failure.
+//! Invariants:
+//! - A failing provider gets only single probes. While all providers fail, calls fail at once.
+//! - Retries are limited to a fraction of the first attempts.
+//! - A call makes no attempt after its deadline, and returns its last failure.
 
 mod attempts;
 pub mod limits;

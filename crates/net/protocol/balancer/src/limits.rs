@@ -1,4 +1,4 @@
-//! Limits of the choice between nodes of a service.
+//! Limits of load balancing and retries.
 
 use core::time::Duration;
 
@@ -8,7 +8,7 @@ pub const EJECT_AFTER_FAILURES: u32 = 5;
 pub const EJECT_TIME: Duration = Duration::from_secs(1);
 /// That while at last: one call of a minute or two goes to a provider that is broken for good.
 pub const MAX_EJECT_TIME: Duration = Duration::from_secs(30);
-/// Time after which a probe that has not ended makes room for another one.
+/// Time after which a probe that has not ended allows another probe.
 pub const PROBE_TIME: Duration = Duration::from_secs(30);
 /// Time between two probes while all providers fail: their common cause is noticed to be gone soon.
 pub const COMMON_PROBE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
-//! The providers of one service, and the choice between them.
+//! The providers of one service, and the choice of a provider for a call.
 //!
-//! Invariant: what [`Pool::pick`] gave counts as running until [`Pool::end`].
+//! Invariant: an attempt counts as running from [`Pool::pick`] until [`Pool::end`].
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use crate::retries::Retries;
 /// How one of several providers is chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Routing {
-    /// Each in its turn.
+    /// Round robin.
     #[default]
     RoundRobin,
     /// At random.
@@ -57,7 +57,7 @@ pub struct Pool {
     providers: BTreeMap<NodeId, Provider>,
     /// How many of them fail.
     failing: usize,
-    /// Picks so far, for those that take turns.
+    /// Picks so far, for round robin.
     turn: usize,
     /// When one is probed next while all fail.
     common_probe_at: Instant,

@@ -1,4 +1,4 @@
-//! What is known of one provider of a service.
+//! The latency and failure statistics of one provider of a service.
 
 use core::time::Duration;
 

@@ -1,7 +1,7 @@
-//! How many attempts beyond the first the calls of a service may make.
+//! The retry budget of a service.
 //!
-//! A service that fails entirely would otherwise get a multiple of the calls that it could not answer. A retry
-//! is taken when it is decided, not when it begins, so that those that wait count.
+//! Without a budget, a failing service would get a multiple of its usual calls. A retry is charged when it is
+//! scheduled, not when it starts, so that waiting retries count.
 
 use net_types::{Instant, TokenBucket};
 

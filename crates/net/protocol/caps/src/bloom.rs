@@ -1,7 +1,7 @@
-//! Which of many keys somebody has, in about ten bits a key ([Bloom, 1970]).
+//! A Bloom filter with about ten bits per key ([Bloom, 1970]).
 //!
-//! A node that has too many things to name each of them tells others this. Who does not find a key in it need
-//! not ask; who does asks, since one key in a hundred is found by mistake.
+//! A node announces a filter when it has too many keys to list. A peer asks the node only for keys that the
+//! filter may contain. One key in a hundred is a false positive.
 //!
 //! Layout: `probes u8, bits u8..`. A key has the bits `a + i * b` modulo their number, for each `i` below
 //! `probes`, where `a` and `b` are the lower and upper half of its XXH3-128 and `b` is made odd. Bit 0 is the

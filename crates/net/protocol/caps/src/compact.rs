@@ -1,4 +1,4 @@
-//! The encoding of sets that travels, and the one that people read.
+//! The binary and the JSON encoding of capability sets.
 //!
 //! ```text
 //! set   = 1, count, tags, count, pairs           the 1 is the version; all numbers are LEB128

@@ -1,4 +1,4 @@
-//! What two sets differ in.
+//! Computes the difference between two capability sets.
 
 use core::cmp::Ordering;
 use core::iter::Peekable;

@@ -1,4 +1,4 @@
-//! Why a predicate holds for a set, or does not.
+//! Explains why a predicate does or does not match a capability set.
 
 use core::fmt;
 

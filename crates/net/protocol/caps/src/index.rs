@@ -1,11 +1,13 @@
-//! The sets of all nodes, found by what they say.
+//! An inverted index over the capability sets of all nodes.
 //!
-//! Each node has a place, a small number. Each key, and each value of it, has the places of the nodes that say
-//! it, so that a question is answered by combining sets of places and few sets of capabilities are looked at.
+//! Each node has a slot, a small number. Each key and each value maps to the slots of the nodes that have it. A
+//! query combines these sets of slots, and so examines few capability sets.
 //!
-//! Invariants: what [`CapabilityIndex::find`] gives is what [`Predicate::matches`] accepts; a full index
-//! refuses new nodes and keeps those that it has; no node is found by what it no longer says; equal calls in
-//! equal order give equal answers.
+//! Invariants:
+//! - [`CapabilityIndex::find`] returns exactly the nodes that [`Predicate::matches`] accepts.
+//! - A full index rejects new nodes and keeps the existing nodes.
+//! - A node is never found by a capability that it has withdrawn.
+//! - The same calls in the same order give the same results.
 
 use core::ops::Bound;
 use std::collections::BTreeMap;
@@ -19,11 +21,11 @@ use crate::set::CapabilitySet;
 use crate::slots::{Bits, Slots};
 use crate::tag::{Tag, general};
 
-/// Bytes of a row: its place, in a list that has grown to twice that.
+/// Bytes of a row: its slot, in a list that has grown to twice that.
 const ROW_BYTES: usize = 4;
 /// Bytes of a value or a key beside its text: its part of a tree, and an allocation each.
 const VALUE_BYTES: usize = 160;
-/// Bytes of a key of tags: it has a tree of values, whose first node has room for eleven.
+/// Bytes of a key of tags: it has a tree of values, whose first node has space for eleven.
 const KEY_BYTES: usize = 800;
 /// How often a set must fit into what is left, so that few large ones do not keep out many small ones.
 const SPARE_ROOM: usize = 256;
@@ -34,10 +36,10 @@ const LOOK_STEPS: usize = 16;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Value(u64, Box<str>);
 
-/// The place of texts.
+/// The rank of texts.
 const TEXTS: u64 = u64::MAX;
 
-/// The place of a number; it is below [`TEXTS`].
+/// The rank of a number; it is below [`TEXTS`].
 fn place(number: f64) -> u64 {
     // Zero has no sign here; the bits of other numbers are in their order but for the negative ones.
     let bits = (number + 0.0).to_bits();
@@ -49,7 +51,7 @@ impl Value {
         Self(number(text).map_or(TEXTS, place), text.into())
     }
 
-    /// The first one of all that have this place or a later one.
+    /// The first one of all that have this rank or a later one.
     fn first(place: u64) -> Self {
         Self(place, Box::default())
     }
@@ -83,7 +85,7 @@ impl KeyEntries {
 #[derive(Debug)]
 pub struct CapabilityIndex {
     places: BTreeMap<NodeId, u16>,
-    /// By place; a free place has an empty set.
+    /// By slot; a free slot has an empty set.
     nodes: Vec<(NodeId, Arc<CapabilitySet>)>,
     free: Vec<u16>,
     taken: Bits,
@@ -131,7 +133,7 @@ impl CapabilityIndex {
         self.bytes
     }
 
-    /// Sets that had no room, since it was made.
+    /// Number of sets that were rejected because the index was full.
     pub fn refused(&self) -> u64 {
         self.refused
     }
@@ -141,7 +143,7 @@ impl CapabilityIndex {
         Some(&self.nodes[usize::from(*self.places.get(&node)?)].1)
     }
 
-    /// Sets what a node can do. False if there is no room; the node is then there without a tag, or not at
+    /// Sets what a node can do. False if the index is full; the node is then there without a tag, or not at
     /// all if it was not.
     pub fn put(&mut self, node: NodeId, set: Arc<CapabilitySet>) -> bool {
         let rows = set.tags().len() + set.metadata().len();
@@ -181,7 +183,7 @@ impl CapabilityIndex {
         place
     }
 
-    /// Puts a set at a place and changes the rows that differ.
+    /// Puts a set at a slot and changes the rows that differ.
     fn change(&mut self, place: u16, new: Arc<CapabilitySet>) {
         let old = core::mem::replace(&mut self.nodes[usize::from(place)].1, new.clone());
         self.bytes = self.bytes + new.memory_bytes() - old.memory_bytes();

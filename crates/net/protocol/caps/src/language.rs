@@ -1,4 +1,4 @@
-//! The text of predicates.
+//! Parses and prints the text syntax of predicates.
 //!
 //! ```text
 //! gpu and hardware.gpu.vram_gb >= 40 and not region:eu
@@ -68,7 +68,7 @@ pub struct BadPredicate {
 }
 
 impl BadPredicate {
-    /// The text, and below it a mark at the place and what is wrong.
+    /// The text, and below it a mark at the position and what is wrong.
     pub fn in_text(&self, text: &str) -> String {
         let before = text.get(..self.at).unwrap_or(text).chars().count();
         format!("{text}\n{:before$}^ {}", "", self.problem)

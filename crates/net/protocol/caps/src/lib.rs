@@ -1,4 +1,4 @@
-//! What nodes can do, said in tags, and how to ask for it.
+//! Capabilities: tags that describe what a node can do, and predicates that select nodes by their tags.
 //!
 //! ```text
 //!  Builder --> CapabilitySet --to_bytes--> announced by its node --> CapabilityIndex of the others
@@ -21,8 +21,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Invariants: nothing here performs I/O or decides who may do what; what a node says of itself is its word
-//! alone.
+//! Invariants:
+//! - This crate performs no I/O and no access control.
+//! - Capabilities are self-reported, and not verified.
 
 mod bloom;
 mod compact;

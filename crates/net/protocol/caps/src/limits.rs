@@ -4,7 +4,7 @@
 pub const MAX_TAGS: usize = 1_024;
 /// Bytes of one tag.
 pub const MAX_TAG_BYTES: usize = 256;
-/// Bytes of all tags of a set, and as many of its metadata. Their places in the text have 16 bits.
+/// Bytes of all tags of a set, and as many of its metadata. Their offsets in the text have 16 bits.
 pub const MAX_TAGS_BYTES: usize = 32 << 10;
 /// Pairs of metadata in a set.
 pub const MAX_METADATA_ENTRIES: usize = 256;
@@ -12,7 +12,7 @@ pub const MAX_METADATA_ENTRIES: usize = 256;
 pub const METADATA_WARNING_BYTES: usize = 4 << 10;
 /// Bytes of the JSON of a set: the text of its tags and metadata, each character of it escaped at most.
 pub const MAX_SET_JSON_BYTES: usize = 512 << 10;
-/// Nodes that an index of capabilities holds; their places have 16 bits.
+/// Nodes that an index of capabilities holds; their slots have 16 bits.
 pub const MAX_INDEXED_NODES: usize = 65_536;
 /// Bytes that an index holds, with the sets in it. The largest mesh of nodes with a hundred tags each fits.
 pub const MAX_INDEX_BYTES: usize = 1 << 30;

@@ -1,11 +1,12 @@
-//! Questions about what a node can do.
+//! Predicates: conditions on the capabilities of a node.
 //!
 //! A [`Predicate`] is written by people as text ([`std::str::FromStr`]) or built with [`Subject`]. Its text
 //! is also its encoding, which travels with a call in the header [`WHERE_HEADER`].
 //!
-//! Invariants: the verdict on a set depends on the set alone, not on the order of its tags; what a set does not
-//! say, and a number that it says is unknown, satisfy no comparison; a key without the numbers of items is
-//! satisfied by any item, so that two clauses may be satisfied by two items.
+//! Invariants:
+//! - The result depends only on the set, not on the order of its tags.
+//! - A missing key, or a number that is declared unknown, satisfies no comparison.
+//! - A key without item numbers matches any item, so two clauses may match two different items.
 
 use core::ops::{Bound, RangeBounds};
 

@@ -1,4 +1,4 @@
-//! The keys that the mesh gives a meaning to, and whether a set uses them as meant.
+//! The well-known capability keys, and the validation of a set against them.
 //!
 //! Invariants: the number of a key never changes its meaning. A key that is added later has the number 0: it
 //! travels as text, so that nodes that do not know it read the set all the same.

@@ -1,4 +1,4 @@
-//! Capability sets: all that a node says of itself, sealed.
+//! [`CapabilitySet`]: the immutable set of a node's tags and metadata, and its builder.
 //!
 //! Invariants: a set never changes; equal sets have equal bytes, in both encodings and on every machine; the
 //! typed views are read from the tags once, when first asked for, and agree with them.

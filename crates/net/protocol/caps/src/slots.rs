@@ -1,11 +1,11 @@
-//! Sets of the places that nodes have in an index: sorted while there are few, a bit for each place else.
+//! A set of node slots in the capability index: a sorted list while it is small, and a bitmap otherwise.
 //!
-//! Invariant: a place is there once.
+//! Invariant: a set contains a slot at most once.
 
-/// Places above which bits take their stead, and below half of which they end.
+/// Number of slots above which a set becomes a bitmap. Below half of it, the set becomes a list again.
 const FEW: usize = 512;
 
-/// Places in an index.
+/// Slots in an index.
 #[derive(Debug)]
 pub(crate) enum Slots {
     Few(Vec<u16>),
@@ -26,7 +26,7 @@ impl Slots {
         }
     }
 
-    /// Adds a place; false if it was there.
+    /// Adds a slot; false if it was there.
     pub(crate) fn insert(&mut self, slot: u16) -> bool {
         match self {
             Self::Few(slots) => {
@@ -47,7 +47,7 @@ impl Slots {
         }
     }
 
-    /// Takes a place out; false if it was not there.
+    /// Takes a slot out; false if it was not there.
     pub(crate) fn remove(&mut self, slot: u16) -> bool {
         match self {
             Self::Few(slots) => {
@@ -66,7 +66,7 @@ impl Slots {
         }
     }
 
-    /// Adds these places to `out`.
+    /// Adds these slots to `out`.
     pub(crate) fn add_to(&self, out: &mut Bits) {
         match self {
             Self::Few(slots) => slots.iter().for_each(|slot| _ = out.insert(*slot)),
@@ -75,7 +75,7 @@ impl Slots {
     }
 }
 
-/// A bit for each place, up to the last one that was set.
+/// A bit for each slot, up to the last one that was set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Bits(Vec<u64>);
 

@@ -1,4 +1,4 @@
-//! Rows of key and value as a set keeps them: one text, and the places of its rows.
+//! The compact storage of a capability set's key-value rows: one string, and the offset of each row.
 //!
 //! Invariants: rows are in order of key, then value, and none is there twice; the text has at most
 //! [`MAX_TAGS_BYTES`]. Looking a key up takes a few steps among hashes and a comparison.
@@ -65,8 +65,8 @@ impl Table {
         self.rows.iter().map(|row| row.read(&self.text))
     }
 
-    /// The place of the first hash that is not below this one. It is near its share of all places, as hashes
-    /// are spread evenly; chosen ones cost a step each.
+    /// The position of the first hash that is not below this one. It is near its fraction of all positions, as
+    /// hashes are spread evenly; chosen ones cost a step each.
     #[inline]
     fn first(&self, hash: u32) -> usize {
         let mut at = ((u64::from(hash) * self.hashes.len() as u64) >> 32) as usize;

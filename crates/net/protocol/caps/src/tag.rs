@@ -1,4 +1,4 @@
-//! Tags: the words in which nodes say what they can do.
+//! Tags, which describe the capabilities of a node.
 //!
 //! A tag is a key, alone or with a value: `hardware.gpu`, `hardware.memory_gb=64`, `region:eu`. The first `=`
 //! or `:` of a text ends the key. Which of the two it is means nothing; a tag is written with `=` if its key

@@ -1,8 +1,12 @@
-//! The typed parts of a set, and their keys: each field is declared with the key that it has among the tags.
+//! Typed views of a capability set, such as hardware and models. Each field declares the tag key that stores
+//! it.
 //!
-//! Invariants: what is written reads the same; numbers are whole and never pass through floats. What a node
-//! does not know it does not say, except where a number is [`Amount::Unknown`]: then it says so. Bytes are in
-//! units of 10^9, rounded down, as sellers of memory count.
+//! Byte sizes are in units of 10^9, rounded down.
+//!
+//! Invariants:
+//! - A value reads back as it was written.
+//! - Numbers are integers, and never pass through floats.
+//! - A node omits values that it does not know, except for the explicit [`Amount::Unknown`].
 
 use std::collections::BTreeMap;
 

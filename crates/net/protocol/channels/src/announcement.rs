@@ -13,7 +13,7 @@ use net_wire::{DecodeError, Reader};
 
 use crate::limits::MAX_ANNOUNCED_CHANNELS;
 
-/// Share of the other channels that a filter has by mistake.
+/// Fraction of the other channels that a filter has by mistake.
 const MISTAKES: f64 = 0.01;
 
 /// The channels of a node.

@@ -69,7 +69,7 @@ pub(crate) struct Channel {
     pub(crate) charged: usize,
     /// Whether it is in the list of those that have something to do.
     pub(crate) is_dirty: bool,
-    /// Whether it is in the list of those whose subscribers have no room.
+    /// Whether it is in the list of those whose subscribers have no credit.
     pub(crate) is_waiting: bool,
     /// Whether its publisher is gone, and it ends when its readers have everything.
     is_closing: bool,
@@ -366,7 +366,7 @@ impl Channel {
         self.readers.iter_mut().for_each(|reader| reader.confirm(work));
     }
 
-    /// Gives readers what they have room for; true if anything was given.
+    /// Gives readers what they have credit for; true if anything was given.
     pub(crate) fn dispatch(&mut self, work: &mut Work<'_, '_>, queue_limit: usize) -> bool {
         self.seal(queue_limit);
         self.queue.shrink(queue_limit);

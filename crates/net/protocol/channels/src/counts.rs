@@ -9,7 +9,7 @@ pub struct ChannelCounts {
     pub received: u64,
     /// Events that a subscriber of this node's was too slow for, each as often as subscribers lost it.
     pub slow_consumer: u64,
-    /// Times that a subscriber's turn came and it had no room, or had not read what is its own in a group.
+    /// Times that a subscriber was next and had no credit, or had not read what is its own in a group.
     pub blocked: u64,
     /// Events whose lifetime ended before they were sent, counted likewise, or before they were read.
     pub expired: u64,

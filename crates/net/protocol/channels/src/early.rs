@@ -17,7 +17,7 @@ use crate::links::StreamKey;
 pub(crate) struct EarlyStream {
     is_reliable: bool,
     pub(crate) frames: Vec<(Bytes, u32)>,
-    /// How it ended, if it did: by the publisher's wish if there is no reason.
+    /// How it ended, if it did: the publisher closed it if there is no reason.
     pub(crate) end: Option<Option<Reason>>,
 }
 

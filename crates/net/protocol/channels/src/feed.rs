@@ -155,7 +155,7 @@ impl Feed {
         credit: Credit,
     ) -> bool {
         if !self.is_reliable {
-            // What finds no room, and what is late, is a gap for the next frame.
+            // What does not fit, and what is late, is a gap for the next frame.
             let is_late = !self.is_group && frame.first < self.seen.floor();
             if is_late || reader.unread_bytes() > MAX_UNREAD_UNRELIABLE_BYTES {
                 reach.cx.count_dropped(DropReason::QueueFull);

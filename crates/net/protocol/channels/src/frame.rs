@@ -1,4 +1,4 @@
-//! What travels on a channel's stream: frames of events, and notes of what was lost.
+//! The messages on a channel's stream: frames of events, and notes about lost events.
 //!
 //! Frame, integers little-endian: `kind u8 = 1, flags u8, count u16 >= 1, lifetime u32, first sequence u64`;
 //! with flag SIGNED `previous (32)`; the events, one after the other; with flag LISTED the length of each as
@@ -90,7 +90,7 @@ impl FrameBuilder {
     }
 
     /// Adds the event with this sequence if the frame stays within `limit` bytes; the first one always has
-    /// room, and the others follow it in sequence.
+    /// space, and the others follow it in sequence.
     #[inline]
     pub(crate) fn push(&mut self, sequence: u64, event: &[u8], limit: usize) -> bool {
         if self.count == 0 {

@@ -19,18 +19,18 @@ pub const MAX_GROUP_NAME_BYTES: usize = 255;
 /// further behind loses events.
 pub const MAX_CHANNEL_QUEUE_BYTES: usize = 8 << 20;
 /// The same for all channels of a node. While half of it is in use, and more of them have subscribers that are
-/// behind than have room for [`MAX_CHANNEL_QUEUE_BYTES`], each keeps an equal share.
+/// behind than have space for [`MAX_CHANNEL_QUEUE_BYTES`], each keeps an equal part.
 pub const MAX_CHANNEL_QUEUES_BYTES: usize = 256 << 20;
-/// Subscribers without room that a node tries again in each of its turns, 200 ns each.
+/// Subscribers without credit that a node tries again in each of its turns, 200 ns each.
 pub const FREE_CHANNEL_RETRIES: u32 = 64;
 /// Time between two tries for each of them, if there are more: a fiftieth of a core.
 pub const CHANNEL_RETRY_SHARE: Duration = Duration::from_micros(10);
 /// Bytes of events that a node keeps after they were sent, for subscribers whose session ends.
 pub const MAX_CHANNEL_HISTORIES_BYTES: usize = 64 << 20;
-/// Least time for which a channel keeps events that every subscriber has read, if there is room: twice the
+/// Least time for which a channel keeps events that every subscriber has read, if there is space: twice the
 /// silence that ends a session.
 pub const CHANNEL_HISTORY: Duration = Duration::from_secs(30);
-/// Time for which a channel keeps events for a subscriber that was cut off, if there is room: an outage of
+/// Time for which a channel keeps events for a subscriber that was cut off, if there is space: an outage of
 /// minutes, and the [`CHANNEL_RETRY_MAX`] until the subscriber notices that it is over.
 pub const CHANNEL_ABSENCE: Duration = Duration::from_secs(600);
 /// Time between two channels of a session that continue with events that were sent before, beyond one for each

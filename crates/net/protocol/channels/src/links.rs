@@ -40,7 +40,7 @@ pub(crate) struct Peer {
     is_initiator: bool,
     pace: TokenBucket,
     resumes: TokenBucket,
-    /// Membership messages that found no room.
+    /// Membership messages that did not fit.
     waiting: VecDeque<Bytes>,
 }
 
@@ -167,7 +167,7 @@ impl Links {
         })
     }
 
-    /// Sends the membership messages that waited for room.
+    /// Sends the membership messages that waited for space.
     pub(crate) fn tell_waiting(&mut self, cx: &mut Cx<'_>, session: SessionId) {
         let Some(peer) = self.peers.get_mut(&session) else { return };
         let stream = peer.membership_stream();
@@ -234,7 +234,7 @@ impl Links {
         Some(StreamRoom { queued_bytes, untaken_bytes, packet_bytes })
     }
 
-    /// Sends a frame or a note; false if there is no room, or no stream.
+    /// Sends a frame or a note; false if there is no space, or no stream.
     #[inline]
     pub(crate) fn send(&mut self, cx: &mut Cx<'_>, place: StreamKey, bytes: Bytes) -> bool {
         let (session, stream) = place;

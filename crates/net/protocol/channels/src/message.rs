@@ -1,4 +1,4 @@
-//! What two nodes say to each other about subscriptions, on one ordered stream of each side.
+//! The subscription messages between two nodes. Each side sends them on one ordered stream.
 //!
 //! `kind u8`, then, integers little-endian and texts behind a length of one byte:
 //!
@@ -104,7 +104,7 @@ pub struct Mark {
 /// A message about subscriptions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Membership {
-    /// A node wants to subscribe. One that did so under this id takes up its place on this session.
+    /// A node wants to subscribe. One that did so under this id resumes at its position on this session.
     Subscribe {
         /// The subscriber's number of the subscription.
         id: u64,

@@ -1,7 +1,9 @@
 //! The channel protocol of a node, for its publishers and its subscribers.
 //!
-//! Invariants: local messages are handled before a call returns. If [`Channels::flush`] sends nothing, all
-//! waiting events have no room, or are tried again at the next timeout.
+//! Invariants:
+//! - Local messages are handled before a call returns.
+//! - If [`Channels::flush`] sends nothing, every waiting event is blocked by flow control, or is retried at the
+//!   next timeout.
 
 use net_crypto::{EntityKeypair, TokenChain};
 use net_mesh_core::{
@@ -100,7 +102,7 @@ impl<R: Reader> Channels<R> {
     }
 
     /// Takes an event; the time matters only to a channel whose events have a lifetime. It leaves with the next
-    /// [`Channels::flush`], or waits for each subscriber that has no room.
+    /// [`Channels::flush`], or waits for each subscriber that has no credit.
     #[inline]
     pub fn publish(
         &mut self,
@@ -258,8 +260,8 @@ impl<R: Reader> Channels<R> {
         cx.announce(topic, body.into());
     }
 
-    /// Sends what was published since the last call, and what waited for room; true if there was anything. The
-    /// driver calls it before it collects packets, and again after, as long as it gives something.
+    /// Sends what was published since the last call, and what waited for credit; true if there was anything.
+    /// The driver calls it before it collects packets, and again after, as long as it gives something.
     #[inline]
     pub fn flush(&mut self, cx: &mut Cx<'_>) -> bool {
         if let Some(body) = self.publishing.take_announcement(cx.now()) {

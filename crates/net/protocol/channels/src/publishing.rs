@@ -63,7 +63,7 @@ pub(crate) struct Publishing {
     standing: BTreeMap<(EntityId, u64), SubscribeRequest>,
     /// Channels with something to do.
     dirty: Vec<ChannelHash>,
-    /// Channels whose subscribers that are behind had no room.
+    /// Channels whose subscribers that are behind had no credit.
     waiting: Vec<ChannelHash>,
     /// When these are tried again, and those that are closing; in each turn if there is no time.
     retry_at: Option<Instant>,
@@ -260,7 +260,7 @@ impl Publishing {
         }
     }
 
-    /// Removes the places of a subscriber that is gone from its channel.
+    /// Removes the positions of a subscriber that is gone from its channel.
     fn leave(
         &mut self,
         work: &mut Work<'_, '_>,
@@ -308,7 +308,7 @@ impl Publishing {
         !self.waiting.is_empty() || !self.closing.is_empty()
     }
 
-    /// Puts the channels whose subscribers had no room in line again.
+    /// Puts the channels whose subscribers had no credit in line again.
     fn retry(&mut self) {
         for hash in core::mem::take(&mut self.waiting) {
             let Some(channel) = self.channels.get_mut(&hash) else { continue };
@@ -320,7 +320,7 @@ impl Publishing {
         }
     }
 
-    /// Gives subscribers what they have room for; true if anything was given.
+    /// Gives subscribers what they have credit for; true if anything was given.
     pub(crate) fn flush(&mut self, work: &mut Work<'_, '_>) -> bool {
         let now = work.cx.now();
         let blocked = work.counts.blocked;

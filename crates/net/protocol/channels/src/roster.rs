@@ -33,11 +33,11 @@ pub(crate) enum ReaderId {
     Subscriber(EntityId, u64),
 }
 
-/// A place in the channel's queue.
+/// A position in the channel's queue.
 pub(crate) struct Reader {
     pub(crate) id: ReaderId,
     pub(crate) members: Vec<Member>,
-    /// The member whose turn it is.
+    /// The member that gets the next event.
     turn: usize,
     /// Index of the next frame.
     pub(crate) next: u64,
@@ -142,7 +142,7 @@ impl Reader {
         self.sequence = sequence;
     }
 
-    /// The numbers of the members with room, the one whose turn it is first; the turn is then that of the one
+    /// The numbers of the members with credit, the one whose turn it is first; the turn is then that of the one
     /// behind `take` of them.
     pub(crate) fn take_turns<T>(
         &mut self,

@@ -290,7 +290,7 @@ impl<R: Reader> Subscribing<R> {
             }
         }
         match reach.links.session_of(reach.cx, node) {
-            // Another session has taken its place, such as that of a dial in the other direction.
+            // Another session has replaced it, such as that of a dial in the other direction.
             Some(other) if other != session => self.ask_again(reach, node),
             _ if is_lost => self.retry(reach, node),
             _ => {}

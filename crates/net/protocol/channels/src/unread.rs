@@ -1,7 +1,9 @@
-//! The frames that a subscriber was given and has not read, as far as the publisher knows.
+//! The frames that were sent to a subscriber and are not yet read, as far as the publisher knows.
 //!
-//! Invariants: every unread frame is here, or its events are counted if there was no room for it. Some frames
-//! that were read may be here too. Only frames of a queue group keep their bytes, for the other members.
+//! Invariants:
+//! - Every unread frame is listed here, or its events are counted if the list was full. The list may also
+//!   contain frames that were read.
+//! - Only frames of a queue group keep their bytes, for redelivery to the other members.
 
 use core::ops::Range;
 use std::collections::VecDeque;
@@ -48,7 +50,7 @@ pub(crate) struct UnreadFrames {
     /// Sum of what the session shows of them.
     shown_bytes: usize,
     bytes: usize,
-    /// Events of older frames, for which there was no room.
+    /// Events of older frames, for which there was no space.
     dropped: u64,
 }
 
@@ -90,7 +92,7 @@ impl UnreadFrames {
     }
 
     /// Adds those of another member behind these; returns how many events it may lack for which there was no
-    /// room.
+    /// space.
     pub(crate) fn append(&mut self, mut other: Self) -> u64 {
         self.frames.append(&mut other.frames);
         self.shown_bytes += other.shown_bytes;

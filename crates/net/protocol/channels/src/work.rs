@@ -1,4 +1,4 @@
-//! The state that publishing and subscribing code uses in a turn.
+//! The context that the publishing and subscribing code borrows while it handles an input.
 
 use net_mesh_core::Cx;
 

@@ -1,6 +1,6 @@
-//! Who may call a service.
+//! The access list of a service: the nodes and groups that may call it.
 //!
-//! Invariant: a group is named together with its authority, so that none but that one decides who is in it.
+//! Invariant: a group is named together with its authority, so only that authority decides who is a member.
 
 use core::fmt;
 use core::str::FromStr;

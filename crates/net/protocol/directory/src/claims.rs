@@ -1,12 +1,14 @@
-//! Resources that nodes take turns with.
+//! Advisory locks on named resources, granted in order of arrival.
 //!
-//! A node that wants one takes a number above all that it sees, and holds the resource when no lower one is
-//! left (Lamport's bakery, 1974). Two that took the same number at once are told apart by a hash, so that all
-//! nodes agree and none is always first.
+//! A node takes a ticket number above all numbers that it sees, and holds the resource when no lower number is
+//! left (Lamport's bakery algorithm, 1974). A hash breaks ties, so that all nodes agree and no node always
+//! wins.
 //!
-//! Invariants: who holds a resource follows from the offers of all nodes, whatever the order in which they
-//! came; a claim ends with its node. This is an agreement among honest nodes that hear each other: in a mesh
-//! that is cut, each part has a holder.
+//! The lock assumes honest nodes that can reach each other. In a partitioned mesh, each side has a holder.
+//!
+//! Invariants:
+//! - The holder follows from the offers of all nodes, in whatever order they arrive.
+//! - A claim ends with its node.
 
 use std::collections::BTreeMap;
 

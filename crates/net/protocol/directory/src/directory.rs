@@ -1,4 +1,4 @@
-//! The protocol: this node's offer goes out, those of all nodes come in.
+//! The directory protocol: announces this node's offer, and indexes the offers of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -169,12 +169,12 @@ impl Directory {
         self.change(cx.now(), |own| _ = own.claims.insert(resource.to_owned(), number))
     }
 
-    /// Gives a resource up, or the place in its line.
+    /// Gives a resource up, or the position in its line.
     pub fn release(&mut self, cx: &Cx<'_>, resource: &str) {
         let _ = self.change(cx.now(), |own| _ = own.claims.remove(resource));
     }
 
-    /// The node whose turn it is with a resource.
+    /// The node that holds a resource now.
     pub fn holder(&self, resource: &str) -> Option<NodeId> {
         self.claims.holder(resource)
     }

@@ -1,12 +1,13 @@
-//! What the nodes of the mesh offer, and who may use it.
+//! Service discovery: what each node of the mesh offers, and who may use it.
 //!
-//! [`Directory`] is an entry of the mesh's table. It announces this node's [`Offer`]: its capabilities, the
-//! services that it answers, and whether it takes work now. It folds the offers of all nodes into one index, so
-//! that a search asks no one. [`Callers`] says who may call a service; a [`Group`] has the members for which
-//! its authority signed tokens.
+//! [`Directory`] is a protocol of the mesh. It announces this node's [`Offer`]: its capabilities, its services,
+//! and whether it accepts work. It indexes the offers of all nodes, so a search is local. [`Callers`] lists who
+//! may call a service. The members of a [`Group`] hold tokens that its authority has signed.
 //!
-//! Invariants: an offer is the word of the node that signed it, and changes what is known of that node alone;
-//! the newest one counts, as long as the node is heard of; a search sees each offer whole or not at all.
+//! Invariants:
+//! - An offer is signed by its node, and affects only that node's entry.
+//! - The newest offer counts for as long as its node is alive.
+//! - A search sees each offer completely or not at all.
 
 mod callers;
 mod claims;

@@ -1,4 +1,4 @@
-//! Limits of what a node remembers of others.
+//! Limits of the service directory.
 
 use core::time::Duration;
 

@@ -1,6 +1,6 @@
-//! What this node offers, put together from its parts.
+//! Assembles this node's offer from the parts that its components declare.
 //!
-//! Invariant: what is kept fits an announcement; a change that would not is refused and changes nothing.
+//! Invariant: the offer always fits in an announcement. A change that would not fit is rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,10 @@
-//! What a node signs of itself.
+//! The encoding of an announcement: a node's signed statement about one topic.
 //!
 //! `signature 64, topic u16, entity id 32, generation u64, lifetime u16 (seconds), body`. The signature covers
 //! what follows it, under the domain `net-announcement-v1`.
 //!
-//! An empty body takes back what the node said about the topic; that of the presence is the node's farewell.
+//! An empty body withdraws the node's statement about the topic. An empty presence means that the node is
+//! leaving.
 //!
 //! Invariants: the newest generation of a topic counts; a generation is the time of signing, in Unix
 //! microseconds by the signer's clock, and never repeats; [`Signed`] has the layout but proves nothing before

@@ -1,11 +1,13 @@
-//! What a node calls out on its local network, so that others of its mesh find it without being told.
+//! The beacon that a node multicasts on its local network, so that other nodes of its mesh find it without
+//! configuration.
 //!
 //! `"NB", version u8 = 1, entity id 32, port u16, time u64 (Unix us), tag 16`. The tag covers the rest and the
 //! IPv4 address that the beacon leaves from, under the mesh secret: to others a beacon is noise that names a
 //! public key.
 //!
-//! Invariants: only who knows the secret can make a node dial, and then in vain at worst, at an address of the
-//! local network; a beacon that was recorded leads to the address that it came from first.
+//! Invariants:
+//! - Only a sender that knows the secret can make a node dial, and only to an address on the local network.
+//! - A replayed beacon leads to the address that first sent it.
 
 use core::net::Ipv4Addr;
 use core::time::Duration;

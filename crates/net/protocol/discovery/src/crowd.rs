@@ -1,11 +1,11 @@
-//! Room in a full table, where a liar would have it all.
+//! Evicts nodes from a full node table, so that a Sybil attack cannot take over the table.
 //!
-//! Who knows the mesh secret can make up nodes without end, and honest neighbours pass them on. But nodes are
-//! named by those near them, and made-up ones by their maker and each other alone. So the table is shared out
-//! along these names, from this node on: each neighbour has an equal part for itself and what is behind it, or
-//! less if that is enough, and so on behind each of them.
+//! Anyone with the mesh secret can invent any number of nodes, and honest neighbours forward them. But real
+//! nodes are listed by their neighbours, while invented nodes are listed only by the attacker and by each
+//! other. So the table is divided along the neighbour graph, starting at this node. Each neighbour gets an
+//! equal quota for itself and the nodes behind it, or less if it needs less, and so on recursively.
 //!
-//! Invariant: a node keeps its place while all that is behind each node on the way to it fits an equal part.
+//! Invariant: a node stays in the table while every subtree on the path to it fits its quota.
 
 use std::collections::BTreeSet;
 
@@ -30,9 +30,9 @@ fn shares(room: usize, sizes: &[usize]) -> Vec<usize> {
     shares
 }
 
-/// Nodes beyond their share if there is `room` for so many.
+/// Nodes beyond their quota if there is `room` for so many.
 fn surplus(nodes: &Nodes, own: NodeId, peers: &[NodeId], room: usize) -> Vec<NodeId> {
-    // Each with the place of the one that names it first; those that one names follow each other.
+    // Each with the index of the one that names it first; those that one names follow each other.
     let mut order = vec![(own, 0)];
     let mut seen: BTreeSet<NodeId> = [own].into();
     let mut children = Vec::new();
@@ -70,7 +70,7 @@ fn surplus(nodes: &Nodes, own: NodeId, peers: &[NodeId], room: usize) -> Vec<Nod
 }
 
 impl Discovery {
-    /// A new node finds the table full: those that have more than their share make room.
+    /// A new node finds the table full: those that have more than their quota make space.
     pub(crate) fn make_room(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
         if now < self.may_make_room_at {

@@ -1,8 +1,11 @@
-//! Neighbours that vanished, and where they were.
+//! Remembers the addresses of lost neighbours, so that a partitioned mesh reconnects.
 //!
-//! When a network is cut, each side forgets the other in time, and has enough neighbours of its own. So the
-//! last of the lost neighbours are tried again for ever, slowly. Invariants: an identity is kept once; the
-//! list is bounded, and the one that was tried last is tried next when all others were.
+//! During a partition, each side forgets the other and finds enough neighbours of its own. So a node slowly
+//! redials its most recently lost neighbours, forever.
+//!
+//! Invariants:
+//! - The list is bounded, and has each identity once.
+//! - The entries are tried round robin.
 
 use std::collections::VecDeque;
 

@@ -1,18 +1,19 @@
-//! How nodes of the mesh find each other and the ways between them.
+//! Node discovery and routing by gossip.
 //!
-//! [`Discovery`] is a [`net_mesh_core::Protocol`]. Each node signs its presence: where it can be reached and
-//! who its neighbours are. Neighbours pass that on, so every node hears of every other by several ways, and
-//! keeps the neighbours that lead there as next hops, best first. What other protocols announce of their
-//! node travels alike.
+//! [`Discovery`] is a [`net_mesh_core::Protocol`]. Each node signs its presence: its addresses and its
+//! neighbours. Neighbours forward the presence, so every node hears of every other node over several paths. It
+//! keeps the neighbours on these paths as next hops, best first. The announcements of other protocols travel in
+//! the same way.
 //!
 //! ```text
 //!  presence of X --> its neighbours --> theirs --> ..       each copy adds hops and time
 //!  copies of X's presence --> next hops to X --> Endpoint::set_route --> relaying, dials, silent sessions
 //! ```
 //!
-//! Invariants: what counts of a node is signed by it; the way that a copy took is the word of those who
-//! passed it on and steers routes alone; a node costs the others a bounded number of messages, checks and
-//! bytes, whatever it does.
+//! Invariants:
+//! - Only the node itself can sign information about it.
+//! - The path information that forwarders add is unverified, and affects only routes.
+//! - Even a hostile node costs the others a bounded number of messages, signature checks and bytes.
 
 mod announcement;
 mod beacon;

@@ -15,7 +15,8 @@ pub const MAX_ANNOUNCED_BYTES: usize = 16 << 10;
 /// Bytes of all that nodes announce beside their presences. Nodes can be invented by all who know the mesh
 /// secret: beyond this, each has [`SURE_ANNOUNCED_BYTES`].
 pub const MAX_ANNOUNCED_TOTAL_BYTES: usize = 256 << 20;
-/// Bytes that there is always room for, at 128 MiB for [`MAX_ROUTES`](net_mesh_core::limits::MAX_ROUTES) nodes.
+/// Bytes that there is always space for, at 128 MiB for [`MAX_ROUTES`](net_mesh_core::limits::MAX_ROUTES)
+/// nodes.
 pub const SURE_ANNOUNCED_BYTES: usize = 2 << 10;
 /// Topics that one node announces something about.
 pub const MAX_TOPICS_PER_NODE: usize = 16;
@@ -37,7 +38,7 @@ pub const NEIGHBOUR_RETRY_AFTER: Duration = Duration::from_secs(60);
 pub const MEET_INTERVAL: Duration = Duration::from_secs(5);
 /// The bound up to which [`MEET_INTERVAL`] doubles.
 pub const MEET_MAX_INTERVAL: Duration = Duration::from_secs(300);
-/// Time between two looks of a session through relays for a quicker one, at four small packets each way.
+/// Time between two checks of a session through relays for a quicker one, at four small packets each way.
 pub const RACE_INTERVAL: Duration = Duration::from_secs(5);
 /// The same after the session changed its relay: it does not swing between two that its own traffic fills.
 pub const RACE_PAUSE: Duration = Duration::from_secs(30);

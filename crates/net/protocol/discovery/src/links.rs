@@ -1,7 +1,9 @@
 //! The sessions over which announcements travel.
 //!
-//! Invariants: a session has one link at most; only a link without a relay between its ends carries
-//! announcements or counts as a way, since what crosses relays went through neighbours already.
+//! Invariants:
+//! - A session has at most one link.
+//! - Only a direct link carries announcements or counts as a route, because relayed traffic has already passed
+//!   through neighbours.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -37,7 +39,7 @@ pub(crate) struct Link {
     pub(crate) debt: Option<PendingUpdates>,
     /// Its pace of questions and hints, each of which may cost this node a search.
     pub(crate) questions: TokenBucket,
-    /// Its shares of signature checks, for nodes that are new and for those that are known.
+    /// Its quotas of signature checks, for nodes that are new and for those that are known.
     pub(crate) checks: [TokenBucket; 2],
     /// Whether this side dialled, and so leads.
     pub(crate) is_initiator: bool,

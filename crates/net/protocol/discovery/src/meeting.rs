@@ -1,11 +1,13 @@
-//! Sessions through relays that find a way without.
+//! NAT hole punching: upgrades a relayed session to a direct path.
 //!
-//! Translators (RFC 4787) let in what comes from where something was sent to. So both ends send to each other's
-//! addresses at the same time, which they agree on over the session that they have. It moves, with its streams,
-//! once an address is proved; until then, and if none ever is, it stays as it is.
+//! A NAT (RFC 4787) admits packets from addresses to which its host has sent. So both ends agree over the
+//! relayed session to send to each other's addresses at the same time. Once an address is validated, the
+//! session moves there with its streams. Otherwise it stays on the relay.
 //!
-//! Invariants: tries are few and ever rarer; only addresses that a host can have are tried, and those that a
-//! peer names get challenges of its own session alone.
+//! Invariants:
+//! - Attempts are few, and back off.
+//! - Only valid host addresses are tried. An address that a peer names gets only path challenges of that peer's
+//!   session.
 
 use core::net::SocketAddr;
 
@@ -28,7 +30,7 @@ impl Discovery {
         let Some(link) = self.links.get(session).cloned() else { return };
         let message = Message::Meet { is_answer, addrs: self.own.reachable_at() };
         self.send(cx, session, &link, message.encode().into());
-        // Behind two such translators, neither end can know where the other will be.
+        // Behind two such NATs, neither end can know where the other will be.
         let peer = self.nodes.get(link.peer);
         if !peer.is_some_and(|peer| peer.presence.is_hidden && self.own.is_hidden()) {
             let addrs = peer.map_or(Vec::new(), |peer| peer.presence.addrs.clone());

@@ -1,10 +1,10 @@
-//! What neighbours tell each other, one to a message of their stream.
+//! The messages of the discovery protocol between neighbours.
 //!
 //! `1 hops u8, time u32 (us), announcement`; `2 digests 64 x u64`; `3 buckets u64, digests u64 each`;
 //! `4 address`;
 //! `5 answer u8, count u8, addresses`.
 //!
-//! Invariant: what reading allocates is not longer than the message.
+//! Invariant: decoding allocates no more than the length of the message.
 
 use core::net::SocketAddr;
 
@@ -39,7 +39,7 @@ pub enum Message<'a> {
     /// Where the sender reaches the receiver.
     Seen(SocketAddr),
     /// Both ends of a session through relays are to send to each other at the same time, which opens the
-    /// translators before them.
+    /// NATs before them.
     Meet {
         /// Whether it answers one.
         is_answer: bool,

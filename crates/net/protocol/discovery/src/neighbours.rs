@@ -1,7 +1,9 @@
-//! Neighbours: what new ones are told, what they lack, and where more of them come from.
+//! Manages neighbours: greets new neighbours, synchronizes announcements with them, and dials more of them.
 //!
-//! Invariants: two neighbours compare digests before either sends what it knows; neighbours are asked one at
-//! a time and in turn, so that a silent neighbour blocks no other; dials for more neighbours are paced.
+//! Invariants:
+//! - Two neighbours compare digests before either sends announcements.
+//! - Neighbours are asked one at a time, round robin, so a silent neighbour blocks no other.
+//! - Dials for more neighbours are rate limited.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -72,7 +74,7 @@ impl Discovery {
         }
     }
 
-    /// A neighbour knows something else, perhaps: it is asked for that in its turn.
+    /// A neighbour knows something else, perhaps: it is asked for that later.
     pub(crate) fn compare(
         &mut self,
         cx: &mut Cx<'_>,
@@ -147,7 +149,7 @@ impl Discovery {
         }
     }
 
-    /// Sends what a neighbour asked for, as far as there is room.
+    /// Sends what a neighbour asked for, as far as there is space.
     pub(crate) fn pay(&mut self, cx: &mut Cx<'_>, session: SessionId) {
         let own = cx.node_id();
         while let Some(link) = self.links.get(session).cloned()
@@ -172,7 +174,7 @@ impl Discovery {
                 Some((id, waves)) => {
                     for message in waves {
                         if !self.send(cx, session, &link, message) {
-                            // Continues when the stream has room; what was sent twice does no harm.
+                            // Continues when the stream has space; what was sent twice does no harm.
                             return;
                         }
                     }
@@ -201,7 +203,7 @@ impl Discovery {
             let is_parted = self.partition().is_some();
             self.dial_former_at =
                 now + if is_parted { PRESENCE_MIN_INTERVAL } else { FORMER_DIAL_INTERVAL };
-            // One that cannot be dialled is tried again in its turn.
+            // One that cannot be dialled is tried again in the next round.
             let _ = cx.dial_at(&former);
         }
         if self.links.neighbour_count() >= MIN_NEIGHBOURS {
@@ -216,8 +218,8 @@ impl Discovery {
         };
         // The ends of a session through relays meet without another handshake.
         let is_fit = |node: &(NodeId, &Known)| is_fit(node) && cx.live_session(node.0).is_none();
-        // By turns one at random, and of some the one with the fewest neighbours: the first nodes of a mesh are
-        // not to have them all, nor those that only say that they have none.
+        // Alternately one at random, and of some the one with the fewest neighbours: the first nodes of a mesh
+        // are not to have them all, nor those that only say that they have none.
         let looked_at = if start.0 & 1 == 0 { 1 } else { LOOKED_AT };
         let fit = self.nodes.from(start).take(8 * LOOKED_AT).filter(is_fit).take(looked_at);
         let found = fit.min_by_key(|(_, node)| node.presence.neighbours.len()).map(|(id, _)| id);

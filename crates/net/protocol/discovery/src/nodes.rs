@@ -1,8 +1,10 @@
-//! What is known of the nodes of the mesh, this one included.
+//! The table of all known nodes and their announcements, including this node.
 //!
-//! Invariants: of each topic of a node the newest generation is kept, and a node that is forgotten leaves its
-//! generation for as long as an old announcement could pass for a new one; the digests are those of what is
-//! kept; the table is bounded.
+//! Invariants:
+//! - The table keeps the newest generation of each topic of each node.
+//! - A forgotten node leaves a tombstone for as long as an old announcement could pass as new.
+//! - The digests match the table's contents.
+//! - The table is bounded.
 
 use core::cmp::Ordering;
 use core::time::Duration;
@@ -146,7 +148,7 @@ fn bucket_of(node: NodeId) -> usize {
     (node.0 >> 58) as usize
 }
 
-/// Bytes that count for the node's share and for the whole table's.
+/// Bytes that count for the node's quota and for the whole table's.
 fn bytes_of<'a>(announcements: impl IntoIterator<Item = &'a Signed>) -> usize {
     let others = announcements.into_iter().filter(|signed| signed.topic != Topic::PRESENCE);
     others.map(|signed| signed.as_bytes().len()).sum()
@@ -225,7 +227,7 @@ impl Nodes {
         }
     }
 
-    /// Whether there is room for an announcement: a node comes with its presence.
+    /// Whether there is space for an announcement: a node comes with its presence.
     pub(crate) fn has_room_for(&self, signed: &Signed) -> bool {
         match self.nodes.get(&signed.entity.node_id()) {
             Some(_) if signed.topic == Topic::PRESENCE => true,
@@ -272,7 +274,7 @@ impl Nodes {
         over
     }
 
-    /// Forgets a node that is no longer heard of, or that says farewell.
+    /// Forgets a node that is no longer heard of, or that announces that it leaves.
     pub(crate) fn remove(&mut self, now: Instant, id: NodeId, farewell: Option<Signed>) {
         let Some(node) = self.nodes.remove(&id) else { return };
         node.announcements.values().for_each(|s| self.digests[bucket_of(id)] ^= digest(s));
@@ -345,7 +347,7 @@ mod tests {
         assert!(!nodes.has_room_for(&signed(2, MAX_ANNOUNCEMENT_BYTES)));
         assert!([0, 1].iter().all(|topic| nodes.has_room_for(&signed(*topic, 1_000))));
         nodes.check_invariants();
-        // In a full table each node has a small share.
+        // In a full table each node has a small quota.
         nodes.bytes = MAX_ANNOUNCED_TOTAL_BYTES + MAX_ANNOUNCED_BYTES;
         assert!(!nodes.has_room_for(&signed(1, MAX_ANNOUNCEMENT_BYTES)));
         assert!(nodes.has_room_for(&signed(1, SURE_ANNOUNCED_BYTES - 108)));

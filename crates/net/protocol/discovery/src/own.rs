@@ -1,9 +1,12 @@
-//! What this node says of itself, and when.
+//! This node's own announcements: its addresses, and when it announces its presence.
 //!
-//! Presence follows the Trickle algorithm (RFC 6206): a change is told soon, and while nothing changes the
-//! intervals grow. Invariants: generations rise, whatever clocks do; an address counts as the node's own if
-//! the owner names it, others reached the node there, or at least half of the neighbours in the same kind of
-//! network see it.
+//! Presence follows the Trickle algorithm (RFC 6206): a change is announced soon, and the interval grows while
+//! nothing changes.
+//!
+//! Invariants:
+//! - Generations increase, even if the clock goes back.
+//! - An address counts as the node's own in three cases: it is configured, a peer has reached the node there,
+//!   or at least half of the neighbours in the same kind of network observe it.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;

@@ -1,12 +1,13 @@
-//! Whether a part of the mesh went out of reach at once, as it does when a network is cut.
+//! Detects network partitions: many nodes become unreachable at the same time.
 //!
-//! Peers that end together without a farewell raise the suspicion. What all nodes say of their neighbours then
-//! shows who is beyond them. A node that hears no peer, or that was stopped itself, accuses no others: what it
-//! misses is most likely its own fault. Only nodes that offer something count: commands and other programs that
-//! end without a farewell are no part of a network that was cut.
+//! Several peers that vanish together without a close message raise the suspicion. The neighbour lists of all
+//! nodes then show which nodes are behind those peers. A node that hears no peer, or that was itself suspended,
+//! reports nothing, because the fault is probably its own. Only nodes that offer something count, because
+//! commands and other short-lived programs often exit without notice.
 //!
-//! Invariants: one partition is known at a time, and nodes that follow it join it; it ends when most of them
-//! are back, or after [`PARTITION_MEMORY`], when they count as gone.
+//! Invariants:
+//! - One partition is tracked at a time, and nodes that vanish later join it.
+//! - It ends when most of its nodes are back, or after [`PARTITION_MEMORY`], when they count as gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub(crate) struct Partitions {
 }
 
 impl Partitions {
-    /// A peer ended without a farewell, and no other session with it is left.
+    /// A peer ended without a close message, and no other session with it is left.
     pub(crate) fn lose(&mut self, now: Instant, peer: NodeId) {
         if now < self.late_until {
             return;

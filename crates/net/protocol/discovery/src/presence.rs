@@ -1,10 +1,11 @@
-//! The body of a node's presence: how it is reached and who is near it.
+//! The body of a node's presence announcement: its addresses and its neighbours.
 //!
 //! `flags u8 (1: relays, 2: hides), subnet u32, addresses u8 and each, neighbours u8 and for each node id u64
 //! and round trip u16`, the latter in tenths of a millisecond.
 //!
-//! Invariants: counts are within their limits; flags and bytes that this version does not know are left to
-//! later ones.
+//! Invariants:
+//! - Counts are within their limits.
+//! - Unknown flags and trailing bytes are reserved for later versions.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -23,7 +24,7 @@ const TENTH_MS: Duration = Duration::from_micros(100);
 pub struct Presence {
     /// Whether it passes on what neighbours hand it.
     pub relays: bool,
-    /// Whether its translator shows another port of it to each destination, so that its addresses serve only
+    /// Whether its NAT shows another port of it to each destination, so that its addresses serve only
     /// those who see them (a symmetric NAT).
     pub is_hidden: bool,
     /// Its subnet.

@@ -1,7 +1,8 @@
-//! The protocol: what comes from neighbours, and what is due.
+//! [`Discovery`]: the state of the discovery protocol, and its handlers for messages and timers.
 //!
-//! Invariants: whatever waits has a time in [`Protocol::next_timeout`]; the endpoint's routes are those of
-//! the nodes that are known.
+//! Invariants:
+//! - All pending work has a deadline in [`Protocol::next_timeout`].
+//! - The endpoint has routes only to known nodes.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
@@ -83,7 +84,7 @@ pub struct Discovery {
     pub(crate) partitions: Partitions,
     /// When a full table is shared out again at the earliest.
     pub(crate) may_make_room_at: Instant,
-    /// Whether the node said farewell.
+    /// Whether the node announced that it leaves.
     pub(crate) has_left: bool,
 }
 
@@ -323,7 +324,7 @@ impl Protocol for Discovery {
                     subprotocol: Subprotocol::DISCOVERY,
                     ..StreamConfig::default()
                 };
-                // A session without room for it has ended, or is no way for anything.
+                // A session without space for it has ended, or is no way for anything.
                 if let Ok(id) = cx.open_stream(*session, config) {
                     let subprotocol = Subprotocol::DISCOVERY;
                     let stream = StreamRef { peer: *peer, session: *session, id, subprotocol };

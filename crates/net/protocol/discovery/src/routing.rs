@@ -1,11 +1,12 @@
-//! Which neighbours lead to a node, best first.
+//! Ranks the neighbours that lead to a node, best first.
 //!
-//! A way is a neighbour's copy of the node's presence, or a neighbour that the node itself names: it needs no
-//! copy. Ways whose neighbour is nearer to the node than this one come first, as their packets cannot come
-//! back here (the downstream condition of RFC 5286, 3.6). The others serve when those are gone.
+//! A neighbour is a candidate if it forwarded the node's presence, or if the node lists it as a neighbour.
+//! Candidates that are closer to the node than we are come first, because their packets cannot loop back (the
+//! downstream condition of RFC 5286, 3.6). The other candidates are fallbacks.
 //!
-//! Invariants: the order follows from the arguments alone; a best way is kept until another one is clearly
-//! better, so that measurements that vary do not move traffic.
+//! Invariants:
+//! - The order depends only on the arguments.
+//! - The best route stays until another is clearly better, so jitter does not move traffic.
 
 use std::collections::BTreeMap;
 

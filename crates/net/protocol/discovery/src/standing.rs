@@ -1,7 +1,9 @@
-//! What this node saw a neighbour do, and how that lowers its weight in routes.
+//! A neighbour's reputation: the faults that this node has observed, which make routes through that neighbour
+//! less attractive.
 //!
-//! Invariants: only what a neighbour did itself counts, never what it or others say, nor its silence; a fault
-//! weighs half as much after each [`HALF_LIFE`], so that a neighbour that was mended is soon as good as others.
+//! Invariants:
+//! - Only observed behaviour counts, never claims or silence.
+//! - A fault's weight halves after each [`HALF_LIFE`], so a fixed neighbour soon recovers.
 
 use core::time::Duration;
 

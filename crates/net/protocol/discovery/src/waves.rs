@@ -1,10 +1,11 @@
-//! Announcements: taken from neighbours, signed here, and passed on.
+//! Gossip: receives, verifies, signs and forwards announcements.
 //!
-//! A node hears its own presence only from those that others told: then another node has its key.
+//! If a node receives a presence in its own name that it did not sign, another node has its key.
 //!
-//! Invariants: a signature is checked once, and only if the announcement would be news in time, within the pace
-//! of its node, and from a neighbour that told no forgery lately; an announcement is passed on once for each
-//! generation, to neighbours that neither told it nor have it from its signer.
+//! Invariants:
+//! - A signature is checked once, and only if the announcement is new, timely, within its node's rate limit,
+//!   and from a neighbour without a recent forgery.
+//! - Each generation is forwarded once, to the neighbours that neither sent it nor got it from its signer.
 
 use bytes::Bytes;
 use net_mesh_core::limits::MAX_ROUTES;
@@ -107,7 +108,7 @@ impl Discovery {
     }
 
     /// Whether another signature may be checked now that came over a session. Half of the checks that are saved
-    /// up are for neighbours that tell less than their share: one that tells of many nodes silences no other.
+    /// up are for neighbours that tell less than their quota: one that tells of many nodes silences no other.
     fn may_check(&mut self, now: Instant, session: SessionId, is_known: bool) -> bool {
         const RESERVE: u32 = ANNOUNCEMENT_CHECKS_PER_SEC / 2;
         let interval = core::time::Duration::from_secs(1) / ANNOUNCEMENT_CHECKS_PER_SEC;
@@ -187,7 +188,7 @@ impl Discovery {
         self.spread(now, id, topic, copy.via);
     }
 
-    /// A node says farewell: it is forgotten at once, and the others hear of it.
+    /// A node leaves: it is forgotten at once, and the others hear of it.
     fn part_with(&mut self, cx: &mut Cx<'_>, from: NodeId, signed: Signed) {
         let id = signed.entity.node_id();
         self.tell_farewell(cx, &signed, &[from, id]);
@@ -319,7 +320,7 @@ impl Discovery {
         }
     }
 
-    /// A message that finds no room is lost: neighbours find out by their digests.
+    /// A message that does not fit is lost: neighbours find out by their digests.
     pub(crate) fn send(
         &mut self,
         cx: &mut Cx<'_>,

@@ -1,4 +1,4 @@
-//! What an endpoint is told at its start.
+//! The configuration of an endpoint.
 //!
 //! Invariants: an endpoint holds only settings that [`EndpointConfig::check`] accepts, and they do
 //! not change afterwards.
@@ -68,8 +68,8 @@ pub struct EndpointConfig {
     pub max_datagram_bytes: usize,
     /// Bytes that all sessions hold together; beyond it the one with the most is closed.
     pub max_memory_bytes: usize,
-    /// Addresses that the node uses at the same time of those that it sent to first. Home routers have room for
-    /// little more; a node without a translator before it may have as many as it likes.
+    /// Addresses that the node uses at the same time of those that it sent to first. Home routers have capacity
+    /// for little more; a node without a NAT before it may have as many as it likes.
     pub max_dialled_addrs: usize,
     /// Silence after which a session sends a heartbeat, 50 ms to 4 s.
     pub heartbeat_interval: Duration,

@@ -1,11 +1,15 @@
-//! How many addresses the node begins to send to, and which dials wait for that.
+//! Limits how fast a node contacts new addresses, and queues the dials that must wait.
 //!
-//! A translator keeps an entry for each address that something was sent to, for two minutes (RFC 4787, 4.3),
-//! and one in a home has about a thousand for the whole household. Invariants: in any span of time, a node
-//! begins with [`DIALLED_ADDRS_BURST`] addresses and [`DIALLED_ADDRS_PER_SEC`] more for each second at most;
-//! no more than its settings allow are in use; the dial that waits longest is next, whatever else the node
-//! could send to, and none waits for ever. A dial that can go through relays, or to where a session is, does
-//! not wait: it goes to the peer's other addresses as there is room.
+//! A NAT keeps an entry for each destination for two minutes (RFC 4787, 4.3). A home router has about a
+//! thousand entries for the whole household.
+//!
+//! Invariants:
+//! - A node contacts at most [`DIALLED_ADDRS_BURST`] new addresses at once, and [`DIALLED_ADDRS_PER_SEC`] more
+//!   per second.
+//! - The number of addresses in use stays within the configured limit.
+//! - Waiting dials start in order of arrival, and none waits forever.
+//! - A dial that can use a relay, or the address of an existing session, does not wait. It tries the peer's
+//!   other addresses as the limit allows.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -22,13 +26,13 @@ use crate::timers::Timer;
 use crate::{DialError, Endpoint, Event};
 
 const INTERVAL: Duration = Duration::from_nanos(1_000_000_000 / DIALLED_ADDRS_PER_SEC as u64);
-/// Time between two looks at which addresses are still in use.
+/// Time between two checks of which addresses are still in use.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limits the rate of first packets to new addresses.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
-    /// Addresses that something was sent to, and until when translators remember that.
+    /// Addresses that something was sent to, and until when NATs remember that.
     open: BTreeMap<SocketAddr, Instant>,
     pace: TokenBucket,
     sweep_at: Instant,
@@ -46,7 +50,7 @@ impl Contacts {
         assert!(self.open.len() <= limit && self.waiting.len() <= MAX_WAITING_DIALS);
     }
 
-    /// When `count` addresses may be added, unless there is no room then.
+    /// When `count` addresses may be added, unless there is no space then.
     fn ready_at(&self, count: usize) -> Instant {
         let others = DIALLED_ADDRS_BURST - (count as u32).min(DIALLED_ADDRS_BURST);
         self.pace.ready_at(INTERVAL, others + 1)
@@ -54,14 +58,14 @@ impl Contacts {
 }
 
 impl Endpoint {
-    /// Whether translators on the way know the address, or there are none.
+    /// Whether NATs on the way know the address, or there are none.
     fn is_open(&self, now: Instant, addr: SocketAddr) -> bool {
         addr.ip().to_canonical().is_loopback()
             || self.neighbours.at(addr).is_some()
             || self.contacts.open.get(&addr).is_some_and(|until| *until > now)
     }
 
-    /// Whether there is room for further addresses.
+    /// Whether there is capacity for further addresses.
     fn has_room_for_addrs(&mut self, now: Instant, count: usize) -> bool {
         let limit = self.config.max_dialled_addrs;
         if self.contacts.open.len() + count > limit && self.contacts.sweep_at <= now {
@@ -137,7 +141,7 @@ impl Endpoint {
         Some(Ok(()))
     }
 
-    /// Begins the dials whose turn it is.
+    /// Starts the waiting dials that the rate limit allows now.
     pub(crate) fn on_paced_timer(&mut self, now: Instant) {
         while let Some((since, peer)) = self.contacts.waiting.front().cloned() {
             let id = peer.entity_id.node_id();

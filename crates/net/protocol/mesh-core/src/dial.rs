@@ -1,11 +1,12 @@
-//! The dialling side of a handshake: from an address to an established session.
+//! The initiator's side of a handshake: from an address to an established session.
 //!
-//! Invariants: a peer has at most one dial; a dial ends once, in a session with the peer or in one
-//! [`crate::Event::DialFailed`], or without a word if it was for the silence of a peer that is heard again,
-//! or for a new secret that the peer lacks;
-//! an Init is repeated byte for byte, except for its mac2, until the dial tries the other secret of a mesh that
-//! changes it; a packet that does not authenticate leaves its dial as it was, and no answer makes this side
-//! send faster.
+//! Invariants:
+//! - A peer has at most one dial.
+//! - A dial ends once: with a session, or with one [`crate::Event::DialFailed`]. It ends without an event if it
+//!   was for a silent peer that is heard again, or for a new secret that the peer lacks.
+//! - An Init is repeated byte for byte, except for its mac2, until the dial tries the other secret during a
+//!   rotation.
+//! - A packet that fails authentication does not affect the dial, and no reply makes this side send faster.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -126,7 +127,7 @@ impl Endpoint {
     /// [`crate::Event::Connected`] or
     /// [`crate::Event::DialFailed`] follows. A live session is replaced only when it succeeds; a
     /// dial under way is left alone. Beyond [`EndpointConfig::max_dialled_addrs`], or hundreds of new
-    /// addresses at once, a dial waits for its turn.
+    /// addresses at once, a dial waits for the rate limit.
     ///
     /// [`EndpointConfig::max_dialled_addrs`]: crate::EndpointConfig::max_dialled_addrs
     pub fn dial(&mut self, now: Instant, peer: &PeerAddr) -> Result<(), DialError> {

@@ -1,6 +1,7 @@
-//! The sessions that drain, which are asked in turn whether something still waits on them.
+//! The list of draining sessions, which are checked round robin for unfinished work.
 //!
-//! Invariant: a turn asks [`PER_TURN`] sessions at most, however many drain; each comes up again and again.
+//! Invariant: one pass checks at most [`PER_TURN`] sessions, however many are draining. Every session is
+//! checked regularly.
 
 use core::ops::Bound::{Excluded, Unbounded};
 use std::collections::BTreeSet;
@@ -31,7 +32,7 @@ impl Draining {
         self.sessions.remove(&session);
     }
 
-    /// Calls `ask` with those whose turn it is.
+    /// Calls `ask` with the next sessions.
     pub(crate) fn ask(&mut self, mut ask: impl FnMut(SessionId)) {
         for _ in 0..self.sessions.len().min(PER_TURN) {
             let after = self.last.map_or(Unbounded, Excluded);

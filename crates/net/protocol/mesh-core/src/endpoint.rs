@@ -1,9 +1,11 @@
-//! The endpoint's state and what its driver calls.
+//! [`Endpoint`]: the state of all sessions of a node, and the methods that its driver calls.
 //!
-//! Invariants, which [`Endpoint::check_invariants`] asserts: a session is in that list of its peer
-//! which is named for its phase, and in no other; whatever waits has a timer that comes up in time,
-//! or is in line to be polled; a session that is closed stays until it was polled; the counts are
-//! those of the tables, and every table has a bound.
+//! [`Endpoint::check_invariants`] asserts these invariants:
+//!
+//! - A session is in exactly the list of its peer that matches its phase.
+//! - All pending work has a timer, or is queued for polling.
+//! - A closed session stays until it has been polled.
+//! - The counters match the tables, and every table is bounded.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -219,7 +221,7 @@ impl Endpoint {
             unix_us.saturating_sub(now.since(self.created).as_micros() as u64);
     }
 
-    /// Notes what a peer's hello says of its clock and place.
+    /// Notes what a peer's hello says of its clock and subnet.
     pub(crate) fn note_hello(&mut self, now: Instant, slot: usize, hello: &Hello) {
         let age_us = now.since(self.created).as_micros() as u64;
         if let Some(entry) = self.sessions.get_mut(slot) {

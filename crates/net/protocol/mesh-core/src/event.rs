@@ -1,4 +1,4 @@
-//! What the endpoint tells its driver.
+//! The events that an endpoint reports to its driver.
 //!
 //! Invariants: [`Event::Connected`] comes before what happened inside its session, and one
 //! [`Event::Disconnected`] after it; a provisional session reports nothing.
@@ -43,7 +43,7 @@ pub enum Event {
         /// Whether it was the one in use.
         was_live: bool,
     },
-    /// A dial begins, by the owner's wish or since the peer is silent. Addresses that
+    /// A dial begins, at the owner's request or since the peer is silent. Addresses that
     /// [`crate::Endpoint::add_peer`] gets from now on are tried too.
     Dialling {
         /// The peer.

@@ -1,7 +1,7 @@
-//! What an endpoint holds for handshakes under way, in either direction.
+//! The endpoint's state for handshakes in progress, in both directions.
 //!
-//! Invariants, which [`Handshakes::check_invariants`] asserts: every Init that is remembered is
-//! forgotten in its turn; the pacer's counts are those of its sources; each table has a bound.
+//! [`Handshakes::check_invariants`] asserts that every remembered Init expires, that the pacer's totals match
+//! its sources, and that each table is bounded.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -11,8 +11,10 @@
 //! events. Time and randomness come from the caller, maps are never iterated in an order that
 //! depends on hashing, so equal inputs give equal bytes.
 //!
-//! Invariants: identity comes from a finished handshake alone; no handshake disturbs a live session
-//! before its keys are confirmed; a packet from a stranger changes only bounded counters.
+//! Invariants:
+//! - A peer's identity comes only from a finished handshake.
+//! - A handshake does not disturb a live session before its keys are confirmed.
+//! - An unauthenticated packet changes only bounded counters.
 
 mod config;
 mod contacts;

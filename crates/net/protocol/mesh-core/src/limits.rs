@@ -27,7 +27,7 @@ pub const RELAY_BURST: Duration = Duration::from_millis(20);
 /// Source addresses the pacer tracks; 40 bytes each.
 pub const MAX_PACER_SOURCES: usize = 4_096;
 /// Sessions that answered an Init and wait for confirmation; about 4 KiB each. All that the pace admits have a
-/// place, so that a flood of them keeps no peer out.
+/// slot, so that a flood of them keeps no peer out.
 pub const MAX_PROVISIONAL_SESSIONS: usize = 12_288;
 /// How long a node waits for its own dial before it answers an Init of the same peer.
 pub const HANDSHAKE_YIELD: Duration = Duration::from_millis(300);
@@ -70,10 +70,10 @@ pub const DIALLED_ADDRS_PER_SEC: u32 = 20;
 /// Addresses that are in use at the same time, unless the node's settings say otherwise; 50 bytes each. Small
 /// routers keep 1,024 for all machines behind them.
 pub const MAX_DIALLED_ADDRS: usize = 1_000;
-/// Time for which a translator remembers an address (RFC 4787, 4.3), and a dial sends to it before.
+/// Time for which a NAT remembers an address (RFC 4787, 4.3), and a dial sends to it before.
 pub const DIALLED_ADDR_MEMORY: Duration =
     Duration::from_secs(120).saturating_add(HANDSHAKE_TIMEOUT);
-/// Dials that wait for their turn; about 200 bytes each.
+/// Dials that wait for the rate limit; about 200 bytes each.
 pub const MAX_WAITING_DIALS: usize = 8_192;
 /// Time after which a dial that waits is given up: five thousand peers that do not answer have had theirs.
 pub const DIAL_PATIENCE: Duration = Duration::from_secs(600);

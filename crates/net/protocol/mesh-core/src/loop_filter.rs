@@ -1,11 +1,11 @@
-//! The packets that were passed on lately, so that one that comes again ends here.
+//! Remembers recently relayed packets, and drops duplicates to stop routing loops.
 //!
-//! Relays take each packet out of one socket call and give it to another, so a packet that a relay sees
-//! twice was copied by a network or went in a circle. Each is passed on [`net_wire::limits::MAX_HOPS`]
-//! times at most in any case, since every relay takes one hop off.
+//! A relay sees a packet twice only if the network duplicated it or it went in a circle. The hop limit,
+//! [`net_wire::limits::MAX_HOPS`], ends a loop in any case.
 //!
-//! Invariants: the memory has a fixed size; a packet that is forgotten early may pass again; no packet takes
-//! the place of another one that its sender has yet to seal.
+//! Invariants:
+//! - The filter has a fixed size, so a packet that is evicted early may pass again.
+//! - A packet cannot block another packet that its sender has not sealed yet.
 
 use core::hash::BuildHasher;
 
@@ -17,7 +17,7 @@ use net_wire::limits::ROUTING_HEADER_BYTES;
 use crate::limits::RELAYED_MEMORY;
 use crate::neighbours::seeded;
 
-/// Recently relayed packets, to detect loops. An entry is a part of a packet's hash, at the place that another
+/// Recently relayed packets, to detect loops. An entry is a part of a packet's hash, at the slot that another
 /// part names.
 pub(crate) struct LoopFilter {
     marks: Box<[u32]>,
@@ -39,7 +39,7 @@ impl LoopFilter {
         let tag = packet.last_chunk().map_or(0, |tag| u64::from_le_bytes(*tag));
         let hash = self.hash(source, session, counter, tag);
         let place = &mut self.marks[hash as usize % RELAYED_MEMORY];
-        // Never 0, which stands for an empty place.
+        // Never 0, which stands for an empty slot.
         let mark = (hash >> 32) as u32 | 1;
         core::mem::replace(place, mark) != mark
     }

@@ -1,9 +1,9 @@
-//! The nodes that this one reaches without a relay, by node id and by address. A guest is one only
-//! while this node [relays for it](Endpoint::relay_for_guest).
+//! The table of directly connected nodes, by node id and by address. A guest is in the table only while this
+//! node [relays for it](Endpoint::relay_for_guest).
 //!
-//! Invariants: an entry is of a session that is in use, and names the address that the session sends to, as
-//! it was when the session was polled last; the hashes have a seed of the node's own, since peers choose
-//! their addresses and keys.
+//! Invariants:
+//! - An entry belongs to an active session, and has the session's address at its last poll.
+//! - The hash maps use a seed of this node, because peers choose their addresses and keys.
 
 use core::net::{IpAddr, SocketAddr};
 use std::collections::HashMap;

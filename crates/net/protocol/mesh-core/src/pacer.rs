@@ -1,8 +1,10 @@
-//! How many handshakes are worked on per second, per source and in all.
+//! Rate limits for incoming handshakes, per source address and in total.
 //!
-//! Invariants: a pace holds for every second, not for those of a clock; what one source sends above its
-//! pace does not count against the others, nor against the node; proved sources are counted apart; at most
-//! [`MAX_PACER_SOURCES`] sources are tracked, and a source that finds no room needs a cookie.
+//! Invariants:
+//! - A limit holds for any span of one second.
+//! - Excess handshakes of one source do not count against other sources or the node.
+//! - Sources that a cookie has validated have a separate limit.
+//! - At most [`MAX_PACER_SOURCES`] sources are tracked. Further sources need a cookie.
 
 use core::net::{IpAddr, Ipv6Addr};
 use core::time::Duration;
@@ -15,7 +17,7 @@ use crate::limits::{
     HANDSHAKES_PER_SOURCE_PER_SEC, MAX_PACER_SOURCES,
 };
 
-/// Who shares a pace.
+/// The sources that count against one rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     /// An IPv4 address, or an IPv6 network of 64 bits, since the holder of one address of it has all of them

@@ -1,7 +1,8 @@
-//! What the endpoint holds for each peer.
+//! The endpoint's state for each peer: its address, its dial and its sessions.
 //!
-//! Invariants: an index of a peer names a slot of that peer, and no other peer has it; a peer
-//! without an address, a dial and sessions is not kept.
+//! Invariants:
+//! - A session slot belongs to exactly one peer.
+//! - A peer without an address, a dial or a session is removed.
 
 use std::collections::VecDeque;
 

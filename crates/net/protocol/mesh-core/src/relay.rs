@@ -1,9 +1,12 @@
-//! Packets between other nodes: passed on by their routing header, unread, in the memory they came in.
+//! Forwards packets between other nodes by their routing header, without decrypting or copying them.
 //!
-//! A relay sees a routing header and sealed bytes, and changes the hops left. Invariants: packets come from
-//! neighbours and go to neighbours, by the addresses of their sessions, so that none can name a destination;
-//! what is passed on is neither kept nor queued, and passed on once; a node takes no more from one neighbour
-//! than its pace.
+//! A relay sees only the routing header and ciphertext, and decrements the hop count.
+//!
+//! Invariants:
+//! - Packets come from neighbours and go to neighbours, at the addresses of their sessions. So a sender cannot
+//!   choose a destination address.
+//! - A packet is forwarded once, and never stored or queued.
+//! - Each neighbour is rate limited.
 
 use core::net::SocketAddr;
 use core::time::Duration;

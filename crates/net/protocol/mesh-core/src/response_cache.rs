@@ -1,9 +1,11 @@
-//! The answering side of a handshake: from an Init to a provisional session.
+//! The responder's side of a handshake: from an Init to a provisional session.
 //!
-//! Invariants: an Init costs curve operations only after its mac1 verified and the pacer admitted
-//! it; while an Init is remembered, it makes one session at most; its Response goes nowhere but to
-//! where the Init came from, and the session of one that went by several paths doubts its own; no
-//! Init displaces one that the same identity wrote later.
+//! Invariants:
+//! - An Init costs curve operations only after its mac1 is verified and the pacer has admitted it.
+//! - A remembered Init creates at most one session.
+//! - A Response goes only to where its Init came from. If the Init came over several paths, the session
+//!   validates its path.
+//! - An Init never displaces a newer Init of the same identity.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -50,7 +52,7 @@ pub(crate) struct ResponseCache {
 }
 
 impl ResponseCache {
-    /// Asserts that every Init that is remembered is forgotten in its turn.
+    /// Asserts that every Init that is remembered expires.
     pub(crate) fn check_invariants(&self) {
         assert_eq!(self.answers.len(), self.order.len());
         assert!(self.order.len() <= MAX_REMEMBERED);
@@ -194,7 +196,7 @@ impl Endpoint {
         noise: &[u8],
     ) {
         let is_guest = secret >= self.config.secrets.accepted().count();
-        // Guests leave a quarter of the places to members.
+        // Guests leave a quarter of the slots to members.
         let share = |places: usize| if is_guest { places - places / 4 } else { places };
         if self.provisional_sessions >= share(MAX_PROVISIONAL_SESSIONS)
             || is_guest && self.sessions.len() >= share(MAX_SESSIONS)

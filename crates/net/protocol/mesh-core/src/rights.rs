@@ -1,4 +1,4 @@
-//! What nodes may do that have no mesh secret.
+//! The rights of nodes that do not have the mesh secret.
 //!
 //! A node with the secret may do everything. A [restricted](crate::EndpointConfig::is_restricted) node knows
 //! only the guest key, like its peers. An authority, such as a cluster, tells it the rights of each peer.

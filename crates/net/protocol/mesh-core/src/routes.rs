@@ -1,8 +1,10 @@
-//! Which neighbours lead to the nodes that are none.
+//! The routing table: the next hops for nodes that are not neighbours.
 //!
-//! A protocol that finds routes writes the table; relaying, dials and sessions whose peers are silent read
-//! it. Invariants: a node has one route at most, with [`MAX_NEXT_HOPS`] next hops at most; the table has at
-//! most [`MAX_ROUTES`] routes.
+//! A routing protocol writes the table. Relaying, dials and sessions with silent peers read it.
+//!
+//! Invariants:
+//! - A node has at most one route, with at most [`MAX_NEXT_HOPS`] next hops.
+//! - The table has at most [`MAX_ROUTES`] routes.
 
 use core::net::SocketAddr;
 
@@ -74,7 +76,7 @@ impl Routes {
 }
 
 impl Endpoint {
-    /// Sets the route to a node in place of an earlier one; false if the table has no room for it.
+    /// Sets the route to a node in place of an earlier one; false if the table has no space for it.
     pub fn set_route(&mut self, route: Route) -> bool {
         self.routes.set(route)
     }

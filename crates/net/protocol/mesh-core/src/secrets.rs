@@ -1,6 +1,6 @@
-//! A mesh changes its secret while its nodes run.
+//! Rotates the mesh secret of a running endpoint.
 //!
-//! Invariant: no session stays whose handshake showed a secret that is not accepted any more.
+//! Invariant: a session is closed once the secret of its handshake is no longer accepted.
 
 use net_crypto::{MacKeys, MeshSecrets};
 use net_session::CloseReason;

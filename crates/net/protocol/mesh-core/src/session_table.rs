@@ -1,8 +1,10 @@
-//! The sessions of an endpoint: where each one is, and which ones are in line to be polled.
+//! The endpoint's table of sessions, and the queue of sessions that are ready to be polled.
 //!
-//! Invariants, which [`SessionTable::check_invariants`] asserts: an id names one session; a slot is
-//! used or free; a session is in line once at most, and exactly if it is marked so; a session that is
-//! closed stays in line until it was polled.
+//! [`SessionTable::check_invariants`] asserts these invariants:
+//!
+//! - An id names one session, and a slot is either used or free.
+//! - A session is queued at most once, and exactly if it is marked as queued.
+//! - A closed session stays queued until it has been polled.
 
 use core::net::SocketAddr;
 use core::ops::Range;

@@ -1,8 +1,11 @@
-//! The life of sessions: which one is in use for a peer, which one ends when.
+//! The lifecycle of sessions: chooses the active session for each peer, and retires the others.
 //!
-//! Invariants: a peer has at most one session in use, that of the newest handshake unless the peer
-//! says that it uses another one; a session whose successor is in use drains; a session that was
-//! touched is in line to be polled; events of a session are carried on in their order.
+//! Invariants:
+//! - A peer has at most one active session: that of the newest handshake, unless the peer says that it uses
+//!   another.
+//! - A replaced session drains.
+//! - A modified session is queued for polling.
+//! - The events of a session are forwarded in order.
 
 use core::time::Duration;
 
@@ -265,7 +268,7 @@ impl Endpoint {
     }
 
     /// When to look again whether a peer from which something is expected is there; `None` if it is silent. One
-    /// that rests is asked, so that its end shows within six heartbeats.
+    /// that is idle is asked, so that its end shows within six heartbeats.
     pub fn expect(&mut self, now: Instant, peer: NodeId) -> Option<Instant> {
         let patience = self.config.heartbeat_interval * MISSED_HEARTBEATS;
         let Some(slot) = self.peers.get(&peer).and_then(|peer| peer.live) else {

@@ -1,8 +1,9 @@
-//! When which session or dial wants to be called.
+//! The timer queue for sessions and dials.
 //!
-//! Invariants: a timer has at most one entry; an entry may be early, never late. Moving a deadline
-//! back costs nothing until the entry comes up, which keeps the timers of busy sessions off the hot
-//! path.
+//! Invariants:
+//! - A timer has at most one entry.
+//! - An entry may fire early, but never late. So postponing a deadline costs nothing until the entry fires,
+//!   which keeps the timers of busy sessions off the hot path.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use net_types::{Instant, NodeId};
 pub(crate) enum Timer {
     Session(usize),
     Dial(NodeId),
-    /// The dials that wait for their turn.
+    /// The dials that wait for the rate limit.
     Paced,
 }
 

@@ -1,8 +1,9 @@
-//! Datagrams out: handshake packets first, then the sessions in turn, in batches of equal size.
+//! Builds batches of outgoing datagrams: handshake packets first, then the sessions round robin.
 //!
-//! Invariants: the datagrams of a batch have one destination and one size, except for the last,
-//! which may be shorter; a packet that is built leaves, if not with its batch then next; a session
-//! leaves the line once it has nothing to send, and then its timer is armed.
+//! Invariants:
+//! - The datagrams of a batch have one destination and one size. Only the last may be shorter.
+//! - A packet that does not fit its batch is sent next.
+//! - A session leaves the queue once it has nothing to send, and its timer is then armed.
 
 use net_session::{Context, Path, Phase};
 use net_types::{Instant, NodeId};

@@ -1,4 +1,4 @@
-//! How much of each blob or log is read through a node. Counts fade, so that old reads move nothing.
+//! Counts the reads of each blob or log through this node. The counts decay, so old reads cause no moves.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub struct Heat<K> {
 }
 
 impl<K: Ord + Clone> Heat<K> {
-    /// At `max_keys`, the colder half of the keys makes room.
+    /// At `max_keys`, the colder half of the keys is evicted.
     pub fn new(max_keys: usize) -> Self {
         Self { counts: BTreeMap::new(), max_keys }
     }

@@ -1,11 +1,12 @@
-//! Which nodes hold the copies of a blob or a log: zones and machines first, then free space.
+//! Chooses the nodes that hold the copies of a blob or a log: by zone and machine first, then by free space.
 //!
-//! The caller describes the nodes as a [`Topology`], and names the nodes that hold something now. The answers
-//! are single steps: the next node for a copy, the copy to give up, or one [`Move`]. Holders are stored and not
-//! computed, so nodes need not agree on the topology, and a copy can stay near its readers.
+//! The caller passes the nodes as a [`Topology`], and the current holders. Each result is a single step: the
+//! next node for a copy, the copy to drop, or one [`Move`]. Holders are stored, not computed from a hash. So
+//! nodes need not agree on the topology, and a copy can stay near its readers.
 //!
-//! Invariants: no move raises the [`Risk`]; each move lowers the risk or clearly relieves the fuller disk, so
-//! moves end.
+//! Invariants:
+//! - No move raises the [`Risk`].
+//! - Each move lowers the risk or clearly relieves the fuller disk, so rebalancing terminates.
 
 mod heat;
 mod ranks;

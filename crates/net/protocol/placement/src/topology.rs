@@ -1,4 +1,4 @@
-//! The nodes that store things, and the decisions about them.
+//! [`Topology`]: the storage nodes with their locations and loads, and the placement decisions based on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use crate::ranks::draw;
 
 /// A move must leave its target so much emptier than its source was, so that nothing moves back.
 const CLEAR_GAIN: f64 = 1.1;
-/// Bytes by which a source must be above its target, or else a twentieth of a smaller room.
+/// Bytes by which a source must be above its target, or else a twentieth of a smaller capacity.
 const LEAST_GAP_BYTES: u64 = 16 << 20;
-/// Percent of its room that the target of a move keeps free.
+/// Percent of its capacity that the target of a move keeps free.
 const FREE_PERCENT: u64 = 15;
 
 /// Where a node runs.
@@ -48,7 +48,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// The used part of the room, with so many bytes more.
+    /// The used part of the capacity, with so many bytes more.
     fn fill(self, more: u64) -> f64 {
         self.used_bytes.saturating_add(more) as f64 / self.room_bytes.max(1) as f64
     }

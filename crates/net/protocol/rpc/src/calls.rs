@@ -1,4 +1,4 @@
-//! The calls that a node waits for.
+//! The table of this node's outgoing calls that wait for a reply.
 //!
 //! Each open call is one slot, whose number is part of the call's id. Deadlines are kept in lists,
 //! one for each tick of 16 ms, so that opening and completing a call touches no tree: a call that

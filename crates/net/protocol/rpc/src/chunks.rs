@@ -1,4 +1,4 @@
-//! Chunks of a call that travel together: those that are ready at once share the frames that packets hold.
+//! Packs the ready chunks of a streaming call into as few frames as possible.
 //!
 //! Layout, in a frame and in memory: `length u32, bytes` for each.
 

@@ -1,13 +1,13 @@
-//! The ends of calls whose request or response has chunks.
+//! The state of a streaming call at each end, with flow control.
 //!
-//! A call has an [`End`] at its caller and one at its server, which differ only in who speaks first. Each has
-//! two halves: the chunks that it sends, for which the other end gives credit, and those that it receives, for
-//! which it gives credit as its reader takes them. Credit is counted in chunks; the window of the call's stream
-//! bounds their bytes.
+//! A call has one [`End`] at the caller and one at the server. They differ only in which side sends first. Each
+//! end has a sending half, which needs credit from the other end, and a receiving half, which grants credit as
+//! its reader consumes chunks. Credit counts chunks; the window of the call's stream bounds their bytes.
 //!
-//! Invariants: chunks are delivered in order and without gaps; what the peer may send, what is not read and
-//! what it will be told of make a whole window; the receiving half ends once, after everything that came
-//! before.
+//! Invariants:
+//! - Chunks are delivered in order and without gaps.
+//! - The peer's credit, the unread chunks and the pending grant add up to one window.
+//! - The receiving half ends once, after all earlier chunks.
 
 use core::ops::Bound;
 use core::task::Waker;

@@ -1,4 +1,4 @@
-//! How calls fail.
+//! The errors of remote calls.
 //!
 //! Invariants: the words of [`RpcError::KINDS`] are stable, since programs and dashboards read
 //! them; the text of an error begins with its word.

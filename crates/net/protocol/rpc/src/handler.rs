@@ -1,7 +1,8 @@
-//! What answers calls.
+//! The [`RpcHandler`] trait, which answers calls, and the context that a handler gets.
 //!
-//! Invariants: peer and identity of a call are those of its session, never what a frame claims; a
-//! handler is polled once in the turn of its request, so it must not block.
+//! Invariants:
+//! - The peer and identity of a call come from its session, never from a frame.
+//! - The driver polls a handler once when its request arrives, so a handler must not block.
 
 use core::future::Future;
 use core::pin::Pin;

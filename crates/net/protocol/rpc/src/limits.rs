@@ -11,7 +11,7 @@ pub const MAX_PENDING_CALLS: usize = 65_536;
 pub const MAX_OPEN_PER_CALLER: usize = 16_384;
 /// Bytes of requests that a node works on for all callers; further calls are refused before their handlers run.
 pub const MAX_WORKING_BYTES: usize = 1 << 30;
-/// Bytes for which there is still room for each one that the caller of a request has taken: alone it gets a
+/// Bytes that must stay free for each byte that the caller of a request has taken: alone it gets a
 /// quarter of all, and with others so much less that further callers find some.
 pub const FREE_BYTES_PER_BYTE: usize = 3;
 /// Services of one node.

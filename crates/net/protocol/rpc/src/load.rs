@@ -1,4 +1,4 @@
-//! How many calls a caller or a service has under way, and whether a further one finds a place.
+//! Counts the calls in flight per caller and per service, and decides whether another call gets a slot.
 //!
 //! Invariant: a call counts from before its handler runs until its end.
 
@@ -25,7 +25,7 @@ pub(crate) enum SlotAvailability {
 /// The stage of an open call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It waits for a place.
+    /// It waits for a slot.
     Waiting,
     /// Its handler may answer at once.
     Fresh,

@@ -1,4 +1,4 @@
-//! Frames as callers and servers see them.
+//! Classifies RPC frames into requests, replies and chunks, and defines the options of a call.
 //!
 //! Invariants: a body takes over the memory of its message and is not copied; both sides of a
 //! session name the same stream for a class, and the streams of the two sides differ.
@@ -129,11 +129,11 @@ pub enum Incoming {
     Reply(CallId, Result<RpcReply, RpcError>),
     /// The caller gave a call up.
     Cancel(CallId),
-    /// Parts of one side: the place of the first, and all of them.
+    /// Parts of one side: the position of the first, and all of them.
     Chunks(CallId, Side, u64, Chunks),
     /// The end of a side after this many chunks.
     End(CallId, Side, u64),
-    /// Room for further chunks of a side.
+    /// Credit for further chunks of a side.
     Grant(CallId, Side, u32),
 }
 

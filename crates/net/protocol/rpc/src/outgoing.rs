@@ -1,4 +1,4 @@
-//! A call on its way out, before a session is chosen for it.
+//! An outgoing call before a session is chosen for it.
 
 use bytes::Bytes;
 use net_types::limits::MAX_UNARY_BODY_BYTES;

@@ -1,10 +1,11 @@
-//! How long the calls of a service take at the least.
+//! Tracks the minimum latency of a service, to shed calls that cannot meet their deadline.
 //!
-//! A call whose caller waits for less cannot be answered in time. It is refused at once, so that the caller can
-//! ask a node that is quicker, and this one works for others.
+//! Such a call is rejected at once. The caller can then try a faster node, and this node does useful work
+//! instead.
 //!
-//! Invariants: only calls that were answered lately count; now and then a call is taken however little time it
-//! has, so that a service shows when it has become quicker.
+//! Invariants:
+//! - Only recently answered calls count.
+//! - An occasional call is admitted despite its deadline, to detect that the service has become faster.
 
 use core::time::Duration;
 

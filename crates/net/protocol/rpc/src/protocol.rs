@@ -1,13 +1,15 @@
-//! Calls as a protocol of the mesh: the tables of callers and services behind one number.
+//! [`Rpc`], the mesh protocol for remote calls: both the caller's and the server's side.
 //!
-//! [`Rpc`] owns the calls that this node waits for (each with a `W` that is told of its end), the
-//! services with their handlers `H`, and the replies that found no room. It runs no handler: what
-//! arrived is given out by [`Rpc::take_arrived`] and answered through [`Rpc::finish`], so that the
-//! driver runs handlers without its lock. Calls with chunks are in `protocol/streaming.rs`.
+//! It owns this node's outgoing calls (each with a waiter `W`), the services with their handlers `H`, and the
+//! replies that wait for a full stream. It runs no handler itself. The driver takes requests with
+//! [`Rpc::take_arrived`], runs their handlers without its lock, and replies with [`Rpc::finish`]. Streaming
+//! calls are in `protocol/streaming.rs`.
 //!
-//! Invariants: a call ends once, by a reply from the session that it went to, its deadline, its
-//! cancel or the end of that session; an admitted request is answered once, or not at all when its
-//! caller gave it up; a reply is not dropped while its session lives.
+//! Invariants:
+//! - A call ends once: by a reply from the session that it was sent to, its deadline, its cancellation, or the
+//!   end of that session.
+//! - An admitted request is answered once, unless its caller has cancelled it.
+//! - A reply is not dropped while its session lives.
 
 mod answers;
 mod counts;
@@ -34,7 +36,7 @@ use crate::{
 use answers::{answer_room, choked, not_sent, own_result, sendable, wrong_shape};
 pub use counts::CallCounts;
 
-/// Room for the parts of a frame around a body and headers.
+/// Space for the parts of a frame around a body and headers.
 const FRAME_ROOM: usize = 64;
 
 /// Stands for the session with this node itself; no session has this id.
@@ -175,7 +177,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         self.services.working_bytes()
     }
 
-    /// Bytes of replies that found no room yet.
+    /// Bytes of replies that did not fit yet.
     pub fn waiting_reply_bytes(&self) -> usize {
         self.replies.bytes()
     }
@@ -299,7 +301,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             return self.on_cancel(session, call);
         }
         let to = ReplyTo { session, call, class, has_stream: false };
-        // A cancel that finds no room is left out: the server's budget ends the work.
+        // A cancel that does not fit is left out: the server's budget ends the work.
         let _ = self.send(cx, to, FRAME_ROOM, |writer, out| writer.cancel(0, out));
     }
 
@@ -423,7 +425,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         }
     }
 
-    /// Answers a call, unless its caller gave it up. An answer that finds no room waits, and is not
+    /// Answers a call, unless its caller gave it up. An answer that does not fit waits, and is not
     /// dropped while its session lives.
     #[inline]
     pub fn finish(&mut self, cx: &mut Cx<'_>, to: ReplyTo, answer: Result<Bytes, RpcFailure>) {
@@ -476,7 +478,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         }
     }
 
-    /// Sends what waits for a stream that has room.
+    /// Sends what waits for a stream that has space.
     fn retry_replies(&mut self, cx: &mut Cx<'_>, stream: StreamRef) {
         self.replies
             .retry(stream.session, stream.id, |frame| cx.send(stream.session, stream.id, frame));
@@ -502,7 +504,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
                 window_bytes: RPC_STREAM_WINDOW_BYTES,
                 subprotocol: Subprotocol::RPC,
             };
-            // A session that is up has room for its first streams; one that just closed reports it.
+            // A session that is up has space for its first streams; one that just closed reports it.
             let _ = cx.ensure_stream(session, rpc_stream(class, is_initiator), config);
         }
     }

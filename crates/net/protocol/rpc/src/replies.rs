@@ -1,7 +1,8 @@
-//! Replies that found their stream full: each waits for its own stream, in order.
+//! Queues replies whose stream is full, in order for each stream.
 //!
-//! Invariants: a peer that calls and does not take the replies holds up only itself; what waits for
-//! all peers together is bounded, and beyond it the session with the most loses.
+//! Invariants:
+//! - A peer that does not read its replies blocks only itself.
+//! - The total of queued bytes is bounded. Beyond the bound, the session with the most bytes loses.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,10 @@
-//! The services of a node and how many calls each works on.
+//! The table of a node's services, and admission control for incoming calls.
 //!
-//! Invariants: a call is in the table from [`Services::admit`] to its answer or its cancel, so that a cancel
-//! finds it however early it comes; a call that comes after its cancel does not begin; the counts of its caller
-//! and of its service include it before its handler runs, so that none is refused afterwards.
+//! Invariants:
+//! - A call is in the table from [`Services::admit`] until it is answered or cancelled, so even an early
+//!   cancellation finds it.
+//! - A request that arrives after its cancellation does not start.
+//! - A call counts for its caller and its service before its handler runs, so no call is rejected afterwards.
 
 use core::time::Duration;
 use std::collections::hash_map::Entry as Slot;
@@ -99,7 +101,7 @@ impl OpenCall {
     }
 }
 
-/// Calls that the table of a caller keeps room for while it has none.
+/// Calls that the table of a caller keeps capacity for while it has none.
 const KEPT_ROOM: usize = 256;
 
 /// The calls of one session that are not answered yet.
@@ -139,7 +141,7 @@ impl Caller {
     }
 }
 
-/// Whether a further call finds a place at its caller and at its service.
+/// Whether a further call gets a slot at its caller and at its service.
 fn place(caller: Load, service: Option<Load>) -> SlotAvailability {
     let left = FREE_PLACES_PER_CALL * caller.begun;
     let of_service = service.map(|s| s.place(MAX_IN_FLIGHT_PER_SERVICE.saturating_sub(left)));
@@ -176,7 +178,7 @@ fn full(detail: String) -> RpcFailure {
     RpcFailure::new(Status::BACKPRESSURE, "full", detail)
 }
 
-/// The refusal of a call that finds no place: the limit is the caller's, for all services together, or the
+/// The refusal of a call that gets no slot: the limit is the caller's, for all services together, or the
 /// service's.
 fn no_place(caller: Load, service: &str) -> RpcFailure {
     if caller.place(MAX_IN_FLIGHT_PER_CALLER) == SlotAvailability::None {
@@ -219,7 +221,7 @@ impl<H: Clone> Services<H> {
         self.now = now;
     }
 
-    /// Decides on a request, in the order: service known, call not open yet, room, budget left and enough.
+    /// Decides on a request, in the order: service known, call not open yet, capacity, budget left and enough.
     pub fn admit(
         &mut self,
         session: SessionId,
@@ -278,7 +280,7 @@ impl<H: Clone> Services<H> {
         Admission::Run(entry.handler.clone())
     }
 
-    /// Gives a call that waits a place, if there is one.
+    /// Gives a call that waits a slot, if there is one.
     #[must_use = "a call that did not begin must not run"]
     pub fn begin(&mut self, session: SessionId, call: CallId) -> Admission<()> {
         let Some(caller) = self.callers.get_mut(&session) else { return Admission::Ignore };

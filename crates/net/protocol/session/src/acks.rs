@@ -1,12 +1,12 @@
-//! When an owed acknowledgement leaves in a packet of its own.
+//! Delayed acknowledgements: decides when an acknowledgement needs a packet of its own.
 //!
-//! Acknowledgements ride on whatever is sent, which costs nothing, so one is held back as long as
-//! something to ride on is likely: an answer, or the next request. It leaves earlier when the
-//! sender may be waiting for it: for its congestion window, which half of the first flight must
-//! keep open; for credit; or for a report of what was lost (RFC 9000, 13.2; RFC 5681, 4.2).
+//! Piggybacking is free, so an acknowledgement is delayed while a reply or the next request is likely. It is
+//! sent earlier if the sender may be waiting: for its congestion window, which half of the first flight must
+//! keep open; for credit; or for a loss report (RFC 9000, 13.2; RFC 5681, 4.2).
 //!
-//! Invariants: a window that is owed is due, or [`Timer::Ack`] is set; the timer is never moved
-//! back, so no window waits longer than [`ACK_DELAY`].
+//! Invariants:
+//! - A pending acknowledgement is due, or [`Timer::Ack`] is set.
+//! - The timer is never postponed, so no acknowledgement waits longer than [`ACK_DELAY`].
 
 use net_types::Instant;
 

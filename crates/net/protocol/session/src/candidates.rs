@@ -1,13 +1,15 @@
-//! Paths by which the peer is to prove that it is there.
+//! Path validation: the candidate addresses to which a session has sent a challenge.
 //!
-//! Each has a challenge and a time of its own, so that none keeps another from being proved (RFC 9000,
-//! 8.2 and 9.3).
+//! Each candidate has its own challenge and timeout, so that no candidate blocks another (RFC 9000, 8.2 and
+//! 9.3).
 //!
-//! An address that does not answer at once is asked again with the same challenge: the way there may take much
-//! longer than the present one, and then each question would have had its time before its answer comes.
+//! A retry repeats the same challenge. The new path may be much slower than the current path, and fresh
+//! challenges would each expire before their response arrives.
 //!
-//! Invariants: an address is asked once in its interval; at most [`MAX_CANDIDATES`] are asked at a time and
-//! [`PATH_CHALLENGES_PER_SEC`] in a second, and further ones are asked when they are heard from later.
+//! Invariants:
+//! - An address is challenged once per interval.
+//! - At most [`MAX_CANDIDATES`] addresses are challenged at a time, and [`PATH_CHALLENGES_PER_SEC`] per second.
+//!   Further addresses are challenged when they send again.
 
 use core::time::Duration;
 
@@ -16,7 +18,7 @@ use net_types::{Instant, TokenBucket};
 use crate::Path;
 use crate::limits::PATH_CHALLENGES_PER_SEC;
 
-/// Addresses that may be asked at a time: those of a peer behind two translators that moves once.
+/// Addresses that may be asked at a time: those of a peer behind two NATs that moves once.
 const MAX_CANDIDATES: usize = 4;
 
 /// Time that an address has to answer: three timeouts of a path of which nothing is known (RFC 9000, 8.2.4).
@@ -91,7 +93,7 @@ impl Candidates {
         Some((candidate.challenge, candidate.question))
     }
 
-    /// The peer asks by a path itself: a translator that swallowed the last challenge there lets the next one
+    /// The peer asks by a path itself: a NAT that swallowed the last challenge there lets the next one
     /// pass.
     pub(crate) fn reopen(&mut self, now: Instant, path: Path) {
         if let Some(candidate) = self.all.iter_mut().find(|c| c.path == path) {

@@ -1,8 +1,8 @@
-//! How much may be under way on a session's path, and when the next packet leaves.
+//! Congestion control and pacing: how many bytes may be in flight, and when the next packet is sent.
 //!
-//! A [`Controller`] decides on both. What any of them needs is here: samples of the rate at which the path
-//! delivers, round trips with their losses, and the pace, which spreads packets over the round trip (RFC 9002,
-//! 7.7). Bytes are those of packets, header and tag included.
+//! A [`Controller`] decides both. This module supplies what every controller needs: delivery rate samples,
+//! round trips with their losses, and pacing, which spreads packets over the round trip (RFC 9002, 7.7). Byte
+//! counts include each packet's header and tag.
 //!
 //! Invariants: the window stays between [`MIN_CWND_PACKETS`] and [`MAX_CWND_BYTES`]; losses are reported once
 //! in a round trip; a path that was not used for [`PATH_MEMORY`] is learned from the beginning.

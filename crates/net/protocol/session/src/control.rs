@@ -1,7 +1,9 @@
-//! Session messages that wait to be sent, and the final windows of streams that have ended.
+//! The queues of outgoing control frames, and of the final windows of ended streams.
 //!
-//! Invariants: both queues have a bound; what finds no room comes again by itself, a frame by what
-//! caused it, a final window by the peer's next packet of the stream.
+//! Invariants:
+//! - Both queues are bounded.
+//! - An item that is dropped from a full queue comes again: a frame when its cause repeats, and a final window
+//!   with the peer's next packet on that stream.
 
 use std::collections::VecDeque;
 
@@ -113,7 +115,7 @@ impl ControlQueue {
         assert!(self.final_windows.len() <= MAX_FINAL_WINDOWS);
     }
 
-    /// Queues a frame; one that finds no room is dropped and counted.
+    /// Queues a frame; one that does not fit is dropped and counted.
     pub(crate) fn push(&mut self, counters: &mut Counters, frame: Control) {
         if self.frames.len() >= MAX_FRAMES {
             return counters.dropped(DropReason::ControlQueue);

@@ -1,4 +1,4 @@
-//! What happened, counted: one set per node, which every session of it shares.
+//! The session counters for metrics. All sessions of a node share one set.
 //!
 //! Invariants: counts only grow; a reason keeps its label, since dashboards read it.
 
@@ -39,7 +39,7 @@ drop_reasons! {
     Replay = "replay",
     /// The counter jumped too far ahead.
     CounterJump = "counter_jump",
-    /// A handshake packet's first authenticator is wrong: a stranger, or another secret.
+    /// A handshake packet's first authenticator is wrong: an unknown sender, or another secret.
     HandshakeMac = "handshake_mac",
     /// A handshake message does not decrypt or names another key.
     HandshakeNoise = "handshake_noise",
@@ -102,7 +102,7 @@ pub struct Counters {
     pub handshakes_ok: u64,
     /// Handshakes that timed out or were refused.
     pub handshakes_failed: u64,
-    /// Dials and addresses that had to wait, so that translators on the way have room for others.
+    /// Dials and addresses that had to wait, so that NATs on the way have capacity for others.
     pub dials_paced: u64,
     /// Path changes validated.
     pub path_changes: u64,

@@ -1,4 +1,4 @@
-//! What a session tells its owner, and what every input carries.
+//! The events that a session reports to its owner, and the context that is passed with every input.
 //!
 //! Invariants: [`Event::Confirmed`] comes before everything that the peer sent on a provisional
 //! session; [`Event::Closed`] is the last event of a session; a stream of the peer's reports
@@ -38,7 +38,7 @@ pub enum StreamEvent {
     Finished,
     /// Everything sent on it, its end included, has been acknowledged.
     Flushed,
-    /// It refused a message and has room again.
+    /// It refused a message and has buffer space again.
     Writable,
     /// It ended by force.
     Reset {

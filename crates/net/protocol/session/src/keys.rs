@@ -1,4 +1,4 @@
-//! Sealing and opening with key epochs.
+//! Encrypts and decrypts a session's packets, and rotates its keys in epochs.
 //!
 //! A sender moves to the next epoch by a one-way ratchet; the receiver follows when a packet of it
 //! opens, and keeps the previous key for packets that were under way.
@@ -40,7 +40,7 @@ impl Sealer {
         Self { suite, secret, key, epoch, next_counter, epoch_first_counter, epoch_since: now }
     }
 
-    /// Seals the packet at `out[start..]`: room for the header, then plaintext. Fills in counter,
+    /// Seals the packet at `out[start..]`: space for the header, then plaintext. Fills in counter,
     /// epoch and payload length. Returns false when the direction has no counter left.
     #[must_use]
     pub(crate) fn seal(

@@ -26,7 +26,7 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MISSED_HEARTBEATS: u32 = 3;
 /// Time without use after which a session that may rest sends heartbeats more rarely.
 pub const REST_AFTER: Duration = Duration::from_secs(60);
-/// Time between the heartbeats of a session that rests: translators forget a mapping after 30 s.
+/// Time between the heartbeats of an idle session: NATs forget a mapping after 30 s.
 pub const REST_INTERVAL: Duration = Duration::from_secs(25);
 /// Time of nothing but larger jumps after which the session makes a new handshake.
 pub const COUNTER_JUMP_GIVE_UP: Duration = Duration::from_secs(3);
@@ -54,7 +54,7 @@ pub const AMPLIFICATION_FACTOR: usize = 3;
 /// Streams of one session, both sides together; about 400 bytes each when idle.
 pub const MAX_STREAMS: usize = 4_096;
 /// Idle time after which a stream of the peer's is ended when the peer opens another one and has no
-/// room left.
+/// space left.
 pub const STREAM_IDLE: Duration = Duration::from_secs(30);
 /// Largest window; a receiver's reorder buffer holds at most this much per stream.
 pub const MAX_STREAM_WINDOW_BYTES: u32 = 16 << 20;
@@ -63,7 +63,7 @@ pub const MAX_STREAM_QUEUE_PACKETS: usize = 1_024;
 /// Bytes of partly received messages per session. Each counts with its whole length from its first
 /// fragment on, so that what began can end.
 pub const MAX_REASSEMBLY_BYTES: usize = 64 << 20;
-/// Bytes per session of packets that arrived before their turn, or in pieces.
+/// Bytes per session of packets that arrived out of order, or in pieces.
 pub const MAX_HELD_BYTES: usize = 32 << 20;
 /// Age at which a partly received unreliable message is dropped. A reliable stream is reset when nothing
 /// came for as long of what it misses, though the peer could send it.

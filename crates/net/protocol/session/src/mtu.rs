@@ -1,4 +1,5 @@
-//! Search for the largest packet a path carries (RFC 8899), and retreat when it stops doing so.
+//! Path MTU discovery (RFC 8899): searches for the largest packet that a path carries, and falls back on a
+//! black hole.
 //!
 //! Invariants: packets grow only to a size whose probe was answered; they never grow beyond what
 //! the peer takes; [`Timer::MtuProbe`] is set while a probe is under way and while the search
@@ -24,7 +25,7 @@ struct Probe {
     is_sent: bool,
 }
 
-/// The size of a path's packets. Sizes are datagrams with room for a routing header, so that direct
+/// The size of a path's packets. Sizes are datagrams with space for a routing header, so that direct
 /// and relayed paths cut messages alike.
 #[derive(Clone, Debug)]
 pub(crate) struct Mtu {

@@ -1,8 +1,10 @@
-//! Packets that arrive in pieces, because they were built for a larger path than there is now.
+//! Reassembles packets that were resent in pieces after the path's MTU shrank.
 //!
-//! Invariants: a stream holds at most [`MAX_PACKETS`] packets of [`MAX_PIECES`] pieces, and
-//! [`Pieces::bytes`] is what they cost; when there is no room, the newest packet gives way; a
-//! payload is given out when no byte of it is missing.
+//! Invariants:
+//! - A stream holds at most [`MAX_PACKETS`] packets of [`MAX_PIECES`] pieces, and [`Pieces::bytes`] is their
+//!   cost.
+//! - If the buffer is full, the newest packet is dropped.
+//! - A payload is returned once it is complete.
 
 use std::collections::BTreeMap;
 

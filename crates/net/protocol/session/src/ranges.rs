@@ -77,7 +77,7 @@ impl RangeSet {
         self.add(at, value)
     }
 
-    /// Inserts a value and, if there is no room for another range, all between it and the nearest one.
+    /// Inserts a value and, if there is no space for another range, all between it and the nearest one.
     pub(crate) fn insert_about(&mut self, value: u64) {
         if self.insert(value) != Inserted::NoRoom {
             return;

@@ -1,7 +1,7 @@
-//! Messages that arrive in fragments.
+//! Reassembles messages that arrive in fragments.
 //!
-//! A message is paid for with its whole length when it begins: what began can always end, whatever
-//! else begins. A sender that counts alike begins nothing that is refused.
+//! A message is charged with its full length when its first fragment arrives. So a started message can always
+//! complete. A sender that counts in the same way never starts a message that the receiver rejects.
 //!
 //! Invariants: a message never holds more bytes than were counted for it, in whatever order its
 //! fragments come; [`Reassembly::counted`] is the sum over all messages; a message that misses a
@@ -51,11 +51,11 @@ fn limit(index: u16, count: u16, len: usize) -> usize {
 
 /// A message under way.
 ///
-/// All fragments but the last are equally long, so each has its place in the buffer. An early fragment waits in
-/// the stash until the buffer reaches its place: the two never hold more than the message has.
+/// All fragments but the last are equally long, so each has its offset in the buffer. An early fragment waits
+/// in the stash until the buffer reaches its offset: the two never hold more than the message has.
 #[derive(Debug)]
 struct Partial {
-    /// Fragments at their places, with zeros where one is missing.
+    /// Fragments at their offsets, with zeros where one is missing.
     buffer: Vec<u8>,
     /// Fragments `0..next` are in the buffer.
     next: u16,
@@ -64,7 +64,7 @@ struct Partial {
     fragment_bytes: usize,
     /// Fragments above `next` that are in the buffer, one bit each; empty while none is.
     placed: Vec<u64>,
-    /// Fragments whose place is beyond the buffer's capacity, or not known.
+    /// Fragments whose offset is beyond the buffer's capacity, or not known.
     stash: BTreeMap<u16, Vec<u8>>,
     stash_bytes: usize,
     /// Bytes that the message has at most.
@@ -136,7 +136,7 @@ impl Partial {
             known if index == last => fragment.len() <= known,
             known => fragment.len() == known,
         };
-        // The first fragment that tells the length of all gives the last one its place, too.
+        // The first fragment that tells the length of all gives the last one its offset, too.
         let fragment_bytes = if index == last { self.fragment_bytes } else { fragment.len() };
         let ends = [(index, fragment.len()), (last, of_last)];
         let is_within =
@@ -184,7 +184,7 @@ impl Partial {
         self.placed[usize::from(index / 64)] |= 1 << (index % 64);
     }
 
-    /// Writes a fragment to its place, for which there is capacity.
+    /// Writes a fragment to its offset, for which there is capacity.
     fn place(&mut self, index: u16, fragment: &[u8]) {
         let start = usize::from(index) * self.fragment_bytes;
         if self.buffer.len() < start {
@@ -197,8 +197,8 @@ impl Partial {
         }
     }
 
-    /// Makes room for the next fragment. The buffer grows by [`GROWTH`], but never beyond what the
-    /// message may have; what waited for the new room moves in.
+    /// Makes space for the next fragment. The buffer grows by [`GROWTH`], but never beyond what the
+    /// message may have; what waited for the new space moves in.
     fn grow(&mut self, len: usize) {
         let capacity = self.buffer.capacity();
         let end = usize::from(self.next) * self.fragment_bytes + len;
@@ -265,7 +265,7 @@ pub(crate) struct Fragment<'a> {
     pub(crate) bytes: &'a [u8],
     /// Window bytes that are released when the message is taken.
     pub(crate) credit: u32,
-    /// Whether the session has room for the whole message.
+    /// Whether the session has buffer space for the whole message.
     pub(crate) is_paid: bool,
 }
 
@@ -512,7 +512,7 @@ mod tests {
         let mut r = Reassembly::default();
         let bytes = [1; MAX_EVENT_BYTES];
         let fits = (MAX_MESSAGE_BYTES / MAX_EVENT_BYTES) as u16;
-        // Two fragments lie beyond the largest message; each comes while the places are not known.
+        // Two fragments lie beyond the largest message; each comes while the offsets are not known.
         for beyond in [fits + 1, fits] {
             r.add(Instant::ZERO, 0, fragment(0, beyond, fits + 2, &bytes));
         }

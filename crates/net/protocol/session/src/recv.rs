@@ -1,4 +1,5 @@
-//! The receiving half of a stream: which sequences arrived, what is delivered, what is owed.
+//! The receiving half of a stream: tracks received sequence numbers, delivers messages, and computes
+//! acknowledgements and credit.
 //!
 //! Invariants: a sequence is accepted once at most; the next expected one only rises, and
 //! everything below it has arrived or, on an unreliable stream, is given up; an ordered stream
@@ -83,12 +84,12 @@ pub(crate) enum Accepted {
     Beyond,
 }
 
-/// What the session needs room for if it takes a packet.
+/// What the session needs buffer space for if it takes a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     /// Nothing that is not counted already.
     Nothing,
-    /// A packet that is held before its turn.
+    /// A packet that arrived out of order.
     Held(usize),
     /// A message that begins, with its whole length.
     Message(usize),
@@ -322,7 +323,7 @@ impl RecvStream {
         core::mem::take(&mut self.losses)
     }
 
-    /// Turns an accepted packet, and what it unblocks, into messages. The session had room for what
+    /// Turns an accepted packet, and what it unblocks, into messages. The session had buffer space for what
     /// the packet needs. A message that starts in the unblocked packets is charged at its next
     /// fragment.
     pub(crate) fn deliver(
@@ -467,7 +468,7 @@ impl RecvStream {
     }
 
     /// Whether the sender may be waiting for a grant: many released bytes are not reported yet, or
-    /// the window that it knows has no room for a whole packet.
+    /// the window that it knows has no space for a whole packet.
     pub(crate) fn is_grant_urgent(&self) -> bool {
         let released = self.released_bytes() - self.reported_release;
         let outstanding = self.received_bytes - self.reported_release;

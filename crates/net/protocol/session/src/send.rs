@@ -1,5 +1,5 @@
-//! The sending half of a stream: what waits, what is under way, what the peer allows. Credit is
-//! counted in payload bytes and the overhead of messages ([`window_cost`]).
+//! The sending half of a stream: its queue, its packets in flight, and its flow control. Credit counts payload
+//! bytes plus an overhead per message ([`window_cost`]).
 //!
 //! Invariants: a sequence names one packet of the stream, and a resend carries the same bytes under
 //! it; a reliable packet is kept until it is acknowledged; what is outstanding stays within the
@@ -80,7 +80,7 @@ pub(crate) struct SendStream {
     is_open_acked: bool,
     fin: Fin,
     probe: Option<WindowProbe>,
-    /// Bytes of the message that was refused last, until its sender is told of room.
+    /// Bytes of the message that was refused last, until its sender is told of buffer space.
     pub(crate) refused: Option<usize>,
 }
 
@@ -176,7 +176,7 @@ impl SendStream {
         Ok(())
     }
 
-    /// Whether a stream that refused a message has enough room to report it.
+    /// Whether a stream that refused a message has enough buffer space to report it.
     pub(crate) fn has_room(&self) -> bool {
         self.queue.len() <= MAX_STREAM_QUEUE_PACKETS / 2
     }
@@ -215,7 +215,7 @@ impl SendStream {
         Ok(())
     }
 
-    /// Queues a message without copying it, unless others have room in a packet with it.
+    /// Queues a message without copying it, unless others have space in a packet with it.
     pub(crate) fn queue_bytes(
         &mut self,
         message: Bytes,

@@ -1,4 +1,4 @@
-//! The session's state, and what its owner and application call.
+//! [`Session`]: its state, and the methods that its owner and the application call.
 //!
 //! Invariants, which [`Session::check_invariants`] asserts: the timers are those of the phase;
 //! whatever waits for the peer has a timer that repeats it; an open session has a heartbeat

@@ -1,4 +1,4 @@
-//! What a stream is: how it delivers, how urgent it is, how much may be outstanding.
+//! The configuration of a stream: delivery mode, priority and window.
 //!
 //! Invariants: a stream in a session has a weight of 1 or more and a window of 1 to
 //! [`MAX_STREAM_WINDOW_BYTES`] bytes; its parameters do not change while it is open.
@@ -16,7 +16,7 @@ pub struct StreamConfig {
     pub mode: StreamMode,
     /// Scheduling class.
     pub class: Class,
-    /// Share among streams of one class, 1..=255.
+    /// Weight among streams of one class, 1..=255.
     pub weight: u8,
     /// Bytes that may be sent and not yet taken by the peer's application.
     pub window_bytes: u32,
@@ -62,7 +62,7 @@ pub enum OpenError {
         field: &'static str,
     },
     /// The session has as many streams as it may.
-    #[error("the session has no room for another stream")]
+    #[error("the session has reached its limit of streams")]
     TooManyStreams,
     /// The session is over.
     #[error("the session is closed")]

@@ -5,9 +5,12 @@
 //! consistent and returns what the session does next; messages and other events go to the
 //! [`Context`].
 //!
-//! Invariants, which [`Streams::check_invariants`] asserts: the sums are those of the streams; a
-//! stream that can send is in line, or waits until the peer has room; a stream is in the list of
-//! owed windows, and in the list of NACKs, at most once and exactly if it is marked so.
+//! [`Streams::check_invariants`] asserts these invariants:
+//!
+//! - The totals match the streams.
+//! - A stream that can send is scheduled, or waits for buffer space at the peer.
+//! - A stream is in the list of pending windows, and in the list of NACKs, at most once and exactly if it is
+//!   marked so.
 
 mod ended;
 mod receive;
@@ -39,8 +42,8 @@ use schedule::Schedule;
 /// First id of streams that applications open; lower ones are known by convention.
 const FIRST_DYNAMIC_ID: u64 = 16;
 
-/// Room in the session's queue for which refused streams are told of it, at least: one for each packet would
-/// have all of them try for the same place.
+/// Space in the session's queue for which refused streams are told of it, at least: one for each packet would
+/// have all of them try for the same slot.
 const QUEUE_STEP_BYTES: usize = 64 << 10;
 
 /// Reports of gaps that may leave at once: two of everything that a stream can miss.
@@ -62,7 +65,7 @@ struct Stream {
     is_from_peer: bool,
     /// Whether it is in the line of its class.
     is_ready: bool,
-    /// Whether it waits until the peer has room for its next message.
+    /// Whether it waits until the peer has buffer space for its next message.
     is_waiting: bool,
     /// Whether its window is in the list of those that the peer is owed.
     is_dirty: bool,
@@ -432,7 +435,7 @@ impl Streams {
                 <= MAX_PEER_WINDOW_BYTES
     }
 
-    /// Whether there is room for another stream, and later for its reset.
+    /// Whether there is capacity for another stream, and later for its reset.
     fn has_slot(&self) -> bool {
         self.by_id.len() + self.resets.len() < MAX_STREAMS
     }
@@ -510,7 +513,7 @@ impl Streams {
         after.begun_bytes < before.begun_bytes
     }
 
-    /// Reports room to the streams that were refused because the session's queue was full.
+    /// Reports buffer space to the streams that were refused because the session's queue was full.
     fn tell_writable(&mut self, ctx: &mut Context<'_>) {
         if !self.is_queue_refused || !self.has_queue_room(QUEUE_STEP_BYTES) {
             return;
@@ -525,7 +528,7 @@ impl Streams {
         let Some(stream) = self.get(slot).filter(|s| s.send.has_room()) else { return };
         let Some(len) = stream.send.refused else { return };
         if !self.has_queue_room(len.max(QUEUE_STEP_BYTES)) {
-            // Other streams are to make the room, and this one may have nothing more to send.
+            // Other streams are to make the space, and this one may have nothing more to send.
             self.is_queue_refused = true;
         } else if let Some(stream) = self.get_mut(slot) {
             stream.send.refused = None;
@@ -533,7 +536,7 @@ impl Streams {
         }
     }
 
-    /// Whether the session takes a message of `len` bytes. One of any length has room alone.
+    /// Whether the session takes a message of `len` bytes. A single message of any length fits.
     fn has_queue_room(&self, len: usize) -> bool {
         let queued = self.sums.queued_bytes;
         queued == 0 || queued + len <= MAX_SESSION_QUEUE_BYTES

@@ -1,4 +1,4 @@
-//! The deadlines of a session, one for each reason to act when nothing arrives.
+//! The table of a session's timers, with one deadline for each kind of timeout.
 //!
 //! Invariants: a reason has at most one deadline; [`TimerTable::next_at`] is the only place that
 //! combines them, and [`crate::Session::handle_timeout`] calls one function for each that is due.

@@ -1,6 +1,6 @@
-//! The caller's side of a query.
+//! The client's side of a SQL query: sends the query and reads the rows.
 //!
-//! Invariant: an answer ends without an error only if the node has said that it is over.
+//! Invariant: a result ends without an error only if the node has reported that it is complete.
 
 use bytes::Bytes;
 use net_node::{MeshNode, NodeId, RpcStream};

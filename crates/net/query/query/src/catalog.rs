@@ -1,4 +1,4 @@
-//! The joint for programs with callers and tables of their own.
+//! The [`Catalog`] trait, through which a program authorizes callers and adds its own SQL tables.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Who asks. Replicas get them too, and check them again.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Credentials {
-    /// The identity of the caller's session. The client of a door has none.
+    /// The identity of the caller's session. The client of a foreign protocol has none.
     pub entity: Option<[u8; 32]>,
     /// The record of its token.
     pub token: Option<Bytes>,
@@ -41,7 +41,7 @@ pub trait Catalog: Send + Sync {
 /// The data that a caller may read. All of its scans see one revision.
 #[async_trait]
 pub trait View: Send + Sync {
-    /// The team whose share of engines the caller uses; `None` for an administrator.
+    /// The team whose quota of engines the caller uses; `None` for an administrator.
     fn team(&self) -> Option<String> {
         None
     }

@@ -1,4 +1,4 @@
-//! The process of an engine, and the threads that serve it.
+//! Starts the SQL engine's process, and the threads that serve it.
 
 use std::io;
 use std::os::fd::OwnedFd;

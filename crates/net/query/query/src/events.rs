@@ -1,4 +1,4 @@
-//! The events of one step.
+//! Reads the log events for one step of a query.
 //!
 //! Invariant: each wanted event before [`StepResult::next`] was given to the engine once, or lies in the gap.
 

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// Engines for queries and connections. A team gets at most half of the places that others leave free.
+/// Engines for queries and connections. A team gets at most half of the slots that others leave free.
 pub const MAX_ENGINES: usize = 32;
 /// Engines for steps over logs, shared in the same way. Further steps wait.
 pub const MAX_STEP_ENGINES: usize = 6;
@@ -13,7 +13,7 @@ pub const MAX_PAGES: usize = 6;
 pub const MAX_STEP_RESULTS: usize = 8;
 /// Open scans of one engine, and open statements. They hold no rows between two pages.
 pub const MAX_CURSORS: usize = 64;
-/// Calls of one engine that wait for their turn.
+/// Calls of one engine that wait for a permit.
 pub const MAX_WAITING_CALLS: usize = 256;
 /// Time for which an engine may compute without a look at its timers.
 pub const MAX_ENGINE_SILENCE: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ pub const MAX_ENGINE_SILENCE: Duration = Duration::from_secs(30);
 pub const CANCEL_TIME: Duration = Duration::from_secs(2);
 /// Time between two checks of an engine, and of its caller's token.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a step reads no further events, so that waiting steps get their turn.
+/// Time after which a step reads no further events, so that waiting steps get an engine.
 pub const STEP_TIME: Duration = Duration::from_secs(2);
 /// Time in which a log must confirm its end, or give its next events. It covers an election.
 pub const LOG_PATIENCE: Duration = Duration::from_secs(6);

@@ -1,4 +1,4 @@
-//! The service of the mesh that answers queries and steps.
+//! The RPC service that runs SQL queries and their steps.
 
 use std::os::unix::net::UnixStream as Socket;
 use std::sync::Arc;

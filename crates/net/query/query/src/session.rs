@@ -40,7 +40,7 @@ pub(crate) struct Session {
     queries: Queries,
     caller: Credentials,
     team: Team,
-    /// One page at a time, so that a stuck engine holds only one of the node's places for pages.
+    /// One page at a time, so that a stuck engine holds only one of the node's slots for pages.
     page_turn: Arc<Semaphore>,
     /// Takes the answer, unless the engine talks to its client itself.
     pub(crate) output: Option<mpsc::Sender<QueryResult<Output>>>,
@@ -191,7 +191,7 @@ impl Session {
 
     async fn room_for(&self, call: &Call) -> Room {
         match call {
-            // The few engines for steps are limited by their own places.
+            // The few engines for steps are limited by their own slots.
             Call::Explain(_) | Call::Fetch(..) if self.events.is_none() => {
                 let turn = self.page_turn.clone().acquire_owned().await.ok();
                 (turn, Some(self.queries.pages.take(&self.team).await))

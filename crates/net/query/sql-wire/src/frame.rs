@@ -1,4 +1,4 @@
-//! Messages on a stream of bytes.
+//! Frames messages on a byte stream.
 
 use std::io;
 

@@ -138,7 +138,7 @@ pub struct Fragment {
     pub version: String,
     /// The positions of the wanted [`EVENT_COLUMNS`].
     pub columns: Vec<usize>,
-    /// A physical plan in `datafusion-proto`, with an empty leaf in the place of the events.
+    /// A physical plan in `datafusion-proto`, with an empty leaf instead of the events.
     pub plan: Bytes,
 }
 

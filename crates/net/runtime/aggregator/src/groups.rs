@@ -1,6 +1,6 @@
-//! The groups that one aggregator works for.
+//! The summary groups that one aggregator runs.
 //!
-//! Invariant: the summaries of all of them are told as one, and each is gone with its group.
+//! Invariant: the summaries of all groups are announced together. A summary disappears with its group.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

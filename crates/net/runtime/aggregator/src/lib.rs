@@ -1,15 +1,16 @@
-//! Aggregators: nodes that sum up what a subnet offers.
+//! Aggregators: nodes that publish a summary of what a subnet offers.
 //!
 //! ```text
 //!  offers of a subnet's nodes --> Summary --> metadata of the aggregator's own offer --> all nodes
 //!  operator --> any aggregator: spawn, scale, remove --> start and stop at all aggregators
 //! ```
 //!
-//! A group is a summary under a name, which one aggregator or several make, each by itself: the newest counts,
-//! so none is missed. There is no list of groups beside what the aggregators run, and any of them can be asked.
+//! A group is a named summary. One or several aggregators compute it independently, and the newest result
+//! counts. There is no separate list of groups, and any aggregator can answer for all.
 //!
-//! Invariants: a summary has a bounded number of values, whatever the subnet offers; who may change groups, and
-//! who is heard about them, stands in the settings, and without that none is.
+//! Invariants:
+//! - A summary has a bounded number of values, whatever the subnet offers.
+//! - The settings list who may change groups and whose reports count. By default, no node is listed.
 
 mod groups;
 pub mod limits;

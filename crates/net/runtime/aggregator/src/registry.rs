@@ -1,10 +1,10 @@
-//! The services of an aggregator: what groups there are, and their change.
+//! The RPC service of an aggregator: lists and changes groups.
 //!
-//! Any aggregator answers for all: it asks the others what they run, and has them start or stop. Operators and
-//! aggregators use the same service, so that each aggregator's settings name both.
+//! Any aggregator answers for all: it asks the others which groups they run, and tells them to start or stop.
+//! Operators and aggregators use the same service, so each aggregator's settings list both.
 //!
-//! Invariant: what a group is, who works for it and what it adds up to follows from the word of those that the
-//! settings name. Any node of the mesh can say that it is an aggregator; others are counted and not asked.
+//! Invariant: only aggregators that the settings list are trusted. Any node can claim to be an aggregator;
+//! unlisted nodes are counted but not asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

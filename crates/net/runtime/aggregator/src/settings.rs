@@ -1,4 +1,4 @@
-//! What an aggregator is told in its file.
+//! The configuration file of an aggregator.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

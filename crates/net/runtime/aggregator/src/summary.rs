@@ -1,6 +1,8 @@
-//! What the nodes of a subnet offer together.
+//! Sums up the offers of a subnet's nodes.
 //!
-//! Invariant: keys have the characters of metadata's keys; of more values than fit, the largest are kept.
+//! Invariants:
+//! - Keys use the same characters as metadata keys.
+//! - If there are too many values, the largest are kept.
 
 use std::collections::BTreeMap;
 

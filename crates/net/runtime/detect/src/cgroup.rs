@@ -1,7 +1,8 @@
-//! Limits that containers and services have, from control groups of both versions.
+//! Reads the resource limits of a container or service from cgroups v1 and v2.
 //!
-//! Invariants: the limit of each group above this process counts, as far as it can be seen; a limit above what
-//! the machine has limits nothing.
+//! Invariants:
+//! - The limit of every visible ancestor group counts.
+//! - A limit above the machine's capacity is ignored.
 
 use std::fs;
 use std::path::{Path, PathBuf};

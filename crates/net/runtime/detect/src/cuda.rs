@@ -1,6 +1,6 @@
-//! Whether programs can compute on the devices that the driver lists. After a suspend, or with a part of the
-//! driver missing, it may list devices on which nothing runs. Only a helper process calls this, as each call
-//! may hang for ever.
+//! Checks that CUDA can run on the devices that the driver lists. After a suspend, or with an incomplete
+//! installation, the driver may list unusable devices. Only a helper process calls this, because any call may
+//! hang forever.
 
 use std::panic::catch_unwind;
 

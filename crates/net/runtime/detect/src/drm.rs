@@ -1,7 +1,9 @@
-//! Graphics processors whose drivers tell what they have as files.
+//! Detects GPUs from the files of their DRM drivers.
 //!
-//! Invariants: one counts only if this process may open it, since containers see the files of devices that they
-//! do not have; memory of the system that it can use is told apart from its own.
+//! Invariants:
+//! - A GPU counts only if this process may open it, because containers see the files of devices that they do
+//!   not have.
+//! - Shared system memory is reported separately from the GPU's own memory.
 
 use std::fs;
 use std::path::Path;

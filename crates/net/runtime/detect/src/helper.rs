@@ -1,8 +1,10 @@
-//! Calls of drivers in processes of their own: this program, started again with [`HELPER_VERB`].
+//! Runs GPU driver calls in a helper process: this program, started again with [`HELPER_VERB`].
 //!
-//! Invariants: the caller waits [`GPU_PROBE_TIME`] and [`GPU_WORK_TIME`] at most; of helpers that do not even
-//! end when they are killed there is one that asks and one that works; answers before the call that hangs
-//! count; a device counts only after a program could compute on it, unless `nvidia-smi` is the helper.
+//! Invariants:
+//! - The caller waits at most [`GPU_PROBE_TIME`] and [`GPU_WORK_TIME`].
+//! - At most one probing helper and one computing helper are left behind if they cannot be killed.
+//! - Results from before a hanging call count.
+//! - A device counts only after a test computation on it, unless the helper is `nvidia-smi`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! What this machine has, as the capabilities that its node announces.
+//! Detects this machine's hardware, as the capabilities that its node announces.
 //!
 //! ```text
 //!  /proc, /sys, limits of containers ------------------> Detector --> Detection: set, sources, faults
@@ -6,10 +6,13 @@
 //!                                        settings ----------/
 //! ```
 //!
-//! Invariants: what cannot be found out is left out or said to be unknown, and never 0; one part that fails
-//! hides no other; no driver is called in this process. A look takes some milliseconds, with devices of NVIDIA
-//! tenths of a second, and [`GPU_PROBE_TIME`](crate::limits::GPU_PROBE_TIME) and
-//! [`GPU_WORK_TIME`](crate::limits::GPU_WORK_TIME) at most.
+//! A scan takes a few milliseconds, or tenths of a second with NVIDIA devices, and at most
+//! [`GPU_PROBE_TIME`](crate::limits::GPU_PROBE_TIME) and [`GPU_WORK_TIME`](crate::limits::GPU_WORK_TIME).
+//!
+//! Invariants:
+//! - A value that cannot be detected is omitted or marked as unknown, and is never 0.
+//! - One failing probe does not hide the others.
+//! - No GPU driver is called in this process.
 
 mod cgroup;
 mod cuda;

@@ -1,5 +1,5 @@
-//! Processors, memory, disk, network and system, as Linux tells them. Of others, only what the standard library
-//! knows.
+//! Detects CPUs, memory, disk, network and operating system on Linux. On other systems it reports only what the
+//! standard library knows.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Prints what this machine has, where each line is from, and what is there and cannot be used.
+//! Prints the detected hardware, the source of each value, and devices that are present but unusable.
 #![allow(clippy::print_stdout, reason = "it is what the program is for")]
 
 use std::process::ExitCode;

@@ -1,7 +1,8 @@
-//! What the library of NVIDIA's driver tells. Only the helper process calls it, as each call may hang for ever.
+//! Queries GPUs through the library of NVIDIA's driver. Only the helper process calls it, because any call may
+//! hang forever.
 //!
-//! Invariant: a question that a device does not answer leaves the device there with all other answers, unless
-//! the device is lost.
+//! Invariant: if one query fails, the device is still reported with its other values, unless the device is
+//! lost.
 
 use std::path::Path;
 
@@ -27,7 +28,7 @@ pub(crate) enum Line {
     Driver(String),
     /// A device.
     Device {
-        /// Its place in the driver's list.
+        /// Its position in the driver's list.
         number: u32,
         /// Its name, or nothing.
         model: String,

@@ -1,4 +1,4 @@
-//! The hardware of a program that serves, so that the conditions of calls can ask for it.
+//! Announces the hardware of a serving program, so that calls can select nodes by hardware.
 
 use std::io;
 

@@ -1,8 +1,9 @@
-//! Looks at a machine for as long as its node runs.
+//! Rescans the machine's hardware while the node runs.
 //!
-//! Invariants: looks never hold up the node, and have a pause between them, whatever asks for them; a value
-//! that varies all the time, such as free memory, is told again only when it differs by much; a machine that
-//! was suspended is looked at soon after it wakes.
+//! Invariants:
+//! - Scans never block the node, and have a minimum pause between them.
+//! - A fluctuating value, such as free memory, is announced again only after a large change.
+//! - A machine is rescanned soon after it resumes from suspend.
 
 use std::collections::BTreeMap;
 use std::io;

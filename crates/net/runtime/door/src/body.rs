@@ -1,4 +1,5 @@
-//! Limits the request bodies that known clients can make a program hold. Strangers are charged for theirs.
+//! Limits the memory for request bodies of authenticated clients. Unauthenticated clients are charged for their
+//! bodies separately.
 
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING};

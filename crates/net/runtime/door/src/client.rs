@@ -1,4 +1,4 @@
-//! The client behind a connection, as its door and the door's handlers see it.
+//! [`Client`]: the address and the authentication state of a connection, for its listener and handlers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! One accepted connection: a stream of bytes that counts them and ends by itself.
+//! An accepted connection: a byte stream with accounting and an idle timeout.
 //!
-//! Invariants: a connection holds its place until it is dropped; after it was cut, every read and write is an
-//! error; a stranger is charged for each byte that it sends, also during a TLS handshake.
+//! Invariants:
+//! - A connection holds its slot until it is dropped.
+//! - After the connection is cut, every read and write fails.
+//! - An unauthenticated client is charged for each byte that it sends, also during a TLS handshake.
 
 use std::future::Future;
 use std::io;

@@ -1,6 +1,6 @@
-//! The doors of a program: how they open, and how they close together.
+//! Opens the listeners of a program, and closes them together.
 //!
-//! Invariant: a door that is open has one task, which ends before [`Doors::close`] returns.
+//! Invariant: an open listener has one task, which ends before [`Doors::close`] returns.
 
 use core::future::Future;
 use std::io;

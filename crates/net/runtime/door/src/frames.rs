@@ -1,4 +1,4 @@
-//! The charge for a stranger's HTTP/2 frames (RFC 9113, 4.1).
+//! Charges an unauthenticated client for its HTTP/2 frames (RFC 9113, 4.1).
 //!
 //! The HTTP/2 library answers some frames by itself, such as a request with too many headers. No handler sees
 //! them, yet 17 bytes then hold a stream and its queued answer.

@@ -1,4 +1,4 @@
-//! Keeps web pages from the servers on their visitor's machine.
+//! Checks the `Host` and `Origin` headers, so that web pages cannot reach servers on their visitor's machine.
 //!
 //! A browser sends requests of any page to this machine, with the page's site as their `Origin`. A site can
 //! also give its own name the address of this machine (DNS rebinding). Its page then counts as one of this

@@ -1,7 +1,9 @@
-//! HTTP over the listener.
+//! Serves HTTP on accepted connections.
 //!
-//! Invariants: each request has its [`Client`] in its extensions; a stranger is charged for each request and
-//! each answer, whether or not it reads the answer.
+//! Invariants:
+//! - Each request has its [`Client`] in its extensions.
+//! - An unauthenticated client is charged for each request and each response, even if it does not read the
+//!   response.
 
 use std::convert::Infallible;
 use std::pin::{Pin, pin};

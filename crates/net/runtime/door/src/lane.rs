@@ -1,7 +1,8 @@
-//! Shares the threads between strangers and the rest of the program.
+//! Limits the CPU time of unauthenticated clients.
 //!
-//! Doors run beside other work. A thousand strangers that each keep a thread for a few milliseconds would
-//! delay it by seconds. So strangers take turns, and pause for as long as they have worked.
+//! Listeners share their threads with other work. A thousand clients that each take a few milliseconds would
+//! delay that work by seconds. So an unauthenticated client needs a permit to run, and then pauses for as long
+//! as it has run.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -1,17 +1,20 @@
-//! Doors: TCP listeners for foreign protocols, such as HTTP.
+//! TCP listeners for foreign protocols, such as HTTP, with protection against floods.
 //!
-//! A [`Door`] is a value that speaks one protocol. [`Doors`] opens it on a [`Listener`], which accepts
-//! connections within limits, encrypts them where [`Encrypt`] is configured, and survives a lack of
-//! descriptors. [`serve_http`] serves HTTP on it, and [`MetricsDoor`] metrics. [`Hosts`] keeps web pages of
-//! other sites away.
+//! A [`Door`] serves one protocol. [`Doors`] opens it on a [`Listener`], which accepts connections within
+//! limits, encrypts them if [`Encrypt`] is configured, and survives running out of file descriptors.
+//! [`serve_http`] serves HTTP, and [`MetricsDoor`] serves metrics. [`Hosts`] rejects requests from web pages of
+//! other sites.
 //!
 //! TLS itself is in `aspen-door`, so that programs without it do not compile it.
 //!
-//! Each [`Client`] is a stranger until its door has seen valid credentials. Strangers of all doors share a
-//! bounded amount of memory, and give way to known clients and to each other.
+//! A [`Client`] is unauthenticated until its listener has seen valid credentials. The unauthenticated clients
+//! of all listeners share a bounded amount of memory, and are evicted when it runs out.
 //!
-//! Invariants: strangers keep no known client out; a flood from one address displaces only its own connections;
-//! each connection ends at the latest when its door is closed; every refusal is counted.
+//! Invariants:
+//! - Unauthenticated clients never keep an authenticated client out.
+//! - A flood from one address evicts only its own connections.
+//! - Every connection ends when its listener closes, at the latest.
+//! - Every rejection is counted.
 
 mod body;
 mod client;

@@ -1,7 +1,8 @@
-//! Limits of doors.
+//! Limits of listeners.
 //!
-//! A *stranger* is a client that has shown no valid credentials yet. Strangers of all doors share the limits
-//! below: [`MAX_STRANGER_BYTES`], [`MAX_LEAVING_BYTES`] and 1.5 KiB for each of [`MAX_STRANGERS`] are 128 MiB.
+//! An *unauthenticated* client has not shown valid credentials yet. These clients share the limits below across
+//! all listeners: [`MAX_STRANGER_BYTES`], [`MAX_LEAVING_BYTES`] and 1.5 KiB for each of [`MAX_STRANGERS`] add
+//! up to 128 MiB.
 
 use core::time::Duration;
 

@@ -1,7 +1,9 @@
-//! Where a door accepts connections.
+//! Binds a TCP port, and accepts connections on it.
 //!
-//! Invariants: a connection has a place from the moment in which it is accepted; a client that stalls holds up
-//! no other connection; no error of the system ends accepting.
+//! Invariants:
+//! - A connection has a slot from the moment it is accepted.
+//! - A stalled client blocks no other connection.
+//! - No system error stops the accept loop.
 
 use std::future::Future;
 use std::io::{self, ErrorKind};

@@ -1,4 +1,4 @@
-//! Counts of doors, one set for each door under the label `door`.
+//! The metrics of listeners, one set for each listener under the label `door`.
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;

@@ -1,4 +1,4 @@
-//! Metrics over HTTP, as Prometheus asks for them.
+//! Serves metrics over HTTP for Prometheus.
 
 use std::io;
 

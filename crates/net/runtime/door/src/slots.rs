@@ -1,10 +1,13 @@
-//! Decides which connections the doors of a program keep.
+//! Admission control: decides which connections the listeners of a program keep.
 //!
-//! A connection begins as a stranger, which the door does not read from. Once its client sends something, it
-//! waits for memory. It is known once the door has seen valid credentials.
+//! A new connection is unauthenticated, and the listener does not read from it yet. When the client sends data,
+//! the connection waits for a memory reservation. It is authenticated once the listener has seen valid
+//! credentials.
 //!
-//! Invariants: strangers never close or keep out a known client; strangers of all doors together stay within
-//! [`MAX_STRANGER_BYTES`]; connections leave a fifth of the descriptors to the rest of the program.
+//! Invariants:
+//! - Unauthenticated clients never evict or block an authenticated client.
+//! - The unauthenticated clients of all listeners stay within [`MAX_STRANGER_BYTES`].
+//! - Connections leave a fifth of the file descriptors to the rest of the program.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;

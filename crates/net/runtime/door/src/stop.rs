@@ -1,4 +1,4 @@
-//! How doors are told to end.
+//! The shutdown signal for listeners.
 //!
 //! Phases follow each other and never go back: serving, draining, closed.
 

@@ -1,7 +1,8 @@
-//! Calls that go to any node that answers a service.
+//! Calls to any provider of a service, with load balancing and retries.
 //!
-//! Invariants: what a provider was picked for is given back to its pool, also when the call is dropped; an
-//! attempt that another one overtook is cancelled, and its provider told.
+//! Invariants:
+//! - Every picked provider is returned to its pool, even if the call is dropped.
+//! - An attempt that loses to a hedged attempt is cancelled at its provider.
 
 mod streams;
 
@@ -60,7 +61,7 @@ impl Shared {
         act(pools.entry(service.hash()).or_default())
     }
 
-    /// Whether the node that a call was sent to last says nothing although it should. One that rests is asked.
+    /// Whether the node that a call was sent to last says nothing although it should. An idle node is probed.
     fn is_last_silent(&self, now: Instant, tried: &[NodeId]) -> bool {
         let Some(last) = tried.last() else { return false };
         let mut core = self.lock();

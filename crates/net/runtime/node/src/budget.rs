@@ -1,11 +1,12 @@
-//! What a node does for others, in units that its handlers charge: tokens of a model, cents, device time.
+//! Budgets that limit a node's work in units that handlers choose: model tokens, cents or device time.
 //!
-//! The number of calls and the bytes of their requests are bounded for every service (`net_types::limits`).
-//! Only a handler knows what else a call takes. It charges that to a [`Budget`] before it begins, and `?`
-//! gives the caller the refusal.
+//! Every service has limits on its calls and request bytes (`net_types::limits`). Only the handler knows what
+//! else a call costs. It charges that cost to a [`Budget`] before it starts, and `?` returns a refusal to the
+//! caller.
 //!
-//! Invariants: what is charged is given back when the [`Charge`] is dropped, whether the call ends, panics or
-//! is cancelled; a budget that only audits refuses nothing.
+//! Invariants:
+//! - A [`Charge`] is refunded when it is dropped, whether the call ends, panics or is cancelled.
+//! - A budget in audit mode rejects nothing.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};

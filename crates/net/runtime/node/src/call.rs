@@ -1,8 +1,10 @@
-//! Calls from this node.
+//! Sends remote calls from this node.
 //!
-//! Invariants: a call whose future is dropped before the reply is cancelled, and its server told;
-//! an own call without a reply is counted once at most; the deadline includes the time that the
-//! session takes; a call ends after its deadline even while the driver is held up.
+//! Invariants:
+//! - Dropping a call's future before the reply cancels the call, also at the server.
+//! - A call without a reply is counted at most once.
+//! - The deadline includes the time to establish the session.
+//! - A call times out even while the driver is blocked.
 
 use std::sync::Arc;
 use std::time::Duration;

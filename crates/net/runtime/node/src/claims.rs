@@ -1,4 +1,4 @@
-//! Resources that nodes take turns with, such as a machine's GPU.
+//! Advisory locks on resources that nodes use one at a time, such as a machine's GPU.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::limits::CLAIM_SETTLES_AFTER;
 use crate::shared::Shared;
 use crate::watch::Watch;
 
-/// A place in the line for a resource, until it is dropped.
+/// A position in the line for a resource, until it is dropped.
 #[must_use = "the claim ends when it is dropped"]
 pub struct Claim {
     shared: Arc<Shared>,
@@ -26,14 +26,14 @@ impl Claim {
         &self.resource
     }
 
-    /// Whether it is this node's turn, as far as it hears the others.
+    /// Whether this node holds the resource, as far as it hears the others.
     pub fn is_held(&self) -> bool {
         let core = self.shared.lock();
         let holder = core.mesh.get(core.directory).holder(&self.resource);
         self.shared.now() >= self.settled_at && holder == Some(self.own)
     }
 
-    /// Waits for this node's turn; false if the node shuts down before.
+    /// Waits until this node holds the resource; false if the node shuts down before.
     pub async fn held(&self) -> bool {
         tokio::time::sleep_until(self.shared.to_tokio(self.settled_at)).await;
         let is_first = |core: &mut crate::state::Core| {
@@ -61,7 +61,7 @@ impl MeshNode {
         core.mesh.get(core.directory).claims()
     }
 
-    /// Stands in line for a resource, which is any name that the nodes agree on. They take turns in the order
+    /// Stands in line for a resource, which is any name that the nodes agree on. They get it in the order
     /// in which they came. It is an agreement, not a lock: where the mesh is cut, each part has a holder.
     /// A node that has not yet heard the offers of the others may get ahead of the holder.
     pub fn claim(&self, resource: &str) -> Result<Claim, OfferError> {

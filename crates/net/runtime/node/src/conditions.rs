@@ -1,7 +1,8 @@
-//! The condition of a call, judged where the call arrives: the caller may have an old announcement.
+//! Checks a call's capability condition on the server, because the caller may have a stale announcement.
 //!
-//! Invariants: no handler runs for a call whose condition fails; the limits of predicates bound the time of a
-//! check, and the node's lock is free meanwhile.
+//! Invariants:
+//! - No handler runs for a call whose condition fails.
+//! - The limits of predicates bound the time of a check, and the check runs outside the node's lock.
 
 use bytes::Bytes;
 use net_directory::caps::{CapabilitySet, Predicate, WHERE_HEADER};

@@ -1,4 +1,4 @@
-//! What a node is told at its start, and how starting and connecting fail.
+//! The configuration of a node, and the errors of starting and connecting.
 //!
 //! Invariants: settings are read once, when the node binds; a failure to start names the setting or
 //! the address.

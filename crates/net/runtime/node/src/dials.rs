@@ -1,7 +1,8 @@
-//! The tasks that wait for a session with a peer, and those that look up names for its dials.
+//! Tracks the tasks that wait for a session with a peer, and the tasks that resolve host names for dials.
 //!
-//! Invariants: each of the first waits until the peer's next session, the failure of its dial, or the
-//! node's end; each of the second hears of every dial, and ends with the node.
+//! Invariants:
+//! - A waiting task wakes when the session is up, the dial fails, or the node stops.
+//! - A resolving task is told of every dial, and ends with the node.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! What a node knows of its mesh, for people and programs.
+//! The node's API for listing the members of its mesh.
 //!
-//! Invariant: what is shown is a copy; looking costs the driver a moment for each node of the mesh.
+//! Invariant: results are copies. Making them blocks the driver briefly for each node of the mesh.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

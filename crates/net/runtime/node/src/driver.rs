@@ -1,7 +1,10 @@
-//! The driver: the one task that moves datagrams and time.
+//! The driver: the task that runs a node's event loop. It receives datagrams, fires timers, polls handlers and
+//! sends datagrams. One iteration of the loop is called a *turn*.
 //!
-//! Invariants: it takes the lock for a bounded piece of work and never waits under it; what a turn
-//! leaves undone wakes it for the next one; its end, however it comes, is the node's.
+//! Invariants:
+//! - The driver holds the lock for bounded work only, and never waits under it.
+//! - Work that is left over wakes the driver for another turn.
+//! - The node stops when the driver ends, for any reason.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -22,7 +25,7 @@ use crate::relayed::RelayedPackets;
 use crate::shared::Shared;
 use crate::socket::{MeshSocket, ReceiveBuffers};
 
-/// Receive batches handled before other tasks get their turn.
+/// Receive batches handled before the driver yields to other tasks.
 const BATCHES_PER_TURN: usize = 8;
 /// Bytes collected for sending before the socket is called: few enough to be still in the
 /// processor's cache when the kernel copies them.
@@ -207,8 +210,8 @@ impl Driver {
                 let len = step.min(train.len - at);
                 let part = Transmit { len, segment_bytes: train.segment_bytes.min(len), ..train };
                 let contents = self.buffers.at(start + at, len);
-                // A socket also counts as full once the task has used up its turn, for which a crowd of callers
-                // is enough. What came before is passed on all the same.
+                // A socket also counts as full once the task has used up its cooperative budget, for which a
+                // crowd of callers is enough. What came before is passed on all the same.
                 let send = poll_fn(|cx| self.socket.poll_send(cx, &part, contents));
                 match pin!(unconstrained(send)).poll(cx) {
                     Poll::Ready(Ok(())) => {}
@@ -275,7 +278,7 @@ impl Driver {
                 }
             }
             has_more = core.mesh.process(now) || self.out.len() >= SEND_BATCH_BYTES;
-            // What left made room.
+            // What left made space.
             has_more |= core.flush_channels(now);
         }
         drop(core);

@@ -1,5 +1,5 @@
-//! Errors in the place of what the system does for the socket, under the real driver: none of one peer or
-//! packet changes the traffic of others, and a socket that is gone is replaced.
+//! Injects socket errors under the real driver, for tests. An error for one peer or packet must not affect
+//! other traffic, and a broken socket must be replaced.
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
 use std::io;
@@ -30,7 +30,7 @@ const EMSGSIZE: i32 = Errno::MSGSIZE.raw_os_error();
 /// Answers a call of the socket, which is to send or, without a batch, to receive.
 type FaultInjector = Box<dyn FnMut(Option<&Transmit<'_>>) -> Option<i32> + Send>;
 
-/// What the system answers in the place of doing something, if it is set.
+/// What the system answers instead of doing something, if it is set.
 #[derive(Clone, Default)]
 pub(crate) struct Faults(Arc<Mutex<Option<FaultInjector>>>);
 
@@ -46,7 +46,7 @@ impl Faults {
 }
 
 /// Every number of an error that may concern one packet or peer. The system's library repeats a call that was
-/// interrupted, and a full socket says when it has room.
+/// interrupted, and a full socket says when it has space.
 fn errnos() -> impl Iterator<Item = i32> + Clone {
     (1..=133).filter(|errno| ![EINTR, EBADF, EAGAIN, ENOTSOCK].contains(errno))
 }

@@ -1,7 +1,7 @@
-//! Services that not every node may call, judged where the call arrives.
+//! Enforces a service's access list on the server.
 //!
-//! Callers leave out nodes that would refuse them, by what those announce. What counts is this: a caller may
-//! have an old announcement, or none.
+//! Callers skip nodes whose announcements say that they would refuse. This check is the one that counts,
+//! because a caller may have a stale announcement, or none.
 
 use std::cell::LazyCell;
 use std::sync::Arc;

@@ -23,7 +23,7 @@ use crate::gates::denied;
 use crate::shared::Shared;
 use crate::state::{Core, Handler};
 
-/// Handlers that run between two looks at the clock, which takes as long as a short one.
+/// Handlers that run between two checks of the clock, which takes as long as a short one.
 const HANDLERS_PER_LOOK: usize = 4;
 
 type ReplyResult = Result<Bytes, RpcFailure>;
@@ -235,7 +235,7 @@ mod tests {
         assert!(core.rpc(NOW, |rpc, _| rpc.serve(service.clone(), Shape::Unary, handler)));
         let mut handlers = Handlers::default();
         let mut results = Vec::new();
-        // The last of them wait for a place.
+        // The last of them wait for a slot.
         for _ in 0..=MAX_IN_FLIGHT_PER_CALLER / MAX_WAITING_OWN_CALLS {
             results.extend(calls(&mut core, &service));
             handlers.take(&mut core, NOW);

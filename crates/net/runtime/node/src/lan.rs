@@ -1,8 +1,10 @@
-//! Nodes of one mesh on one local network find each other: each calls by multicast, and dials those it hears.
+//! Discovery on the local network: each node multicasts a beacon, and dials the nodes that it hears.
 //!
-//! Invariants: groups are joined again and again, since networks come and go, and their absence is no error; a
-//! change of the machine's addresses begins the calls from the start; a node that is heard and does not answer
-//! is dialled once in [`LAN_DIAL_INTERVAL`] at most; what is kept of nodes that were heard is bounded.
+//! Invariants:
+//! - Multicast groups are joined repeatedly, because networks come and go. A missing network is not an error.
+//! - A change of the machine's addresses resets the beacon interval.
+//! - An unresponsive node is dialled at most once per [`LAN_DIAL_INTERVAL`].
+//! - The table of heard nodes is bounded.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};

@@ -11,7 +11,7 @@ pub const MAX_UNREAD_UNRELIABLE_BYTES_PER_NODE: usize = 64 << 20;
 /// streams. Those of streams that have ended are in no session's memory any more.
 pub const REFUSE_STREAMS_ABOVE_UNREAD_BYTES: usize = 512 << 20;
 
-/// Time between two looks at a node that an answer is awaited from, if another one can give it too.
+/// Time between two checks of a node that an answer is awaited from, if another one can give it too.
 pub const PROVIDER_WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Levels of a value of an application's type: lists, maps, structs, enums and options within each other.
@@ -29,7 +29,7 @@ pub const MAX_COUNTED_SERVICES: usize = 1_024;
 /// Ended calls that wait for their observer; about 150 bytes each.
 pub const MAX_WAITING_CALL_EVENTS: usize = 1_024;
 
-/// Bytes of the description of a method, as JSON. An announcement has room for about 100 described methods.
+/// Bytes of the description of a method, as JSON. An announcement has space for about 100 described methods.
 pub const MAX_DESCRIPTION_BYTES: usize = 256 << 10;
 /// Bytes of the version of a method. Each announcement carries it.
 pub const MAX_VERSION_BYTES: usize = 32;
@@ -42,7 +42,7 @@ pub const CLAIM_SETTLES_AFTER: Duration = Duration::from_secs(3);
 pub const KEEP_SESSION_RETRY: Duration = Duration::from_secs(1);
 /// The same after many failures: a peer that comes back is met within a minute.
 pub const KEEP_SESSION_RETRY_MAX: Duration = Duration::from_secs(60);
-/// Time between two looks at the addresses of the machine, of about 50 us each.
+/// Time between two checks of the addresses of the machine, of about 50 us each.
 pub const NETWORKS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two multicast calls of a node on its local network, at first and after the machine's addresses
 /// changed; each doubles it.

@@ -63,7 +63,7 @@ fn collect_sessions(out: &mut Families, core: &Core, now: Instant) {
     let c = core.mesh.endpoint().counters();
     let rows = [("ok", c.handshakes_ok), ("failed", c.handshakes_failed)];
     out.counters("net_handshakes_total", "Handshakes ended.", "result", rows);
-    let help = "Dials and addresses that had to wait for their turn.";
+    let help = "Dials and addresses that had to wait for the rate limit.";
     out.counter("net_dials_paced_total", help, c.dials_paced);
     let population = core.mesh.endpoint().population();
     let live = core.mesh.endpoint().connected(now).count();
@@ -150,7 +150,7 @@ fn collect_calls(out: &mut Families, core: &Core) {
     let in_flight = rpc.in_flight();
     out.gauge("nrpc_handler_in_flight", "Calls being served.", in_flight as f64);
     let waiting = rpc.waiting_reply_bytes();
-    out.gauge("nrpc_waiting_reply_bytes", "Replies without room yet.", waiting as f64);
+    out.gauge("nrpc_waiting_reply_bytes", "Replies that wait for stream credit.", waiting as f64);
     out.counter("nrpc_malformed_frames_total", "Unreadable frames.", c.malformed);
     out.counter("nrpc_streams_total", "Own calls with streams.", c.streams);
     out.counter("nrpc_streaming_chunks_emitted_total", "Parts of streams sent.", c.chunks_sent);

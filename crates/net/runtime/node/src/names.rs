@@ -1,7 +1,8 @@
-//! Peers that are known by a host's name.
+//! Resolves the host names of peers.
 //!
-//! Invariants: a name is looked up outside of the node's lock, again for each dial, since machines move;
-//! what it stood for before is tried too, after the newest answer.
+//! Invariants:
+//! - A name is resolved outside the node's lock, and again for each dial, because machines move.
+//! - Earlier addresses are tried after the newest result.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -14,7 +15,7 @@ use crate::MeshNode;
 use crate::shared::Shared;
 
 impl MeshNode {
-    /// Keeps the place of a peer as `host:port`, where the host may be a name. It is looked up now and with
+    /// Keeps the address of a peer as `host:port`, where the host may be a name. It is looked up now and with
     /// each dial. A dial does not wait for that: it begins with the addresses that are known.
     pub fn add_peer_at(&self, entity: EntityId, place: String) {
         let (ask, asked) = mpsc::channel(1);
@@ -44,7 +45,7 @@ impl MeshNode {
     }
 }
 
-/// Looks up a place whenever it is asked for, until the node ends.
+/// Looks up an address whenever it is asked for, until the node ends.
 async fn follow(
     shared: Arc<Shared>,
     entity: EntityId,

@@ -1,8 +1,8 @@
-//! The networks that this machine is in, as they come and go.
+//! Watches this machine's network addresses for changes.
 //!
-//! Invariants: a change is noticed within [`NETWORKS_POLL_INTERVAL`]; every peer then hears from the node, so
-//! that it learns the new address before it needs it, and what waits ever longer for a network begins with its
-//! shortest wait.
+//! Invariants:
+//! - A change is noticed within [`NETWORKS_POLL_INTERVAL`].
+//! - The node then sends to every peer, so that peers learn the new address early, and resets its backoffs.
 
 use std::net::IpAddr;
 

@@ -1,7 +1,9 @@
-//! The public face of a node.
+//! [`MeshNode`], the public API of a node: start, connect to peers, and shut down.
 //!
-//! Invariants: a method holds the lock for a bounded piece of work and never while it waits; what
-//! may leave packets to send wakes the driver; after [`MeshNode::shutdown`] no session is made.
+//! Invariants:
+//! - A method holds the lock for bounded work only, and never while it waits.
+//! - A method that may queue packets wakes the driver.
+//! - No session is created after [`MeshNode::shutdown`].
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -144,7 +146,7 @@ impl MeshNode {
         core.wake();
     }
 
-    /// Waits until a peer says nothing for three heartbeats although it should. One that rests is asked, so
+    /// Waits until a peer says nothing for three heartbeats although it should. An idle peer is probed, so
     /// that its end shows soon.
     #[net_task::boxed]
     pub async fn silence(&self, peer: NodeId) {

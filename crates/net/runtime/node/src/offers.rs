@@ -1,4 +1,4 @@
-//! What this node offers to the mesh, and what the others do.
+//! The node's API for announcing its capabilities, and for searching the offers of other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

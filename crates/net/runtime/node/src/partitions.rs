@@ -1,6 +1,6 @@
-//! Tells the application when a part of the mesh goes out of reach, and when it is back.
+//! Notifies the application when a network partition starts and ends.
 //!
-//! Invariant: what is seen last is what holds; changes that follow each other quickly may be seen as one.
+//! Invariant: the last notification is the current state. Quick changes may be merged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,12 +1,13 @@
-//! Whether others reach a node at an address of which it cannot know that itself.
+//! Tests whether other nodes can reach this node at a given address, for example through a port mapping.
 //!
-//! A translator lets in answers from wherever something was sent to, so a packet of a neighbour proves
-//! nothing. The neighbour that is asked therefore sends the beginning of a handshake from a port of its own
-//! that this node never heard of, and leaves it at that: the answer, which only this node can give, tells that
-//! it arrived.
+//! A NAT admits replies from any address to which the node has sent, so a packet from a neighbour proves
+//! nothing. Instead the neighbour sends the first handshake packet from a fresh port. Only this node can answer
+//! it, so the answer proves reachability. The neighbour does not finish the handshake.
 //!
-//! Invariants: a node tries to reach others only at the host where it sees them; tries are paced; sessions stay
-//! as they are.
+//! Invariants:
+//! - A node probes a peer only at the host where it sees that peer.
+//! - Probes are rate limited.
+//! - Existing sessions are not affected.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};

@@ -1,6 +1,8 @@
-//! Packets of one receive call that go on to other nodes, out of the memory they were received in.
+//! Forwards the relayed packets of one receive call directly from the receive buffer.
 //!
-//! Invariants: nothing is copied and nothing waits; packets that came in one train leave in one.
+//! Invariants:
+//! - Nothing is copied or queued.
+//! - Packets that arrived in one batch leave in one batch.
 
 use std::net::SocketAddr;
 

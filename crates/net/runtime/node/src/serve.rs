@@ -1,4 +1,4 @@
-//! Services of this node.
+//! Registers the RPC services of this node.
 //!
 //! Invariants: a name has one handler at a time, from [`MeshNode::serve`] until its handle is
 //! dropped.

@@ -1,4 +1,4 @@
-//! What the driver, the application and handler tasks share: the state under its lock and the clock.
+//! The node's lock and clock, which the driver, the application and handler tasks share.
 //!
 //! Invariant: no code of applications runs, and nothing waits, while the lock is held.
 

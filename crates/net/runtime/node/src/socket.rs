@@ -1,9 +1,11 @@
-//! The UDP socket, batched both ways.
+//! The UDP socket, with batched sending and receiving.
 //!
-//! Invariants: the socket never blocks: what cannot be done now registers the driver for the next
-//! readiness; datagrams keep their boundaries, however many travel in one call; receiving allocates
-//! nothing; a batch that fails for one destination changes nothing for others; an IPv4 address has one form, of
-//! whatever family the socket is.
+//! Invariants:
+//! - The socket never blocks. It registers the driver for readiness instead.
+//! - Datagrams keep their boundaries, however many travel in one system call.
+//! - Receiving allocates nothing.
+//! - A failure for one destination does not affect other destinations.
+//! - An IPv4 address has one form, whatever the socket's address family.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
@@ -25,7 +27,7 @@ const FEW_BUFFERS: usize = if BATCH_SIZE < 4 { BATCH_SIZE } else { 4 };
 
 /// Batches to an address that are sent one by one after one has failed there.
 const BATCHES_BETWEEN_TRIALS: u32 = 1_000;
-/// Such addresses that are remembered, 40 bytes each; without room, all are tried again.
+/// Such addresses that are remembered, 40 bytes each; without space, all are tried again.
 const MAX_ONE_BY_ONE: usize = 4_096;
 
 /// A bound, non-blocking socket with the kernel's batching switched on.
@@ -139,7 +141,7 @@ impl MeshSocket {
             self.faults.check(None)?;
             let offered = buffers.offered;
             received = buffers.receive(state, io)?;
-            // A batch with room left emptied the queue: saying so spares the call that would only
+            // A batch with space left emptied the queue: saying so spares the call that would only
             // find it empty. A datagram that comes meanwhile raises the readiness again.
             if received < offered { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });

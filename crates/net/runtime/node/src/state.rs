@@ -1,7 +1,6 @@
-//! The node's state behind its one lock: the mesh, and what wakes its driver.
+//! The node's state behind its lock: the mesh, and the driver's waker.
 //!
-//! Invariant: what changes the mesh from outside the driver's turn wakes the driver, unless nothing
-//! follows from the change.
+//! Invariant: a change from outside the driver wakes the driver, unless the change leaves it nothing to do.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -180,7 +179,7 @@ impl Core {
         self.mesh.with(now, self.channels, act)
     }
 
-    /// Sends what was published and has room now; true if there was anything.
+    /// Sends what was published and has space now; true if there was anything.
     pub(crate) fn flush_channels(&mut self, now: Instant) -> bool {
         self.channels(now, Channels::flush)
     }
@@ -216,7 +215,7 @@ impl Core {
         }
     }
 
-    /// What peers have not acknowledged, replies and events that found no room yet included.
+    /// What peers have not acknowledged, replies and events that did not fit yet included.
     pub(crate) fn undelivered(&self) -> Undelivered {
         let sent = self.mesh.endpoint().undelivered();
         let waiting = self.mesh.get(self.rpc).waiting_reply_bytes()

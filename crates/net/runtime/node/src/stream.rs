@@ -1,8 +1,9 @@
-//! Streams for applications: messages in both directions with credit that follows the reader.
+//! Bidirectional message streams for applications, with flow control.
 //!
-//! Invariants: the credit of a message returns to the peer when the application takes it; a stream
-//! that is dropped before the peer's end was read is reset, once what was finished has arrived, and
-//! afterwards finished.
+//! Invariants:
+//! - A message's credit returns to the peer when the application reads the message.
+//! - A stream that is dropped before the peer's end was read is reset, after its finished data has arrived.
+//!   Otherwise it is finished.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! The streams of applications: the protocol of the numbers that no other protocol of the node has.
+//! The table of application streams. It handles the subprotocol numbers that no other protocol of the node has.
 //!
-//! Invariants: an entry lives from the stream's opening until its owner drops it or it is reset; what
-//! an unread stream holds is bounded, by its window or by [`MAX_UNREAD_UNRELIABLE_BYTES`]; it counts until its
-//! reader takes it, also after the stream and its session have ended.
+//! Invariants:
+//! - An entry lives from the stream's opening until its owner drops it or it is reset.
+//! - Unread data is bounded by the stream's window or by [`MAX_UNREAD_UNRELIABLE_BYTES`]. It counts until it is
+//!   read, even after the stream and its session have ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,7 +76,8 @@ impl Unread {
         self.own.load(Ordering::Relaxed)
     }
 
-    /// Whether there is room for a message of a stream that is not reliable. One of any length has room alone.
+    /// Whether there is space for a message of a stream that is not reliable. A single message of any length
+    /// fits.
     fn has_room(&self, cost: usize) -> bool {
         let own = self.own();
         let all = self.all.load(Ordering::Relaxed);
@@ -143,7 +145,7 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    /// Frees the room of a message that the reader has taken.
+    /// Frees the space of a message that the reader has taken.
     pub(crate) fn took(&self, message: &Bytes) {
         self.unread.remove(MESSAGE_OVERHEAD_BYTES + message.len());
     }

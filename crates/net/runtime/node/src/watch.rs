@@ -1,4 +1,4 @@
-//! Tasks that wait for something to become true of the node's state.
+//! Lets a task wait for a condition on the node's state.
 
 use crate::MeshNode;
 use crate::shared::Shared;

@@ -1,8 +1,7 @@
-//! Has the gateway of a node's network pass on a port, so that others reach the node from outside.
+//! Port forwarding: asks the network's gateway to map a port, so that other nodes reach this node from outside.
 //!
-//! [`PortMap::keep`] asks for a mapping, renews it, and has another node prove every ten minutes that it works.
-//! Only then does the node tell the mesh of it. [`PortMapper`] decides all of this; the rest of the crate waits
-//! and sends.
+//! [`PortMap::keep`] requests a mapping, renews it, and has another node verify it every ten minutes. The node
+//! announces only a verified mapping. [`PortMapper`] makes the decisions; the rest of the crate does the I/O.
 //!
 //! Invariants: the node never waits for a gateway; without one, or with one that refuses, it works as before. A
 //! mapping that a killed process left is removed by the next process with the same file.

@@ -15,7 +15,7 @@ pub const PORTMAP_PROOF_INTERVAL: Duration = Duration::from_secs(600);
 pub const PORTMAP_PROOF_RETRY: Duration = Duration::from_secs(60);
 /// Proofs in a row that fail before a mapping counts as dead.
 pub const PORTMAP_FAILED_PROOFS: u32 = 2;
-/// Time between two looks at which network the node is in.
+/// Time between two checks of which network the node is in.
 pub const PORTMAP_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Time for a gateway to remove a mapping when the node stops.
 pub const PORTMAP_REMOVE_TIME: Duration = Duration::from_secs(2);

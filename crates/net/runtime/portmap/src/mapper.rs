@@ -1,8 +1,9 @@
-//! What is to be done about the node's mapping next, decided without I/O.
+//! The state machine for a node's port mapping, without I/O.
 //!
-//! Invariants: an address is told to others only while another node reached this one there; a mapping that
-//! leads to another port, or to nothing, is removed before there is a new one; a gateway that refuses is
-//! asked again after [`PORTMAP_REFUSED_FOR`] or in another network, never sooner.
+//! Invariants:
+//! - An address is announced only while another node has verified it.
+//! - A wrong or dead mapping is removed before a new mapping is requested.
+//! - A gateway that refuses is asked again only after [`PORTMAP_REFUSED_FOR`], or on another network.
 
 use core::net::SocketAddr;
 use core::time::Duration;

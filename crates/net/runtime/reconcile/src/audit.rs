@@ -1,7 +1,8 @@
-//! Notes what callers have a node change, and who they are.
+//! Writes audit notes: which caller made this node change what.
 //!
-//! Invariants: a name comes from the node that has checked the caller, never from the call; a change that has
-//! begun gets a note, also if its caller hangs up or loses its token meanwhile.
+//! Invariants:
+//! - The caller's name comes from the node that authenticated the caller, never from the request.
+//! - A change that has started gets a note, even if its caller disconnects or loses its token.
 
 use std::sync::Arc;
 

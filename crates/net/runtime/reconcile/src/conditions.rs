@@ -1,4 +1,4 @@
-//! What operators want of the nodes of a mesh.
+//! The conditions that operators set for background work: freezes, cordons and maintenances.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,8 @@
-//! How a node keeps what users asked for: daemons that run, enough replicas of logs, enough copies of blobs.
+//! The reconciliation loop of a node: keeps daemons running, and logs and blobs fully replicated.
 //!
-//! Each system has a [`Task`] that compares the desired state with the actual one. The [`Reconciler`] of a node
-//! runs the tasks, tells them what operators want of the nodes ([`Conditions`]), and keeps the last actions
-//! with their reasons ([`Action`]). What callers ask for goes to the [`Audit`].
+//! Each system has a [`Task`] that compares the desired state with the actual state. The [`Reconciler`] runs
+//! the tasks, passes them the operators' [`Conditions`], and keeps recent [`Action`]s with their reasons.
+//! Changes that callers request go to the [`Audit`].
 //!
 //! Invariant: a task changes something only through [`Reconciler::begin`], which refuses everything while the
 //! mesh is frozen, and while the node is still reading whether it is ([`Reconciler::pause`]).

@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::time::{ClockId, clock_gettime};
 use tun_rs::SyncDevice;
 
-/// Packets that are taken from a device before others have their turn.
+/// Packets that are taken from a device before other devices are served.
 const BATCH: usize = 32;
 /// Time after which the loop looks whether it is to end.
 const PATIENCE: Duration = Duration::from_millis(50);
@@ -43,7 +43,7 @@ impl fmt::Display for Report {
         let sent = c.sent;
         let lost = c.lost;
         let full = c.queue_full;
-        writeln!(f, "{sent} packets, {lost} lost by chance, {full} for want of room")?;
+        writeln!(f, "{sent} packets, {lost} lost by chance, {full} dropped by a full queue")?;
         let share = self.processor.as_secs_f64() / seconds * 100.0;
         write!(f, "{share:.1} % of a processor")
     }

@@ -47,7 +47,7 @@ struct Arguments {
     /// Percent of packets that later ones overtake.
     #[arg(long, value_delimiter = ',', default_value = "0")]
     reorder: Vec<f64>,
-    /// Kilobytes that may wait for the rate; what finds no room is dropped.
+    /// Kilobytes that may wait for the rate; what does not fit is dropped.
     #[arg(long, value_delimiter = ',', default_value = "625")]
     queue: Vec<f64>,
     /// Largest IP packet, bytes.

@@ -232,7 +232,7 @@ impl Disk {
         lock(&self.0).foreign_bytes = bytes;
     }
 
-    /// Operations so far, failed ones included; the place for a fault or crash to come.
+    /// Operations so far, failed ones included; the index for a fault or crash to come.
     pub fn operations(&self) -> u64 {
         lock(&self.0).operations
     }

@@ -1,5 +1,5 @@
-//! A world in one thread: a virtual clock, a network that misbehaves on purpose, a disk that loses
-//! what was not synced, and the loop that runs protocol state machines on them.
+//! A deterministic simulator in one thread: a virtual clock, a faulty network, a disk that loses unsynced data,
+//! and the loop that runs protocol state machines on them.
 //!
 //! One seed decides everything, so a run is repeated exactly by its seed: [`World`] keeps a
 //! [`Trace`] that is byte for byte the same, and [`seeds!`] prints the command that replays a

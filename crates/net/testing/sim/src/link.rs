@@ -1,4 +1,4 @@
-//! What a link between two addresses does to datagrams.
+//! The settings of a simulated link, such as latency, loss and bandwidth.
 //!
 //! Invariants: probabilities are parts per million and independent of each other; the default is a
 //! link without faults.
@@ -29,7 +29,7 @@ pub struct LinkConfig {
     pub corrupt_ppm: u32,
     /// Transmission rate; `None` is instantaneous.
     pub rate_bytes_per_s: Option<u64>,
-    /// Bytes that may wait for transmission; a datagram that finds no room is dropped. Without a
+    /// Bytes that may wait for transmission; a datagram that does not fit is dropped. Without a
     /// rate nothing ever waits.
     pub queue_bytes: u64,
     /// Longer datagrams are dropped without notice, as with don't-fragment set.

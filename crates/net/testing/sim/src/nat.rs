@@ -1,12 +1,15 @@
-//! Address translators between hosts and the rest of the network (RFC 4787).
+//! Simulated NATs between hosts and the rest of the network (RFC 4787).
 //!
-//! Hosts behind one translator reach each other without it. Invariants: a mapping is made by what a host
-//! sends, never by what arrives; equal calls give equal ports.
+//! Hosts behind the same NAT reach each other directly.
+//!
+//! Invariants:
+//! - Only outgoing packets create a mapping.
+//! - The same calls give the same ports.
 
 use core::net::{IpAddr, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which packets a translator lets in, and whether the port of a host depends on whom it sends to.
+/// Which packets a NAT lets in, and whether the port of a host depends on whom it sends to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NatKind {
     /// All to a port that a host has used.
@@ -25,7 +28,7 @@ struct Mapping {
     sent_to: BTreeSet<SocketAddr>,
 }
 
-/// One translator.
+/// One NAT.
 #[derive(Debug)]
 pub(crate) struct Nat {
     kind: NatKind,
@@ -69,7 +72,7 @@ impl Nat {
     }
 }
 
-/// All translators of a network, by public address.
+/// All NATs of a network, by public address.
 #[derive(Debug, Default)]
 pub(crate) struct Nats(BTreeMap<IpAddr, Nat>);
 
@@ -87,11 +90,11 @@ impl Nats {
         }
     }
 
-    /// The host that a packet is for; `None` if a translator refuses it.
+    /// The host that a packet is for; `None` if a NAT refuses it.
     pub(crate) fn inbound(&self, from: SocketAddr, to: SocketAddr) -> Option<SocketAddr> {
         match self.0.get(&to.ip()) {
             Some(nat) => nat.inbound(to.port(), from),
-            // No network carries packets to an address behind a translator.
+            // No network carries packets to an address behind a NAT.
             None if self.0.values().any(|nat| nat.has(to) && !nat.has(from)) => None,
             None => Some(to),
         }

@@ -68,7 +68,7 @@ pub struct NetworkCounters {
     pub queue_full: u64,
     /// Dropped because sender and receiver were cut off, at sending or on arrival.
     pub cut: u64,
-    /// Arrived at an address that no socket had bound, or refused by a translator.
+    /// Arrived at an address that no socket had bound, or refused by a NAT.
     pub unbound: u64,
 }
 
@@ -152,7 +152,7 @@ impl Network {
         self.set_link(b, a, config);
     }
 
-    /// Puts hosts behind a translator with this public address. Links and cuts then see that address.
+    /// Puts hosts behind a NAT with this public address. Links and cuts then see that address.
     pub fn translate(&mut self, public: IpAddr, kind: NatKind, hosts: &[SocketAddr]) {
         self.nats.insert(public, Nat::new(kind, hosts));
     }

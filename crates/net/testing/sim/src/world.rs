@@ -238,7 +238,7 @@ impl<H: Host> World<H> {
         self.slots[id.0].host.as_mut().expect("the test acts on a host that crashed")
     }
 
-    /// Stops a host at once, without a farewell; returns what it was.
+    /// Stops a host at once, without a close message; returns what it was.
     pub fn crash(&mut self, id: HostId) -> Option<H> {
         let host = self.slots[id.0].host.take()?;
         self.detach(id);

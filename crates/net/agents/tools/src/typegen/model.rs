@@ -1,4 +1,4 @@
-//! The types that a tool's schemas describe, in terms that the languages share.
+//! A language-neutral model of the types in a tool's schemas.
 
 use serde_json::{Map, Value};
 

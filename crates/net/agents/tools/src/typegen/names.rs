@@ -1,4 +1,4 @@
-//! Names that every language takes, from text that may be anything.
+//! Turns arbitrary text into identifiers that are valid in every target language.
 
 use std::collections::BTreeMap;
 
@@ -122,7 +122,7 @@ const RESERVED: [&str; 116] = [
     "yield",
 ];
 
-/// Names of one place, none of them given twice. Each has the last number that was put behind it.
+/// The unique names of one scope. Each has the last number that was put behind it.
 #[derive(Default)]
 pub(super) struct Taken(BTreeMap<String, u32>);
 

@@ -1,4 +1,4 @@
-//! Modules of Python with models of Pydantic 2.
+//! Generates Python modules with Pydantic 2 models.
 
 use std::collections::BTreeMap;
 

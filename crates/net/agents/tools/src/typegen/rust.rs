@@ -1,4 +1,4 @@
-//! Modules of Rust. They need `serde` with `derive`, and `serde_json`.
+//! Generates Rust modules. They need `serde` with `derive`, and `serde_json`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Modules of TypeScript.
+//! Generates TypeScript modules.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

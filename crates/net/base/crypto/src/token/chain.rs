@@ -1,9 +1,11 @@
-//! Chains of tokens: a root hands a permission on, narrower each time.
+//! Token chains: a root delegates a permission, and each further link can only narrow it.
 //!
 //! Encoding: `count u8 1..=8, tokens`, the root's first.
 //!
-//! Invariants: a chain has 1 to [`MAX_CHAIN_LINKS`] links; what it grants is never wider than any of its links;
-//! a grant names all that can end it.
+//! Invariants:
+//! - A chain has 1 to [`MAX_CHAIN_LINKS`] links.
+//! - A chain never grants more than any of its links.
+//! - A grant lists everything that can revoke or expire it.
 
 use net_types::{ChannelHash, EntityId};
 

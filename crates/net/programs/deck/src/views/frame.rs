@@ -1,4 +1,4 @@
-//! What is always there: the state of the mesh, the names of the lists, and what keys do.
+//! Draws the frame of every screen: the status header, the tabs, and the key help.
 
 use net_console::{Number, age};
 use ratatui::buffer::Buffer;

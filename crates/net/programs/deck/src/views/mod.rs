@@ -1,6 +1,6 @@
-//! Draws the model.
+//! Draws the model on the terminal.
 //!
-//! Invariant: colours add nothing that words do not say, so that a screen without them has all.
+//! Invariant: colour only repeats what the text says, so a monochrome screen shows everything.
 
 mod frame;
 mod table;

@@ -25,7 +25,7 @@ fn a_selection_stays_on_its_thing() {
     daemons.extend(["a", "b", "z"].map(|name| daemon(name, "running", 0)));
     model.update(NOW_MS, Ok(mesh.clone()));
     assert!(selected(&mut model).starts_with("> resize"));
-    // The next one takes the place of a daemon that is removed.
+    // The next row replaces a daemon that is removed.
     mesh.nodes[0].activity.as_mut().unwrap().daemons.retain(|daemon| daemon.name != "resize");
     model.update(NOW_MS, Ok(mesh));
     assert!(selected(&mut model).starts_with("> z"));

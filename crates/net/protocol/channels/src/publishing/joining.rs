@@ -168,7 +168,7 @@ impl Publishing {
             .links
             .open(work.cx, session, config.delivery_to(&ask.group), config.class, others)
             .map_err(|error| match error {
-                // Another session takes its place, or the subscriber dials again.
+                // Another session replaces it, or the subscriber dials again.
                 OpenError::Closed => Reason::Interrupted,
                 OpenError::TooManyStreams | OpenError::Config { .. } => Reason::TooManyChannels,
             })?;

@@ -1,4 +1,4 @@
-//! How subscriptions end, and the streams of events that feed them.
+//! Ends subscriptions and their event streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl<R: Reader> Subscribing<R> {
         reach.links.tell(reach.cx, place.0, Membership::Unsubscribe { id, stream: place.1 });
     }
 
-    /// A peer ended a stream, by the publisher's wish if there is no reason. If the answer that says what it is
+    /// A peer ended a stream, on purpose if there is no reason. If the answer that says what it is
     /// has not come, the end waits for it.
     pub(crate) fn on_end(
         &mut self,
@@ -45,7 +45,7 @@ impl<R: Reader> Subscribing<R> {
         }
     }
 
-    /// A stream of events has ended: by the publisher's wish if there is no reason.
+    /// A stream of events has ended: the publisher closed it if there is no reason.
     pub(crate) fn leave(
         &mut self,
         reach: &mut Reach<'_, '_>,

@@ -119,7 +119,7 @@ fn a_relay_at_its_capacity_loses_sessions_and_gets_no_new_ones() {
     });
 }
 
-/// Node 0 relays between 1 and 2, which are behind translators, and 3 shows them their addresses.
+/// Node 0 relays between 1 and 2, which are behind NATs, and 3 shows them their addresses.
 fn behind(seed: u64, kind: NatKind) -> (Net, SessionId) {
     let mut net: Net = World::new(seed, with_ms(20));
     for i in 0..4u16 {
@@ -220,7 +220,7 @@ fn a_path_that_carries_only_small_packets_is_no_reason_to_leave_a_relay() {
 fn ends_meet_within_two_seconds_though_their_relay_is_full() {
     net_sim::seeds!(3, |seed| {
         let (mut net, session) = behind(seed, NatKind::PortRestricted);
-        // The queue of the relay's link is full, and a tenth finds no room.
+        // The queue of the relay's link is full, and a tenth does not fit.
         for end in [1, 2] {
             let to = way(&net, 0, end).unwrap().1.addr;
             net.network().set_link(addr(0), to, LinkConfig { loss_ppm: 100_000, ..with_ms(280) });

@@ -47,7 +47,7 @@ fn own_presence(cx: &Cx<'_>, generation: u64, presence: &Presence) -> Bytes {
     near(signed.as_bytes())
 }
 
-/// What is false, old, too much or unreadable, and that the liar is next to everyone.
+/// What is false, old, too much or unreadable, and that the attacker is next to everyone.
 pub(crate) fn all_kinds(liar: &Liar, cx: &mut Cx<'_>) -> Vec<Bytes> {
     let mut lies = vec![Bytes::from_static(b"\x09?"), Bytes::from_static(b"\x01\0")];
     for _ in 0..liar.heard.len().min(5) {
@@ -95,7 +95,7 @@ impl Protocol for Liar {
         for (i, lie) in (self.lies)(self, cx).into_iter().enumerate() {
             for (place, (session, stream)) in self.links.iter().enumerate() {
                 if !self.is_split || i % self.links.len() == place {
-                    // What finds no room is one lie less.
+                    // What does not fit is one lie less.
                     let _ = cx.send(*session, *stream, lie.clone());
                 }
             }
@@ -133,7 +133,7 @@ fn liars_change_no_table_and_draw_no_traffic() {
     });
 }
 
-/// What nodes 0 to 3 hold against others, after a liar was next to some of them for a while.
+/// What nodes 0 to 3 hold against others, after an attacker was next to some of them for a while.
 fn blamed(liar: Liar, nearby: &[u16], time: Duration) -> (Net, BTreeSet<NodeId>) {
     let mut net = World::new(1, LinkConfig::with_latency(secs(1) / 100));
     (0..4).for_each(|i| join(&mut net, i, &(0..i).collect::<Vec<_>>()));
@@ -214,7 +214,7 @@ fn scenario_18_no_node_offers_a_service_in_the_name_of_another() {
         let capabilities = CapabilitySet::builder().serves("bank").build().unwrap().into();
         let body = Offer { capabilities, ..Offer::default() }.encode().unwrap();
         let sign = |i| Signed::new(&keys(i), Topic::OFFER, cx.unix_us(), secs(15), &body);
-        // What node 1 would say, with the signature of the liar.
+        // What node 1 would say, with the signature of the attacker.
         let forged = [&sign(4).as_bytes()[..64], &sign(1).as_bytes()[64..]].concat();
         vec![
             own_presence(cx, cx.unix_us(), &Presence::default()),
@@ -250,7 +250,7 @@ fn forgeries_silence_no_node() {
 
 #[test]
 fn a_node_claims_no_way_to_what_it_heard_of_through_relays() {
-    // Node 50 is told of to those that the liar reaches through a relay.
+    // Node 50 is told of to those that the attacker reaches through a relay.
     let lies = |liar: &Liar, cx: &mut Cx<'_>| {
         let topic = Topic::PRESENCE;
         let body = Presence::default().encode();

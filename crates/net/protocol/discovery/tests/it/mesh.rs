@@ -74,7 +74,7 @@ impl Node {
         node.0
     }
 
-    /// A node with another protocol in the place of discovery, which passes nothing on.
+    /// A node with another protocol instead of discovery, which passes nothing on.
     pub(crate) fn liar<P: Protocol>(now: Instant, i: u16, protocol: P) -> Self {
         Self::with(now, i, |config| config, protocol).0
     }
@@ -131,7 +131,7 @@ impl Node {
         self.mesh.with(now, entry, |_, cx| cx.announce(topic, Bytes::from_static(body)));
     }
 
-    /// Says farewell to the mesh.
+    /// Leaves the mesh.
     pub(crate) fn leave(&mut self, now: Instant) {
         let entry = self.discovery.unwrap();
         self.mesh.with(now, entry, |discovery, cx| discovery.leave(cx));

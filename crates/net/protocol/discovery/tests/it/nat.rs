@@ -1,10 +1,10 @@
-//! Nodes behind address translators meet through a relay, and then without it where that is possible.
+//! Nodes behind NATs meet through a relay, and then without it where that is possible.
 
 use net_sim::{HostId, LinkConfig, NatKind, World};
 
 use crate::mesh::{Net, act, addr, id, join, secs};
 
-/// Whether a session between nodes 1 and 2, behind translators, ends up without the relay, node 0.
+/// Whether a session between nodes 1 and 2, behind NATs, ends up without the relay, node 0.
 fn is_direct(seed: u64, kinds: [Option<NatKind>; 2]) -> bool {
     let mut net: Net = World::new(seed, LinkConfig::with_latency(secs(1) / 50));
     for (i, kind) in [(1u16, kinds[0]), (2, kinds[1])] {
@@ -42,7 +42,7 @@ fn every_pair_of_translators_has_its_expected_way() {
     let kinds = [None, Some(FullCone), Some(Restricted), Some(PortRestricted), Some(Symmetric)];
     for (i, one) in kinds.into_iter().enumerate() {
         for other in &kinds[i..] {
-            // The port that one end's translator will show is one that the other's has not seen.
+            // The port that one end's NAT will show is one that the other's has not seen.
             let is_hopeless =
                 *other == Some(Symmetric) && matches!(one, Some(PortRestricted | Symmetric));
             assert_eq!(is_direct(1, [one, *other]), !is_hopeless, "{one:?} and {other:?}");

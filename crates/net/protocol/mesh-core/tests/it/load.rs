@@ -388,7 +388,7 @@ fn the_address_book_is_bounded_and_survives_its_sessions() {
             assert_eq!(added.is_ok(), i < MAX_SESSIONS as u64);
         }
         assert_eq!(n.endpoint.population().peers, MAX_SESSIONS);
-        // One that is forgotten makes room for another.
+        // One that is forgotten makes space for another.
         n.endpoint.remove_peer(NodeId(5));
         assert_eq!(n.endpoint.population().peers, MAX_SESSIONS - 1);
         assert_eq!(n.endpoint.add_peer(peer(2)), Ok(()));

@@ -237,7 +237,7 @@ fn a_peer_may_open_so_many_streams_and_no_more() {
             (open_streams(&net, A), open_streams(&net, B)),
             (MAX_PEER_STREAMS, MAX_PEER_STREAMS)
         );
-        // The peer's own streams are not affected, and a stream that ends makes room.
+        // The peer's own streams are not affected, and a stream that ends makes space.
         act(&mut net, B, |n, now| n.send_all(now, 1, reliable(1 << 16), core::slice::from_ref(&m)));
         finish(&mut net, A, streams[0]);
         net.run_for(secs(1)).unwrap();
@@ -387,7 +387,7 @@ fn a_stream_refused_for_the_sessions_queue_hears_of_room_too() {
         let writable = of_stream(other, StreamEvent::Writable);
         net.run_until(secs(60), |net| has_event(net, A, &writable)).unwrap();
         assert!(send(&mut net, A, other, &small).is_ok());
-        // A reset makes room as well.
+        // A reset makes space as well.
         while send(&mut net, A, stream, &big).is_ok() {}
         assert_eq!(send(&mut net, A, other, &big), Err(SendError::Backpressure));
         act(&mut net, A, |n, _| n.events.clear());

@@ -68,7 +68,7 @@ fn the_largest_message_arrives_through_any_window() {
     });
 }
 
-/// Sends the largest message on each of five streams: more than the receiver has room for.
+/// Sends the largest message on each of five streams: more than the receiver has buffer space for.
 fn fill_the_receiver(seed: u64, link: LinkConfig, config: StreamConfig) {
     let mut net = connected(seed, link);
     let sent = messages(seed, [MAX_MESSAGE_BYTES; 5]);

@@ -1,4 +1,4 @@
-//! What callers are told: answers as frames take them, refusals, and failures to send.
+//! Builds the replies and errors for callers: results that fit a frame, refusals, and send failures.
 
 use bytes::Bytes;
 use net_mesh_core::SendError;

@@ -1,4 +1,4 @@
-//! What is counted of calls.
+//! The counters of remote calls, for metrics.
 
 use net_types::Histogram;
 

@@ -1,11 +1,12 @@
-//! Calls with chunks: their frames, and what ends them.
+//! Streaming calls: sends and receives their frames, and ends them.
 //!
-//! The owner of an end polls it under the driver's lock and leaves a waker. A call of this node to itself
-//! passes its frames from one end to the other.
+//! The owner of an end polls it under the driver's lock, and leaves a waker. A call from this node to itself
+//! passes its frames directly from one end to the other.
 //!
-//! Invariants: an end of a caller stays until its owner drops it, one of a server until the call is over; a
-//! call that ended early, whichever side did it, has no stream; what was accepted to be sent is not dropped
-//! while its call lives.
+//! Invariants:
+//! - A caller's end stays until its owner drops it, and a server's end until the call is over.
+//! - An aborted call has no stream, whichever side aborted it.
+//! - An accepted chunk is not dropped while its call lives.
 
 use core::task::{Poll, Waker};
 use core::time::Duration;
@@ -34,7 +35,7 @@ fn reset(reason: ResetReason) -> RpcError {
         return RpcError::Transport;
     }
     let kind = "full".to_owned();
-    let detail = "the node has no room for another stream".to_owned();
+    let detail = "the node has reached its limit of streams".to_owned();
     RpcError::ServerError { status: Status::BACKPRESSURE, kind, detail, body: Bytes::new() }
 }
 
@@ -45,7 +46,7 @@ enum Sent {
     Frame,
     /// They are few, and wait for those that follow.
     Kept,
-    /// There is no room for them now.
+    /// There is no credit for them now.
     NoRoom,
 }
 
@@ -155,7 +156,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         }
     }
 
-    /// Sends chunks, or leaves `waker` for when there is room for those that are left. Fails when the call is
+    /// Sends chunks, or leaves `waker` for when there is credit for those that are left. Fails when the call is
     /// over, as it ended.
     pub fn poll_send(
         &mut self,
@@ -343,7 +344,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         self.send_last(cx, id, FRAME_ROOM, |out| writer.end(Side::Caller, chunks, out));
     }
 
-    /// Sends the last frame of a side, which waits if there is no room.
+    /// Sends the last frame of a side, which waits if there is no space.
     fn send_last(&mut self, cx: &mut Cx<'_>, id: EndId, len: usize, write: impl Fn(&mut Vec<u8>)) {
         match cx.send_with(id.session, id.stream, len, &write) {
             Err(SendError::Backpressure) => {

@@ -12,7 +12,7 @@ use net_types::{NodeId, PeerAddr};
 
 use crate::node::{Node, act, add_nodes, node_id, peer};
 
-/// Time between two looks of a caller that has no answer yet.
+/// Time between two checks of a caller that has no answer yet.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// A node that wants an answer of another one.

@@ -70,7 +70,7 @@ fn converse(messages: usize, lost: &[u64]) -> u64 {
     act(&mut net, A, |n, now| {
         n.mesh.endpoint_mut().close_session(now, of, CloseReason::Disconnected);
     });
-    // A farewell is not repeated: without it the silence tells.
+    // A close message is not repeated: without it the silence tells.
     net.run_until(SESSION_TIMEOUT + PATIENCE, |net| session(net, B).is_none()).unwrap();
     let packets = net.network().counters().sent;
     net.run_for(SESSION_TIMEOUT).unwrap();

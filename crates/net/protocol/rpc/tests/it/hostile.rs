@@ -33,7 +33,7 @@ fn open(node: &mut Node, now: Instant, window_bytes: u32, message: &Bytes) -> Op
     let of = session(node)?;
     let config = StreamConfig { subprotocol: RECORDED, window_bytes, ..StreamConfig::default() };
     let stream = node.mesh.endpoint_mut().open_stream(now, of, config).ok()?;
-    // What finds no room is left out.
+    // What does not fit is left out.
     let _ = node.mesh.endpoint_mut().send(now, of, stream, message.clone());
     Some(stream)
 }

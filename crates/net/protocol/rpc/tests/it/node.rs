@@ -91,13 +91,13 @@ impl Node {
         self.mesh.get(self.record)
     }
 
-    /// Bytes that its sessions hold, and those of replies that found no room in them.
+    /// Bytes that its sessions hold, and those of replies that did not fit in them.
     pub(crate) fn held_bytes(&self) -> (usize, usize) {
         let rpc = self.mesh.get(self.rpc);
         (self.mesh.endpoint().memory().0.total(), rpc.waiting_reply_bytes())
     }
 
-    /// Calls "echo" of a peer; `None` without a session or room.
+    /// Calls "echo" of a peer; `None` without a session or space.
     pub(crate) fn call(
         &mut self,
         now: Instant,

@@ -1,12 +1,12 @@
-//! A model of the path after draft-ietf-ccwg-bbr: the highest rate that it delivered lately and its shortest
-//! round trip say how much fits on it. Loss by chance changes neither, and a queue is not filled for long.
+//! BBR congestion control (draft-ietf-ccwg-bbr). It models a path by its highest recent delivery rate and its
+//! minimum round-trip time. Random loss changes neither, and queues stay short.
 //!
-//! It doubles its rate until the path delivers no more (5.3.1) and lets the queue run empty (5.3.2). Then it
-//! probes for more in turn with rests (5.3.3), and now and then takes little for a moment, to see the round
-//! trip without its own queue (5.3.4).
+//! Startup doubles the rate until the path delivers no more (5.3.1), and then drains the queue (5.3.2).
+//! Afterwards the sender alternates between probing for bandwidth and cruising (5.3.3). Occasionally it slows
+//! down briefly to measure the round trip without its own queue (5.3.4).
 //!
-//! What differs from the draft: a round trip of heavy loss lowers the one estimate of the rate, to what was
-//! delivered meanwhile, instead of bounds beside it (5.5.10). A path that loses by chance so costs its share
+//! We differ from the draft in one point: a round trip with heavy loss lowers the rate estimate itself to the
+//! delivered rate, instead of keeping separate bounds (5.5.10). So random loss costs its fraction of the rate
 //! until the next probe.
 //!
 //! Invariants: the estimate is lowered once in a round trip at most, and never for the losses of a probe.

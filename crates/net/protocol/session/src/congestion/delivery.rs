@@ -1,11 +1,12 @@
-//! How fast the path delivers (draft-ietf-ccwg-bbr, 4.1).
+//! Estimates the delivery rate of a path (draft-ietf-ccwg-bbr, 4.1).
 //!
-//! Each packet carries a [`Stamp`] of what was delivered when it left. Once it has arrived, what was delivered
-//! since, divided by the time that this took, is a sample of the path's rate.
+//! Each sent packet records in a [`Stamp`] how many bytes had been delivered. When the packet is acknowledged,
+//! the bytes delivered since then, divided by the elapsed time, give one sample.
 //!
-//! Invariants: what is delivered is counted on through a change of the path, which packets under way outlive,
-//! and those give no samples of the new one; a sample never exceeds the rate at which its packets were sent
-//! or the rate at which they were acknowledged, whichever is lower; none spans less than a round trip.
+//! Invariants:
+//! - The delivered count continues across a path change, but packets of the old path give no samples.
+//! - A sample exceeds neither the send rate nor the acknowledgement rate of its packets.
+//! - A sample spans at least one round trip.
 
 use core::time::Duration;
 

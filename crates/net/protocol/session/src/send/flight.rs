@@ -1,4 +1,4 @@
-//! What acknowledgements and reports of gaps say about the packets under way.
+//! Tracks a stream's packets in flight, and applies acknowledgements and NACKs to them.
 //!
 //! Invariants: `flying` counts exactly the packets in [`State::InFlight`], and `lost` holds exactly
 //! the sequences of those in [`State::Lost`]; the oldest sequence, `base`, only rises; a resent
@@ -115,7 +115,7 @@ impl SendStream {
         if ack_seq > self.next_sequence() || consumed > self.sent_bytes {
             return None;
         }
-        // A peer that has no room for what it gets still answers.
+        // A peer that has no buffer space for what it gets still answers.
         self.timeouts = 0;
         let mut acked = Acked::default();
         let mut was_resent = false;

@@ -96,7 +96,7 @@ fn a_peer_that_answers_is_not_given_up() {
         now += Duration::from_secs(1);
         assert!(s.on_timeout(now, Duration::from_secs(1), Resend::All, |_| {}));
         assert_eq!(s.take(now), Some(0));
-        // It has no room for the packet.
+        // It has no space for the packet.
         assert!(!s.on_window(now, 0, 0).unwrap().is_progress);
     }
 }

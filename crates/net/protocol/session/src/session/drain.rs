@@ -1,8 +1,8 @@
-//! The end of a session that another one took over from.
+//! Drains a session that a newer session has replaced.
 //!
-//! Both sides tell each other with heartbeats whether they are done. A draining session ends when
-//! both are, or when the peer is silent because it no longer knows the session. Until then it is as good as
-//! any other: what is under way takes the time that it needs, and streams that rest stay open.
+//! Each side reports in its heartbeats whether it is done. The session ends when both sides are done, or when
+//! the peer is silent because it has forgotten the session. Until then it works normally: transfers finish, and
+//! idle streams stay open.
 //!
 //! Invariants: [`Timer::DrainStatus`] is set exactly while the session drains, and
 //! [`Timer::DrainSilence`] until the peer was heard since then.

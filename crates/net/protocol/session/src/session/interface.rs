@@ -1,4 +1,4 @@
-//! What a session's owner gives it and gets from it.
+//! The parameter, result and statistics types of a session's API.
 //!
 //! Invariants: the id, both identities and the suite are those of the handshake and do not change;
 //! lengths of packets include header and tag.

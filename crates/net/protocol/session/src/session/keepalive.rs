@@ -1,10 +1,12 @@
-//! Sessions that are not used are heard ever more rarely.
+//! Heartbeats, and their backoff on idle sessions.
 //!
-//! A heartbeat says when the next one comes at latest. A side that rests doubles that time with each, so that
-//! the loss of one never looks like silence; the first data of a stream brings the short time back.
+//! Each heartbeat announces the latest time of the next heartbeat. An idle side doubles this interval with each
+//! heartbeat, so one lost heartbeat never looks like a dead peer. New stream data restores the short interval.
 //!
-//! Invariants: a side sends something before the time that it has named is over; what the peer has named alone
-//! decides when it counts as silent, and shorter while it owes an answer.
+//! Invariants:
+//! - A side always sends within the interval that it has announced.
+//! - Only the peer's announced interval decides when the peer counts as silent. The timeout is shorter while
+//!   the peer owes a reply.
 
 use core::time::Duration;
 

@@ -1,14 +1,16 @@
-//! Which way packets take to the peer.
+//! Chooses and migrates the network path of a session.
 //!
-//! A session moves when its peer does, when its path falls silent, from a relay to none, and to relays that are
-//! much quicker. For the last, one side asks by the present way and by others at the same time: the first
-//! answer shows which is the quickest under the load of this moment, queues included.
+//! A session migrates when the peer's address changes, when its path goes silent, from a relay to a direct
+//! path, and to a much faster relay. To compare relays, one side sends challenges over the current path and the
+//! other paths at once. The first response shows the fastest path under the current load.
 //!
-//! A relay that works is left for a path without one only if that carries full packets in both directions: on
-//! some paths small ones pass alone.
+//! A session leaves a working relay only if the direct path carries full-size packets in both directions. Some
+//! paths pass only small packets.
 //!
-//! Invariants: the path changes only to one that answered a challenge; what was overtaken says nothing of where
-//! the peer is now; a peer that only asks by another relay has not moved.
+//! Invariants:
+//! - A session moves only to a path that has answered a challenge.
+//! - A reordered packet says nothing about the peer's current address.
+//! - A challenge through another relay does not mean that the peer has moved.
 
 use core::time::Duration;
 
@@ -175,7 +177,7 @@ impl Session {
     }
 
     fn move_to(&mut self, ctx: &mut Context<'_>, to: Path, first_rtt: Duration, is_refuge: bool) {
-        // Two relays may share an address; a peer that a translator gave another port has not moved.
+        // Two relays may share an address; a peer that a NAT gave another port has not moved.
         if to.addr.ip() != self.path.addr.ip() || to.is_routed || self.path.is_routed {
             // Another route: nothing that was learned holds (RFC 9000, 9.4).
             self.rtt = Rtt::new(first_rtt);

@@ -1,5 +1,4 @@
-//! From a received packet to changed state: packets are opened here, stream matters go to the
-//! stream table, and what it returns is applied.
+//! Handles a received packet: decrypts it, passes stream data to the stream table, and applies the result.
 //!
 //! Invariants: a packet whose tag does not verify changes counters alone; an address that is not proved gets
 //! less than [`AMPLIFICATION_FACTOR`] times the bytes that came from it.

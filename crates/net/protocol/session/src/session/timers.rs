@@ -1,4 +1,4 @@
-//! What a session does when nothing arrives: one function for each reason.
+//! Handles a session's timeouts, with one function for each timer.
 //!
 //! Invariants: a deadline is cleared before its reason is handled; a deadline that is set again lies
 //! in the future, so that handling a timeout never leaves it due; the order of reasons is that of

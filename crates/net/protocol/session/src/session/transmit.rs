@@ -1,4 +1,4 @@
-//! From state to sealed packets, one per call, most urgent first.
+//! Builds and encrypts a session's outgoing packets, one per call, most urgent first.
 //!
 //! Invariants: a provisional session sends nothing, and a closed one nothing but its close frame; a path that
 //! is not proved gets challenges, their answers and the close frame, and the heartbeats of a side that dialled

@@ -1,4 +1,4 @@
-//! Streams that have ended: how late packets of them are answered.
+//! Remembers ended streams, to answer their late packets.
 //!
 //! The newest ended streams are answered with their final windows. Of older ones it is known whether they
 //! ended by force: a late packet of such a one is answered so, any other is acknowledged as received.
@@ -54,7 +54,7 @@ impl EndedStreams {
         self.windows.len() * size_of::<StreamWindow>() + ranges.map(RangeSet::bytes).sum::<usize>()
     }
 
-    /// Remembers the id of a stream of the peer's; false when there is no room to.
+    /// Remembers the id of a stream of the peer's; false if the table is full.
     pub(super) fn see(&mut self, id: StreamId) -> bool {
         !is_dynamic(id) || self.seen.insert(id.0 >> 1) != Inserted::NoRoom
     }

@@ -1,8 +1,11 @@
-//! The peer's half of streams: the packets that come, and the windows, gaps and resets that answer them.
+//! The receiving side of a session's streams: handles data packets, and produces window updates, NACKs and
+//! resets.
 //!
-//! Invariants: the packet that is next in turn is always taken, any other only if the session has
-//! room for it; a stream keeps the subprotocol that it was opened for; a late packet of an ended
-//! stream is answered and opens nothing.
+//! Invariants:
+//! - The next expected packet is always accepted. Other packets are accepted only if the session has buffer
+//!   space.
+//! - A stream keeps the subprotocol that it was opened for.
+//! - A late packet of an ended stream is answered, and opens no stream.
 
 use core::time::Duration;
 
@@ -18,8 +21,8 @@ use crate::recv::{Accepted, Arrival, Losses, Need, Order};
 use crate::rtt::Rtt;
 use crate::{Context, DropReason, Event, StreamConfig, StreamEvent};
 
-/// Time between two searches for an idle stream of the peer's that find none: a peer without room may ask for
-/// streams with every packet.
+/// Time between two searches for an idle stream of the peer's that find none: a peer without buffer space may
+/// ask for streams with every packet.
 const EVICTION_REST: Duration = Duration::from_secs(1);
 
 /// Reports of what arrives above a gap in a round trip: the sender judges the path by them.
@@ -278,7 +281,7 @@ impl Streams {
         replies.final_window = self.remove_if_done(slot);
     }
 
-    /// Plans what the peer is told of a packet's place among the others.
+    /// Plans what the peer is told of a packet's position among the others.
     fn note_order(
         &mut self,
         now: Instant,
@@ -308,7 +311,7 @@ impl Streams {
         }
     }
 
-    /// Whether there is room for what a packet needs.
+    /// Whether there is buffer space for what a packet needs.
     fn has_room_for_packet(&self, slot: usize, arrival: &Arrival<'_>) -> bool {
         let buffered = self.sums.buffered;
         match self.get(slot).map_or(Need::Nothing, |s| s.recv.need(arrival)) {
@@ -380,7 +383,7 @@ impl Streams {
         slot
     }
 
-    /// Opens a stream for the peer. One that was idle for long makes room for it.
+    /// Opens a stream for the peer. One that was idle for long makes space for it.
     fn accept_with_eviction(
         &mut self,
         ctx: &mut Context<'_>,

@@ -1,8 +1,9 @@
-//! Streams that this side ended by force, until the peer confirms that it knows.
+//! Tracks the stream resets that this side has sent, until the peer confirms them.
 //!
-//! Invariants: a reset is kept until it is confirmed or the session ends, since nothing else would tell the
-//! peer; they count as streams, which bounds them; a peer that confirms none gets few of them at a time, and
-//! ever more rarely.
+//! Invariants:
+//! - A reset is kept until it is confirmed or the session ends, because nothing else would tell the peer.
+//! - Resets count against the limit of streams.
+//! - A peer that confirms nothing gets few resets at a time, with backoff.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,11 +1,12 @@
-//! Which stream sends next.
+//! Chooses the stream that sends next.
 //!
-//! Classes by urgency, each giving way to the next after a run, and streams of a class by deficit
-//! round robin (Shreedhar and Varghese).
+//! Priority classes are served by urgency, and each yields to the next class after a run of packets. Streams
+//! within a class are served by deficit round robin (Shreedhar and Varghese).
 //!
-//! Invariants: a stream is in the line of its class once at most; one whose next message the peer
-//! has no room for waits outside of the line; a class that waits gets a packet after [`CLASS_RUN`]
-//! packets of the class above it.
+//! Invariants:
+//! - A stream is in the queue of its class at most once.
+//! - A stream waits outside the queue while the peer has no buffer space for its next message.
+//! - A waiting class gets a packet after [`CLASS_RUN`] packets of the class above it.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,7 @@ use net_wire::Class;
 use super::{Stream, Streams, is};
 use crate::limits::MAX_REASSEMBLY_BYTES;
 
-/// Bytes of a round-robin turn per unit of weight.
+/// Bytes of the round-robin quantum per unit of weight.
 const QUANTUM_PER_WEIGHT: i64 = 512;
 /// Packets of a class in a row before a lower class that waits gets one.
 pub(super) const CLASS_RUN: u32 = 16;
@@ -23,7 +24,7 @@ pub(super) const CLASS_RUN: u32 = 16;
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     ready: [VecDeque<usize>; 3],
-    /// Streams whose next message waits until the peer has room for it.
+    /// Streams whose next message waits until the peer has buffer space for it.
     waiting: VecDeque<usize>,
     /// Packets in a row of each class, most urgent first.
     runs: [u32; 3],
@@ -70,7 +71,7 @@ impl Streams {
         }
     }
 
-    /// Puts as many of the streams in line that wait for the peer to have room as it has room for.
+    /// Schedules the streams that wait for buffer space at the peer, as far as their messages fit.
     pub(super) fn wake_waiting(&mut self) {
         let mut begun_bytes = self.sums.begun_bytes;
         while let Some(&slot) = self.schedule.waiting.front() {
@@ -99,7 +100,7 @@ impl Streams {
         self.schedule.ready.iter().any(|line| !line.is_empty())
     }
 
-    /// The stream whose turn it is.
+    /// The stream that sends next.
     pub(super) fn next_ready(&mut self) -> Option<usize> {
         if !self.has_line() {
             self.schedule.runs = [0; 3];

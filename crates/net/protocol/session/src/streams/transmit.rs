@@ -1,7 +1,9 @@
-//! What this side sends on its half of streams: packets, and what becomes of those under way.
+//! The sending side of a session's streams: picks the next packet, and handles acknowledgements, NACKs and
+//! timeouts.
 //!
-//! Invariants: while the congestion window or its pace allows nothing, only the oldest packet of a stream
-//! is sent, and only again; whatever a call changes of a stream is counted before the call returns.
+//! Invariants:
+//! - While the congestion window or pacing blocks sending, only a stream's oldest packet may be retransmitted.
+//! - Every method updates the totals before it returns.
 
 use core::time::Duration;
 
@@ -174,7 +176,7 @@ impl Streams {
         }
     }
 
-    /// Takes the packet whose turn it is, and fills in its header. While the congestion window is
+    /// Takes the next packet, and fills in its header. While the congestion window is
     /// full, only the oldest packet of a stream is sent again.
     pub(crate) fn next_packet(
         &mut self,

@@ -1,4 +1,4 @@
-//! A sender waits for a reader, asks again for a grant that was lost, and says when there is room.
+//! A sender waits for a reader, asks again for a grant that was lost, and says when there is space.
 
 use net_session::{Memory, ResetReason, SendError, StreamConfig, StreamEvent, Subprotocol, Timer};
 use net_types::limits::MESSAGE_OVERHEAD_BYTES;

@@ -5,7 +5,7 @@ use net_wire::{Flags, Header, Subprotocol};
 
 use crate::pair::{A, B, Link, Pair, Side, is_data, messages, millis, of_stream, secs};
 
-/// Drops the data packets in these places, counted from 0.
+/// Drops the data packets in these positions, counted from 0.
 fn drop_data(side: &mut Side, places: &'static [usize]) {
     let mut place = 0;
     side.filter = Box::new(move |header| {

@@ -400,7 +400,7 @@ impl Side {
     }
 }
 
-/// `count` messages of `len` bytes, each of which names its place.
+/// `count` messages of `len` bytes, each of which names its position.
 pub(crate) fn messages(count: usize, len: usize) -> Vec<Bytes> {
     let message = |i: usize| {
         let mut bytes = vec![(i % 251) as u8; len.max(8)];

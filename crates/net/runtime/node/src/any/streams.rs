@@ -1,7 +1,9 @@
-//! Calls with streams to any node of a service.
+//! Streaming calls to any provider of a service, with failover.
 //!
-//! Invariants: the pool hears how each attempt ended; a call leaves a node for another one only if nothing is
-//! lost by that of what it sent and got; between two responses it is at no node twice because that is slow.
+//! Invariants:
+//! - The pool learns the outcome of each attempt.
+//! - A call moves to another node only if no sent or received data is lost.
+//! - Between two responses, slowness never sends a call to the same node twice.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;

@@ -292,7 +292,7 @@ fn a_caller_that_was_cut_off_for_half_a_minute_still_knows_its_service() {
         let mut drill = Drill::new(seed, 3);
         drill.0.network().isolate(addr(0));
         drill.run(SECOND * 10);
-        // This one says farewell, which the caller does not hear.
+        // This one sends a close message, which the caller does not hear.
         drill.act(1, |node, now| node.core.begin_end(now));
         drill.run(SECOND);
         drill.act(1, |node, now| node.core.close(now));

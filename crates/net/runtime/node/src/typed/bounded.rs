@@ -1,8 +1,8 @@
-//! Decoding of values that other nodes send, within bounds that hold for every type.
+//! A serde adapter that limits the nesting depth and the number of elements in values from other nodes.
 //!
-//! A type that contains itself is decoded by recursion, and drops and prints itself so: what is nested deeply
-//! enough overflows the stack, which ends the process. A list of elements that take no bytes has any length.
-//! This adapter counts both between a decoder and the type.
+//! A recursive type is decoded, dropped and printed recursively, so deep nesting overflows the stack and aborts
+//! the process. A list of zero-sized elements can claim any length. The adapter sits between the decoder and
+//! the type, and counts both.
 
 use core::cell::Cell;
 use core::fmt;
@@ -69,7 +69,7 @@ impl Nesting<'_> {
     }
 }
 
-/// A part of a decoder, or what it gives its parts to, at a place in the value.
+/// A part of a decoder, or what it gives its parts to, at a position in the value.
 pub(super) struct Bounded<'b, T>(T, Nesting<'b>);
 
 macro_rules! decode {

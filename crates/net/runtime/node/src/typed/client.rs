@@ -1,4 +1,4 @@
-//! Calls of a service with types of the application.
+//! [`Client`]: calls the methods of a service with typed requests and responses.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

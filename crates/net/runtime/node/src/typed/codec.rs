@@ -1,4 +1,4 @@
-//! Values as bytes.
+//! Serializes the requests and responses of typed calls.
 
 use bytes::Bytes;
 use net_rpc::{Codec, RpcError, RpcFailure, Status};

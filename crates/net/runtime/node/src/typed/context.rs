@@ -1,4 +1,4 @@
-//! What a handler knows of its call.
+//! The context of a typed call for its handler: caller, deadline, trace and cancellation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,10 @@
-//! The two halves of a call with streams, which are the same for callers and handlers.
+//! The sender and the receiver of a typed streaming call. Callers and handlers use the same types.
 //!
-//! Invariants: what is not read holds its sender back; a caller that drops a half before its end cancels the
-//! call, a handler that drops one does not; a stream that continues at another node has each value once; a task
-//! whose stream is always ready leaves other tasks their turn.
+//! Invariants:
+//! - Unread values apply backpressure to the sender.
+//! - A caller that drops a half before its end cancels the call. A handler that drops a half does not.
+//! - A stream that resumes on another node delivers each value once.
+//! - A task whose stream is always ready yields to other tasks.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -80,7 +82,7 @@ impl End {
     }
 }
 
-/// Polls what may be ready again and again, as long as it is the task's turn.
+/// Polls what may be ready again and again, until the task must yield.
 fn in_turn<T>(cx: &mut Context<'_>, poll: impl FnOnce(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
     let turn = ready!(poll_proceed(cx));
     let polled = poll(cx);

@@ -1,7 +1,8 @@
-//! What is counted and observed of typed calls, by service.
+//! Metrics and observers for typed calls, by service.
 //!
-//! Invariants: a call waits for no observer: what finds the observer's queue full is counted and left out; the
-//! services that are counted are bounded, and those that are used stay.
+//! Invariants:
+//! - A call never waits for an observer. Events that do not fit the observer's queue are dropped and counted.
+//! - The number of counted services is bounded, and services in use are not evicted.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -65,7 +66,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// The counts of a service. When there are too many, one that is not in use gives up its place.
+    /// The counts of a service. When there are too many, one that is not in use gives up its slot.
     fn counts(&self, is_served: bool, service: &ServiceName) -> Arc<Counts> {
         let mut services = lock(&self.services);
         let key = (is_served, service.as_str().to_owned());

@@ -20,7 +20,7 @@ const COUNT: u64 = 200;
 /// Which node a number comes from, and the number.
 type Numbers = RpcStream<(u64, u64)>;
 
-/// Counts, behind what the caller has, and fails after so many numbers; the first call of all rests after ten
+/// Counts, behind what the caller has, and fails after so many numbers; the first call of all pauses after ten
 /// if it `may_rest`.
 fn serve(node: &MeshNode, may_rest: Arc<AtomicBool>, most: u64) -> Served {
     let id = node.node_id().0;
@@ -62,7 +62,7 @@ async fn start(client: &Client) -> Numbers {
     client.server_stream::<(), (u64, u64)>("count", &()).await.unwrap()
 }
 
-/// A node on a runtime of its own. Dropped, it is killed: it falls silent without a farewell.
+/// A node on a runtime of its own. Dropped, it is killed: it falls silent without a close message.
 struct Apart {
     runtime: Option<Runtime>,
     node: MeshNode,

@@ -1,4 +1,5 @@
-//! The mesh of this machine: a folder that `net-mesh` and the programs of the SDKs share.
+//! This machine's local mesh configuration: the folder with profiles, keys and run files that `net-mesh` and
+//! SDK programs share.
 //!
 //! ```text
 //! ~/.config/net/config.toml            secret_file, identity, node, map_port, withhold

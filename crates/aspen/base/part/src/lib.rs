@@ -3,13 +3,12 @@
 //! Its crate has a function `part`, which takes the [`Site`] and the system's settings and returns a [`Part`].
 //! `aspen-node` lists these functions and knows nothing else about the systems.
 //!
-//! A part with doors or web pages is a `WebPart` of `aspen-door`. That is another crate so that programs which
-//! use the requests of a system link no HTTP server.
+//! A part with doors or web pages is a `WebPart` of `aspen-door`. That is another crate so that systems
+//! without them compile without an HTTP server.
 
 mod era;
 mod part;
 mod passes;
-mod reference;
 mod shareable;
 mod site;
 pub mod testing;
@@ -20,6 +19,5 @@ pub use era::{QUIET, released};
 pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::{PassHolder, Passes, has_room};
-pub use reference::Reference;
 pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables, SourceId};
 pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};

@@ -7,7 +7,7 @@ use aspen_api::cluster::{
     ClusterMember, GetHealth, GetRaftMetrics, HealthCheck, HealthReason, RaftState, member_name,
 };
 use aspen_api::service::Services;
-use aspen_blobs::{Contents, MissingPins};
+use aspen_blobs_server::{Contents, MissingPins};
 use aspen_cluster::ClusterNode;
 use aspen_door::Tls;
 use aspen_part::Site;

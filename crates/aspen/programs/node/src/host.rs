@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aspen_api::service::Services;
 use aspen_cluster::ClusterNode;
 use aspen_door::Tls;
-use aspen_logs::{ListId, LogService};
+use aspen_logs_server::{ListId, LogService};
 use aspen_part::{Part, Site};
 use data_encoding::HEXLOWER;
 use net_blobs::{Access, Credentials, StorageOptions, Teams};
@@ -39,8 +39,8 @@ pub(crate) fn guest_services(requires_tokens: bool) -> &'static [&'static str] {
 /// The clients that were let in.
 #[derive(Clone, Default)]
 pub(crate) struct Clients {
-    pub(crate) blobs: aspen_blobs::Clients,
-    pub(crate) logs: aspen_logs::Clients,
+    pub(crate) blobs: aspen_blobs_server::Clients,
+    pub(crate) logs: aspen_logs_server::Clients,
 }
 
 impl Clients {
@@ -48,10 +48,10 @@ impl Clients {
     pub(crate) fn part(&self, site: &Site) -> Part {
         let mesh = site.mesh.clone();
         let admin_key = Box::new(move || MeshKey::of(&mesh).0);
-        aspen_blobs::part(site, self.blobs.clone())
+        aspen_blobs_server::part(site, self.blobs.clone())
             .and(LogService { site: site.clone(), clients: self.logs.clone(), admin_key })
             .work(self.logs.clone().follow_revocations(site.clone()))
-            .tables(&[&aspen_logs::NAMES, &crate::members::LEAVING])
+            .tables(&[&aspen_logs_server::NAMES, &crate::members::LEAVING])
     }
 }
 
@@ -60,7 +60,7 @@ fn list_id(site: Site) -> ListId {
     Arc::new(move || {
         let site = site.clone();
         Box::pin(async move {
-            aspen_mesh_secret::ensure_followed(&site).await?;
+            aspen_mesh_secret_server::ensure_followed(&site).await?;
             let id = site.mesh.derive_key(b"aspen-logs-v1", b"");
             Ok(HEXLOWER.encode(&id[..16]))
         })
@@ -86,7 +86,7 @@ pub(crate) async fn open(
     let others = site.others.clone();
     let credentials: Credentials = Arc::new(move |path| {
         let others = others.clone();
-        Box::pin(async move { aspen_backup::credentials(&others, path).await })
+        Box::pin(async move { aspen_backup_server::credentials(&others, path).await })
     });
     let known = members.clone();
     let users = clients.blobs.clone();
@@ -102,7 +102,7 @@ pub(crate) async fn open(
         teams: site.room.has_shares().then_some(teams),
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
-        catalog: Some(Arc::new(aspen_blobs::Pins(site.clone()))),
+        catalog: Some(Arc::new(aspen_blobs_server::Pins(site.clone()))),
         credentials: Some(credentials),
         members: Some(members.clone()),
         room: Some(site.room.clone()),
@@ -112,7 +112,7 @@ pub(crate) async fn open(
         ..StorageOptions::default()
     };
     let id = list_id(site.clone());
-    let (logs, daemons) = aspen_logs::options(node.store(), id, members, &clients.logs);
+    let (logs, daemons) = aspen_logs_server::options(node.store(), id, members, &clients.logs);
     let creators = clients.logs.clone();
     let teams: Option<Teams> = Some(Arc::new(move |id| creators.team(id)));
     let users = clients.logs.clone();

@@ -19,7 +19,7 @@ use std::path::Path;
 
 use aspen_api::MemberId;
 use aspen_client::is_private;
-use aspen_mesh_secret::{MESH_KEY_FILE, key_text, read_secrets};
+use aspen_mesh_secret_server::{MESH_KEY_FILE, key_text, read_secrets};
 use aspen_part::write_private;
 use net_crypto::{EntityKeypair, KeyFileError, MeshSecret, MeshSecrets, SecretLines};
 use net_types::EntityId;

@@ -7,12 +7,12 @@ use aspen_api::kv::{Consistency, Lifetime};
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, SecretText, family, invalid};
 use aspen_cluster::ClusterNode;
-use aspen_identity::guest_ticket;
 use aspen_identity::invitations::{
     CreateInvitation, CreatedInvitation, EnterCluster, INVITATIONS, INVITE, INVITED, Invitation,
     InvitedNode, REDEEM_DOMAIN, RedeemInvitation,
 };
 use aspen_identity::limits::{INVITATION_LIFE, MAX_INVITATION_LIFE};
+use aspen_identity_server::guest_ticket;
 use aspen_part::{Site, has_ended};
 use aspen_table::Txn;
 use data_encoding::HEXLOWER;

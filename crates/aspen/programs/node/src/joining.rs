@@ -90,7 +90,7 @@ pub(crate) async fn enter(
         tokio::time::sleep(PAUSE).await;
     }
     while !node.member_entities().contains(&site.mesh.entity_id())
-        || aspen_mesh_secret::ensure_followed(site).await.is_err()
+        || aspen_mesh_secret_server::ensure_followed(site).await.is_err()
     {
         tokio::time::sleep(PAUSE / 5).await;
     }

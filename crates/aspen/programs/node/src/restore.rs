@@ -119,8 +119,8 @@ pub(crate) fn rows(rebuild: &Rebuild, pool: &Handle) -> BackupRows {
 /// Changes the rows that tell of the old cluster, and makes the new one quiet.
 pub(crate) async fn adopt_rows(site: &Site, rebuild: &Rebuild) -> Result<(), RunError> {
     let adopt = async {
-        aspen_logs::forget_names(&site.store).await?;
-        aspen_mesh_secret::store_own_secrets(site).await?;
+        aspen_logs_server::forget_names(&site.store).await?;
+        aspen_mesh_secret_server::store_own_secrets(site).await?;
         site.begin_era(Some(&rebuild.restore.manifest.id)).await
     };
     adopt.await.map_err(RunError::Service)

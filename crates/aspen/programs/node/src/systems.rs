@@ -1,7 +1,6 @@
 //! The systems of a node. Each is a crate with its settings and a function that makes a part of the node.
 
 mod forge;
-mod jobs;
 #[cfg(test)]
 mod reserved_keys;
 #[cfg(test)]
@@ -31,14 +30,14 @@ macro_rules! systems {
 }
 
 systems! {
-    aspen_coordination::part,
-    aspen_identity::part,
-    aspen_mesh_secret::part,
-    aspen_proxy::part,
-    aspen_roster::part,
+    aspen_coordination_server::part,
+    aspen_identity_server::part,
+    aspen_mesh_secret_server::part,
+    aspen_proxy_server::part,
+    aspen_roster_server::part,
     aspen_plugins::part,
-    jobs::part,
-    aspen_schedules::part,
+    aspen_jobs_server::part,
+    aspen_schedules_server::part,
     aspen_hooks_server::part,
     forge::part,
     aspen_s3::part,
@@ -47,7 +46,7 @@ systems! {
     aspen_dns_server::part,
     aspen_documents_server::part,
     aspen_volumes_server::part,
-    aspen_backup::part,
+    aspen_backup_server::part,
     aspen_sql_server::part,
     aspen_federation_server::part,
     aspen_console_server::part,

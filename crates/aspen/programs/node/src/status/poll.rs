@@ -12,7 +12,7 @@ use aspen_api::service::{CLIENT, Services};
 use aspen_api::status::ClusterStatus;
 use aspen_api::{ApiError, ErrorCode, MemberId, Request, RequestFrame, RequestId, Response};
 use aspen_cluster::ClusterNode;
-use aspen_coordination::{Survey, survey};
+use aspen_coordination_server::{Survey, survey};
 use aspen_plugin_api::requests::GetPluginStates;
 use net_health::{Question, Verdict};
 use net_host::health::Monitor;

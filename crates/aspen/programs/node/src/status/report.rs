@@ -11,7 +11,7 @@ use aspen_api::status::{
     ClusterStatus, Count, Latency, LockHolder, MemberStatus, PluginStatus, QueueStatus,
     ServiceStatus,
 };
-use aspen_coordination::{Counted, Survey};
+use aspen_coordination_server::{Counted, Survey};
 use aspen_plugin_api::requests::PluginStatus as Plugin;
 use net_health::{Status, Verdict};
 
@@ -237,7 +237,7 @@ fn holders(survey: &Survey, now_ms: LogTime) -> Vec<LockHolder> {
 }
 
 fn queues(survey: &Survey) -> Vec<QueueStatus> {
-    let queue = |queue: &aspen_coordination::SurveyedQueue| QueueStatus {
+    let queue = |queue: &aspen_coordination_server::SurveyedQueue| QueueStatus {
         name: queue.name.to_string(),
         ready: queue.status.ready,
         delayed: queue.status.delayed,
@@ -249,7 +249,7 @@ fn queues(survey: &Survey) -> Vec<QueueStatus> {
 }
 
 fn services(survey: &Survey) -> Vec<ServiceStatus> {
-    let service = |service: &aspen_coordination::SurveyedService| ServiceStatus {
+    let service = |service: &aspen_coordination_server::SurveyedService| ServiceStatus {
         name: service.name.to_string(),
         instances: service.instances.count,
         has_more: service.instances.has_more,

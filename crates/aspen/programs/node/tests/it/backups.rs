@@ -1,5 +1,5 @@
 //! Backups with the real programs: keys, quiet clusters, single things, schedules, and the cold tier. A second
-//! node is the S3 server here; `crates/aspen/systems/backup/service/tests/kills` uses SeaweedFS.
+//! node is the S3 server here; `crates/aspen/systems/backup/server/tests/kills` uses SeaweedFS.
 
 use std::path::Path;
 

@@ -15,7 +15,7 @@ use aspen_api::{
     ClusterId, ClusterTicket, EncodedReply, Level, MemberId, MeshKey, MeshTicket, Request,
     RequestFrame, Response, Revision,
 };
-use aspen_coordination::CoordinationService;
+use aspen_coordination_server::CoordinationService;
 use aspen_kv::{KvService, MemoryStore, Store};
 use aspen_sdk::{Cluster, LockOptions};
 use bytes::Bytes;

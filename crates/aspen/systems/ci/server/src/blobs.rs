@@ -54,7 +54,8 @@ impl Read for Pipe {
 
 impl Pipelines {
     fn row_blobs(&self, run: &RunSummary) -> RowBlobs {
-        RowBlobs::of_site(&self.site).for_team(Some(&team_of(&run.repo)))
+        RowBlobs::in_node(self.site.store.clone(), &self.site.blobs)
+            .for_team(Some(&team_of(&run.repo)))
     }
 
     pub(crate) async fn store(

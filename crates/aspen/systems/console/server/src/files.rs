@@ -6,7 +6,8 @@ mod transfer;
 use aspen_api::kv::ScanKeys;
 use aspen_api::service::Services;
 use aspen_api::{ApiError, KeyRange, invalid};
-use aspen_blobs::{Rights, pin_of};
+use aspen_blobs::Rights;
+use aspen_blobs_server::pin_of;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{

@@ -6,11 +6,11 @@ mod list;
 use aspen_api::kv::{Item, ReadChanges, ReadKey};
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, Key, Revision, invalid};
+use aspen_blobs::large::Reference;
 use aspen_console_ui::text::when;
 use aspen_console_ui::{
     Fields, Page, PageResult, Visit, alert, button, download, facts, link, pager, table,
 };
-use aspen_part::Reference;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use data_encoding::HEXLOWER;

@@ -9,6 +9,7 @@
 //! | `ns.aspen` | all members, as the name server of these names |
 //! | `0a000005.addr.aspen` | the address 10.0.0.5, as the target of SRV records |
 
+use aspen_coordination_server::find_instances;
 use aspen_part::AnyStore;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -18,7 +19,7 @@ use aspen_api::cluster::GetClusterState;
 use aspen_api::kv::Consistency;
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, Key};
-use aspen_coordination::registry::{ServiceDiscover, ServiceInstance, find_instances};
+use aspen_coordination::registry::{ServiceDiscover, ServiceInstance};
 use aspen_dns::{
     Answer, Authority, Domain, End, Found, RecordData, RecordSet, RecordType, SERVICES_DOMAIN, Soa,
     Srv, Wanted,

@@ -157,7 +157,7 @@ impl Segment {
         if bytes.len() <= MAX_INLINE_SEGMENT_BYTES {
             return Ok((Self::Inline { bytes }, Hold::default()));
         }
-        let blobs = RowBlobs::of_site(site).for_team(team.as_deref());
+        let blobs = RowBlobs::in_node(site.store.clone(), &site.blobs).for_team(team.as_deref());
         let (stored, hold) =
             Box::pin(blobs.put(Cursor::new(bytes), &KeepOptions::named(BLOBS))).await?;
         Ok((Self::Blob { hash: stored.hash }, hold))

@@ -4,8 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use aspen_api::{ApiError, ErrorCode, Key, Revision, team};
+use aspen_blobs::large::Reference;
 use aspen_blobs::{Hold, RowBlobs, large};
-use aspen_part::{Reference, Site};
+use aspen_part::Site;
 use net_blobs::{BlobError, KeepOptions};
 use net_disk::Growth;
 use tempfile::NamedTempFile;
@@ -115,7 +116,8 @@ pub(crate) async fn copy_blob(
             Err(error) if error.code == ErrorCode::NotFound => return Ok(None),
             file => file?,
         };
-    let blobs = RowBlobs::of_site(site).for_team(team::current().as_ref().map(|it| it.as_str()));
+    let blobs = RowBlobs::in_node(site.store.clone(), &site.blobs)
+        .for_team(team::current().as_ref().map(|it| it.as_str()));
     let (stored, hold) = blobs.put(file.open()?, &KeepOptions::named(large::NAME)).await?;
     Ok((Reference { hash: stored.hash, bytes: stored.data.bytes } == blob).then_some(hold))
 }

@@ -9,8 +9,8 @@ use aspen_api::kv::{ChangesResult, ReadChanges};
 use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES};
 use aspen_api::{ErrorCode, Key, KeyValueStore, Prefix, Revision, invalid};
 use aspen_blobs::Hold;
+use aspen_blobs::large::Reference;
 use aspen_federation::SourceState;
-use aspen_part::Reference;
 use bytes::Bytes;
 use tokio::time::Instant;
 

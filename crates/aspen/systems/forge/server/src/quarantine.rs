@@ -193,7 +193,7 @@ impl Forge {
         team: Option<&str>,
     ) -> ApiResult<(Part, Hold)> {
         let options = KeepOptions::named(BLOB_NAME);
-        let (stored, hold) = RowBlobs::of_site(&self.site)
+        let (stored, hold) = RowBlobs::in_node(self.site.store.clone(), &self.site.blobs)
             .for_team(team)
             .put(input, &options)
             .await

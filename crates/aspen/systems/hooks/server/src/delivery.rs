@@ -11,6 +11,7 @@ use aspen_api::Key;
 use aspen_hooks::Target;
 use aspen_jobs::work::{Offer, Outcome};
 use aspen_jobs::{Policy, shortened};
+use aspen_jobs_server::NodeLink;
 use aspen_part::Site;
 use aspen_plugin_api::Call;
 use aspen_plugin_api::requests::CallPlugin;
@@ -64,7 +65,7 @@ pub(crate) async fn run(
     let begun = Instant::now();
     let quick = Arc::new(Semaphore::new(MAX_QUICK_HOOK_CALLS));
     loop {
-        let worker = Worker::start(hooks.site.clone(), options.clone());
+        let worker = Worker::start(NodeLink(hooks.site.clone()), options.clone());
         let worker = worker.expect("the options are constants within their limits");
         let work = async {
             loop {

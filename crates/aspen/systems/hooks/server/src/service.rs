@@ -15,6 +15,7 @@ use aspen_hooks::requests::{
 use aspen_hooks::{EventType, Hook, Source, Target};
 use aspen_jobs::JobStatus;
 use aspen_jobs::requests::{GetJobStats, JobStats};
+use aspen_jobs_server::NodeLink;
 use aspen_plugin_api::requests::GetPluginStates;
 use aspen_table::Txn;
 use bytes::Bytes;
@@ -306,9 +307,10 @@ impl HookService {
         let origin = Origin::Trigger;
         let time_ms = site.member.wall().0;
         let event = Event { kind, origin, position, subject: None, time_ms, data };
+        let link = NodeLink(site.clone());
         let submits: Vec<_> = recipients
             .iter()
-            .map(|stored| aspen_worker::submit(site, stored.job(event.clone())))
+            .map(|stored| aspen_worker::submit(&link, stored.job(event.clone())))
             .collect();
         let mut dispatches = Vec::new();
         for (stored, submitted) in recipients.iter().zip(join_all(submits).await) {

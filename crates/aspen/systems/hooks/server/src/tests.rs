@@ -12,6 +12,7 @@ use aspen_hooks::{Hook, Target};
 use aspen_jobs::limits::MAX_JOB_TYPES;
 use aspen_jobs::requests::{CancelJob, GetJob, GetJobStats, ListJobs, SetJobRules};
 use aspen_jobs::{Job, JobStatus, Limit, NewJob, Team};
+use aspen_jobs_server::NodeLink;
 use aspen_kv::{MemoryStore, ReplicatedState};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -54,14 +55,14 @@ impl Node {
 
     /// With 1 MiB for jobs, so a hook has room for 23 small ones.
     async fn small() -> Self {
-        Self::with(aspen_jobs::Settings { job_storage_mib: 1, ..Default::default() }).await
+        Self::with(aspen_jobs_server::Settings { job_storage_mib: 1, ..Default::default() }).await
     }
 
-    async fn with(jobs: aspen_jobs::Settings) -> Self {
+    async fn with(jobs: aspen_jobs_server::Settings) -> Self {
         let memory = Arc::new(MemoryStore::new());
         let store = aspen_kv::Store(memory.clone());
         let site = aspen_part::testing::site(store, tempfile::tempdir().unwrap()).await.unwrap();
-        let jobs = aspen_jobs::part(&site, jobs, aspen_worker::store_blob).unwrap();
+        let jobs = aspen_jobs_server::part(&site, jobs).unwrap();
         let webhooks = Webhooks::new(
             vec![Allowed::Loopback],
             Arc::new(tokio_rustls::rustls::time_provider::DefaultTimeProvider),
@@ -234,7 +235,7 @@ async fn hooks_on_jobs_do_not_start_each_other_without_end() {
     node.ask(job_hook("c", "job:hook:*", "alert")).await;
     for job_type in ["work", "hook:x"] {
         let job = NewJob::new(job_type.parse().unwrap(), "");
-        let id = aspen_worker::submit(&node.hooks.site, job).await.unwrap().id;
+        let id = aspen_worker::submit(&NodeLink(node.hooks.site.clone()), job).await.unwrap().id;
         node.ask(CancelJob { id, reason: None }).await;
     }
     assert_eq!(node.jobs("work").await.len(), 3, "the first job, and one job of a and of b");
@@ -251,7 +252,9 @@ async fn a_hook_has_room_in_a_full_cluster_and_waits_alone_at_its_share() {
     let _leader = node.lead();
     let submit = async |name: String, team| {
         let job = NewJob { team, ..NewJob::new(name.parse().unwrap(), "") };
-        aspen_worker::submit(&node.hooks.site, job).await.map(|admitted| admitted.id)
+        aspen_worker::submit(&NodeLink(node.hooks.site.clone()), job)
+            .await
+            .map(|admitted| admitted.id)
     };
     for number in 0..MAX_JOB_TYPES {
         submit(format!("type{number}"), None).await.unwrap();

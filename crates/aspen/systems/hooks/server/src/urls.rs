@@ -15,6 +15,7 @@ use aspen_hooks::limits::{MAX_HOOK_DATA_BYTES, MAX_HOOK_URL_LIFETIME, MAX_HOOK_U
 use aspen_hooks::requests::{CreateHookUrl, HookUrl, NewHookUrl};
 use aspen_hooks::{EventType, HookName};
 use aspen_jobs::requests::GetJobStats;
+use aspen_jobs_server::NodeLink;
 use aspen_part::{Site, has_ended};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path};
@@ -177,7 +178,7 @@ impl Page {
             data,
         });
         let answer = format!("{}\n", json!({ "id": job.idempotency_key }));
-        aspen_worker::submit(site, job).await?;
+        aspen_worker::submit(&NodeLink(site.clone()), job).await?;
         Ok((StatusCode::ACCEPTED, [(header::CONTENT_TYPE, "application/json")], answer)
             .into_response())
     }

@@ -72,7 +72,7 @@ impl Secret {
     /// Derives it from the hook's salt, which only administrators read, and the cluster's first mesh secret,
     /// which stays the same when the secret is rotated. So neither the rows nor a ticket alone reveal it.
     pub(crate) async fn of(site: &Site, salt: &[u8]) -> ApiResult<Self> {
-        aspen_mesh_secret::ensure_followed(site).await?;
+        aspen_mesh_secret_server::ensure_followed(site).await?;
         Ok(Self(site.mesh.derive_key(b"aspen-webhook-v1", salt).to_vec().into()))
     }
 

@@ -112,7 +112,7 @@ impl Call {
         let mut memory = self.reserve(team, compression.memory_mib()).await?;
         let (sender, incoming) = Incoming::channel();
         let (archive, verdict) = Unpacker::new(incoming, compression, max_bytes);
-        let blobs = RowBlobs::of_site(site).for_team(team);
+        let blobs = RowBlobs::in_node(site.store.clone(), &site.blobs).for_team(team);
         let options = KeepOptions::named(BLOBS);
         let passed = async {
             let passed = tokio::select! {

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, KeyValueStore};
+use aspen_jobs::JobType;
 use aspen_jobs::work::Outcome;
-use aspen_jobs::{JobType, type_key};
+use aspen_jobs_server::{NodeLink, type_key};
 use aspen_table::{AnyStore, Watch};
 use aspen_worker::{Task, Worker, WorkerOptions};
 use bytes::Bytes;
@@ -54,7 +55,7 @@ async fn work(site: &Arc<Shared>, slots: u32) -> Result<(), ApiError> {
     until(&site.node.store, true).await?;
     let name = Some(format!("node {}", site.node.member.id()));
     let worker = Worker::start(
-        site.node.clone(),
+        NodeLink(site.node.clone()),
         WorkerOptions { slots, name, ..WorkerOptions::of(JobType::wasm()) },
     )?;
     let take = async {

@@ -34,7 +34,7 @@ async fn create(site: Arc<Site>, caller: Caller, create: CreateS3Key) -> Result<
         name: name.clone(),
         created_ms: site.member.wall().0,
         capabilities: capabilities.clone(),
-        lineage: aspen_identity::lineage_for(&site, &caller, name).await?,
+        lineage: aspen_identity_server::lineage_for(&site, &caller, name).await?,
     };
     site.update(caller.request_id, |txn| async move {
         if txn.get(&KEYS, id).await?.is_some() {

@@ -2,7 +2,8 @@
 
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, SecretText};
-use aspen_secrets::{CheckToken, Operation, SecretsCall, SecretsReply, parse_seconds};
+use aspen_secrets::{CheckToken, Operation, SecretsCall, SecretsReply};
+use aspen_secrets_server::parse_seconds;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, RawQuery, State};

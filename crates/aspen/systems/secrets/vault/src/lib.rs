@@ -31,7 +31,7 @@ pub struct Settings {
 
 /// Secrets as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
-    let secrets = aspen_secrets::part(site, settings.seal_key_file)?;
+    let secrets = aspen_secrets_server::part(site, settings.seal_key_file)?;
     // Every call needs a token of the secrets system, which the node itself does not know.
     let page = Web::new("/v1", http::routes()).open_to(Access::Everyone);
     let part = WebPart::from(secrets).page(page);

@@ -8,7 +8,7 @@ use std::fmt;
 
 use aspen_api::kv::Item;
 use aspen_api::{ClusterTime, Key, Revision};
-use aspen_part::Reference;
+use aspen_blobs::large::Reference;
 use aspen_sql::{IndexColumn, IndexSpec, Indexed};
 use bytes::Bytes;
 use imbl::OrdSet;

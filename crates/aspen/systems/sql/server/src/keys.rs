@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aspen_api::ErrorCode;
 use aspen_api::kv::KeyValue;
 use aspen_api::limits::MAX_SCAN_LIMIT;
-use aspen_part::Reference;
+use aspen_blobs::large::Reference;
 use async_trait::async_trait;
 use bytes::Bytes;
 use net_query::Cursor;

@@ -52,7 +52,7 @@ async fn store(
     mut extents: Extents,
 ) -> Result<(Extents, Hold), ApiError> {
     let runs = extents.inline_runs();
-    let blobs = RowBlobs::of_site(site).for_team(team);
+    let blobs = RowBlobs::in_node(site.store.clone(), &site.blobs).for_team(team);
     let (stored, hold) =
         blobs.put(Cursor::new(extents.pack(&runs)), &KeepOptions::named(BLOB_NAME)).await?;
     extents.extend(Source::whole(stored.data).unpack(&runs));

@@ -9,11 +9,11 @@ use aspen_api::Key;
 use aspen_api::kv::Consistency;
 use aspen_cluster::limits::DEFAULT_MAX_CLIENTS;
 use aspen_cluster::{ClusterNode, RequestServer, core_services};
-use aspen_coordination::CoordinationService;
 use aspen_coordination::lock::{LockAcquire, LockRelease};
 use aspen_coordination::queue::{
     NewItem, QueueAck, QueueCreate, QueueDequeue, QueueEnqueue, QueueSettings,
 };
+use aspen_coordination_server::CoordinationService;
 use tokio::time::Instant;
 
 use super::clients::Client;

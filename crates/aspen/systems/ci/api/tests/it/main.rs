@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
 mod definitions;
-#[path = "../../../../jobs/service/tests/it/pins.rs"]
+#[path = "../../../../jobs/api/tests/it/pins.rs"]
 mod pins;
 mod planner;
 mod requests;

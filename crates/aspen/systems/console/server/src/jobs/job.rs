@@ -1,10 +1,10 @@
 //! One job with its error, its data and the end of its log.
 
+use aspen_blobs::large::Reference;
 use aspen_console_ui::text::{visible, visible_lines, when};
 use aspen_console_ui::{Form, Page, PageResult, Stop, Visit, alert, button, done, facts, notice};
 use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, RemoveJob, RetryJob};
 use aspen_jobs::{Job, JobId, JobStatus};
-use aspen_part::Reference;
 use bytes::Bytes;
 use maud::{Markup, html};
 

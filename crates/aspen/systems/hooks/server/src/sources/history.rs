@@ -11,7 +11,8 @@ use aspen_api::limits::MAX_WATCH_WAIT;
 use aspen_api::{ErrorCode, HOOK_JOBS, Key, KeyRange, KeyValueStore, Over, Prefix, Revision};
 use aspen_blobs::large::Reference;
 use aspen_hooks::{EventType, Pattern};
-use aspen_jobs::{JobStatus, Tag, finished_job, finished_jobs};
+use aspen_jobs::{JobStatus, Tag};
+use aspen_jobs_server::{finished_job, finished_jobs};
 use serde_json::{Value, json};
 
 use crate::event::{Event, LAST_LINK, Origin, add_value, text_or_base64};

@@ -2,6 +2,7 @@
 
 use aspen_hooks::requests::ListHooks;
 use aspen_jobs::work::{Offer, Outcome};
+use aspen_jobs_server::NodeLink;
 use aspen_worker::{Worker, WorkerOptions};
 
 use super::*;
@@ -16,7 +17,7 @@ impl Node {
             lease: Duration::from_secs(5),
             sandbox: None,
         };
-        let worker = Worker::start(self.hooks.site.clone(), options).unwrap();
+        let worker = Worker::start(NodeLink(self.hooks.site.clone()), options).unwrap();
         let mut keys = vec![];
         for _ in 0..count {
             let next = tokio::time::timeout(Duration::from_secs(60), worker.next()).await;

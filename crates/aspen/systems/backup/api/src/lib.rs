@@ -1,0 +1,16 @@
+//! Backups of a cluster. [`net_backup`] has the archive, blobs, logs and daemons; this crate adds the rows.
+//!
+//! A backup runs where its archive can be reached: in the command line, or in the leader for a schedule. Both
+//! send the same requests. The leader holds the rows at one revision, and says of each row which blobs it
+//! needs. It knows that from the tables, so this crate names no system whose data it saves.
+//!
+//! Invariant: no blob is released between the revision of the rows and the end of the backup.
+
+mod create;
+pub mod limits;
+mod only;
+mod requests;
+
+pub use create::{Door, create, next_rows};
+pub use only::{Changes, Only, restore_only};
+pub use requests::*;

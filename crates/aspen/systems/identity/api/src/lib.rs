@@ -1,0 +1,25 @@
+//! The people and programs of a cluster: their names, roles and tokens.
+//!
+//! A name has a random id. Each of its tokens has this id among its sponsors, so each credential that such a
+//! token creates inherits it: S3 access keys, hook URLs, tokens for secrets, invitations. To remove a name, one
+//! row revokes the id. All systems obey that row already, since it looks like the revocation of a key.
+//!
+//! Invariants: a token belongs to exactly one name, also if another name has asked for it; a name that is added
+//! again has a new id; no row has the text of a token.
+
+pub mod invitations;
+pub mod limits;
+mod requests;
+mod roles;
+
+pub use requests::{
+    AddName, Identity, IssueToken, IssuedToken, ListNames, ListTokens, ListedToken, LogIn,
+    NameList, Principal, RemoveName, RemovedName, RenewToken, RevokeListedToken, TokenList, WhoAmI,
+};
+pub use roles::UserRole;
+
+/// Visits every request of this crate.
+pub fn each_request(visitor: &mut impl aspen_api::RequestVisitor) {
+    requests::each_request(visitor);
+    invitations::each_request(visitor);
+}

@@ -1,0 +1,11 @@
+//! Names and tokens in a node. [`aspen_identity`] has the requests and the invariants.
+
+mod expiry;
+pub mod limits;
+mod names;
+mod rows;
+mod service;
+mod tokens;
+
+pub use names::lineage_for;
+pub use service::{Settings, guest_ticket, part};

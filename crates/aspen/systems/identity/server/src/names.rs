@@ -1,0 +1,217 @@
+//! Adds and removes names.
+
+use std::sync::Arc;
+
+use aspen_api::codec::Wire;
+use aspen_api::service::Caller;
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, Sponsor, invalid};
+use aspen_auth::{Capability, key_revocation};
+use aspen_identity::limits::MAX_NAMES;
+use aspen_identity::{
+    AddName, Identity, IssueToken, IssuedToken, Principal, RemoveName, RemovedName, RenewToken,
+};
+use aspen_part::Site;
+use aspen_table::end_credentials;
+use net_types::EntityId;
+use rand_core::{OsRng, RngCore};
+
+use crate::rows::NAMES;
+use crate::service::{Identities, guest_ticket};
+
+/// The start of each [`Principal::id`]. To find a key with it takes 2^128 attempts.
+const ID_START: &[u8; 16] = b"aspen-name-id-v1";
+
+fn new_id() -> EntityId {
+    let mut id = [0; 32];
+    let (start, rest) = id.split_at_mut(ID_START.len());
+    start.copy_from_slice(ID_START);
+    OsRng.fill_bytes(rest);
+    EntityId(id)
+}
+
+/// The lineage of a credential that belongs to `owner`: it keeps each key behind its creator once, and no other
+/// name. So the removal of an administrator leaves the credentials of others.
+pub(crate) fn handed_to(mut lineage: Lineage, owner: &Principal) -> Lineage {
+    lineage.sponsors.retain(|sponsor| !sponsor.key.0.starts_with(ID_START));
+    // The latest time of a key comes first, and stays: fewer revocations keep it.
+    lineage.sponsors.sort_by_key(|sponsor| (sponsor.key, u64::MAX - sponsor.since_ms));
+    lineage.sponsors.dedup_by_key(|sponsor| sponsor.key);
+    lineage.bound_to(owner.id)
+}
+
+/// The lineage of a credential that a caller creates under a name. The credential belongs to that name if the
+/// cluster has it, and else to the caller.
+#[net_task::boxed]
+pub async fn lineage_for(site: &Site, caller: &Caller, name: &str) -> Result<Lineage, ApiError> {
+    let lineage = site.lineage(caller).await?;
+    let owner = if name.is_empty() { None } else { find(site, name).await? };
+    Ok(match owner {
+        Some(owner) => handed_to(lineage, &owner),
+        None => lineage,
+    })
+}
+
+async fn find(site: &Site, name: &str) -> Result<Option<Principal>, ApiError> {
+    Ok(NAMES.get(&site.store, &name.to_owned()).await?.map(|row| row.value))
+}
+
+fn has(lineage: &Lineage, name: &Principal) -> Option<Sponsor> {
+    lineage.sponsors.iter().find(|sponsor| sponsor.key == name.id).cloned()
+}
+
+impl Identities {
+    pub(crate) async fn names(&self) -> Result<Vec<Principal>, ApiError> {
+        let rows = NAMES.scan().all(&self.site.store).await?.complete()?;
+        Ok(rows.into_iter().map(|row| row.value).collect())
+    }
+
+    async fn named(&self, name: &str) -> Result<Principal, ApiError> {
+        find(&self.site, name).await?.ok_or_else(|| {
+            let text = format!(
+                "no person or program is called {name:?}; list them with \"aspen-cli user ls\""
+            );
+            ApiError::new(ErrorCode::NotFound, text)
+        })
+    }
+
+    /// A name that is not stored yet.
+    fn principal(&self, caller: &Caller, name: String, capabilities: Vec<Capability>) -> Principal {
+        let of_request = |id: aspen_api::RequestId| {
+            u128::from_le_bytes(id.client.0) as u64 ^ id.counter.rotate_left(32)
+        };
+        let id = new_id();
+        let request = caller.request_id.map_or(0, of_request);
+        let created_ms = self.site.member.wall().0;
+        Principal { name, id, is_person: true, role: None, capabilities, created_ms, request }
+    }
+
+    /// Issues a token of a new name. If the name exists and `may_exist` agrees, the token belongs to that one.
+    async fn add(
+        &self,
+        (caller, ttl_seconds): (&Caller, u64),
+        new: Principal,
+        may_exist: impl Fn(&Principal) -> bool,
+    ) -> Result<IssuedToken, ApiError> {
+        let _adding = self.adding.lock().await;
+        let known = find(&self.site, &new.name).await?;
+        if known.as_ref().is_some_and(|known| !may_exist(known)) {
+            let name = &new.name;
+            let text = format!(
+                "the name {name} is taken. Get a new token of it with \"aspen-cli token renew {name}\", or \
+                 remove it first with \"aspen-cli user rm {name}\""
+            );
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
+        if known.is_none()
+            && NAMES.scan().keys(&self.site.store, MAX_NAMES).await?.len() >= MAX_NAMES
+        {
+            let text = format!(
+                "the cluster has {MAX_NAMES} names; remove some with \"aspen-cli user rm\""
+            );
+            return Err(ApiError::new(ErrorCode::TooLarge, text));
+        }
+        let owner = known.as_ref().unwrap_or(&new);
+        self.issue(caller, (owner, known.is_none()), new.capabilities.clone(), ttl_seconds).await
+    }
+
+    pub(crate) async fn add_name(
+        self: Arc<Self>,
+        caller: Caller,
+        request: AddName,
+    ) -> Result<IssuedToken, ApiError> {
+        let AddName { name, is_person, role, capabilities, ttl_seconds } = request;
+        let mut all = role.map(|role| role.capabilities()).unwrap_or_default();
+        all.extend(capabilities);
+        let new = Principal { is_person, role, ..self.principal(&caller, name, all) };
+        let request = new.request;
+        self.add((&caller, ttl_seconds), new, |known| request != 0 && known.request == request)
+            .await
+    }
+
+    pub(crate) async fn issue_token(
+        self: Arc<Self>,
+        caller: Caller,
+        request: IssueToken,
+    ) -> Result<IssuedToken, ApiError> {
+        let new = self.principal(&caller, request.holder, request.capabilities);
+        self.add((&caller, request.ttl_seconds), new, |_| true).await
+    }
+
+    pub(crate) async fn renew_token(
+        self: Arc<Self>,
+        caller: Caller,
+        request: RenewToken,
+    ) -> Result<IssuedToken, ApiError> {
+        let _adding = self.adding.lock().await;
+        let owner = self.named(&request.name).await?;
+        self.issue(&caller, (&owner, false), owner.capabilities.clone(), request.ttl_seconds).await
+    }
+
+    /// The row that revokes the id decides. The name goes last, so that a repetition finishes the work.
+    pub(crate) async fn remove_name(
+        self: Arc<Self>,
+        caller: Caller,
+        RemoveName { name, is_dry_run }: RemoveName,
+    ) -> Result<RemovedName, ApiError> {
+        if name.is_empty() {
+            return Err(invalid("the name is empty"));
+        }
+        let _adding = self.adding.lock().await;
+        let Site { store, tables, .. } = &self.site;
+        let owner = self.named(&name).await?;
+        if self.token_of(&caller).await?.is_some_and(|own| has(&own.sponsors, &owner).is_some()) {
+            let text = format!("{name} is your own name. Ask another administrator to remove it");
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
+        if !is_dry_run {
+            store.set(key_revocation(&owner.id), 0_u64.to_bytes()).await?;
+        }
+        let ends = |lineage: &Lineage| has(lineage, &owner);
+        let ended = end_credentials(store, tables.all(), &ends, is_dry_run).await?;
+        let mut issued = self.tokens().await?;
+        issued.retain(|token| token.issued_by == name && token.holder != name);
+        if !is_dry_run {
+            store.write(vec![NAMES.delete(&name)?]).await?;
+        }
+        Ok(RemovedName { ended, issued })
+    }
+
+    pub(crate) async fn identify(&self, caller: &Caller) -> Result<Identity, ApiError> {
+        let ticket = guest_ticket(&self.site).await?.map(|ticket| ticket.to_text());
+        let Some(token) = self.token_of(caller).await? else {
+            return Ok(Identity { holder: None, role: None, ticket });
+        };
+        let owner = find(&self.site, &token.holder).await?;
+        let is_whole = |owner: &Principal| {
+            has(&token.sponsors, owner).is_some()
+                && token.grant.capabilities() == owner.capabilities
+        };
+        let role = owner.filter(is_whole).and_then(|owner| owner.role);
+        Ok(Identity { holder: Some(token.holder), role, ticket })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_keeps_the_keys_of_its_creator_and_only_its_own_name() {
+        let key = EntityId([1; 32]);
+        let creator = new_id();
+        let at = |key, since_ms| Sponsor { key, since_ms };
+        let name = String::new();
+        let capabilities = Vec::new();
+        let owner = Principal {
+            name,
+            id: new_id(),
+            is_person: true,
+            role: None,
+            capabilities,
+            created_ms: 0,
+            request: 0,
+        };
+        let lineage = Lineage { sponsors: vec![at(key, 5), at(creator, 5), at(key, 9)] };
+        assert_eq!(handed_to(lineage, &owner).sponsors, [at(key, 9), at(owner.id, Sponsor::BOUND)]);
+    }
+}

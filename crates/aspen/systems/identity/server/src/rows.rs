@@ -1,0 +1,28 @@
+//! The tables of names and tokens.
+
+use aspen_identity::invitations::{INVITATIONS, INVITED};
+use aspen_identity::{ListedToken, Principal};
+use aspen_table::{AnyTable, Column, Table};
+
+/// The people and programs, by name.
+pub(crate) const NAMES: Table<String, Principal> =
+    Table::<String, Principal>::new("names", "_sys:name/{}").key_columns(1).columns(&[
+        Column::text("name", |name, _| name.clone()),
+        Column::flag("is_person", |_, row| row.is_person),
+        Column::optional_text("role", |_, row| row.role.map(|role| role.name().to_owned())),
+        Column::date("created_ms", |_, row| Some(row.created_ms)),
+    ]);
+
+/// The tokens that members have signed, by id. A token without its row is refused.
+pub(crate) const TOKENS: Table<String, ListedToken> =
+    Table::<String, ListedToken>::new("issued_tokens", "_sys:issued-token/{}")
+        .key_columns(1)
+        .columns(&[
+            Column::text("id", |id, _| id.clone()),
+            Column::text("name", |_, token| token.holder.clone()),
+            Column::text("issued_by", |_, token| token.issued_by.clone()),
+            Column::date("expires_ms", |_, token| Some(token.expires_ms)),
+        ])
+        .credentials("token", |id, token| (format!("{id:.12} of {}", token.holder), token.lineage));
+
+pub(crate) const TABLES: &[&dyn AnyTable] = &[&NAMES, &TOKENS, &INVITATIONS, &INVITED];

@@ -1,0 +1,231 @@
+//! Signs, lists and revokes the tokens of names.
+
+use std::sync::Arc;
+
+use aspen_api::kv::{BatchRead, Consistency, Lifetime, WriteOperation};
+use aspen_api::limits::MAX_SPONSORS;
+use aspen_api::service::{Caller, Origin};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, invalid};
+use aspen_auth::{Audience, Capability, Claims, LOGIN, Token, TokenId, has_ended, revocation_key};
+use aspen_identity::limits::MAX_ISSUED_TOKENS;
+use aspen_identity::{IssuedToken, ListedToken, Principal, RevokeListedToken, TokenList};
+use aspen_part::TokenPolicy;
+use data_encoding::HEXLOWER;
+use rand_core::{OsRng, RngCore};
+
+use crate::limits::MAX_ISSUED_TOKEN_SECONDS;
+use crate::names::handed_to;
+use crate::rows::{NAMES, TOKENS};
+use crate::service::{Identities, guest_ticket};
+
+/// Time for which a token stays listed and revoked after its end, since clocks differ.
+const GRACE_MS: u64 = 3_600_000;
+/// Tokens that one request to the store names.
+const BATCH: usize = 400;
+
+fn token_id(digits: &str) -> Option<TokenId> {
+    Some(TokenId(HEXLOWER.decode(digits.as_bytes()).ok()?.try_into().ok()?))
+}
+
+fn check(capabilities: &[Capability], ttl_seconds: u64) -> Result<(), ApiError> {
+    if !(1..=MAX_ISSUED_TOKEN_SECONDS).contains(&ttl_seconds) {
+        return Err(invalid("a token is valid for at least one second and at most five years"));
+    }
+    if capabilities.is_empty() {
+        return Err(invalid("the token would allow nothing; give it a role or a capability"));
+    }
+    if capabilities.contains(&Capability::Delegate {}) {
+        return Err(invalid("a token for any bearer cannot be delegated; leave out delegate"));
+    }
+    Ok(())
+}
+
+impl Identities {
+    /// The listed tokens that may still be valid. Deletes some of the others.
+    async fn listed(&self, should_delete: bool) -> Result<Vec<(TokenId, ListedToken)>, ApiError> {
+        let mut valid = Vec::new();
+        let mut expired = Vec::new();
+        let now = self.site.member.wall().0;
+        for row in TOKENS.scan().all(&self.site.store).await?.complete()? {
+            let token = row.value;
+            match token_id(&row.key) {
+                Some(id) if token.expires_ms.saturating_add(GRACE_MS) > now => {
+                    valid.push((id, token));
+                }
+                _ if expired.len() < BATCH => expired.push(TOKENS.delete(&row.key)?),
+                _ => {}
+            }
+        }
+        if should_delete && !expired.is_empty() {
+            self.site.store.write(expired).await?;
+        }
+        Ok(valid)
+    }
+
+    /// Signs a token of `owner`, and stores its row. Stores the name too if it `is_new`. The caller holds
+    /// [`Identities::adding`].
+    pub(crate) async fn issue(
+        &self,
+        caller: &Caller,
+        (owner, is_new): (&Principal, bool),
+        capabilities: Vec<Capability>,
+        ttl_seconds: u64,
+    ) -> Result<IssuedToken, ApiError> {
+        check(&capabilities, ttl_seconds)?;
+        let issued_by = self.issuer(caller, &capabilities).await?;
+        let sponsors = self.sponsors(caller, owner).await?;
+        let token = self.sign(&owner.name, &capabilities, ttl_seconds, &sponsors).await?;
+        if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
+            let advice = "revoke some with \"aspen-cli token revoke\"";
+            let text = format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}");
+            return Err(ApiError::new(ErrorCode::TooLarge, text));
+        }
+        let claims = token.claims();
+        let listed = ListedToken {
+            id: token.id().to_string(),
+            lineage: sponsors.bound_to(claims.issuer),
+            holder: owner.name.clone(),
+            capabilities,
+            expires_ms: claims.expires_at * 1_000,
+            issued_ms: claims.issued_at * 1_000,
+            issued_by,
+        };
+        let login = guest_ticket(&self.site)
+            .await?
+            .map(|it| it.with_credential(LOGIN, token.to_text().expose()));
+        let row = &listed;
+        let store = |txn: aspen_table::Txn| async move {
+            // Another leader may have added or removed the name meanwhile.
+            if txn.get(&NAMES, &owner.name).await?.map(|it| it.id) != (!is_new).then_some(owner.id)
+            {
+                return Err(ApiError::new(
+                    ErrorCode::Conflict,
+                    "the name has just changed; try again",
+                ));
+            }
+            // An administrator needs a token to free space.
+            txn.allow_on_full_disk();
+            txn.set(&NAMES, &owner.name, owner);
+            txn.set(&TOKENS, &row.id, row);
+            Ok(())
+        };
+        self.site.transactor().run(store).await?;
+        Ok(IssuedToken { token: token.to_text(), login, listed })
+    }
+
+    /// Who asks for a token. Secrets need a token also where other requests need none, so a caller without one
+    /// gets no right to them.
+    async fn issuer(&self, caller: &Caller, wanted: &[Capability]) -> Result<String, ApiError> {
+        if let Some(token) = self.token_of(caller).await? {
+            return Ok(token.holder);
+        }
+        let opens_secrets =
+            |it: &Capability| matches!(it, Capability::ClusterAdmin {} | Capability::Policy { .. });
+        if self.site.ports.tokens != TokenPolicy::Required && wanted.iter().any(opens_secrets) {
+            let text = "roles, admin and policy:NAME give rights to secrets, so you need an administrator's token. \
+                        Create it on a member: aspen-cli token create --key-file DATA_DIR/node_key --capability admin";
+            return Err(ApiError::new(ErrorCode::Forbidden, text));
+        }
+        Ok(String::new())
+    }
+
+    async fn sponsors(&self, caller: &Caller, owner: &Principal) -> Result<Lineage, ApiError> {
+        let sponsors = handed_to(self.site.lineage(caller).await?, owner);
+        // The signer's key, and one more name for the credentials of the token.
+        if sponsors.sponsors.len() + 2 > MAX_SPONSORS {
+            return Err(invalid(
+                "your token descends from the keys of too many members. Create another one on a member, and use \
+                 it here: aspen-cli token create --key-file DATA_DIR/node_key --capability admin",
+            ));
+        }
+        if has_ended(&sponsors, &self.site.store, Consistency::Linearizable).await? {
+            let name = &owner.name;
+            let text = format!(
+                "the removal of {name} has begun. Finish it with \"aspen-cli user rm {name}\""
+            );
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
+        Ok(sponsors)
+    }
+
+    async fn sign(
+        &self,
+        holder: &str,
+        capabilities: &[Capability],
+        ttl_seconds: u64,
+        sponsors: &Lineage,
+    ) -> Result<Token, ApiError> {
+        let issuer = self.site.mesh.entity_id();
+        let now = self.site.member.wall().0 / 1_000;
+        let claims = Claims::root(
+            issuer,
+            Audience::Bearer {},
+            capabilities.to_vec(),
+            now,
+            now + ttl_seconds,
+        );
+        let mut nonce = vec![0; 16];
+        OsRng.fill_bytes(&mut nonce);
+        let claims = Claims { nonce: Some(nonce.into()), ..claims }.named(holder);
+        let claims = claims.map_err(|error| invalid(error.to_string()))?;
+        let sign = |claims| {
+            Token::sign_with(claims, &*self.site.sign).map_err(|error| invalid(error.to_string()))
+        };
+        // Without sponsors a token needs no row, so this one tests the signer alone. It is dropped.
+        let trial = sign(claims.clone())?.record().clone();
+        match (self.site.check_token)(Origin::Process, trial).await {
+            Err(error) if error.code == ErrorCode::Unauthorized => {
+                let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
+                            \"aspen-cli token create NAME --key-file FILE\" and one of these keys";
+                Err(ApiError::new(ErrorCode::FeatureDisabled, text))
+            }
+            checked => checked.and_then(|_| sign(claims.sponsored(sponsors))),
+        }
+    }
+
+    /// The tokens that are not revoked, by holder.
+    pub(crate) async fn tokens(&self) -> Result<Vec<ListedToken>, ApiError> {
+        let mut tokens = Vec::new();
+        // The revocation of a token by its text leaves its row.
+        for batch in self.listed(false).await?.chunks(BATCH) {
+            let keys = batch.iter().map(|(id, _)| revocation_key(id)).collect();
+            let read = BatchRead { keys, consistency: Consistency::Linearizable, revision: None };
+            let marks = self.site.store.batch_read(read).await?.items;
+            let valid = batch.iter().zip(marks).filter(|(_, mark)| mark.is_none());
+            tokens.extend(valid.map(|((_, token), _)| token.clone()));
+        }
+        tokens.sort_by(|one, other| {
+            (&one.holder, one.expires_ms).cmp(&(&other.holder, other.expires_ms))
+        });
+        Ok(tokens)
+    }
+
+    pub(crate) async fn revoke_token(
+        self: Arc<Self>,
+        _: Caller,
+        RevokeListedToken { holder, id }: RevokeListedToken,
+    ) -> Result<TokenList, ApiError> {
+        let mut tokens = self.listed(true).await?;
+        tokens.retain(|(_, token)| {
+            token.holder == holder && !id.is_empty() && token.id.starts_with(&id)
+        });
+        let [(id, token)] = &tokens[..] else {
+            let (code, count) = match tokens.len() {
+                0 => (ErrorCode::NotFound, "no token"),
+                _ => (ErrorCode::Conflict, "several tokens"),
+            };
+            let text = format!(
+                "{holder:?} has {count} with this id; list them with \"aspen-cli token ls\""
+            );
+            return Err(ApiError::new(code, text));
+        };
+        // From its issue on at least, so that a clock which is ahead does not end the row too early.
+        let left_ms =
+            token.expires_ms.saturating_sub(token.issued_ms.min(self.site.member.wall().0));
+        let lifetime = Lifetime::Ttl { ttl_ms: left_ms + GRACE_MS };
+        let mark =
+            WriteOperation::Set { key: revocation_key(id), value: Default::default(), lifetime };
+        self.site.store.write(vec![mark, TOKENS.delete(&token.id)?]).await?;
+        Ok(TokenList { tokens: vec![token.clone()] })
+    }
+}

@@ -1,0 +1,102 @@
+//! Whether the job table has room for a team's jobs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aspen_api::{ApiError, ErrorCode, SHELL_JOBS};
+use aspen_jobs::limits::{MAX_JOB_TYPES, MAX_OPEN_JOBS};
+use aspen_jobs::{JobType, Team};
+
+use super::JobTable;
+use super::storage::Expiring;
+use crate::Shares;
+use crate::limits::{DEFAULT_JOB_STORAGE_BYTES, MAX_OPEN_JOB_BYTES, MAX_OPEN_JOBS_OF_TYPE};
+
+const ADVICE: &str = "Start workers, or cancel jobs: aspen-cli job status";
+
+/// What each team uses of the job table.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Quotas {
+    /// Unfinished jobs, and keys that wait for their rate.
+    pub(super) jobs: Shares<MAX_OPEN_JOBS>,
+    pub(super) bytes: Shares<MAX_OPEN_JOB_BYTES>,
+    pub(super) types: Shares<MAX_JOB_TYPES>,
+    /// Bytes of all jobs that are kept, with their values and logs.
+    pub(super) stored: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    /// The part of these that belongs to finished jobs.
+    pub(super) finished: BTreeMap<Team, usize>,
+    /// The part that belongs to the archives of removed jobs.
+    pub(super) archives: Expiring,
+    /// Bytes of the answers that are kept for repeated requests.
+    pub(super) answers: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    pub(super) answer_ends: Expiring,
+    /// Bytes of logs that went into blobs within a day. Blobs outlast their pages by about that time.
+    pub(super) log_blobs: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    pub(super) log_blob_ends: Expiring,
+    /// Submits that found no room.
+    pub(super) refused: u64,
+}
+
+impl Quotas {
+    /// Whom new types count against. The jobs of a removed hook can keep its type, and must not block other
+    /// hooks. So the administrators, who add hooks, pay once the reserve is used up.
+    pub(super) fn payer_of_types<'t>(&self, team: &'t Team, new: usize) -> &'t Team {
+        let is_hook = matches!(team, Team::Hook { .. });
+        let admins = &Team::Administrators {};
+        let is_spent = is_hook && !self.types.allows(team, new);
+        if is_spent && self.types.allows(admins, new) { admins } else { team }
+    }
+}
+
+impl JobTable {
+    /// Fails unless a team has room for one more unfinished job of each of these types.
+    pub(super) fn check_quota(&mut self, team: &Team, new: &[&JobType]) -> Result<(), ApiError> {
+        let room = self.ensure_jobs(team, new).and_then(|()| self.ensure_types(team, new));
+        room.inspect_err(|_| self.room.refused += 1)
+    }
+
+    fn ensure_jobs(&self, team: &Team, new: &[&JobType]) -> Result<(), ApiError> {
+        self.room.jobs.check_quota(team, new.len(), "unfinished jobs", ADVICE)?;
+        // The last request may pass the limit on bytes by its own rows.
+        self.room.bytes.check_quota(team, new.len(), "bytes of unfinished jobs", ADVICE)?;
+        // Teams share types such as `shell`, so only their shares limit them.
+        let limited = new.iter().filter(|_| matches!(team, Team::Administrators {}));
+        for job_type in limited {
+            let open = self.queues.get(job_type).map_or(0, |queue| queue.unfinished());
+            if open >= MAX_OPEN_JOBS_OF_TYPE && self.room.jobs.used(team) >= MAX_OPEN_JOBS / 5 {
+                let text = format!("{open} jobs of the type {job_type} are unfinished. {ADVICE}");
+                return Err(ApiError::new(ErrorCode::RateLimited, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless a team has room for each new type among these types.
+    pub(super) fn ensure_types(&self, team: &Team, types: &[&JobType]) -> Result<(), ApiError> {
+        let is_new = |of: &&&JobType| !self.queues.contains_key(of) && of.as_str() != SHELL_JOBS;
+        let new: BTreeSet<_> = types.iter().filter(is_new).collect();
+        let advice =
+            "Put what varies into tags or data, and remove the jobs and limits of unused types";
+        let payer = self.room.payer_of_types(team, new.len());
+        self.room.types.check_quota(payer, new.len(), "types of jobs", advice)
+    }
+
+    /// Submits that found no room since the job table was loaded.
+    pub(crate) fn refused(&self) -> u64 {
+        self.room.refused
+    }
+
+    /// Says which limit is almost reached. One team at its share is no trouble of the cluster.
+    pub(crate) fn complaint(&self) -> Option<String> {
+        let Quotas { jobs, bytes, types, stored, .. } = &self.room;
+        let limits = [
+            (jobs.is_crowded(), "unfinished jobs"),
+            (bytes.is_crowded(), "the bytes of unfinished jobs"),
+            (stored.is_crowded(), "the bytes of stored jobs"),
+            (types.is_crowded(), "types of jobs"),
+        ];
+        let (_, what) = limits.into_iter().find(|(is_crowded, _)| *is_crowded)?;
+        Some(format!(
+            "90 % of the limit on {what} is used, so submits may fail; see aspen-cli job status"
+        ))
+    }
+}

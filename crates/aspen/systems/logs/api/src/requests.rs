@@ -1,0 +1,130 @@
+//! The requests about the logs and daemons of a cluster.
+
+use aspen_api::{Kind, Needs, Prefix, Right, Role, Scope, choice, family, record, request};
+
+use crate::limits::MAX_WANTS;
+
+/// Start of the names of logs with the histories of daemons.
+pub const HISTORIES: &str = "daemon/";
+/// Start of the names of the mesh's own logs.
+pub const OWN: &str = "sys/";
+
+choice! {
+    /// What a client wants to do.
+    pub enum Intent {
+        /// Read the logs whose names start so.
+        Read {
+            /// The start.
+            prefix: Prefix,
+        } = 1,
+        /// Create logs and append to them.
+        Write {
+            /// The start of their names.
+            prefix: Prefix,
+        } = 2,
+        /// Drop events of logs, or whole logs.
+        Remove {
+            /// The start of their names.
+            prefix: Prefix,
+        } = 3,
+        /// Create, change and look at daemons.
+        Daemons {
+            /// The start of their names.
+            prefix: Prefix,
+        } = 4,
+        /// Everything, such as moving all daemons away from a member. The token must be one of an
+        /// administrator.
+        Operate {} = 5,
+    }
+}
+
+record! {
+    /// The answer to [`OpenLogs`].
+    pub struct Opened {
+        /// For how long the member does it, in milliseconds.
+        pub ttl_ms: u64,
+    }
+
+    /// The answer to [`GetAdminKey`].
+    pub struct AdminKey {
+        /// Its 32 bytes.
+        pub key: Vec<u8> [32],
+    }
+}
+
+request! {
+    /// Asks a member to let the caller's node use logs and daemons.
+    pub struct OpenLogs {
+        /// What for.
+        pub wants: Vec<Intent> [MAX_WANTS],
+    }
+    number: family::LOG, 0;
+    reply: Opened;
+    kind: |_| Kind::Node;
+    needs: |open| needs(&open.wants);
+
+    /// Asks for the key that the signatures of operators cover. It derives from a secret that guests lack.
+    pub struct GetAdminKey {}
+    number: family::LOG, 1;
+    reply: AdminKey;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::Admin("operate logs and daemons");
+}
+
+fn needs(wants: &[Intent]) -> Needs<'_> {
+    if wants.contains(&Intent::Operate {}) {
+        return Needs::Admin("operate logs and daemons");
+    }
+    Needs::Rights(wants.iter().filter_map(right).collect())
+}
+
+/// The right that a wish needs beside a valid token.
+fn right(want: &Intent) -> Option<Right<'_>> {
+    let (role, scope, prefix) = match want {
+        Intent::Read { prefix } => (Role::Read, Scope::Logs, prefix),
+        Intent::Write { prefix } => (Role::Write, Scope::Logs, prefix),
+        Intent::Remove { prefix } => (Role::Admin, Scope::Logs, prefix),
+        Intent::Daemons { prefix } => (Role::Write, Scope::Daemons, prefix),
+        Intent::Operate {} => return None,
+    };
+    // A prefix that is no text needs the right over all names.
+    Some(Right::role(role, scope, prefix.as_text().unwrap_or_default()))
+}
+
+impl Intent {
+    /// The same with the names as logs and daemons have them: their letters may be typed in either case.
+    pub fn in_lower_case(self) -> Self {
+        let lower =
+            |prefix: Prefix| Prefix::new(prefix.as_bytes().to_ascii_lowercase()).unwrap_or(prefix);
+        match self {
+            Self::Read { prefix } => Self::Read { prefix: lower(prefix) },
+            Self::Write { prefix } => Self::Write { prefix: lower(prefix) },
+            Self::Remove { prefix } => Self::Remove { prefix: lower(prefix) },
+            Self::Daemons { prefix } => Self::Daemons { prefix: lower(prefix) },
+            Self::Operate {} => self,
+        }
+    }
+}
+
+/// Whether a log belongs to the mesh or to a daemon. Rights over logs do not cover it.
+pub fn is_internal(log: &str) -> bool {
+    log.starts_with(OWN) || log.starts_with(HISTORIES)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use aspen_api::Request;
+    use aspen_api::codec::Wire;
+
+    use super::*;
+
+    #[test]
+    fn the_request_is_pinned() {
+        let wants = vec![Intent::Read { prefix: "a".parse().unwrap() }, Intent::Operate {}];
+        assert_eq!(OpenLogs { wants }.to_bytes(), &[2, 1, 1, b'a', 5][..]);
+        assert_eq!(OpenLogs::NUMBER.to_string(), "530.0");
+        assert_eq!(Opened { ttl_ms: 5 }.to_bytes(), &[5][..]);
+    }
+}

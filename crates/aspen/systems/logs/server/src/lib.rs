@@ -1,0 +1,13 @@
+//! Logs and daemons in a node: it grants clients access ([`Clients`]), and keeps the names of logs in the store
+//! ([`StoreNames`]). [`aspen_logs`] has the client's side.
+
+mod access;
+pub mod limits;
+mod names;
+mod options;
+mod service;
+
+pub use access::Clients;
+pub use names::{ListId, NAMES, StoreNames, forget_names};
+pub use options::options;
+pub use service::LogService;

@@ -1,0 +1,48 @@
+//! The part of a member that lets clients use logs and daemons.
+
+use std::sync::Arc;
+
+use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, family};
+use aspen_logs::{AdminKey, GetAdminKey, OpenLogs, Opened};
+use aspen_part::{PassHolder, Site};
+
+use crate::Clients;
+
+/// Gives clients access to logs and daemons.
+pub struct LogService {
+    /// The node.
+    pub site: Site,
+    /// The clients that it lets in.
+    pub clients: Clients,
+    /// Gives the key of [`GetAdminKey`].
+    pub admin_key: Box<dyn Fn() -> [u8; 32] + Send + Sync>,
+}
+
+impl Service for LogService {
+    fn family(&self) -> Family {
+        Family { number: family::LOG, name: "log", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default().on(&self, open).on(&self, |service, _, _: GetAdminKey| async move {
+            Ok(AdminKey { key: (service.admin_key)().to_vec() })
+        })
+    }
+}
+
+async fn open(
+    service: Arc<LogService>,
+    caller: Caller,
+    request: OpenLogs,
+) -> Result<Opened, ApiError> {
+    match caller.origin {
+        Origin::Mesh(entity) => {
+            let holder = PassHolder::named(&service.site, &caller).await?;
+            service.clients.admit(entity.node_id(), holder, request.wants)
+        }
+        Origin::Process | Origin::Door(_) => {
+            Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use logs"))
+        }
+    }
+}

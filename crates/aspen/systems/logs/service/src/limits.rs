@@ -1,8 +1,0 @@
-//! Limits of access to a cluster's logs and daemons.
-
-/// Clients of a cluster that use the logs and daemons of one member; each costs up to 70 KiB.
-pub const MAX_LOG_CLIENTS: usize = 10_000;
-/// Things that a client asks for at once. A list of logs asks for each right of a token.
-pub const MAX_WANTS: usize = aspen_api::limits::MAX_TOKEN_CAPABILITIES;
-/// Things that a client may do at a time; the grants that end first give way to others.
-pub const MAX_GRANTS: usize = 64;

@@ -1,0 +1,23 @@
+//! Limits of the roster that clients know too.
+
+use std::time::Duration;
+
+/// Topics that one program announces.
+pub const MAX_TOPICS: usize = 4;
+/// Programs in one answer, so about 3 MiB at most.
+pub const PAGE_PROGRAMS: usize = 64;
+/// Departures that the leader remembers. A program that has missed more reads the whole roster again.
+pub const MAX_DEPARTURES: usize = 4_096;
+/// Bytes of the name of a token's holder.
+pub const MAX_NAME_BYTES: usize = 1_024;
+/// Longest wait of a request for changes.
+pub const SYNC_WAIT: Duration = Duration::from_secs(5);
+/// Least time between two looks of one program at the roster, so that a restless program costs the others
+/// little.
+pub const SYNC_PAUSE: Duration = Duration::from_millis(20);
+/// Time for which a program keeps peers that the roster of a new leader lacks.
+pub const NEW_ROSTER_GRACE: Duration = Duration::from_secs(10);
+/// Time for which a program keeps its peers while no leader answers. It hears of no revocation meanwhile.
+pub const MAX_OFFLINE: Duration = Duration::from_secs(600);
+/// Time between two attempts of a relayed session to find a direct path.
+pub const PUNCH_INTERVAL: Duration = Duration::from_secs(15);

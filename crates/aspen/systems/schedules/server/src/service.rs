@@ -1,0 +1,223 @@
+//! The service: which request means what.
+//!
+//! Invariant: a caller reads, replaces and removes a schedule only if it may use the schedule's jobs. In a
+//! type that all teams share, only the schedule's team and administrators change or run it.
+
+use std::sync::Arc;
+
+use aspen_api::cluster::Done;
+use aspen_api::codec::Wire;
+use aspen_api::service::{Caller, Family, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, Role, Scope, family, invalid};
+use aspen_jobs::limits::{MAX_JOB_TAGS, MAX_JOB_TEXT_BYTES};
+use aspen_jobs::requests::{Admitted, GetJobStats};
+use aspen_jobs::{Tag, Team};
+use aspen_jobs_server::limits::{DEFAULT_JOB_STORAGE_BYTES, JOB_EXTRA_PARTS};
+use aspen_jobs_server::{Shares, check_order_key, stored_bytes};
+use aspen_part::Site;
+use aspen_schedules::limits::MAX_LISTED_SCHEDULES;
+use aspen_schedules::{
+    Calendar, GetSchedule, ListSchedules, PauseSchedule, RemoveSchedule, RunSchedule, Schedule,
+    SchedulePage, SetSchedule,
+};
+use aspen_table::Txn;
+use prometheus::core::Collector;
+use tokio::sync::Mutex;
+
+use crate::limits::{MAX_SCHEDULE_NAME_BYTES, MAX_SCHEDULES};
+use crate::metrics::Metrics;
+use crate::rows::{self, DATA, FILES, SCHEDULES, Stored};
+use crate::runner;
+
+/// Schedules over the store of a node. The lock lets one schedule be set at a time, so that two cannot take the
+/// same room.
+pub(crate) struct ScheduleService(pub(crate) Site, pub(crate) Arc<Metrics>, pub(crate) Mutex<()>);
+
+type ApiResult<T> = Result<T, ApiError>;
+
+/// Fails if a schedule is another team's, and its type does not show that the caller may use it.
+fn check_owner(caller: &Caller, stored: &Stored) -> ApiResult<()> {
+    let spec = &stored.schedule.spec;
+    if Team::of(caller).may_use(&spec.job_type, &stored.team) {
+        return Ok(());
+    }
+    let text = format!(
+        "the schedule {} belongs to {}. Give your own schedule another name, or ask an administrator",
+        spec.name, stored.team
+    );
+    Err(ApiError::new(ErrorCode::Forbidden, text))
+}
+
+/// A schedule whose jobs the caller may use.
+async fn read(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Option<Stored>> {
+    match rows::read(txn, name).await? {
+        Some(stored)
+            if !caller.may(Role::Write, Scope::Jobs, stored.schedule.spec.job_type.as_str()) =>
+        {
+            let text = format!(
+                "the token does not allow this caller to use the jobs of the schedule {name}. All teams share \
+                 the names of schedules, so give your own schedule another name"
+            );
+            Err(ApiError::new(ErrorCode::Forbidden, text))
+        }
+        stored => Ok(stored),
+    }
+}
+
+async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Stored> {
+    let missing = || ApiError::new(ErrorCode::NotFound, format!("there is no schedule {name}"));
+    let stored = read(txn, caller, name).await?.ok_or_else(missing)?;
+    check_owner(caller, &stored).map(|()| stored)
+}
+
+impl ScheduleService {
+    /// Fails unless a team has room for a schedule of so many bytes, in place of one with the same name.
+    async fn check_quota(&self, team: &Team, name: &Tag, bytes: u64) -> ApiResult<()> {
+        let mut counts = Shares::<MAX_SCHEDULES>::default();
+        let mut sizes = Shares::<DEFAULT_JOB_STORAGE_BYTES>::default();
+        let limit = self.0.others.ask(&GetJobStats {}).await?.storage_limit_bytes;
+        sizes.set_limit(limit as usize / JOB_EXTRA_PARTS);
+        let mut is_new = true;
+        for row in SCHEDULES.scan().all(&self.0.store).await?.values() {
+            if row.schedule.spec.name == *name {
+                is_new = row.team != *team;
+                continue;
+            }
+            counts.count(&row.team, 1, true);
+            sizes.count(&row.team, row.bytes as usize, true);
+        }
+        counts.check_quota(team, is_new.into(), "schedules", "Remove one first")?;
+        let advice = "Remove a schedule, send less data, or ask for a higher --job-storage-mib";
+        sizes.check_quota(team, bytes as usize, "bytes in other schedules", advice)
+    }
+
+    async fn set(self: Arc<Self>, caller: Caller, set: SetSchedule) -> ApiResult<Schedule> {
+        let spec = &set.spec;
+        if spec.name.as_str().len() > MAX_SCHEDULE_NAME_BYTES
+            || spec.options.tags.len() >= MAX_JOB_TAGS
+        {
+            return Err(invalid(format!(
+                "a schedule has a name of at most {MAX_SCHEDULE_NAME_BYTES} bytes, and fewer than {MAX_JOB_TAGS} tags"
+            )));
+        }
+        spec.options.validate()?;
+        check_order_key(&Team::of(&caller), &spec.options)?;
+        let _alone = self.2.lock().await;
+        self.0.transactor().run(|txn| self.store(txn, &caller, &set)).await
+    }
+
+    async fn store(&self, txn: Txn, caller: &Caller, set: &SetSchedule) -> ApiResult<Schedule> {
+        let SetSchedule { spec, data, file } = set;
+        let team = Team::of(caller);
+        let first_ms = Calendar::new(&spec.when).map_err(invalid)?.after(self.0.member.wall().0);
+        let old = read(&txn, caller, &spec.name).await?;
+        old.iter().try_for_each(|old| check_owner(caller, old))?;
+        let never = || invalid("the schedule has no time in the future");
+        let (next_ms, rewound_from_ms) =
+            match old.as_ref().filter(|old| old.schedule.spec.when == spec.when) {
+                Some(old) => (old.schedule.next_ms, old.rewound_from_ms),
+                None => (Some(first_ms.ok_or_else(never)?), 0),
+            };
+        // The leader may add an error to the row.
+        let row_bytes = spec.to_bytes().len() + MAX_JOB_TEXT_BYTES;
+        let bytes = (row_bytes + stored_bytes(data) + stored_bytes(file)) as u64;
+        if old.as_ref().is_none_or(|old| old.team != team || old.bytes < bytes) {
+            self.check_quota(&team, &spec.name, bytes).await?;
+        }
+        let name = &spec.name;
+        let spec = spec.clone();
+        let schedule = match old {
+            Some(old) => Schedule { spec, next_ms, error: None, ..old.schedule },
+            None => {
+                let (is_paused, last, runs, skipped, missed, error) = Default::default();
+                Schedule { spec, is_paused, next_ms, last, runs, skipped, missed, error }
+            }
+        };
+        let stored = Stored { schedule, rewound_from_ms, team, bytes };
+        txn.set(&SCHEDULES, name, &stored);
+        txn.set(&DATA, name, data);
+        txn.set(&FILES, name, file);
+        Ok(stored.schedule)
+    }
+
+    async fn get(self: Arc<Self>, caller: Caller, get: GetSchedule) -> ApiResult<Schedule> {
+        Ok(find(&self.0.transactor().begin(), &caller, &get.name).await?.schedule)
+    }
+
+    async fn list(self: Arc<Self>, caller: Caller, list: ListSchedules) -> ApiResult<SchedulePage> {
+        let scan = SCHEDULES.scan().continuing(list.after.as_ref()).limit(MAX_LISTED_SCHEDULES);
+        let page = scan.page(&self.0.store).await?;
+        let after = page.next.clone();
+        let team = Team::of(&caller);
+        let own = page.values().filter(|stored| {
+            let job_type = &stored.schedule.spec.job_type;
+            caller.may(Role::Read, Scope::Jobs, job_type.as_str())
+                && team.may_use(job_type, &stored.team)
+        });
+        Ok(SchedulePage { schedules: own.map(|stored| stored.schedule).collect(), after })
+    }
+
+    async fn pause(self: Arc<Self>, caller: Caller, pause: PauseSchedule) -> ApiResult<Schedule> {
+        let caller = &caller;
+        let name = &pause.name;
+        let now_ms = self.0.member.wall().0;
+        let change = |txn| async move {
+            let mut stored = find(&txn, caller, name).await?;
+            let schedule = &mut stored.schedule;
+            if schedule.is_paused && schedule.next_ms.is_some_and(|next_ms| next_ms <= now_ms) {
+                let calendar = Calendar::new(&schedule.spec.when).map_err(invalid)?;
+                schedule.next_ms = calendar.after(now_ms);
+            }
+            schedule.is_paused = pause.is_paused;
+            txn.set(&SCHEDULES, name, &stored);
+            Ok(stored.schedule)
+        };
+        self.0.transactor().run(change).await
+    }
+
+    async fn run(self: Arc<Self>, caller: Caller, run: RunSchedule) -> ApiResult<Admitted> {
+        let txn = self.0.transactor().begin();
+        let stored = find(&txn, &caller, &run.name).await?;
+        let request = caller
+            .request_id
+            .map(|id| format!("{:032x}{:x}", u128::from_be_bytes(id.client.0), id.counter));
+        runner::submit(&self.0, stored.job(&txn, self.0.member.wall().0, request).await?).await
+    }
+
+    async fn remove(self: Arc<Self>, caller: Caller, remove: RemoveSchedule) -> ApiResult<Done> {
+        let caller = &caller;
+        let name = &remove.name;
+        let remove = |txn| async move {
+            find(&txn, caller, name).await?;
+            txn.delete(&SCHEDULES, name);
+            txn.delete(&DATA, name);
+            txn.delete(&FILES, name);
+            Ok(Done {})
+        };
+        self.0.update(caller.request_id, remove).await
+    }
+}
+
+impl Service for ScheduleService {
+    fn family(&self) -> Family {
+        Family { number: family::SCHEDULE, name: "schedules", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default()
+            .on(&self, Self::set)
+            .on(&self, Self::get)
+            .on(&self, Self::list)
+            .on(&self, Self::pause)
+            .on(&self, Self::run)
+            .on(&self, Self::remove)
+    }
+
+    fn collectors(&self) -> Vec<Box<dyn Collector>> {
+        let metrics = self.1.clone();
+        let member = self.0.member.clone();
+        vec![net_metrics::collector("aspen_schedules", move |out| {
+            metrics.collect(out, member.wall().0);
+        })]
+    }
+}

@@ -1,0 +1,18 @@
+//! Secrets, encryption keys and certificates of a cluster, as HashiCorp Vault has them.
+//!
+//! Everything is a path, and a call reads, writes, deletes or lists it ([`SecretsCall`]). The first part of the
+//! path is a mount, such as `secret/`, whose engine answers. The paths, the JSON and the errors match Vault's
+//! HTTP API, so that its clients work unchanged.
+
+mod call;
+pub mod limits;
+
+pub use call::{
+    AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, HostName, KeepSealKey, KeptSealKey,
+    KeyAction, Operation, ReadNodeSecret, ResealRows, ResealedRows, RevokeToken, RotateKeys,
+    RotatedKeys, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, SystemKeyReply,
+    UseSystemKey, each_request,
+};
+
+/// The file in a node's data folder with the first root token.
+pub const ROOT_TOKEN_FILE: &str = "secrets-root-token";

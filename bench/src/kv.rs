@@ -353,7 +353,7 @@ fn time_start() -> f64 {
     let folder = TempDir::new().unwrap();
     let ticket = folder.path().join("cluster-ticket.txt");
     let begun = Instant::now();
-    let mut node = Command::new(node_program())
+    let mut node = Command::new(node_program()).arg("start")
         .arg("--data-dir")
         .arg(folder.path())
         .args(["--cookie", "bench", "--host", "127.0.0.1"])

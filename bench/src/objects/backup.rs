@@ -35,7 +35,7 @@ fn back_up(server: &Server, folder: &Path) {
 }
 
 fn restore(folder: &Path) {
-    let mut node = Command::new(node_program())
+    let mut node = Command::new(node_program()).arg("start")
         .args([
             "--http-port",
             "0",

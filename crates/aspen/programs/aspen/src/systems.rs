@@ -2,8 +2,6 @@
 
 #[cfg(feature = "server")]
 mod forge;
-#[cfg(feature = "server")]
-mod jobs;
 #[cfg(all(test, feature = "server"))]
 mod reserved_keys;
 #[cfg(all(test, feature = "server"))]
@@ -69,14 +67,14 @@ macro_rules! systems {
 
 #[cfg(feature = "server")]
 systems! {
-    aspen_coordination::part,
-    aspen_identity::part,
-    aspen_mesh_secret::part,
-    aspen_proxy::part,
-    aspen_roster::part,
+    aspen_coordination_server::part,
+    aspen_identity_server::part,
+    aspen_mesh_secret_server::part,
+    aspen_proxy_server::part,
+    aspen_roster_server::part,
     aspen_plugins::part,
-    jobs::part,
-    aspen_schedules::part,
+    aspen_jobs_server::part,
+    aspen_schedules_server::part,
     aspen_hooks_server::part,
     forge::part,
     aspen_s3::part,
@@ -85,7 +83,7 @@ systems! {
     aspen_dns_server::part,
     aspen_documents_server::part,
     aspen_volumes_server::part,
-    aspen_backup::part,
+    aspen_backup_server::part,
     aspen_sql_server::part,
     aspen_federation_server::part,
     aspen_console_server::part,

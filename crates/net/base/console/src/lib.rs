@@ -1,5 +1,5 @@
-//! What programs for people share: logs on stderr ([`start_logs`]), how far work is ([`watch`]),
-//! tables ([`Table`]), and numbers with their units.
+//! Terminal output for command-line programs: logs on stderr ([`start_logs`]), progress ([`watch`]), tables
+//! ([`Table`]) and numbers with units.
 
 mod progress;
 mod table;

@@ -1,5 +1,5 @@
-//! This machine's local mesh configuration: the folder with profiles, keys and run files that `net-mesh` and
-//! SDK programs share.
+//! This machine's mesh configuration: the folder with settings, keys and run files that `aspen` and SDK
+//! programs share.
 //!
 //! ```text
 //! ~/.config/net/config.toml            secret_file, identity, node, map_port, withhold

@@ -36,7 +36,8 @@ impl Node {
         let started = Instant::now();
         // The ticket of the run before.
         let _ = std::fs::remove_file(&path);
-        let process = Command::new(node_program()).arg("start")
+        let process = Command::new(node_program())
+            .arg("start")
             .args(["--max-clients", "1000", "--data-dir"])
             .arg(folder)
             .stdin(Stdio::null())

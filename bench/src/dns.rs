@@ -47,7 +47,7 @@ impl Server {
         let port = free_port();
         let ticket = folder.path().join("cluster-ticket.txt");
         let mut node = Command::new(node_program());
-node.arg("start");
+        node.arg("start");
         node.args(["--http-port", "0", "--dns-port", &port, "--data-dir"]).arg(folder.path());
         let server = Self::start(&mut node, folder, &port);
         while !ticket.exists() {

@@ -345,7 +345,7 @@ pub(crate) fn start(plan: &Plan) -> Outcome {
         base.push(begun.elapsed().as_secs_f64() * 1e3);
     }
     let n = plan.rounds as u64;
-    let base_name = "`aspen-node --version`";
+    let base_name = "`aspen --version`";
     Outcome { ours, base, base_name, unit: "ms", n, notes: Vec::new() }
 }
 
@@ -353,7 +353,8 @@ fn time_start() -> f64 {
     let folder = TempDir::new().unwrap();
     let ticket = folder.path().join("cluster-ticket.txt");
     let begun = Instant::now();
-    let mut node = Command::new(node_program()).arg("start")
+    let mut node = Command::new(node_program())
+        .arg("start")
         .arg("--data-dir")
         .arg(folder.path())
         .args(["--cookie", "bench", "--host", "127.0.0.1"])

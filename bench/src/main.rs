@@ -51,7 +51,7 @@ use catalog::Run;
 use clap::{Parser, Subcommand};
 use measure::Plan;
 
-/// Load generators and in-process nodes allocate from here, as `aspen-node` does.
+/// Load generators and in-process nodes allocate from here, as `aspen` does.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -55,7 +55,7 @@ fn field(line: &str, name: &str) -> Option<String> {
 /// Starts a node, and returns it with the address of its S3 door.
 fn start_node(folder: &Path) -> (Child, String) {
     let mut node = Command::new(node_program());
-node.arg("start");
+    node.arg("start");
     node.args(["--http-port", "0", "--s3-port", "0", "--data-dir"]).arg(folder);
     let mut child = node.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(child.stderr.take().unwrap()).lines();

@@ -1,4 +1,4 @@
-//! The cost of the sandbox: `aspen-cli job run -- true` at a worker with a sandbox, and at one without.
+//! The cost of the sandbox: `aspen job run -- true` at a worker with a sandbox, and at one without.
 
 use std::path::Path;
 use std::process::{Child, Command};
@@ -24,8 +24,8 @@ fn cli(ticket: &Path, line: &str) -> Command {
 
 impl<'t> Worker<'t> {
     fn start(ticket: &'t Path, sandbox: &'static str) -> Self {
-        let line = format!("worker start --allow-shell --pool {sandbox} --sandbox {sandbox}");
-        let process = cli(ticket, &line).spawn().expect("build aspen-cli first");
+        let line = format!("job worker start --allow-shell --pool {sandbox} --sandbox {sandbox}");
+        let process = cli(ticket, &line).spawn().expect("build aspen first");
         Self { process, ticket, sandbox }
     }
 

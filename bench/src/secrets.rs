@@ -58,7 +58,7 @@ impl Server {
         let folder = TempDir::new().unwrap();
         let port = free_port();
         let mut node = Command::new(node_program());
-node.arg("start");
+        node.arg("start");
         node.args(["--data-dir", "node", "--seal-key-file", "seal-key", "--http-port", &port]);
         node.args((scheme == "https").then_some("--cluster-tls"));
         let mut server = Self::spawn(node, folder, format!("{scheme}://127.0.0.1:{port}"));

@@ -15,7 +15,7 @@ NUMBERS = itertools.count()
 
 
 class Cluster(Nodes):
-    program = "aspen-cli"
+    program = "aspen"
 
     def __init__(self):
         super().__init__(3)
@@ -29,10 +29,10 @@ class Cluster(Nodes):
             flags = ["--data-dir", f"n{number}", "--host", "127.0.0.1", "--machine", f"m{number}"]
             flags += ["--bind-port", 4700 + number, "--http-port", 7080 + number, "--s3-port", 9000 + number]
             if number == 0:
-                self.cli("login", self.launch(0, ["aspen-node", "init", *flags], r"aspen-login-\S+"))
+                self.cli("login", self.launch(0, ["aspen", "init", *flags], r"aspen-login-\S+"))
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
-                self.launch(number, ["aspen-node", "join", invitation, *flags], "until Ctrl-C")
+                self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
         eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["nodes"]) == self.count)
 
     def leader(self):
@@ -51,7 +51,7 @@ class Cluster(Nodes):
             yield
         finally:
             for number in numbers:
-                self.launch(number, ["aspen-node", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
+                self.launch(number, ["aspen", "start", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
             self.await_writes()
 
     @contextmanager

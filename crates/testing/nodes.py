@@ -42,7 +42,7 @@ class Nodes(ExitStack):
         super().__init__()
         self.count, self.nodes = count, {}
         self.home = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        # With a shared runtime folder, commands would go to any `aspen-node dev` of this user.
+        # With a shared runtime folder, commands would go to any `aspen dev` of this user.
         self.env = {"HOME": str(self.home), "XDG_RUNTIME_DIR": str(self.home), "PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
 
     def __enter__(self):

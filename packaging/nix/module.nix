@@ -13,13 +13,13 @@ in
     openFirewall = lib.mkEnableOption "the node's UDP port in the firewall";
     package = lib.mkOption {
       type = lib.types.package;
-      description = "The package with aspen-node and its service unit.";
+      description = "The package with aspen and its service unit.";
     };
     settings = lib.mkOption {
       inherit (toml) type;
       default = { };
       example = { bind-port = 4700; };
-      description = "Flags of aspen-node. All users can read them, so name secrets only by their files.";
+      description = "Flags of `aspen start`. All users can read them, so name secrets only by their files.";
     };
   };
 

@@ -7,7 +7,7 @@ rustPlatform.buildRustPackage {
   src = lib.cleanSource ../..;
   cargoLock.lockFile = ../../Cargo.lock;
   buildFeatures = [ "wasm" ];
-  cargoBuildFlags = map (name: "--bin=${name}") [ "aspen-node" "aspen-cli" "aspen-fuse" "net-mesh" ];
+  cargoBuildFlags = [ "--package=aspen" ];
   # The tests install programs and create namespaces.
   doCheck = false;
 
@@ -20,7 +20,7 @@ rustPlatform.buildRustPackage {
   meta = {
     description = "Strongly consistent cluster on an encrypted mesh";
     license = [ lib.licenses.mit lib.licenses.asl20 ];
-    mainProgram = "aspen-cli";
+    mainProgram = "aspen";
     platforms = lib.platforms.linux;
   };
 }

@@ -19,17 +19,17 @@ tests:
         alertname: AspenUnhealthy
         exp_alerts:
           - exp_labels: {job: aspen, severity: critical}
-            exp_annotations: {summary: "Something does not work, or data is lost. Run aspen-cli cluster health."}
+            exp_annotations: {summary: "Something does not work, or data is lost. Run aspen cluster health."}
       - eval_time: 20m
         alertname: AspenDegraded
         exp_alerts:
           - exp_labels: {job: aspen, system: files, severity: warning}
-            exp_annotations: {summary: "There is a fault in: files. Run aspen-cli cluster health."}
+            exp_annotations: {summary: "There is a fault in: files. Run aspen cluster health."}
       - eval_time: 20m
         alertname: AspenHealthUnknown
         exp_alerts:
           - exp_labels: {job: aspen, instance: b, status: unknown, severity: warning}
-            exp_annotations: {summary: "b cannot tell how the cluster is. Run aspen-cli cluster health."}
+            exp_annotations: {summary: "b cannot tell how the cluster is. Run aspen cluster health."}
       - eval_time: 20m
         alertname: AspenMemberDown
         exp_alerts:

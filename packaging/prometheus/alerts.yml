@@ -8,19 +8,19 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Something does not work, or data is lost. Run aspen-cli cluster health.
+          summary: Something does not work, or data is lost. Run aspen cluster health.
       - alert: AspenDegraded
         expr: max by (job, system) (net_health_faults) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "There is a fault in: {{ $labels.system }}. Run aspen-cli cluster health."
+          summary: "There is a fault in: {{ $labels.system }}. Run aspen cluster health."
       - alert: AspenHealthUnknown
         expr: net_health_status{status="unknown"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot tell how the cluster is. Run aspen-cli cluster health."
+          summary: "{{ $labels.instance }} cannot tell how the cluster is. Run aspen cluster health."
       - alert: AspenMemberDown
         expr: max by (job, machine) (net_health_node_up) == 0
         for: 5m

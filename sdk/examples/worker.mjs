@@ -1,6 +1,6 @@
 // A worker. Start it with `node worker.mjs`, and give it a job:
 //
-//   aspen-cli job submit resize --data '{"width": 200}' --wait
+//   aspen job submit resize --data '{"width": 200}' --wait
 
 import { DoNotRetry, Worker } from "@net-mesh/sdk";
 

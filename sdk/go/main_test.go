@@ -67,7 +67,7 @@ func run(tests *testing.M) (int, error) {
 	os.Setenv("HOME", folder)
 	os.Unsetenv("ASPEN_TICKET")
 	os.Unsetenv("ASPEN_TOKEN")
-	stop, err := program("aspen-cli", filepath.Join(os.Getenv("NET_MESH_PROGRAMS"), "aspen-node"), "dev")
+	stop, err := program("aspen", filepath.Join(os.Getenv("NET_MESH_PROGRAMS"), "aspen"), "dev")
 	if err != nil {
 		return 1, err
 	}

@@ -197,7 +197,7 @@ func TestALostLockEndsItsFunction(t *testing.T) {
 		}
 		return inner.Err()
 	}))
-	cli := filepath.Join(os.Getenv("NET_MESH_PROGRAMS"), "aspen-cli")
+	cli := filepath.Join(os.Getenv("NET_MESH_PROGRAMS"), "aspen")
 	// The next holder has a token that is a little larger.
 	lock, err := kv.Lock(ctx, "lost")
 	must(t, err)

@@ -47,8 +47,8 @@ type Fatal = Box<dyn std::error::Error>;
 fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_none_or(|argument| argument != PROTOCOL) {
         eprintln!(
-            "net-sql {} is the SQL engine of aspen-node and net-mesh. Install it beside a node of the same \
-             version, and ask with `aspen-cli sql` or `net-mesh query`",
+            "net-sql {} is the SQL engine of aspen. Install it beside a node of the same \
+             version, and ask with `aspen sql` or `aspen sql`",
             env!("CARGO_PKG_VERSION")
         );
         return ExitCode::from(2);

@@ -40,7 +40,7 @@ def keys():
         compare("sql-key", len(some), lambda server: [server.execute(one, [key]).fetchone() for key in some])
         compare("sql-filter", 1, lambda server: server.execute(search).fetchone())
         start = time.perf_counter()
-        cluster.cli("index", "create", "owner", "--prefix", "app/", "--field", "owner")
+        cluster.cli("sql", "index", "create", "owner", "--prefix", "app/", "--field", "owner")
         print(f"an index on them: {time.perf_counter() - start:.1f} s")
         peer.execute("CREATE INDEX ON kv ((value->>'owner')); ANALYZE kv")
         compare("sql-index", 1, lambda server: server.execute(search).fetchone())

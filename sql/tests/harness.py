@@ -44,7 +44,7 @@ class Nodes(nodes.Nodes):
 
 
 class Mesh(Nodes):
-    program, command = "net-mesh", "query"
+    program, command = "aspen", "sql"
 
     def form(self):
         self.first = None
@@ -53,7 +53,7 @@ class Mesh(Nodes):
         eventually(lambda: len(self.sql("SELECT * FROM nodes")) == self.count)
 
     def start(self, number):
-        words = ["net-mesh", "node", "start", "--no-lan", "--listen", "127.0.0.1:0", "--machine", f"m{number}"]
+        words = ["aspen", "mesh", "start", "--no-lan", "--listen", "127.0.0.1:0", "--machine", f"m{number}"]
         if number:
             words += ["--identity", f"n{number}", "--join", self.first]
         address = self.launch(number, words, r"\w+@127\S+")
@@ -63,7 +63,7 @@ class Mesh(Nodes):
 class Cluster(Nodes):
     """A cluster with tokens and TLS."""
 
-    program, command = "aspen-cli", "sql"
+    program, command = "aspen", "sql"
 
     def form(self):
         self.ports = [free_port() for _ in range(self.count)]
@@ -71,11 +71,11 @@ class Cluster(Nodes):
             flags = ["--data-dir", f"n{number}", "--host", "127.0.0.1", "--machine", f"m{number}", "--sql-port", port]
             flags += ["--bind-port", free_port(), "--http-port", free_port()]
             if number == 0:
-                login = self.launch(number, ["aspen-node", "init", *flags], r"aspen-login-\S+")
+                login = self.launch(number, ["aspen", "init", *flags], r"aspen-login-\S+")
                 self.cli("login", login, "--no-git")
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
-                self.launch(number, ["aspen-node", "join", invitation, *flags], "until Ctrl-C")
+                self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
         eventually(lambda: self.sql("SELECT count(*) FROM members WHERE is_voter") == [(self.count,)])
         authority = self.home / "ca.pem"
         authority.write_text(self.cli("cluster", "authority"))
@@ -83,7 +83,7 @@ class Cluster(Nodes):
         self.env |= {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(authority), "PGPASSWORD": self.token("sql", "admin")}
 
     def start(self, number):
-        self.launch(number, ["aspen-node", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
+        self.launch(number, ["aspen", "start", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
 
     def token(self, name, *rights):
         return self.cli("-q", "token", "create", name, *(f"--capability={right}" for right in rights)).strip()

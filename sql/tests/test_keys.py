@@ -60,8 +60,8 @@ class Keys(Case):
         return pick(forms)
 
     def test_random_queries_give_equal_rows_in_every_way(self):
-        self.it.cli("index", "create", "f", "--prefix", "r/", "--field", "f")
-        self.it.cli("index", "create", "written", "--prefix", "r/", "--column", "mod_revision")
+        self.it.cli("sql", "index", "create", "f", "--prefix", "r/", "--field", "f")
+        self.it.cli("sql", "index", "create", "written", "--prefix", "r/", "--column", "mod_revision")
         ways = enumerate(["enable_pushdown=off", "enable_indexscan=off", "enable_indexscan=on"])
         ways = [self.enterContext(self.it.connect(number, options=f"-c {way}")) for number, way in ways]
         indexed = 0
@@ -79,9 +79,9 @@ class Keys(Case):
     def test_conditions_read_only_their_rows(self):
         self.it.load({f"c/{n:03}": json.dumps({"n": n}) for n in range(500)})
         self.it.cli("kv", "set", "c/ends", "1", "--ttl", "1h")
-        self.it.cli("kv", "set", "c/leased", "1", "--lease", self.it.json("lease", "grant", "5h")["lease_id"])
+        self.it.cli("kv", "set", "c/leased", "1", "--lease", self.it.json("kv", "lease", "grant", "5h")["lease_id"])
         for name, flag in [("n", "--field"), ("expires_at", "--column"), ("lease_id", "--column")]:
-            self.it.cli("index", "create", name, "--prefix", "c/", flag, name)
+            self.it.cli("sql", "index", "create", name, "--prefix", "c/", flag, name)
         for rest, rows in [
             ("kv WHERE key = 'c/001'", 1), ("kv WHERE key LIKE 'c/01%'", 10), ("kv WHERE key = 'c/001' OR key LIKE 'c/02%'", 11),
             ("kv WHERE key IN ('c/001', 'c/101', 'c/201', 'c/301', 'x')", 4), ("indexes WHERE name = 'n'", 1),
@@ -96,7 +96,7 @@ class Keys(Case):
     def test_a_sum_stays_constant_during_transfers(self):
         accounts = {f"bank/{n:04}": 100 for n in range(2000)}
         self.it.load({key: '{"sum":100}' for key in accounts})
-        self.it.cli("index", "create", "sum", "--prefix", "bank/", "--field", "sum")
+        self.it.cli("sql", "index", "create", "sum", "--prefix", "bank/", "--field", "sum")
 
         def transfer():
             pair = self.random.sample(sorted(accounts), 2)
@@ -112,11 +112,11 @@ class Keys(Case):
         self.it.load({f"big/{n}": json.dumps({"g": n % 100}) for n in range(20_000)})
         [(leader,)] = self.it.sql("SELECT right(machine, 1)::int FROM members WHERE is_leader")
         with meanwhile(lambda: self.it.cli("kv", "set", f"big/{self.random.randrange(20_000)}", '{"g":7}')):
-            self.it.spawn("aspen-cli", "-q", "index", "create", "g", "--prefix", "big/", "--field", "g", stdout=DEVNULL)
-            eventually(lambda: "big/" in self.it.cli("index", "ls"))
+            self.it.spawn("aspen", "-q", "sql", "index", "create", "g", "--prefix", "big/", "--field", "g", stdout=DEVNULL)
+            eventually(lambda: "big/" in self.it.cli("sql", "index", "ls"))
             self.it.kill(leader)
             self.it.start(leader)
-            self.it.cli("index", "create", "g", "--prefix", "big/", "--field", "g")
+            self.it.cli("sql", "index", "create", "g", "--prefix", "big/", "--field", "g")
         query = "SELECT key FROM kv WHERE key LIKE 'big/%' AND value->>'g' = '7' ORDER BY 1"
         for number in range(3):
             with self.it.connect(number) as own:

@@ -26,7 +26,7 @@ class Logs(Case):
         self.addCleanup(self.it.start, number)
 
     def begin(self, query, *flags):
-        return self.it.spawn("net-mesh", "--timeout", "5m", "query", "--csv", *flags, query, stdout=PIPE, stderr=PIPE)
+        return self.it.spawn("aspen", "--timeout", "5m", "sql", "--csv", *flags, query, stdout=PIPE, stderr=PIPE)
 
     def test_scenario_31_at_between_join_and_window(self):
         self.it.append("orders", (json.dumps({"user": n % 2, "sum": n}) for n in range(10)))

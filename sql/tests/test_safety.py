@@ -66,7 +66,7 @@ class Safety(Case):
 
     def test_an_engine_ends_with_its_command(self):
         for how in (signal.SIGINT, signal.SIGKILL):
-            command = self.it.spawn("aspen-cli", "--timeout", "1h", "sql", ENDLESS, stderr=subprocess.DEVNULL)
+            command = self.it.spawn("aspen", "--timeout", "1h", "sql", ENDLESS, stderr=subprocess.DEVNULL)
             eventually(lambda: self.it.engines(0))
             command.send_signal(how)
             eventually(lambda: not self.it.engines(0))
@@ -93,7 +93,7 @@ class Safety(Case):
             self.it.cli("kv", "set", f"{team}/k", '{"f":1}')
             self.it.cli("job", "submit", f"{team}.mail")
             self.it.append(f"{team}/log", [1])
-        self.it.cli("index", "create", "f", "--field", "f")
+        self.it.cli("sql", "index", "create", "f", "--field", "f")
         token = self.it.token("a", "read:a/", "write:b/", "read:_", "job:a.", "log-read:a/", "log-read:s")
         for query, only in [
             ("key FROM kv", "a/k"), ("key FROM kv WHERE value->>'f' = '1'", "a/k"), ("key FROM kv_history", "a/k"),

@@ -210,7 +210,7 @@ mod tests {
         net-sim = ["net-low"]
         aspen-a = ["net-top", "aspen-b"]
         aspen-b = ["net-low"]
-        aspen-node = ["*"]
+        aspen = ["*"]
     "#;
 
     fn graph(edges: &[(&str, &str)]) -> Graph {
@@ -240,7 +240,7 @@ mod tests {
             ("net-top", "net-mid"),
             ("net-top tests", "net-sim"),
             ("net-low tests", "net-sim"),
-            ("aspen-node", "net-mid"),
+            ("aspen", "net-mid"),
             ("net-mid", "extern tokio"),
         ];
         assert_eq!(faults("", &edges), Vec::<String>::new());
@@ -256,7 +256,7 @@ mod tests {
             ["net-* never names aspen-*, and names aspen-b"]
         );
         assert_eq!(one("net-top", "net-sim"), ["net-sim is for tests only"]);
-        assert_eq!(one("aspen-node", "net-sim"), ["net-sim is for tests only"]);
+        assert_eq!(one("aspen", "net-sim"), ["net-sim is for tests only"]);
         assert_eq!(
             one("aspen-a", "aspen-b"),
             ["services never name each other, and it names aspen-b"]

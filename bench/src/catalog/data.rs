@@ -51,7 +51,7 @@ pub(super) const FILES: &[Measurement] = &[
         about: "a large file into a volume",
         goal: Goal::RatioAtLeast(0.7),
         needs: &["root", "node"],
-        run: Run::Script("crates/aspen/programs/fuse/tests/run"),
+        run: Run::Script("crates/aspen/systems/volumes/fuse/tests/run"),
     },
     Measurement {
         name: "volume-read",

@@ -35,7 +35,8 @@ fn back_up(server: &Server, folder: &Path) {
 }
 
 fn restore(folder: &Path) {
-    let mut node = Command::new(node_program()).arg("start")
+    let mut node = Command::new(node_program())
+        .arg("start")
         .args([
             "--http-port",
             "0",

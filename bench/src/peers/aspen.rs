@@ -1,4 +1,4 @@
-//! Nodes of ours, started by `aspen-node dev`, and clients of them.
+//! Nodes of ours, started by `aspen dev`, and clients of them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -23,7 +23,7 @@ pub(crate) fn node_program() -> PathBuf {
     let program = std::env::current_exe().unwrap().with_file_name("aspen");
     assert!(
         program.exists(),
-        "{} is missing; run `cargo build --release --bin aspen-node` first",
+        "{} is missing; run `cargo build --release --bin aspen` first",
         program.display()
     );
     program

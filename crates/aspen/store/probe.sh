@@ -3,13 +3,13 @@ RIGHTS="full:kv/"
 BULK_KB=1600
 
 write() {
-    bulk | aspen-cli kv set "kv/large/$SAMPLE" --file -
-    aspen-cli kv set "kv/small/$SAMPLE" "$SAMPLE"
+    bulk | aspen kv set "kv/large/$SAMPLE" --file -
+    aspen kv set "kv/small/$SAMPLE" "$SAMPLE"
 }
 
 check() {
-    value=$(aspen-cli kv get "kv/small/$SAMPLE")
-    aspen-cli kv get "kv/large/$value" | is_bulk
+    value=$(aspen kv get "kv/small/$SAMPLE")
+    aspen kv get "kv/large/$value" | is_bulk
 }
 
-follow() { aspen-cli kv watch kv/small/; }
+follow() { aspen kv watch kv/small/; }

@@ -1,7 +1,7 @@
 //! Starts several times, and works once: one copy of this program leads, and the others wait to take over.
 //!
 //! ```text
-//! cargo run --release --bin aspen-node -- dev     # in another terminal
+//! cargo run --release --bin aspen -- dev     # in another terminal
 //! cargo run -p leader-election -- a               # in two more, with another name each
 //! ```
 //!

@@ -1,7 +1,7 @@
 //! Keeps data in the cluster that runs on this machine.
 //!
 //! ```text
-//! cargo run --release --bin aspen-node -- dev     # in another terminal
+//! cargo run --release --bin aspen -- dev     # in another terminal
 //! cargo run -p visits
 //! ```
 #![allow(clippy::print_stdout, reason = "it shows what happens")]

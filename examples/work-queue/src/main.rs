@@ -1,13 +1,13 @@
 //! Workers share the jobs of a queue. Each job is done once, unless its worker dies before it has said so.
 //!
 //! ```text
-//! cargo run --release --bin aspen-node -- dev            # in another terminal
+//! cargo run --release --bin aspen -- dev            # in another terminal
 //! cargo run -p work-queue -- add "one" "two words" ""    # three jobs
 //! cargo run -p work-queue -- work                        # in as many terminals as you like
 //! ```
 //!
 //! The third job fails: it is tried three times and then becomes a dead letter. List it with
-//! `aspen-cli queue dlq jobs`. Kill a worker while it has a job: another one gets the job after ten seconds.
+//! `aspen queue dlq jobs`. Kill a worker while it has a job: another one gets the job after ten seconds.
 #![allow(clippy::print_stdout, reason = "it shows what happens")]
 
 use std::error::Error;

@@ -15,7 +15,7 @@ CLUSTER = None
 
 def setUpModule():
     global CLUSTER
-    CLUSTER = Program(program("aspen-node"), "dev", ready="aspen-cli")
+    CLUSTER = Program(program("aspen"), "dev", ready="aspen")
 
 
 def tearDownModule():
@@ -71,7 +71,7 @@ class Keys(ClusterTest):
 
     async def test_large_values_are_those_of_the_command_line(self):
         async def cli(*words, data=None):
-            command = [program("aspen-cli"), "kv", *words]
+            command = [program("aspen"), "kv", *words]
             ran = await asyncio.to_thread(subprocess.run, command, input=data, stdout=subprocess.PIPE, check=True)
             return ran.stdout
 
@@ -103,7 +103,7 @@ class Tokens(MeshTest):
         self.addCleanup(folder.cleanup)
         self.ticket, self.token = (os.path.join(folder.name, name) for name in ("cluster-ticket.txt", "root.token"))
         options = ["--data-dir", folder.name, "--require-token-auth", "--output-root-token", self.token]
-        self.addCleanup(Program(program("aspen-node"), *options, ready=" serving ").__exit__)
+        self.addCleanup(Program(program("aspen"), "start", *options, ready=" serving ").__exit__)
 
     async def test_a_cluster_that_requires_tokens_accepts_programs_with_one(self):
         with self.assertRaises(net_mesh.Denied) as refused:
@@ -161,7 +161,7 @@ class Locks(ClusterTest):
     async def test_a_lost_lock_ends_its_block(self):
         with self.assertRaises(net_mesh.Conflict) as lost:
             async with self.kv.lock("lost", ttl=3) as lock:
-                release = [program("aspen-cli"), "lock", "release", "lost", str(lock.fencing_token)]
+                release = [program("aspen"), "lock", "release", "lost", str(lock.fencing_token)]
                 await asyncio.to_thread(subprocess.run, release, check=True, stdout=subprocess.DEVNULL)
                 await asyncio.Event().wait()
         self.assertEqual(lost.exception.code, "LEASE_LOST")

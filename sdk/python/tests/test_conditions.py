@@ -32,7 +32,7 @@ class Conditions(unittest.TestCase):
         driver.write_text("#!/bin/sh\necho '0, 550.90.07, 81559, 81000, NVIDIA H100 80GB HBM3'\n")
         driver.chmod(0o755)
         with unittest.mock.patch.dict(os.environ, PATH=f"{driver.parent}:{os.environ['PATH']}"), Program(
-            program("net-mesh"), "node", "start", "--listen", "127.0.0.1:0", ready="To add a node"
+            program("aspen"), "mesh", "start", "--listen", "127.0.0.1:0", ready="To add a node"
         ), blocking.start() as large, blocking.start() as small:
             large.serve("infer", run=lambda _: "large", words=words)
             small.announce("gpu.0.memory_gb=8")
@@ -45,6 +45,6 @@ class Conditions(unittest.TestCase):
                 small.client("infer", where="gpu.memory_gb >= 100").call("run", timeout=0.2)
             with self.assertRaises(net_mesh.InvalidArgument):
                 small.client("infer", where="gpu and").call("run")
-            (shown,) = json.loads(subprocess.check_output([program("net-mesh"), "--json", "rpc", "show", "infer.words"]))
+            (shown,) = json.loads(subprocess.check_output([program("aspen"), "--json", "rpc", "show", "infer.words"]))
             self.assertEqual((shown["shape"], shown["version"]), ("server_stream", "1.2.0"))
             self.assertEqual([shown["request"]["properties"]["prompt"], shown["response"]], [{"type": "string"}] * 2)

@@ -25,7 +25,7 @@ CLUSTER = None
 
 def setUpModule():
     global CLUSTER
-    CLUSTER = Program(program("aspen-node"), "dev", ready="aspen-cli")
+    CLUSTER = Program(program("aspen"), "dev", ready="aspen")
 
 
 def tearDownModule():
@@ -347,11 +347,11 @@ class Tokens(MeshTest):
         self.addCleanup(folder.cleanup)
         self.ticket, self.key = (os.path.join(folder.name, name) for name in ("cluster-ticket.txt", "node_key"))
         options = ["--data-dir", folder.name, "--require-token-auth", "--output-root-token", f"{folder.name}/root"]
-        self.node = Program(program("aspen-node"), *options, ready=" serving ")
+        self.node = Program(program("aspen"), "start", *options, ready=" serving ")
         self.addCleanup(self.node.__exit__)
 
     def token(self, capability):
-        create = [program("aspen-cli"), "token", "create", "--key-file", self.key, "--capability", capability]
+        create = [program("aspen"), "token", "create", "--key-file", self.key, "--capability", capability]
         return subprocess.run(create, check=True, capture_output=True, text=True).stdout.strip()
 
     async def test_workers_and_submitters_have_rights_of_their_own(self):

@@ -48,9 +48,9 @@ class Events(MeshTest):
         self.assertEqual(got, list(range(200)))
 
     async def test_programs_of_the_command_line_take_part(self):
-        with Program(program("net-mesh"), "node", "start", ready="listens on"):
+        with Program(program("aspen"), "mesh", "start", ready="listens on"):
             events = self.node.subscribe("notes")
-            command = [program("net-mesh"), "pub", "notes", "hello"]
+            command = [program("aspen"), "pub", "notes", "hello"]
             process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.DEVNULL)
             self.assertEqual((await self.soon(events.__anext__())).text, "hello")
             self.assertEqual(await process.wait(), 0)
@@ -58,7 +58,7 @@ class Events(MeshTest):
             self.node.serve("greeter", hello=lambda request: f"Hello, {request['name']}!")
             # The node is asked where the service is, and hears of it a moment later.
             self.assertEqual(await self.other.client("greeter").call("hello", {"name": "Ann"}), "Hello, Ann!")
-            command = [program("net-mesh"), "rpc", "call", "greeter.hello", '{"name": "Bob"}']
+            command = [program("aspen"), "rpc", "call", "greeter.hello", '{"name": "Bob"}']
             said = b""
             while not said:
                 process = await asyncio.create_subprocess_exec(

@@ -42,7 +42,7 @@ class Operators(unittest.TestCase):
         self.assertEqual(operator.drain(name, drain_for="5s", force=True)["state"], "drained")
         self.assertEqual(operator.uncordon(name)["state"], "in service")
         self.assertTrue(operator.freeze("--bad deploy", preview=True))
-        self.assertEqual(operator.run("ice", "ls"), [])
+        self.assertEqual(operator.run("admin", "status"), [])
         with self.assertRaises(net_mesh.NotFound):
             operator.cordon("no-such-machine")
         with self.assertRaises(net_mesh.InvalidArgument):
@@ -51,34 +51,34 @@ class Operators(unittest.TestCase):
             operator.sign("--help")
 
     def test_two_operators_freeze_a_mesh(self):
-        start = [program("net-mesh"), "node", "start", "--listen", "127.0.0.1:0", "--machine", "box"]
+        start = [program("aspen"), "mesh", "start", "--listen", "127.0.0.1:0", "--machine", "box"]
         with Program(*start, ready="To add a node"), blocking.start() as node:
             anyone, ann, bob = (node.operator(name, program=start[0]) for name in (None, "ann", "bob"))
             self.check(anyone)
             for name in ("ann", "bob"):
-                ann.run("operator", "add", name, key=anyone.run("identity", "create", name)["identity"])
+                ann.run("admin", "operator", "add", name, key=anyone.run("mesh", "identity", "create", name)["identity"])
             with self.assertRaises(net_mesh.Denied):
                 anyone.cordon("box")
             waiting = ann.freeze("bad deploy", ttl="5m")["id"]
             self.assertIn("bad deploy", bob.sign(waiting, preview=True)["what"])
             bob.sign(waiting)
-            self.assertEqual(ann.run("ice", "ls")[0]["state"], "frozen")
+            self.assertEqual(ann.run("admin", "status")[0]["state"], "frozen")
             ann.sign(bob.thaw()["id"])
-            self.assertEqual(ann.run("ice", "ls"), [])
+            self.assertEqual(ann.run("admin", "status"), [])
             with self.assertRaisesRegex(net_mesh.Unavailable, "Install it"):
                 node.operator(program="no-such-program").health()
 
     def test_commands_have_the_rights_of_their_connection(self):
-        start = [program("aspen-node"), "init", "--host", "127.0.0.79", "--data-dir", str(self.folder / "data")]
+        start = [program("aspen"), "init", "--host", "127.0.0.79", "--data-dir", str(self.folder / "data")]
         with Program(*start, ready="aspen-login-") as member:
             login = next(word for word in member.line.split() if word.startswith("aspen-login-"))
             with blocking.Cluster.connect(login) as cluster:
-                admin = cluster.operator(self.folder / "key", program=program("aspen-cli"))
+                admin = cluster.operator(self.folder / "key", program=program("aspen"))
                 self.check(admin)
                 shop = admin.run("token", "create", "shop", capability=["serve:shop.", "call:shop."], login=True)
             with blocking.Cluster.connect(shop["login"]) as cluster:
                 with self.assertRaises(net_mesh.Denied):
-                    cluster.operator(program=program("aspen-cli")).freeze("not mine")
+                    cluster.operator(program=program("aspen")).freeze("not mine")
                 cluster.node().serve("shop", price=lambda _: 3)
                 self.assertEqual(cluster.node().client("shop", where="cpu_cores >= 1").call("price"), 3)
 

@@ -203,7 +203,7 @@ class Threads(WorkerTest):
         await self.logged(first, "the next job of its order key waits for it")
         await self.result()
         self.assertEqual(((await first.status()).status, (await second.status()).attempts), ("running", 0))
-        limit = [program("aspen-cli"), "-q", "job", "limit", f"{self.prefix}.def", "--per-key", "--running", "1"]
+        limit = [program("aspen"), "-q", "job", "limit", f"{self.prefix}.def", "--per-key", "--running", "1"]
         await asyncio.to_thread(subprocess.run, limit, check=True, capture_output=True)
         limited = await self.submit("hang", timeout=0.1, limit_key="k")
         code, said = await self.ended(worker)

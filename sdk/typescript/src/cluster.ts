@@ -70,7 +70,7 @@ export class Cluster implements AsyncDisposable {
    * Connects to the cluster of this machine, or to the one that a ticket names.
    *
    * `ticket` is the text of a ticket, or a file with it that only you can read. Without a ticket or a token,
-   * `ASPEN_TICKET` and `ASPEN_TOKEN` count, as for `aspen-cli`.
+   * `ASPEN_TICKET` and `ASPEN_TOKEN` count, as for `aspen`.
    */
   static async connect(ticket?: string | null, options: ConnectOptions = {}): Promise<Cluster> {
     return new Cluster(await run(engine, "connect", [ticket, options.token], options));
@@ -192,7 +192,7 @@ export class Cluster implements AsyncDisposable {
     return { ...answer, rows: answer.rows.map((row) => Object.fromEntries(answer.columns.map((name, at) => [name, row[at]]))) };
   }
 
-  /** The commands of operators, signed with a key file. `program` is `aspen-cli`, if `PATH` lacks it. */
+  /** The commands of operators, signed with a key file. `program` is `aspen`, if `PATH` lacks it. */
   operator(options: { key?: Path; program?: Path } = {}): Operator {
     return new Operator(now(this.#native, "operator", pathOf(options.key), pathOf(options.program)));
   }

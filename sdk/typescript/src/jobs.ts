@@ -40,7 +40,7 @@ export interface SubmitOptions extends JobPolicy, WaitOptions {
   orderKey?: string;
   /** If a job with the order key is unfinished, you get that job instead. */
   skipIfBusy?: boolean;
-  /** Jobs of one type with the same key share the limit of `aspen-cli job limit --per-key`. */
+  /** Jobs of one type with the same key share the limit of `aspen job limit --per-key`. */
   limitKey?: string;
 }
 

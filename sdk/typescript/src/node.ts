@@ -214,7 +214,7 @@ export class Node implements AsyncDisposable {
     return new Aggregators(await run(this.#native, "aggregators", [address], options));
   }
 
-  /** The commands of operators, signed by an identity. `program` is `net-mesh`, if `PATH` lacks it. */
+  /** The commands of operators, signed by an identity. `program` is `aspen`, if `PATH` lacks it. */
   operator(options: { identity?: string; program?: Path } = {}): Operator {
     return new Operator(now(this.#native, "operator", options.identity, pathOf(options.program)));
   }

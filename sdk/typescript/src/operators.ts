@@ -11,7 +11,7 @@ export interface CommandOptions extends WaitOptions {
   [option: string]: unknown;
 }
 
-/** The commands of operators. It runs `net-mesh` or `aspen-cli`, and returns what they print with `--json`. */
+/** The commands of operators. It runs `aspen`, and returns what they print with `--json`. */
 export class Operator {
   readonly #native: NativeObject;
 
@@ -72,17 +72,17 @@ export class Operator {
 
   /** Stops all moves and repairs. If a second operator must sign, the result has the `id` for {@link sign}. */
   async freeze(reason: string, options?: CommandOptions): Promise<any> {
-    return await this.run(["ice", "freeze"], { ...options, reason, yes: true });
+    return await this.run(["admin", "freeze"], { ...options, reason, yes: true });
   }
 
   /** Ends a freeze. */
   async thaw(options?: CommandOptions): Promise<any> {
-    return await this.run(["ice", "thaw"], { ...options, yes: true });
+    return await this.run(["admin", "thaw"], { ...options, yes: true });
   }
 
-  /** Signs the command of another operator. `run(["ice", "ls"])` lists the commands that wait. */
+  /** Signs the command of another operator. `run(["admin", "status"])` lists the commands that wait. */
   async sign(id: string, options?: CommandOptions): Promise<any> {
-    return await this.run(["ice", "sign", id], { ...options, yes: true });
+    return await this.run(["admin", "sign", id], { ...options, yes: true });
   }
 }
 

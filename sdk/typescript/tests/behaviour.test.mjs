@@ -86,7 +86,7 @@ async function start(name) {
 let cluster;
 before(async () => {
   mkdirSync(folder, { recursive: true });
-  cluster = await background(program("aspen-node"), ["dev"], "aspen-cli");
+  cluster = await background(program("aspen"), ["dev"], "aspen");
   await start("a");
   await start("b");
   known.kv = await sdk.Cluster.connect();

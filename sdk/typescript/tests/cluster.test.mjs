@@ -10,7 +10,7 @@ let cluster;
 let kv;
 before(async () => {
   await assert.rejects(Cluster.connect(), NotFound);
-  cluster = await background(program("aspen-node"), ["dev"], "aspen-cli");
+  cluster = await background(program("aspen"), ["dev"], "aspen");
   kv = await Cluster.connect();
 });
 after(async () => {
@@ -50,7 +50,7 @@ test("a lost lock ends its function", async () => {
   const lost = kv.withLock("lost", async (lock) => {
     signal = lock.signal;
     const words = ["lock", "release", "lost", String(lock.fencingToken)];
-    assert.equal((await finished(program("aspen-cli"), words)).code, 0);
+    assert.equal((await finished(program("aspen"), words)).code, 0);
     await new Promise(() => {});
   }, { ttlMs: 3000 });
   await assert.rejects(soon(lost), (error) => error instanceof Conflict && error.code === "LEASE_LOST");

@@ -18,7 +18,7 @@ let jobs;
 before(async () => {
   // Failures are expected here.
   mock.method(console, "error", () => {});
-  node = await background(program("aspen-node"), ["dev"], "aspen-cli");
+  node = await background(program("aspen"), ["dev"], "aspen");
   cluster = await Cluster.connect();
   jobs = cluster.jobs;
 });
@@ -263,10 +263,10 @@ test("aborting serve gives jobs back, and a closed connection ends it", async ()
 test("workers and submitters have rights of their own", async (t) => {
   const folder = join(FOLDER, "tokens");
   const options = ["--data-dir", folder, "--require-token-auth", "--output-root-token", join(FOLDER, "root")];
-  const guarded = await background(program("aspen-node"), options, " serving ");
+  const guarded = await background(program("aspen"), ["start", ...options], " serving ");
   t.after(() => guarded.stop());
   const create = ["token", "create", "--key-file", join(folder, "node_key"), "--capability"];
-  const token = async (capability) => (await finished(program("aspen-cli"), [...create, capability])).out.trim();
+  const token = async (capability) => (await finished(program("aspen"), [...create, capability])).out.trim();
   const [works, submits] = [await token("worker:mail."), await token("job:mail.")];
   const ticket = join(folder, "cluster-ticket.txt");
   const worker = (jobType, token) => new Worker({ ticket, token }).job(jobType, (text) => text.toUpperCase());

@@ -221,10 +221,10 @@ test("use after close is an error", async () => {
 });
 
 test("programs of the command line take part", async () => {
-  const machine = await background(program("net-mesh"), ["node", "start"], "listens on");
+  const machine = await background(program("aspen"), ["mesh", "start"], "listens on");
   keep(node.serve("greeter", { hello: ({ name }) => `Hello, ${name}!` }));
   const said = await until(async () => {
-    const called = await finished(program("net-mesh"), ["rpc", "call", "greeter.hello", '{"name": "Bob"}']);
+    const called = await finished(program("aspen"), ["rpc", "call", "greeter.hello", '{"name": "Bob"}']);
     return called.out;
   });
   assert.equal(said, "Hello, Bob!\n");

@@ -9,7 +9,7 @@ import { Cluster, describe, NotFound, start } from "@net-mesh/sdk";
 
 import { background, FOLDER, program, until } from "./nodes.mjs";
 
-const running = await background(program("net-mesh"), ["node", "start", "--listen", "127.0.0.1:0"], "To add a node");
+const running = await background(program("aspen"), ["mesh", "start", "--listen", "127.0.0.1:0"], "To add a node");
 const node = await start({ identity: "ops" });
 after(async () => {
   await node.close();
@@ -17,9 +17,9 @@ after(async () => {
 });
 
 test("an operator repairs a member of a cluster", async (context) => {
-  context.after((await background(program("aspen-node"), ["dev"], "aspen-cli")).stop);
+  context.after((await background(program("aspen"), ["dev"], "aspen")).stop);
   const cluster = await Cluster.connect();
-  const operator = cluster.operator({ program: program("aspen-cli") });
+  const operator = cluster.operator({ program: program("aspen") });
   await until(async () => (await operator.health()).status === "healthy");
   assert.ok((await operator.overview()).nodes.length > 0);
   assert.equal((await operator.enterMaintenance("2", { for: "1h", drainFor: "1m", force: true })).state, "maintenance");
@@ -40,7 +40,7 @@ test("a method is found by its schema, and called by its hardware", async (conte
   const run = describe({ version: "1.2.0", request: { properties: { prompt: {} } } }, () => 7);
   const service = node.serve("infer", { run, other: () => 0 });
   context.after(() => service.close());
-  const operator = node.operator({ program: program("net-mesh") });
+  const operator = node.operator({ program: program("aspen") });
   const found = await until(async () => (await operator.run(["rpc", "ls"], { field: "prompt" }))[0]);
   assert.deepEqual([found.service, found.version], ["infer.run", "1.2.0"]);
   assert.equal(await node.client("infer", { where: "cpu_cores >= 1" }).call("run"), 7);

@@ -2,7 +2,7 @@
 # that backup and the cluster must agree on the key.
 RIGHTS="admin"
 
-backup() { aspen-cli --json backup "$@" --backup-key-file key; }
+backup() { aspen --json backup "$@" --backup-key-file key; }
 
 # Succeeds if the backup with an id has the key of this round.
 agrees() {
@@ -11,7 +11,7 @@ agrees() {
 }
 
 write() {
-    aspen-cli kv set "scheduled/$SAMPLE" 1 >/dev/null
+    aspen kv set "scheduled/$SAMPLE" 1 >/dev/null
     # A changed schedule is due at once.
     backup schedule "$PWD/archive" --cron "0 0 1 1 *" --keep $((1000 + 10#${SAMPLE#sample})) >/dev/null
     for _ in $(seq 20); do
@@ -20,13 +20,13 @@ write() {
         newest=$(backup ls archive | sed 's/"id":"/\n/g' | sed -n 's/^\([^"]*\).*"revision":\([0-9]*\).*/\2 \1/p' | sort -n | tail -1)
         if [ -n "$newest" ] && agrees "${newest#* }"; then echo "${newest#* }" && return; fi
     done
-    aspen-cli backup schedule >&2
+    aspen backup schedule >&2
     return 6
 }
 
 check() {
     agrees "$RECEIPT"
-    aspen-cli --json backup schedule >"$SCRATCH/schedules"
+    aspen --json backup schedule >"$SCRATCH/schedules"
     grep -qF "$PWD/archive" "$SCRATCH/schedules" || return 3
     echo "$SAMPLE"
 }

@@ -1,11 +1,11 @@
 # Backups: each round sets a key and backs the cluster up. That backup and the cluster must agree on the key.
 RIGHTS="admin"
 
-backup() { aspen-cli --json backup "$@" --backup-key-file key; }
+backup() { aspen --json backup "$@" --backup-key-file key; }
 
 # A backup that names lost data of other probes has this key too.
 write() {
-    aspen-cli kv set "backup/$SAMPLE" 1 >/dev/null
+    aspen kv set "backup/$SAMPLE" 1 >/dev/null
     backup create archive >"$SCRATCH/made" || grep -q incomplete "$SCRATCH/made"
     grep -o '"id":"[^"]*' "$SCRATCH/made" | cut -c7-
 }

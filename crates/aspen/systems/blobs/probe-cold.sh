@@ -3,7 +3,7 @@ RIGHTS="read:blobs/ write:blobs/"
 
 # The server is a node of its own, which no drill harms. It ends when the drill deletes its folder.
 start_server() {
-    setsid bash -c 'aspen-node --data-dir server --http-port 0 --s3-port 0 &
+    setsid bash -c 'aspen start --data-dir server --http-port 0 --s3-port 0 &
         while [ -d "$PWD/server" ] || [ $SECONDS -lt 30 ]; do sleep 1; done; kill $!' </dev/null >server.log 2>&1 &
 }
 
@@ -11,7 +11,7 @@ start_server() {
 open_server() (
     unset ASPEN_TOKEN
     url=http://$(sed -n 's/.*a door is open: s3=//p' server.log | grep .)
-    { aspen-cli --ticket server/cluster-ticket.txt s3 key create && echo "AWS_ENDPOINT_URL=$url"; } >key
+    { aspen --ticket server/cluster-ticket.txt s3 key create && echo "AWS_ENDPOINT_URL=$url"; } >key
     . ./key
     http --aws-sigv4 aws:amz:us-east-1:s3 --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" \
         -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -X PUT "$url/far"
@@ -23,18 +23,18 @@ prepare() {
     [ -e server.log ] || start_server
     [ -e credentials ] || open_server
     if [ ! -s first ]; then
-        aspen-cli secret put cold/s3 $(cat credentials)
-        aspen-cli blob policy cold/ --cold s3://far/probe --after 0s --credentials cold/s3
-        seq 60000 | aspen-cli blob put - --name cold/first >first
+        aspen secret put cold/s3 $(cat credentials)
+        aspen blob policy cold/ --cold s3://far/probe --after 0s --credentials cold/s3
+        seq 60000 | aspen blob put - --name cold/first >first
     fi
-    aspen-cli --json blob show "$(cat first)" >"$SCRATCH/shown"
+    aspen --json blob show "$(cat first)" >"$SCRATCH/shown"
     grep -q '"cold":' "$SCRATCH/shown"
 }
 
-write() { bulk | aspen-cli blob put - --name "cold/$SAMPLE"; }
+write() { bulk | aspen blob put - --name "cold/$SAMPLE"; }
 
 check() {
-    aspen-cli blob get "$(cat first)" >"$SCRATCH/first"
+    aspen blob get "$(cat first)" >"$SCRATCH/first"
     seq 60000 | cmp - "$SCRATCH/first"
-    aspen-cli blob get "$RECEIPT" | is_bulk
+    aspen blob get "$RECEIPT" | is_bulk
 }

@@ -5,16 +5,16 @@ RIGHTS="read:blobs/ write:blobs/"
 prepare() {
     # Only once, since nodes move nothing until they have compared a changed policy.
     if [ ! -s first ]; then
-        aspen-cli blob policy shards/ --erasure 2+1 --after 0s
-        seq 50000 | aspen-cli blob put - --name shards/first >first
+        aspen blob policy shards/ --erasure 2+1 --after 0s
+        seq 50000 | aspen blob put - --name shards/first >first
     fi
-    [ "$(aspen-cli --json blob show "$(cat first)" | grep -o '"[012]:' | wc -l)" = 3 ]
+    [ "$(aspen --json blob show "$(cat first)" | grep -o '"[012]:' | wc -l)" = 3 ]
 }
 
-write() { bulk | aspen-cli blob put - --name "shards/$SAMPLE"; }
+write() { bulk | aspen blob put - --name "shards/$SAMPLE"; }
 
 check() {
-    aspen-cli blob get "$(cat first)" >"$SCRATCH/first"
+    aspen blob get "$(cat first)" >"$SCRATCH/first"
     seq 50000 | cmp - "$SCRATCH/first"
-    aspen-cli blob get "$RECEIPT" | is_bulk
+    aspen blob get "$RECEIPT" | is_bulk
 }

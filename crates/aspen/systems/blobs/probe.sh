@@ -2,6 +2,6 @@
 RIGHTS="read:blobs/ write:blobs/"
 FLAGS="--encrypt-blobs"
 
-write() { bulk | aspen-cli blob put - --name "$SAMPLE"; }
+write() { bulk | aspen blob put - --name "$SAMPLE"; }
 
-check() { aspen-cli blob get "$RECEIPT" | is_bulk; }
+check() { aspen blob get "$RECEIPT" | is_bulk; }

@@ -1,11 +1,11 @@
 # Pipelines: each round pushes a branch, which must start one run. No worker takes its job.
 RIGHTS="repo-write:probe/ci pipelines"
 
-prepare() { aspen-cli repo show probe/ci || aspen-cli repo create probe/ci; }
+prepare() { aspen repo show probe/ci || aspen repo create probe/ci; }
 
 write() {
     # This fails first if the token is invalid: git has no exit code for that.
-    aspen-cli repo show probe/ci
+    aspen repo show probe/ci
     cd "$SCRATCH" && git init -q . && mkdir .aspen
     echo '{"triggers": {"refs": "sample*"},
         "stages": [{"name": "all", "jobs": [{"name": "test", "script": "true"}]}]}' >.aspen/ci.json
@@ -14,9 +14,9 @@ write() {
 }
 
 # A run starts a moment after its push, so a missing run means "ask again".
-check() { aspen-cli ci runs probe/ci --limit 500 | grep "$SAMPLE"; }
+check() { aspen ci runs probe/ci --limit 500 | grep "$SAMPLE"; }
 
 follow() {
-    until aspen-cli ci show probe/ci/1 >"$SCRATCH/run"; do sleep 0.2; done
-    aspen-cli ci logs probe/ci/1 --follow 2>&1
+    until aspen ci show probe/ci/1 >"$SCRATCH/run"; do sleep 0.2; done
+    aspen ci logs probe/ci/1 --follow 2>&1
 }

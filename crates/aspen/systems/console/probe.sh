@@ -3,7 +3,7 @@ RIGHTS="job:probe"
 
 write() {
     local link
-    link=$(aspen-cli console --address "$SCHEME://$HTTP")
+    link=$(aspen console --address "$SCHEME://$HTTP")
     curl -q -fsS --max-time 30 -o /dev/null -c "$SCRATCH/cookies" "$link" || return 6
     http -b "$SCRATCH/cookies" "$SCHEME://$HTTP/tables" >/dev/null
 }

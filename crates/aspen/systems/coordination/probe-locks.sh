@@ -1,14 +1,14 @@
 # Locks: each round acquires a lock, which must keep its holder.
 RIGHTS="full:locks/"
 
-prepare() { aspen-cli lock acquire locks/taken --holder first --ttl 1h --try || [ $? = 1 ]; }
+prepare() { aspen lock acquire locks/taken --holder first --ttl 1h --try || [ $? = 1 ]; }
 
-write() { aspen-cli lock acquire "locks/$SAMPLE" --holder "$SAMPLE" --ttl 1h; }
+write() { aspen lock acquire "locks/$SAMPLE" --holder "$SAMPLE" --ttl 1h; }
 
-check() { aspen-cli lock status "locks/$SAMPLE" | sed 's/^[^ ]*//'; }
+check() { aspen lock status "locks/$SAMPLE" | sed 's/^[^ ]*//'; }
 
 follow() {
-    aspen-cli lock acquire locks/taken &
+    aspen lock acquire locks/taken &
     # No command shows who waits for a lock.
     sleep 1 && echo waiting
     wait $!

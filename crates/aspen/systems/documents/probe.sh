@@ -3,19 +3,19 @@ RIGHTS="doc-write:probe/"
 
 # A long random key makes the document large enough for a blob, with a single operation.
 prepare() {
-    create aspen-cli doc create probe/list '{"rounds": []}'
-    printf '{"%s": 0, "is_whole": true}' "$(head -c 300000 /dev/urandom | base64 -w0)" | create aspen-cli doc create probe/large -
+    create aspen doc create probe/list '{"rounds": []}'
+    printf '{"%s": 0, "is_whole": true}' "$(head -c 300000 /dev/urandom | base64 -w0)" | create aspen doc create probe/large -
 }
 
 write() {
-    aspen-cli doc create "probe/$SAMPLE"
-    aspen-cli doc set probe/list rounds.- "$SAMPLE" --text
+    aspen doc create "probe/$SAMPLE"
+    aspen doc set probe/list rounds.- "$SAMPLE" --text
 }
 
 check() {
-    aspen-cli doc get "probe/$SAMPLE"
-    aspen-cli doc get probe/large is_whole
-    aspen-cli doc get probe/list rounds
+    aspen doc get "probe/$SAMPLE"
+    aspen doc get probe/large is_whole
+    aspen doc get probe/list rounds
 }
 
-follow() { aspen-cli doc watch probe/list; }
+follow() { aspen doc watch probe/list; }

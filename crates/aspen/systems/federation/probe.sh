@@ -3,17 +3,17 @@
 RIGHTS="full:shared/ read:followed/"
 
 prepare() {
-    aspen-cli federation share --keys shared/ --with itself |
-        aspen-cli federation follow - --as itself --under followed/
+    aspen federation share --keys shared/ --with itself |
+        aspen federation follow - --as itself --under followed/
 }
 
 write() {
-    aspen-cli kv set "shared/$SAMPLE" "$SAMPLE" >/dev/null
+    aspen kv set "shared/$SAMPLE" "$SAMPLE" >/dev/null
     for _ in {1..20}; do
-        aspen-cli kv get "followed/shared/$SAMPLE" 2>/dev/null && return || [ $? = 3 ]
+        aspen kv get "followed/shared/$SAMPLE" 2>/dev/null && return || [ $? = 3 ]
         sleep 0.25
     done
     return 1
 }
 
-check() { aspen-cli --json kv get -v "followed/shared/$SAMPLE" | sed '/"origin":"itself"/!d'; }
+check() { aspen --json kv get -v "followed/shared/$SAMPLE" | sed '/"origin":"itself"/!d'; }

@@ -2,9 +2,9 @@
 RIGHTS="repo-write:probe/pijul"
 NEEDS=pijul
 
-prepare() { create aspen-cli repo create probe/pijul --pijul; }
+prepare() { create aspen repo create probe/pijul --pijul; }
 
-url() { aspen-cli repo pijul-url probe/pijul | sed "s|@.*|@$HTTP/pijul/probe/pijul/$SAMPLE|"; }
+url() { aspen repo pijul-url probe/pijul | sed "s|@.*|@$HTTP/pijul/probe/pijul/$SAMPLE|"; }
 
 # Pijul has no time limit for nodes that do not answer.
 remote() {

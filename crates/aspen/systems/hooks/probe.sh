@@ -1,9 +1,9 @@
 # Hooks: each round sets a key, and a hook must submit one job for this event.
 RIGHTS="write:hooks/ job:hooked"
 
-prepare() { aspen-cli hook add probe --on 'kv:hooks/*' --job hooked --force; }
+prepare() { aspen hook add probe --on 'kv:hooks/*' --job hooked --force; }
 
-write() { aspen-cli kv set "hooks/$SAMPLE" 1; }
+write() { aspen kv set "hooks/$SAMPLE" 1; }
 
 # Hooks deliver a moment later, so a missing job means "ask again".
-check() { aspen-cli --json job ls --type hooked --limit 1000 | grep -o "hooks/$SAMPLE"; }
+check() { aspen --json job ls --type hooked --limit 1000 | grep -o "hooks/$SAMPLE"; }

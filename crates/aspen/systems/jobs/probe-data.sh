@@ -2,6 +2,6 @@
 RIGHTS="job:large"
 BULK_KB=1600
 
-write() { { printf '"' && bulk | tr '\n' ' ' && printf '"'; } | aspen-cli job submit large --data-file -; }
+write() { { printf '"' && bulk | tr '\n' ' ' && printf '"'; } | aspen job submit large --data-file -; }
 
-check() { aspen-cli --json job show "$RECEIPT" | sed 's/.*"data":"//; s/".*//' | tr -d '\n' | tr ' ' '\n' | is_bulk; }
+check() { aspen --json job show "$RECEIPT" | sed 's/.*"data":"//; s/".*//' | tr -d '\n' | tr ' ' '\n' | is_bulk; }

@@ -3,10 +3,10 @@ RIGHTS="log-read:events log-write:events"
 # A member ends the access of a client as soon as it has applied the revocation.
 GRACE_SECONDS=5
 
-prepare() { create aspen-cli log create events; }
+prepare() { create aspen log create events; }
 
-write() { aspen-cli log append events "$SAMPLE"; }
+write() { aspen log append events "$SAMPLE"; }
 
-check() { aspen-cli log tail events --from 0 --end; }
+check() { aspen log tail events --from 0 --end; }
 
-follow() { aspen-cli log tail events --from 0; }
+follow() { aspen log tail events --from 0; }

@@ -21,7 +21,7 @@ nix_hash() {
     done
 }
 
-prepare() { create aspen-cli nix cache create probe; }
+prepare() { create aspen nix cache create probe; }
 
 write() {
     words nix-archive-1 '(' type regular contents "$SAMPLE" ')' >"$SCRATCH/nar"

@@ -3,7 +3,7 @@ FLAGS="--proxy-allow loopback"
 RIGHTS="admin"
 
 write() {
-    exec 3< <(exec aspen-cli proxy start --target "$HTTP")
+    exec 3< <(exec aspen service proxy start --target "$HTTP")
     tunnel=$!
     read -r _ _ address <&3 || wait $tunnel
     trap 'kill $tunnel' EXIT

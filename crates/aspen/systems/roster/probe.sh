@@ -2,9 +2,9 @@
 RIGHTS="publish:probe/ subscribe:probe/"
 
 write() {
-    timeout 30 aspen-cli sub "probe/$SAMPLE" --count 1 >"$SCRATCH/event" &
+    timeout 30 aspen channel sub "probe/$SAMPLE" --count 1 >"$SCRATCH/event" &
     subscriber=$!
     trap 'kill $subscriber 2>/dev/null || true' EXIT
-    aspen-cli pub "probe/$SAMPLE" "$SAMPLE" --wait 10s
+    aspen channel pub "probe/$SAMPLE" "$SAMPLE" --wait 10s
     wait $subscriber && grep -x "$SAMPLE" "$SCRATCH/event"
 }

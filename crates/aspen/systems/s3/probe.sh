@@ -8,7 +8,7 @@ s3() {
 }
 
 prepare() {
-    aspen-cli s3 key create --capability full:probe/ >key
+    aspen s3 key create --capability full:probe/ >key
     s3 probe --head || s3 probe -X PUT
 }
 

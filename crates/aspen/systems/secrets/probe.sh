@@ -9,18 +9,18 @@ JWT+=0SMOgKLmm9oocKeY7PLTYlUi_qrE2BUzg_wbmtpsbzjPr2B8qu4Ee9h8GWiMWzY4fBwl1_zNrmj
 prepare() {
     http -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/auth/jwt/config" -d "{\"jwt_validation_pubkeys\": \"$ISSUER\"}"
     http -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/auth/jwt/role/probe" -d '{"bound_subject": "probe", "user_claim": "sub"}'
-    aspen-cli transit create probe
+    aspen secret transit create probe
     http -X PUT -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/sys/policies/acl/probe" -d '{"policy":
         "path \"+/+/probe*\" { capabilities = [\"create\", \"read\", \"update\"] }"}'
 }
 
 write() {
     http "$SCHEME://$HTTP/v1/auth/jwt/login" -d "{\"role\": \"probe\", \"jwt\": \"$JWT\"}" >/dev/null
-    encrypted=$(echo "$SAMPLE" | aspen-cli transit encrypt probe)
-    aspen-cli secret put "probe/$SAMPLE" "text=$encrypted"
+    encrypted=$(echo "$SAMPLE" | aspen secret transit encrypt probe)
+    aspen secret put "probe/$SAMPLE" "text=$encrypted"
 }
 
 check() {
-    encrypted=$(aspen-cli secret get "probe/$SAMPLE" --field text)
-    echo "$encrypted" | aspen-cli transit decrypt probe
+    encrypted=$(aspen secret get "probe/$SAMPLE" --field text)
+    echo "$encrypted" | aspen secret transit decrypt probe
 }

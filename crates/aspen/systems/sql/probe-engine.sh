@@ -2,11 +2,11 @@
 RIGHTS="admin"
 NEEDS="the SQL engine"
 
-prepare() { aspen-cli index create queried --prefix queried/ --field sample; }
+prepare() { aspen sql index create queried --prefix queried/ --field sample; }
 
-write() { aspen-cli kv set "queried/$SAMPLE" "{\"sample\":\"$SAMPLE\"}"; }
+write() { aspen kv set "queried/$SAMPLE" "{\"sample\":\"$SAMPLE\"}"; }
 
 check() {
-    aspen-cli --json index ls | grep -q '"state":"ready"' || return 1
-    aspen-cli sql "SELECT key FROM kv WHERE key LIKE 'queried/%' AND value->>'sample' = \$1" "$SAMPLE"
+    aspen --json sql index ls | grep -q '"state":"ready"' || return 1
+    aspen sql "SELECT key FROM kv WHERE key LIKE 'queried/%' AND value->>'sample' = \$1" "$SAMPLE"
 }

@@ -1,8 +1,8 @@
 # Volumes: each round stores a file that needs a blob, in a new folder.
 RIGHTS="volume-write:probe"
 
-prepare() { create aspen-cli volume create probe; }
+prepare() { create aspen volume create probe; }
 
-write() { bulk | aspen-cli volume put probe "$SAMPLE/file"; }
+write() { bulk | aspen volume put probe "$SAMPLE/file"; }
 
-check() { aspen-cli volume get probe "$SAMPLE/file" | is_bulk; }
+check() { aspen volume get probe "$SAMPLE/file" | is_bulk; }

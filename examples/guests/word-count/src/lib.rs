@@ -1,7 +1,7 @@
 //! A job that counts the words of a text:
 //!
 //! ```text
-//! aspen-cli job run --file $(examples/guests/build word-count) --data '{"text": "to be or not"}'
+//! aspen job run --file $(examples/guests/build word-count) --data '{"text": "to be or not"}'
 //! ```
 
 use aspen_wasm_guest_sdk::{HostError, Value, host, json, register_job};

@@ -1,6 +1,6 @@
 //! A log of all changes of keys: what changed, when, and at which revision.
 //!
-//! `aspen-cli plugin call audit-logger tail '{"count": 5}'` prints the latest five entries, and `stats` how
+//! `aspen plugin call audit-logger tail '{"count": 5}'` prints the latest five entries, and `stats` how
 //! many there are of each kind.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! A plugin that answers with what it is asked. It needs no permissions and keeps no keys.
 //!
-//! `aspen-cli plugin call echo-plugin echo '{"a": 1}'` prints `{"a": 1}`.
+//! `aspen plugin call echo-plugin echo '{"a": 1}'` prints `{"a": 1}`.
 
 use aspen_wasm_guest_sdk::{AspenPlugin, HostError, Request, Response, register_plugin};
 

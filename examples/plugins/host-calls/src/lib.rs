@@ -1,6 +1,6 @@
 //! Try functions of the host from the command line, on a cluster for development.
 //!
-//! `aspen-cli plugin call host-calls service '["counter", "add", {"name": "try:a", "amount": 1}]'` counts.
+//! `aspen plugin call host-calls service '["counter", "add", {"name": "try:a", "amount": 1}]'` counts.
 //! `random` fails, because the manifest lacks its permission.
 
 use aspen_wasm_guest_sdk::serde_json::from_value;

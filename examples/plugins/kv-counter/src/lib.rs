@@ -1,7 +1,7 @@
 //! Counters that any number of clients increment at once.
 //!
-//! `aspen-cli plugin call kv-counter increment '{"name": "visits", "by": 2}'` prints the new value. The plugin
-//! also answers `aspen-cli kv get counter:visits`, because `counter:` is its prefix and it handles `ReadKey`.
+//! `aspen plugin call kv-counter increment '{"name": "visits", "by": 2}'` prints the new value. The plugin
+//! also answers `aspen kv get counter:visits`, because `counter:` is its prefix and it handles `ReadKey`.
 
 use aspen_wasm_guest_sdk::{
     AspenPlugin, Data, HostError, Request, Response, Value, host, json, register_plugin,

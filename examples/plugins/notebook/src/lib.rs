@@ -1,7 +1,7 @@
 //! Notes in documents that people also edit.
 //!
-//! `aspen-cli plugin call notebook add '{"name": "notes/plan", "line": "Ship it"}'` appends a line, and
-//! `aspen-cli doc get notes/plan` shows it. `ls` also names the followed clusters, from which notes may arrive.
+//! `aspen plugin call notebook add '{"name": "notes/plan", "line": "Ship it"}'` appends a line, and
+//! `aspen doc get notes/plan` shows it. `ls` also names the followed clusters, from which notes may arrive.
 
 use aspen_wasm_guest_sdk::{
     AspenPlugin, HostError, Request, Response, Value, host, json, register_plugin,

@@ -1,6 +1,6 @@
 //! Entries that a timer deletes when their time is over.
 //!
-//! `aspen-cli plugin call scheduled-cleanup put '{"key": "a", "value": "1", "ttl_ms": 300000}'` writes two
+//! `aspen plugin call scheduled-cleanup put '{"key": "a", "value": "1", "ttl_ms": 300000}'` writes two
 //! keys:
 //!
 //! ```text

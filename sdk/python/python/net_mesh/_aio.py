@@ -277,7 +277,7 @@ class Node:
         return Aggregators(await self._native.call("aggregators", address))
 
     def operator(self, identity: Optional[str] = None, *, program: Optional[_Path] = None) -> Operator:
-        """The commands of operators, signed by an identity. ``program`` is ``net-mesh``, if ``PATH`` lacks it."""
+        """The commands of operators, signed by an identity. ``program`` is ``aspen``, if ``PATH`` lacks it."""
         return Operator(now(self._native.call("operator", identity, program and os.fspath(program))))
 
     async def close(self) -> None:
@@ -680,7 +680,7 @@ class Cluster:
         """Connects to the cluster of this machine, or to the one that a ticket names.
 
         A cluster that requires access tokens needs a ``token``. ``ticket`` and ``token`` are texts, or files with
-        them that only you can read. Without them, ``ASPEN_TICKET`` and ``ASPEN_TOKEN`` count, as for ``aspen-cli``.
+        them that only you can read. Without them, ``ASPEN_TICKET`` and ``ASPEN_TOKEN`` count, as for ``aspen``.
         """
         return opening(_connect(ticket, token))
 
@@ -760,7 +760,7 @@ class Cluster:
         return Rows(await self._native.call("sql", query, to_json(list(parameters)), partial, timeout))
 
     def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
-        """The commands of operators, signed with a key file. ``program`` is ``aspen-cli``, if ``PATH`` lacks it."""
+        """The commands of operators, signed with a key file. ``program`` is ``aspen``, if ``PATH`` lacks it."""
         return Operator(now(self._native.call("operator", key and os.fspath(key), program and os.fspath(program))))
 
     async def close(self) -> None:

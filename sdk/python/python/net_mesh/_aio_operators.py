@@ -12,7 +12,7 @@ from ._json import to_json
 
 
 class Operator:
-    """The commands of operators. It runs ``net-mesh`` or ``aspen-cli``, and returns what they print with ``--json``.
+    """The commands of operators. It runs ``aspen``, and returns what they print with ``--json``.
 
     Options are those of the command: ``drain_for="30s"`` is ``--drain-for 30s``, and ``for_`` is ``--for``. With
     ``preview=True``, a command returns what it would affect, and changes nothing.
@@ -35,11 +35,11 @@ class Operator:
 
     async def overview(self) -> Any:
         """The nodes, daemons, logs and failures that the deck shows."""
-        return await self.run("deck")
+        return await self.run("top", overview=True)
 
     def audit(self, *, who: Optional[str] = None, follow: bool = False) -> _aio.Stream[Dict[str, Any]]:
         """Who did what. With ``follow``, it waits for more."""
-        return self.stream("audit", who=who, follow=follow)
+        return self.stream("admin", "audit", who=who, follow=follow)
 
     async def cordon(self, node: str, **options: Any) -> Any:
         """Gives a node nothing new."""
@@ -63,15 +63,15 @@ class Operator:
 
     async def freeze(self, reason: str, **options: Any) -> Any:
         """Stops all moves and repairs. If a second operator must sign, the result has the ``id`` for :meth:`sign`."""
-        return await self.run("ice", "freeze", reason=reason, yes=True, **options)
+        return await self.run("admin", "freeze", reason=reason, yes=True, **options)
 
     async def thaw(self, **options: Any) -> Any:
         """Ends a freeze."""
-        return await self.run("ice", "thaw", yes=True, **options)
+        return await self.run("admin", "thaw", yes=True, **options)
 
     async def sign(self, id: str, **options: Any) -> Any:
-        """Signs the command of another operator. ``run("ice", "ls")`` lists the commands that wait."""
-        return await self.run("ice", "sign", id, yes=True, **options)
+        """Signs the command of another operator. ``run("admin", "status")`` lists the commands that wait."""
+        return await self.run("admin", "sign", id, yes=True, **options)
 
 
 class Aggregators:

@@ -54,7 +54,7 @@ class Jobs:
         - While the cluster keeps a job of this type with the same ``idempotency_key``, you get that job instead.
         - Jobs of one type with the same ``order_key`` run one at a time, in order. With ``skip_if_busy``, you get the
           unfinished job with this key instead of a new job.
-        - Jobs of one type with the same ``limit_key`` share the limit of ``aspen-cli job limit --per-key``.
+        - Jobs of one type with the same ``limit_key`` share the limit of ``aspen job limit --per-key``.
         """
         policy = (retries, timeout, backoff, max_backoff, max_crashes)
         start = (delay, None if at is None else at.timestamp())

@@ -12,7 +12,7 @@ from ._json import to_json
 
 
 class Operator:
-    """The commands of operators. It runs ``net-mesh`` or ``aspen-cli``, and returns what they print with ``--json``.
+    """The commands of operators. It runs ``aspen``, and returns what they print with ``--json``.
 
     Options are those of the command: ``drain_for="30s"`` is ``--drain-for 30s``, and ``for_`` is ``--for``. With
     ``preview=True``, a command returns what it would affect, and changes nothing.
@@ -35,11 +35,11 @@ class Operator:
 
     def overview(self) -> Any:
         """The nodes, daemons, logs and failures that the deck shows."""
-        return self.run("deck")
+        return self.run("top", overview=True)
 
     def audit(self, *, who: Optional[str] = None, follow: bool = False) -> blocking.Stream[Dict[str, Any]]:
         """Who did what. With ``follow``, it waits for more."""
-        return self.stream("audit", who=who, follow=follow)
+        return self.stream("admin", "audit", who=who, follow=follow)
 
     def cordon(self, node: str, **options: Any) -> Any:
         """Gives a node nothing new."""
@@ -63,15 +63,15 @@ class Operator:
 
     def freeze(self, reason: str, **options: Any) -> Any:
         """Stops all moves and repairs. If a second operator must sign, the result has the ``id`` for :meth:`sign`."""
-        return self.run("ice", "freeze", reason=reason, yes=True, **options)
+        return self.run("admin", "freeze", reason=reason, yes=True, **options)
 
     def thaw(self, **options: Any) -> Any:
         """Ends a freeze."""
-        return self.run("ice", "thaw", yes=True, **options)
+        return self.run("admin", "thaw", yes=True, **options)
 
     def sign(self, id: str, **options: Any) -> Any:
-        """Signs the command of another operator. ``run("ice", "ls")`` lists the commands that wait."""
-        return self.run("ice", "sign", id, yes=True, **options)
+        """Signs the command of another operator. ``run("admin", "status")`` lists the commands that wait."""
+        return self.run("admin", "sign", id, yes=True, **options)
 
 
 class Aggregators:

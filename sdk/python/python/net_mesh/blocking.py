@@ -276,7 +276,7 @@ class Node:
         return Aggregators(self._native.call_blocking("aggregators", address))
 
     def operator(self, identity: Optional[str] = None, *, program: Optional[_Path] = None) -> Operator:
-        """The commands of operators, signed by an identity. ``program`` is ``net-mesh``, if ``PATH`` lacks it."""
+        """The commands of operators, signed by an identity. ``program`` is ``aspen``, if ``PATH`` lacks it."""
         return Operator(now(self._native.call_blocking("operator", identity, program and os.fspath(program))))
 
     def close(self) -> None:
@@ -679,7 +679,7 @@ class Cluster:
         """Connects to the cluster of this machine, or to the one that a ticket names.
 
         A cluster that requires access tokens needs a ``token``. ``ticket`` and ``token`` are texts, or files with
-        them that only you can read. Without them, ``ASPEN_TICKET`` and ``ASPEN_TOKEN`` count, as for ``aspen-cli``.
+        them that only you can read. Without them, ``ASPEN_TICKET`` and ``ASPEN_TOKEN`` count, as for ``aspen``.
         """
         return opening(_connect(ticket, token))
 
@@ -759,7 +759,7 @@ class Cluster:
         return Rows(self._native.call_blocking("sql", query, to_json(list(parameters)), partial, timeout))
 
     def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
-        """The commands of operators, signed with a key file. ``program`` is ``aspen-cli``, if ``PATH`` lacks it."""
+        """The commands of operators, signed with a key file. ``program`` is ``aspen``, if ``PATH`` lacks it."""
         return Operator(now(self._native.call_blocking("operator", key and os.fspath(key), program and os.fspath(program))))
 
     def close(self) -> None:

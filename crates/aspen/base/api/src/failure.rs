@@ -31,17 +31,17 @@ impl From<ApiError> for Failure {
         };
         let advice = match error.code {
             ErrorCode::NotInitialized => {
-                "; add it to one with \"aspen-cli cluster add-learner\" and that cluster's ticket, or \
-                 make it a cluster of its own with \"aspen-cli cluster init\""
+                "; add it to one with \"aspen cluster add-learner\" and that cluster's ticket, or \
+                 make it a cluster of its own with \"aspen cluster init\""
             }
             ErrorCode::NotLeader => {
                 "; no leader was found. A majority of the voters may be down. Check with \
-                 \"aspen-cli cluster status\" and \"aspen-cli cluster health\""
+                 \"aspen cluster status\" and \"aspen cluster health\""
             }
             ErrorCode::Compacted => "; use a newer revision, or none",
             ErrorCode::NoQuorum => {
                 "; start them again. If they are lost for good, start a new cluster from a remaining member: \
-                 see \"aspen-node recover --help\""
+                 see \"aspen cluster recover --help\""
             }
             ErrorCode::Unauthorized => "; pass a token with --token or ASPEN_TOKEN",
             ErrorCode::Timeout => "; allow more time with --timeout",

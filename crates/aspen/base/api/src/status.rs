@@ -1,4 +1,4 @@
-//! The state of a whole cluster at one moment: what the console, `/status.json` and `aspen-cli top` show.
+//! The state of a whole cluster at one moment: what the console, `/status.json` and `aspen top` show.
 //!
 //! It travels as JSON. Members of other versions ignore keys that they do not know, and leave out others.
 

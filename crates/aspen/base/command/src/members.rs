@@ -78,7 +78,7 @@ pub fn caveat(told: &MembersResult) -> Option<String> {
     let age = Duration::from_millis(told.age_ms).as_secs();
     (told.age_ms > 0).then(|| {
         format!(
-            "no leader confirms this: it is what {by} knew {age} s ago; \"aspen-cli cluster \
+            "no leader confirms this: it is what {by} knew {age} s ago; \"aspen cluster \
              health\" says why"
         )
     })

@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 use crate::{Exit, Failure};
 
 const WAY_OUT: &str =
-    "Run \"aspen-cli repo login\" for another token, or \"aspen-cli repo logout\" to remove it";
+    "Run \"aspen repo login\" for another token, or \"aspen repo logout\" to remove it";
 
 /// The file for the token of one cluster. It need not exist.
 pub struct TokenFile(PathBuf);

@@ -1,7 +1,7 @@
 //! The interface between a node and its systems, such as locks, plugins or blobs.
 //!
 //! Each system's crate has a function `part`. It takes the [`Site`] and the system's settings, and returns a
-//! [`Part`]. `aspen-node` lists these functions and knows nothing else about the systems.
+//! [`Part`]. `aspen` lists these functions and knows nothing else about the systems.
 //!
 //! A part with doors or web pages is a `WebPart` of `aspen-door`. That is another crate so that systems
 //! without them compile without an HTTP server.

@@ -48,7 +48,7 @@ struct Inner {
     login: Login,
 }
 
-/// What `aspen-cli` needs to reach the same cluster with the same rights.
+/// What `aspen` needs to reach the same cluster with the same rights.
 struct Login {
     given: Option<String>,
     ticket: ClusterTicket,
@@ -102,7 +102,7 @@ pub(crate) fn invalid(error: impl std::fmt::Display) -> Error {
     Error::new(ErrorKind::InvalidArgument, error.to_string())
 }
 
-/// What the program gave, or else the environment, as `aspen-cli` reads it.
+/// What the program gave, or else the environment, as `aspen` reads it.
 fn setting(given: Option<&str>, variable: &str) -> Option<String> {
     let found = given.map(str::to_owned).or_else(|| std::env::var(variable).ok());
     found.filter(|text| !text.trim().is_empty())
@@ -186,7 +186,7 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Runs `aspen-cli` with the token of this connection. `key` is the file with the key of an operator.
+    /// Runs `aspen` with the token of this connection. `key` is the file with the key of an operator.
     pub(crate) fn operator(&self, key: Option<String>, program: Option<String>) -> Operator {
         let Login { given, ticket, token } = &self.inner.login;
         // The ticket may be newer by now, and the user may have switched to another cluster.
@@ -200,7 +200,7 @@ impl Cluster {
             ("ASPEN_CONTEXT", None),
         ];
         environment.extend(key.map(|key| ("ASPEN_OPERATOR_KEY", Some(key))));
-        let program = program.unwrap_or_else(|| "aspen-cli".to_owned());
+        let program = program.unwrap_or_else(|| "aspen".to_owned());
         Operator { program, options: Vec::new(), environment, health: ["cluster", "health"] }
     }
 

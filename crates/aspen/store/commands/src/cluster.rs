@@ -47,7 +47,7 @@ async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
     let note = format!(
         "run this on the new machine, with sudo for the Debian package. It works once, until {end}"
     );
-    Ok(Outcome::new(json, format!("aspen-node join {text}")).with_note(note))
+    Ok(Outcome::new(json, format!("aspen join {text}")).with_note(note))
 }
 
 pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<Outcome, Failure> {

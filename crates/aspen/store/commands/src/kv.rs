@@ -61,10 +61,10 @@ pub(crate) enum KvCommand {
     /// Print a key's value. Exit code 3 if the key does not exist.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv get app/name
-  aspen-cli kv get app/logo > logo.png        bytes are written as they are
-  aspen-cli --json kv get app/name            with version, revisions and lifetime
-  aspen-cli kv get app/name --revision 120    the value at an older revision")]
+  aspen kv get app/name
+  aspen kv get app/logo > logo.png        bytes are written as they are
+  aspen --json kv get app/name            with version, revisions and lifetime
+  aspen kv get app/name --revision 120    the value at an older revision")]
     Get {
         /// The key.
         key: Key,
@@ -78,11 +78,11 @@ Examples:
     /// Set a key. This removes its time to live and its lease.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv set app/name Aspen
-  aspen-cli kv set app/logo --file logo.png
-  date | aspen-cli kv set app/now --file -
-  aspen-cli kv set session/7 alice --ttl 1m
-  aspen-cli kv set worker/1 up --lease 7")]
+  aspen kv set app/name Aspen
+  aspen kv set app/logo --file logo.png
+  date | aspen kv set app/now --file -
+  aspen kv set session/7 alice --ttl 1m
+  aspen kv set worker/1 up --lease 7")]
     Set {
         /// The key.
         key: Key,
@@ -99,9 +99,9 @@ Examples:
     /// Delete a key, or all keys with a prefix. Exit code 3 if the key does not exist.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv delete app/name
-  aspen-cli kv delete app/ --prefix --dry-run    tells which keys this would delete
-  aspen-cli kv delete app/ --prefix --yes")]
+  aspen kv delete app/name
+  aspen kv delete app/ --prefix --dry-run    tells which keys this would delete
+  aspen kv delete app/ --prefix --yes")]
     Delete {
         /// The key.
         key: Prefix,
@@ -111,19 +111,19 @@ Examples:
     /// List keys in byte order.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv scan app/
-  aspen-cli kv scan --limit 10                     the first ten keys of all
-  aspen-cli kv scan app/ --all > app.txt           every key, whatever their number
-  aspen-cli kv scan --from b --to d --reverse      from the last key below d to b
-  aspen-cli kv scan app/ --limit 10 --token TOKEN  the next ten
-  aspen-cli kv scan app/ --revision 120            as it was at an older revision")]
+  aspen kv scan app/
+  aspen kv scan --limit 10                     the first ten keys of all
+  aspen kv scan app/ --all > app.txt           every key, whatever their number
+  aspen kv scan --from b --to d --reverse      from the last key below d to b
+  aspen kv scan app/ --limit 10 --token TOKEN  the next ten
+  aspen kv scan app/ --revision 120            as it was at an older revision")]
     Scan(ScanOptions),
     /// Count keys.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv count app/
-  aspen-cli kv count                        all keys
-  aspen-cli kv count app/ --revision 120    as it was at an older revision")]
+  aspen kv count app/
+  aspen kv count                        all keys
+  aspen kv count app/ --revision 120    as it was at an older revision")]
     Count {
         #[command(flatten)]
         range: RangeOptions,
@@ -133,17 +133,17 @@ Examples:
     /// List changes since a revision: revision, operation, key and value.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv changes --since 120
-  aspen-cli kv changes app/ --since 120")]
+  aspen kv changes --since 120
+  aspen kv changes app/ --since 120")]
     Changes(ChangesOptions),
     /// Show changes as they happen: revision, operation, key and value. Ctrl-C ends it.
     #[command(after_help = "\
 With --json, each change is one line with one JSON document.
 
 Examples:
-  aspen-cli kv watch app/
-  aspen-cli kv watch app/ --since 120       first what has changed since revision 120
-  aspen-cli kv watch app/ready --count 1    wait until the key changes")]
+  aspen kv watch app/
+  aspen kv watch app/ --since 120       first what has changed since revision 120
+  aspen kv watch app/ready --count 1    wait until the key changes")]
     Watch(WatchOptions),
     /// Set all keys in a file with lines of KEY=VALUE, or with JSON.
     #[command(after_help = "\
@@ -153,8 +153,8 @@ JSON is objects with a key and a value, one by one or in a list, or what \"kv sc
 A value, or a key, that is no text is {\"base64\": \"...\"}. Times to live and leases are not set.
 
 Examples:
-  aspen-cli kv import settings.txt
-  aspen-cli --json kv scan app/ --all > app.json && aspen-cli kv import app.json")]
+  aspen kv import settings.txt
+  aspen --json kv scan app/ --all > app.json && aspen kv import app.json")]
     Import {
         /// The file; "-" for standard input.
         file: PathBuf,
@@ -162,10 +162,10 @@ Examples:
     /// Compare and swap: set a key if it has the expected value. Exit code 1 if it has another one.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv cas app/leader --new-value me                   only if the key does not exist
-  aspen-cli kv cas app/leader --expected me --new-value you
-  aspen-cli kv cas app/leader --new-value me --lease 7         goes when the lease ends
-  aspen-cli kv cas app/logo --expected-file old.png --file new.png")]
+  aspen kv cas app/leader --new-value me                   only if the key does not exist
+  aspen kv cas app/leader --expected me --new-value you
+  aspen kv cas app/leader --new-value me --lease 7         goes when the lease ends
+  aspen kv cas app/logo --expected-file old.png --file new.png")]
     Cas {
         /// The key.
         key: Key,
@@ -190,8 +190,8 @@ Examples:
     /// Compare and delete: delete a key if it has the expected value. Exit code 1 if it has another one.
     #[command(after_help = "\
 Examples:
-  aspen-cli kv cad app/leader --expected me
-  aspen-cli kv cad app/logo --expected-file old.png")]
+  aspen kv cad app/leader --expected me
+  aspen kv cad app/logo --expected-file old.png")]
     Cad {
         /// The key.
         key: Key,
@@ -204,7 +204,7 @@ Examples:
         expected_file: Option<PathBuf>,
     },
     /// Read up to 1,000 keys.
-    #[command(after_help = "Example:\n  aspen-cli kv batch-read app/name app/version")]
+    #[command(after_help = "Example:\n  aspen kv batch-read app/name app/version")]
     BatchRead {
         /// The keys.
         #[arg(required = true, value_name = "KEY")]
@@ -215,7 +215,7 @@ Examples:
     /// Set up to 1,000 keys in one transaction.
     #[command(after_help = "\
 Example:
-  aspen-cli kv batch-write app/name=Aspen app/version=1    the key ends at the first \"=\"")]
+  aspen kv batch-write app/name=Aspen app/version=1    the key ends at the first \"=\"")]
     BatchWrite {
         /// The keys and their values.
         #[arg(required = true, value_name = "KEY=VALUE")]
@@ -232,7 +232,7 @@ Example:
     /// Delete old versions of keys.
     #[command(after_help = "\
 Example:
-  aspen-cli kv compact 120    revisions before 120 can no longer be read")]
+  aspen kv compact 120    revisions before 120 can no longer be read")]
     Compact {
         /// Keep this revision and later ones.
         revision: Revision,
@@ -256,8 +256,8 @@ or a deletion with "previous": true tells what was there. A value is text, or {"
 three lists may be missing and has at most 1,000 elements.
 
 Examples:
-  aspen-cli kv txn move.json
-  echo '{"if":[{"key":"k","exists":false}],"then":[{"set":"k","value":"v"}]}' | aspen-cli kv txn -"#;
+  aspen kv txn move.json
+  echo '{"if":[{"key":"k","exists":false}],"then":[{"set":"k","value":"v"}]}' | aspen kv txn -"#;
 
 /// Refuses what no cluster could carry out as it was meant.
 pub(super) fn check(command: &KvCommand) -> Result<(), Failure> {

@@ -17,8 +17,8 @@ pub(crate) enum LeaseCommand {
     /// Create a lease. Keys that use it are deleted when it ends.
     #[command(after_help = "\
 Examples:
-  aspen-cli lease grant 1m            a generated id
-  aspen-cli lease grant 1m --id 7")]
+  aspen kv lease grant 1m            a generated id
+  aspen kv lease grant 1m --id 7")]
     Grant {
         /// The lease ends after this time without a keepalive.
         #[arg(value_name = "TIME", value_parser = parse_seconds)]
@@ -30,8 +30,8 @@ Examples:
     /// End a lease and delete its keys.
     #[command(after_help = "\
 Examples:
-  aspen-cli lease revoke 7 --dry-run    the keys that would be deleted
-  aspen-cli lease revoke 7")]
+  aspen kv lease revoke 7 --dry-run    the keys that would be deleted
+  aspen kv lease revoke 7")]
     Revoke {
         /// The lease.
         id: LeaseId,
@@ -40,13 +40,13 @@ Examples:
         dry_run: bool,
     },
     /// Renew a lease.
-    #[command(after_help = "Example:\n  aspen-cli lease keepalive 7")]
+    #[command(after_help = "Example:\n  aspen kv lease keepalive 7")]
     Keepalive {
         /// The lease.
         id: LeaseId,
     },
     /// Show the remaining time of a lease.
-    #[command(after_help = "Example:\n  aspen-cli lease ttl 7 --keys")]
+    #[command(after_help = "Example:\n  aspen kv lease ttl 7 --keys")]
     Ttl {
         /// The lease.
         id: LeaseId,
@@ -55,7 +55,7 @@ Examples:
         keys: bool,
     },
     /// List leases.
-    #[command(after_help = "Example:\n  aspen-cli --json lease ls")]
+    #[command(after_help = "Example:\n  aspen --json kv lease ls")]
     Ls,
 }
 

@@ -155,7 +155,7 @@ pub(crate) async fn check_output(world: &NodeWorld, output: &str) -> DaemonsResu
         0 => Ok(()),
         _ => Err(DaemonsError::Invalid(format!(
             "the log {output:?} has events that this daemon did not write. Choose another output log, or remove \
-             this one with `net-mesh log rm {output}`"
+             this one with `aspen log rm {output}`"
         ))),
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn open_history<L: Journal>(
         };
         if from == 0 && end > 0 && !records.iter().any(has_spec) {
             let text = "the daemon was created under another mesh secret or by an older version, and cannot continue. \
-                        Remove its history with `net-mesh log rm daemon/NAME`, and run it again";
+                        Remove its history with `aspen log rm daemon/NAME`, and run it again";
             return Err(Fault::Final(text.to_owned()));
         }
         let saved = records.iter().enumerate().rev().find_map(|(at, (_, record))| match record {

@@ -45,7 +45,7 @@ pub(crate) async fn find(world: &NodeWorld, daemon: &str) -> DaemonsResult<(Hist
 pub(crate) async fn check_freeze(world: &NodeWorld) -> DaemonsResult<()> {
     let conditions = world.reconciler.current_conditions().await;
     let Some(freeze) = &conditions.freeze else { return Ok(()) };
-    Err(DaemonsError::Denied(format!("{freeze}. End that with `net-mesh ice thaw`")))
+    Err(DaemonsError::Denied(format!("{freeze}. End that with `aspen admin thaw`")))
 }
 
 impl From<&DaemonsError> for Failed {
@@ -181,7 +181,7 @@ async fn pin(world: &NodeWorld, daemon: &str, to: NodeId) -> DaemonsResult<Daemo
         read_history(world, daemon).await?.spec.map(|spec| spec.requires).unwrap_or_default();
     if !world.reconciler.conditions().takes_work(to) {
         return Err(DaemonsError::Invalid(format!(
-            "node {to} is out of service. See: net-mesh admin ls"
+            "node {to} is out of service. See: aspen admin ls"
         )));
     }
     if !requires.is_empty()
@@ -205,7 +205,7 @@ async fn skip(world: &NodeWorld, daemon: &str, event: u64) -> DaemonsResult<Daem
     let skip = progress.and_then(|it| crash(&history, &it)).filter(|it| it.sequence == event);
     skip.map(|skip| DaemonCommand::Skip { skip }).ok_or_else(|| {
         DaemonsError::Invalid(format!(
-            "the daemon does not crash at event {event}. See: net-mesh daemon status {daemon}"
+            "the daemon does not crash at event {event}. See: aspen daemon status {daemon}"
         ))
     })
 }
@@ -237,7 +237,7 @@ async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResu
         // An interrupted removal or an older version has left the replica behind.
         Err(DaemonsError::NotFound(_)) => Ok(()),
         found => found.and(Err(DaemonsError::Invalid(format!(
-            "{daemon:?} is a replica, and changes only with its group: net-mesh daemon {verb} {group}"
+            "{daemon:?} is a replica, and changes only with its group: aspen daemon {verb} {group}"
         )))),
     }
 }

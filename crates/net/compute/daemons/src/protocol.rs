@@ -279,9 +279,9 @@ impl From<DaemonsError> for Failure {
             DaemonsError::Unavailable(_) => Exit::NotConnected,
         };
         let help = match error {
-            DaemonsError::NotFound(_) => ". List daemons with: net-mesh daemon ls",
+            DaemonsError::NotFound(_) => ". List daemons with: aspen daemon ls",
             DaemonsError::Exists(_) => {
-                ". Choose another name with --name, or replace its program with: net-mesh daemon update"
+                ". Choose another name with --name, or replace its program with: aspen daemon update"
             }
             DaemonsError::Denied(_)
             | DaemonsError::Invalid(_)

@@ -42,8 +42,6 @@ pub type Faults = Arc<dyn Fn() -> Vec<Fault> + Send + Sync>;
 /// What a program adds to the verdict.
 #[derive(Clone, Default)]
 pub struct HealthOptions {
-    /// The command line that advice names. By default `net-mesh`.
-    pub program: Option<&'static str>,
     /// All nodes with their names, if they are the members of a cluster. By default, the nodes that the mesh
     /// lists.
     pub members: Option<Arc<dyn Fn() -> Names + Send + Sync>>,
@@ -238,15 +236,13 @@ impl Monitor {
         Verdict { is_counting: found.is_none(), age_ms, ..verdict }
     }
 
-    /// Has the advice of a fault name the command line of this program.
+    /// Makes the advice of a fault a whole command line. A mesh has no commands about members.
     fn name_program(&self, fault: &mut Fault) {
-        let program = self.0.options.program.unwrap_or("net-mesh");
-        fault.text = fault.text.replace("net-mesh ", &format!("{program} "));
         if fault.command.starts_with("cluster ") && self.0.options.members.is_none() {
             fault.command.clear();
         }
         if !fault.command.is_empty() {
-            fault.command = format!("{program} {}", fault.command);
+            fault.command = format!("aspen {}", fault.command);
         }
     }
 

@@ -7,7 +7,7 @@
 //! DIR/conditions what operators wanted when the node last heard of them, see net-operators
 //! ```
 //!
-//! `net-mesh`, `aspen-node` and the programs of the SDKs all start a [`Host`].
+//! The nodes of meshes and clusters, and the programs of the SDKs all start a [`Host`].
 //!
 //! Invariant: a part stops before the parts that it uses.
 

@@ -91,7 +91,7 @@ impl ActiveCommands {
         for LostKey { name, .. } in self.lost.iter().filter(|it| lasts(it.until_ms)) {
             conditions.warnings.push(format!(
                 "the key of the operator {name} is reported as lost. The mesh removes {name} at the time that \
-                 `net-mesh operator ls` shows. Any operator can cancel that with `net-mesh operator keep {name}`"
+                 `aspen admin operator ls` shows. Any operator can cancel that with `aspen admin operator keep {name}`"
             ));
         }
         (conditions, next.map(UnixMillis))

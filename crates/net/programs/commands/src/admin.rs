@@ -129,7 +129,7 @@ pub(crate) async fn subject(mesh: &Mesh, admin: &Admin, text: &str) -> Result<No
 fn check_freeze(session: &AdminSession<'_>, then: &str) -> Result<(), Failure> {
     let Some(freeze) = session.admin().conditions(net_clock::now()).0.freeze else { return Ok(()) };
     let message = format!(
-        "{freeze}. Nothing can leave the node. {then}. End the freeze with `net-mesh ice thaw`"
+        "{freeze}. Nothing can leave the node. {then}. End the freeze with `aspen admin thaw`"
     );
     Err(Failure::new(Exit::Denied, message))
 }
@@ -305,7 +305,7 @@ async fn empty(
                 return Ok(());
             }
             let message = format!(
-                "do not stop the node yet: {}. The node stays in maintenance. End that with: net-mesh admin \
+                "do not stop the node yet: {}. The node stays in maintenance. End that with: aspen admin \
                  exit-maintenance",
                 listed(&remaining)
             );

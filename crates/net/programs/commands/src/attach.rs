@@ -60,7 +60,7 @@ pub fn parse_peer(text: &str) -> Result<(EntityId, String), Failure> {
     match parts {
         Some((entity, place)) if has_port(place) => Ok((entity, place.to_owned())),
         _ => {
-            let form = "ID@HOST:PORT, where ID is the identity that `net-mesh node status` shows";
+            let form = "ID@HOST:PORT, where ID is the identity that `aspen mesh status` shows";
             Err(Failure::new(Exit::Usage, format!("invalid node {text:?}: expected {form}")))
         }
     }
@@ -98,7 +98,7 @@ fn find(paths: &Paths) -> Result<(EntityId, String), Failure> {
     found.map(|node| (node.identity, node.addr.to_string())).ok_or_else(|| {
         let names: Vec<_> = running.iter().map(|node| node.name.as_str()).collect();
         let message = if names.is_empty() {
-            "no node is running on this machine. Start one with `net-mesh node start`, or connect to another with \
+            "no node is running on this machine. Start one with `aspen mesh start`, or connect to another with \
              --node ID@HOST:PORT"
                 .to_owned()
         } else {
@@ -111,14 +111,14 @@ fn find(paths: &Paths) -> Result<(EntityId, String), Failure> {
     })
 }
 
-/// The group that a token of `cap admit` is about, and what proves the membership.
+/// The group that a token of `mesh cap admit` is about, and what proves the membership.
 fn membership(token: &str) -> Result<(Group, TokenChain), Failure> {
     let bytes = BASE64URL_NOPAD.decode(token.as_bytes()).ok();
     let chain = bytes.and_then(|bytes| TokenChain::decode(&bytes).ok());
     let first = chain.as_ref().and_then(|chain| chain.links().first());
     let group = first.map(|token| Group { authority: token.issuer, name: token.channel });
     group.zip(chain).ok_or_else(|| {
-        Failure::usage("invalid --member token: expected the token that `cap admit` prints")
+        Failure::usage("invalid --member token: expected the token that `mesh cap admit` prints")
     })
 }
 

@@ -215,7 +215,7 @@ async fn put(
         if found.is_dir() {
             let folder = file.display();
             return Err(Failure::usage(format!(
-                "{folder} is a folder. Send it with: net-mesh transfer send-dir {folder} --store"
+                "{folder} is a folder. Send it with: aspen blob send-dir {folder} --store"
             )));
         }
         progress.total.store(found.len(), Ordering::Relaxed);

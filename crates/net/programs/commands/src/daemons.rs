@@ -107,7 +107,7 @@ async fn until(
     polled.unwrap_or_else(|_| {
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let message = format!(
-            "{what} after {}{reason}. Allow more time with --timeout, or see: net-mesh daemon status {name}",
+            "{what} after {}{reason}. Allow more time with --timeout, or see: aspen daemon status {name}",
             humantime::format_duration(time)
         );
         Err(Failure::new(Exit::Timeout, message))
@@ -150,7 +150,7 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
                 let is_done = |daemon: &DaemonInfo| {
                     if daemon.settings.program != program {
                         let text = format!(
-                            "the daemon refuses the program. See: net-mesh daemon logs {name}"
+                            "the daemon refuses the program. See: aspen daemon logs {name}"
                         );
                         return Err(Failure::other(text));
                     }

@@ -1,4 +1,4 @@
-//! Shows a verdict, for `net-mesh node health` and `aspen-cli cluster health`.
+//! Shows a verdict, for `aspen mesh health` and `aspen cluster health`.
 
 use std::time::Duration;
 

@@ -75,7 +75,7 @@ pub async fn run(
 /// The node that a daemon is moving to.
 async fn target(mesh: &Mesh, daemon: &str) -> Result<u64, Failure> {
     let message =
-        || format!("the daemon {daemon} is not moving. See: net-mesh daemon status {daemon}");
+        || format!("the daemon {daemon} is not moving. See: aspen daemon status {daemon}");
     mesh.daemons().show(daemon).await?.target.ok_or_else(|| Failure::new(Exit::NotFound, message()))
 }
 
@@ -170,7 +170,7 @@ async fn sign(
     let found = waiting.map(|(entry, waiting, by)| (entry, waiting.command.clone(), by.to_owned()));
     let [(entry, command, by)] = &found.collect::<Vec<_>>()[..] else {
         let message =
-            format!("no single command {id:?} waits for a signature. See: net-mesh ice ls");
+            format!("no single command {id:?} waits for a signature. See: aspen admin status");
         return Err(Failure::new(Exit::NotFound, message));
     };
     let what = words(command, printer);

@@ -138,7 +138,7 @@ async fn ls(logs: &Logs, prefix: &str, printer: &Printer) -> Result<(), Failure>
     }
     let Some(log) = found.iter().find(|log| log.leader.is_none()) else { return Ok(()) };
     let message = format!(
-        "cannot tell how many events the logs without a leader have. See why with: net-mesh log status {}",
+        "cannot tell how many events the logs without a leader have. See why with: aspen log status {}",
         log.manifest.name
     );
     Err(Failure::new(Exit::NotConnected, message))

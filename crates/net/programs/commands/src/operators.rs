@@ -25,8 +25,8 @@ pub enum OperatorCommand {
     /// Add a person. From the first operator on, only operators may use `admin`, `ice` and `operator`
     #[command(after_help = "\
 Examples:
-  net-mesh --identity alice operator add alice --key 5f1c..    the first operator signs with her own key
-  net-mesh --identity alice operator add bob --key 9be0..      his key, which `net-mesh operator ls` shows him
+  aspen --identity alice admin operator add alice --key 5f1c..    the first operator signs with her own key
+  aspen --identity alice admin operator add bob --key 9be0..      his key, which `aspen admin operator ls` shows him
 
 With two or more operators, two of them must sign `ice` commands and changes of operators.
 Add a third one early: two can then remove a lost key at once, instead of after 24 hours.")]
@@ -40,25 +40,25 @@ Add a third one early: two can then remove a lost key at once, instead of after 
     /// List operators and their keys, and show your own key
     #[command(after_help = "\
 Examples:
-  net-mesh operator ls")]
+  aspen admin operator ls")]
     Ls,
     /// Remove a person. Their signatures count no more
     #[command(after_help = "\
 Examples:
-  net-mesh operator rm alice
-  net-mesh operator rm alice --lost        too few operators are left to sign: remove her after 24 hours")]
+  aspen admin operator rm alice
+  aspen admin operator rm alice --lost        too few operators are left to sign: remove her after 24 hours")]
     Rm {
         /// Name of the person
         name: String,
         /// The key is lost. This needs no operator's signature and takes effect after 24 hours. All nodes warn
-        /// until then, and any operator can cancel it with `operator keep`
+        /// until then, and any operator can cancel it with `admin operator keep`
         #[arg(long)]
         lost: bool,
     },
     /// Cancel the removal of a person whose key was reported as lost
     #[command(after_help = "\
 Examples:
-  net-mesh --identity alice operator keep alice")]
+  aspen --identity alice admin operator keep alice")]
     Keep {
         /// Name of the person
         name: String,
@@ -93,8 +93,8 @@ pub(crate) fn unavailable(log: &str, error: LogsError) -> Failure {
         _ => return error.into(),
     };
     let message = format!(
-        "cannot use the log {log}: {why}. See its replicas with `net-mesh log status {log}`, and start the offline \
-         nodes. If most of them are lost for good, run: net-mesh log recover --all"
+        "cannot use the log {log}: {why}. See its replicas with `aspen log status {log}`, and start the offline \
+         nodes. If most of them are lost for good, run: aspen log recover --all"
     );
     Failure { message, ..error.into() }
 }
@@ -142,7 +142,7 @@ impl<'a> AdminSession<'a> {
             Verdict::Done => Ok(true),
             Verdict::Waiting => {
                 printer.note(&format!(
-                    "this has no effect yet. Another operator must sign it within 10 min, with `ice sign {id}`"
+                    "this has no effect yet. Another operator must sign it within 10 min, with `admin sign {id}`"
                 ));
                 printer.record(&json!({ "state": "waiting", "id": id.to_string() }))?;
                 Ok(false)
@@ -189,7 +189,7 @@ impl<'a> AdminSession<'a> {
             }
         };
         let unknown =
-            "the node has not told the result, and may have done a part. See: net-mesh audit";
+            "the node has not told the result, and may have done a part. See: aspen admin audit";
         tokio::select! {
             read = tokio::time::timeout(OUTCOME_TIME, self.own.while_alive(self.node, read)) => {
                 read.ok().flatten().unwrap_or_else(|| Err(Failure::new(Exit::Timeout, unknown)))
@@ -222,10 +222,10 @@ impl<'a> AdminSession<'a> {
             Refusal::NotOperator(_) | Refusal::NoProof => {
                 format!(". Choose the key with {}", self.signer.option)
             }
-            Refusal::Frozen => ". End that with: net-mesh ice thaw".to_owned(),
-            Refusal::NotWaiting => ". List them with: net-mesh ice ls".to_owned(),
-            Refusal::NoOperator(_) => ". List operators with: net-mesh operator ls".to_owned(),
-            Refusal::InMaintenance => ". End that with: net-mesh admin exit-maintenance".to_owned(),
+            Refusal::Frozen => ". End that with: aspen admin thaw".to_owned(),
+            Refusal::NotWaiting => ". List them with: aspen admin status".to_owned(),
+            Refusal::NoOperator(_) => ". List operators with: aspen admin operator ls".to_owned(),
+            Refusal::InMaintenance => ". End that with: aspen admin exit-maintenance".to_owned(),
             _ => String::new(),
         };
         Failure::new(exit, format!("{refusal}{help}"))
@@ -265,7 +265,7 @@ pub async fn run(
             let operators = admin.operators();
             if operators.is_empty() {
                 printer.note(
-                    "there are no operators, so commands need no signatures. Add one with `operator add`",
+                    "there are no operators, so commands need no signatures. Add one with `admin operator add`",
                 );
             }
             if signer.is_kept {
@@ -276,7 +276,7 @@ pub async fn run(
         OperatorCommand::Rm { name, lost: true } => {
             session.command(Command::LoseOperator { name: name.clone() }, printer).await?;
             printer.note(&format!(
-                "{name} stays an operator for 24 hours. Any operator can cancel the removal with `operator keep {name}`"
+                "{name} stays an operator for 24 hours. Any operator can cancel the removal with `admin operator keep {name}`"
             ));
             printer.record(&row(&session.admin(), name))
         }

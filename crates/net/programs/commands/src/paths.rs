@@ -212,7 +212,7 @@ impl Paths {
             return Ok(());
         }
         let message =
-            format!("no identity {name:?}. Create it with `net-mesh identity create {name}`");
+            format!("no identity {name:?}. Create it with `aspen mesh identity create {name}`");
         Err(Failure::new(Exit::NotFound, message))
     }
 

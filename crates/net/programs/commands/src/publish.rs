@@ -45,7 +45,7 @@ async fn await_subscribers(publisher: &Publisher, options: &Publish) -> Result<(
             count => format!("only {count} of {subscribers} subscribers"),
         };
         let message = format!(
-            "{found} for {channel} within {wait:?}. Start `net-mesh sub {channel}`, or wait longer with --wait"
+            "{found} for {channel} within {wait:?}. Start `aspen channel sub {channel}`, or wait longer with --wait"
         );
         return Err(Failure::new(Exit::NotFound, message));
     }

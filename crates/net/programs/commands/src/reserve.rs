@@ -33,8 +33,8 @@ This is not a lock. During a network partition, each side may run a command. Whe
 again, one command is stopped.
 
 Examples:
-  net-mesh reserve gpu-0 -- python train.py
-  net-mesh reserve gpu-0 --wait 10m -- ./render")]
+  aspen mesh reserve gpu-0 -- python train.py
+  aspen mesh reserve gpu-0 --wait 10m -- ./render")]
 pub struct Reserve {
     /// Any name that the nodes agree on, such as gpu-0, in lower case
     #[arg(value_parser = parse_resource)]
@@ -91,7 +91,7 @@ async fn acquire(mesh: &Mesh, options: &Reserve, printer: &Printer) -> Result<Cl
             Err(Failure::not_connected(format!("cannot reserve {resource}: the node has stopped")))
         }
         Err(_) => {
-            let message = format!("did not get {resource} in time. See: net-mesh reservations");
+            let message = format!("did not get {resource} in time. See: aspen mesh reservations");
             Err(Failure::new(Exit::Timeout, message))
         }
     }

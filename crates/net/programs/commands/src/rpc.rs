@@ -27,7 +27,7 @@ pub fn takes_calls(row: &Value) -> bool {
 
 fn not_served(name: &str, condition: Option<&str>) -> Failure {
     let with = condition.map(|condition| format!(" with {condition}")).unwrap_or_default();
-    let message = format!("no node{with} serves {name}. List the services with `net-mesh rpc ls`");
+    let message = format!("no node{with} serves {name}. List the services with `aspen rpc ls`");
     Failure::new(Exit::NotFound, message)
 }
 

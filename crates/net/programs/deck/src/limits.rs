@@ -6,7 +6,7 @@ use core::time::Duration;
 pub const MAX_KNOWN_NAMES: usize = 4_096;
 /// Lines of a daemon that are kept, the newest; 4 KiB each at most.
 pub const MAX_SAID_LINES: usize = 1_000;
-/// Characters of a line. Only `net-mesh daemon logs` has the rest.
+/// Characters of a line. Only `aspen daemon logs` has the rest.
 pub const MAX_LINE_CHARS: usize = 1_000;
 /// Characters of a filter.
 pub const MAX_FILTER_CHARS: usize = 100;

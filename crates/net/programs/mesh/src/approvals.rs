@@ -60,7 +60,7 @@ pub(crate) async fn change(
                 // One of them may be a copy that another owner made.
                 let nodes = owners(&lines).join(" --from ");
                 return Err(Failure::usage(format!(
-                    "several nodes offer {name}. Approve the nodes that you trust: net-mesh tool approve {name} --from \
+                    "several nodes offer {name}. Approve the nodes that you trust: aspen mesh tool approve {name} --from \
                      {nodes}"
                 )));
             }
@@ -72,7 +72,7 @@ pub(crate) async fn change(
         approved.retain(|line| line.split(' ').nth(1) != Some(name));
         if approved.len() == before {
             let message = format!(
-                "no approved tool {name:?}. List the approved tools with `net-mesh tool approve`"
+                "no approved tool {name:?}. List the approved tools with `aspen mesh tool approve`"
             );
             return Err(Failure::new(Exit::NotFound, message));
         }

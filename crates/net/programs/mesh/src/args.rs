@@ -47,24 +47,24 @@ pub(crate) enum Command {
     /// Run a node until Ctrl-C
     #[command(after_help = "\
 Examples:
-  net-mesh node start
-  net-mesh node start --join ID@HOST:4646
-  net-mesh node start --data-dir /srv/net    store logs and blobs there
-  net-mesh node start --metrics 9100         serve metrics at http://127.0.0.1:9100/metrics
-  net-mesh --identity second node start      run a second node on this machine")]
+  aspen mesh start
+  aspen mesh start --join ID@HOST:4646
+  aspen mesh start --data-dir /srv/net    store logs and blobs there
+  aspen mesh start --metrics 9100         serve metrics at http://127.0.0.1:9100/metrics
+  aspen --identity second mesh start      run a second node on this machine")]
     Start(Box<Start>),
     /// Show the node's identity, address, version and number of peers
     #[command(after_help = "\
 Examples:
-  net-mesh node status
-  net-mesh --node ID@HOST:4646 node status   a node on another machine
-  net-mesh --node second node status         another node on this machine")]
+  aspen mesh status
+  aspen --node ID@HOST:4646 mesh status   a node on another machine
+  aspen --node second mesh status         another node on this machine")]
     Status,
     /// Check the health of all nodes and their data; exits with 1 if something is wrong
     #[command(after_help = "\
 Examples:
-  net-mesh node health
-  net-mesh --json node health | jq .faults")]
+  aspen mesh health
+  aspen --json mesh health | jq .faults")]
     Health,
     /// Create, list and remove identities (key pairs)
     Identity {
@@ -143,14 +143,14 @@ Examples:
     /// Measure round trips to a node
     #[command(after_help = "\
 Examples:
-  net-mesh ping 3d40
-  net-mesh ping 3d40 --via 77c1 -c 100 --interval 10ms")]
+  aspen mesh ping 3d40
+  aspen mesh ping 3d40 --via 77c1 -c 100 --interval 10ms")]
     Ping(Ping),
     /// Show all nodes of the mesh and their connections
     #[command(after_help = "\
 Examples:
-  net-mesh graph
-  net-mesh graph --dot | dot -Tsvg > mesh.svg")]
+  aspen mesh graph
+  aspen mesh graph --dot | dot -Tsvg > mesh.svg")]
     Graph {
         /// Print a graph in the DOT language, for Graphviz
         #[arg(long)]
@@ -164,7 +164,7 @@ Examples:
     /// Wait for your turn with a resource, such as a GPU, and run a command
     Reserve(Reserve),
     /// List who holds each resource, and who waits for it
-    #[command(after_help = "Example:\n  net-mesh reservations")]
+    #[command(after_help = "Example:\n  aspen mesh reservations")]
     Reservations,
     /// Show and manage summaries of subnets; --node must be an aggregator
     Aggregator {
@@ -186,15 +186,15 @@ Examples:
 The client starts this command and talks to it over stdin and stdout (Model Context Protocol).
 
 Examples:
-  claude mcp add mesh -- net-mesh mcp
-  net-mesh mcp --from 3d40               only the tools of one node
-  net-mesh mcp --http 4000               serve several clients on this machine over HTTP")]
+  claude mcp add mesh -- aspen mesh mcp
+  aspen mesh mcp --from 3d40               only the tools of one node
+  aspen mesh mcp --http 4000               serve several clients on this machine over HTTP")]
     Mcp(Mcp),
     /// Measure the latency and throughput of calls to a node
     #[command(after_help = "\
 Examples:
-  net-mesh bench 3d40
-  net-mesh bench 3d40 --via 77c1 --time 10s")]
+  aspen mesh bench 3d40
+  aspen mesh bench 3d40 --via 77c1 --time 10s")]
     Bench(Bench),
 }
 
@@ -203,9 +203,9 @@ pub(crate) enum SecretCommand {
     /// Create a new mesh secret while all nodes go on working
     #[command(after_help = "\
 Examples:
-  net-mesh secret rotate             1. create a new secret; nodes accept the old one too
+  aspen secret rotate             1. create a new secret; nodes accept the old one too
   scp ~/.config/net/secret b:...     2. copy the file to each machine that stays in the mesh
-  net-mesh secret rotate --finish    3. then run this on each of them: the old secret ends
+  aspen secret rotate --finish    3. then run this on each of them: the old secret ends
 
 Nodes and commands that run read the file again by themselves. A machine that gets no copy, such as a stolen one,
 is excluded by step 3; add --force while it is connected. Daemons keep their keys.")]
@@ -224,7 +224,7 @@ pub(crate) enum IdentityCommand {
     /// Create an identity
     #[command(after_help = "\
 Examples:
-  net-mesh identity create second")]
+  aspen mesh identity create second")]
     Create {
         /// Name of the new identity
         name: String,
@@ -232,13 +232,13 @@ Examples:
     /// List identities
     #[command(after_help = "\
 Examples:
-  net-mesh identity ls
-  net-mesh --json identity ls")]
+  aspen mesh identity ls
+  aspen --json mesh identity ls")]
     Ls,
     /// Show an identity, its key file, and whether a node is running as it
     #[command(after_help = "\
 Examples:
-  net-mesh identity show second")]
+  aspen mesh identity show second")]
     Show {
         /// Name of the identity
         name: String,
@@ -246,10 +246,10 @@ Examples:
     /// Delete an identity with its key, its tags and its list of known peers
     #[command(after_help = "\
 Examples:
-  net-mesh identity rm second
-  net-mesh identity rm second --yes      do not ask for confirmation
+  aspen mesh identity rm second
+  aspen mesh identity rm second --yes      do not ask for confirmation
 
-Old keys that `identity rotate` replaced are not deleted.")]
+Old keys that `mesh identity rotate` replaced are not deleted.")]
     Rm {
         /// Name of the identity
         name: String,
@@ -260,7 +260,7 @@ Old keys that `identity rotate` replaced are not deleted.")]
     /// Replace the key of an identity. Other nodes then see a new identity
     #[command(after_help = "\
 Examples:
-  net-mesh identity rotate second        keeps the old key in a file beside the new one")]
+  aspen mesh identity rotate second        keeps the old key in a file beside the new one")]
     Rotate {
         /// Name of the identity
         name: String,
@@ -294,7 +294,7 @@ pub(crate) struct Start {
     /// name]
     #[arg(long, env = "NET_MACHINE", value_name = "NAME", value_parser = net_detect::LocationNames::parse)]
     pub(crate) machine: Option<String>,
-    /// Do not announce this capability, such as hardware.gpu, or hardware for all; see `cap detect`; can be
+    /// Do not announce this capability, such as hardware.gpu, or hardware for all; see `mesh cap detect`; can be
     /// repeated
     #[arg(long, value_name = "KEY")]
     pub(crate) withhold: Vec<String>,
@@ -335,8 +335,8 @@ pub(crate) enum PeerCommand {
     /// List peers
     #[command(after_help = "\
 Examples:
-  net-mesh peer ls
-  net-mesh peer ls --why")]
+  aspen mesh peer ls
+  aspen mesh peer ls --why")]
     Ls {
         /// Show the faults that the node has seen, and how much it trusts each peer
         #[arg(long)]
@@ -349,7 +349,7 @@ pub(crate) enum RouteCommand {
     /// List routes
     #[command(after_help = "\
 Examples:
-  net-mesh route ls")]
+  aspen mesh route ls")]
     Ls,
 }
 

@@ -1,4 +1,4 @@
-//! The capabilities of nodes: `cap ls`, `find`, `explain`, `announce` and `admit`.
+//! The capabilities of nodes: `mesh cap ls`, `find`, `explain`, `announce` and `admit`.
 //!
 //! A file holds the tags that an operator gives to a node, one in a line, so they survive a restart. `announce`
 //! changes the file and tells the node to read it again. A user who can write the file can set the tags.
@@ -72,7 +72,7 @@ fn named(rows: Vec<Value>, node: Option<&str>) -> Result<Vec<Value>, Failure> {
     let rows: Vec<Value> = rows.into_iter().filter(begins).collect();
     if rows.is_empty() {
         let message = format!(
-            "no node {node:?} announces capabilities. List the nodes with `net-mesh cap ls`"
+            "no node {node:?} announces capabilities. List the nodes with `aspen mesh cap ls`"
         );
         return Err(Failure::new(Exit::NotFound, message));
     }

@@ -1,4 +1,4 @@
-//! Failures of the commands that only `net-mesh` has.
+//! Failures of the commands that only a mesh has.
 
 pub(crate) use net_commands::{Exit, Failure};
 use net_tools::ToolFailure;

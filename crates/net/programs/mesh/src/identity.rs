@@ -24,7 +24,7 @@ pub(crate) fn run(
             let found = paths.load_identity(name)?;
             if !found.was_created {
                 let message = format!(
-                    "the identity {name} already exists. To replace its key, run `net-mesh identity rotate {name}`"
+                    "the identity {name} already exists. To replace its key, run `aspen mesh identity rotate {name}`"
                 );
                 return Err(Failure::new(Exit::Exists, message));
             }

@@ -41,7 +41,7 @@ pub(crate) struct Links {
     pub(crate) joins: Vec<String>,
 }
 
-/// `node health`: the verdict, and how the node that is asked reaches the others.
+/// `mesh health`: the verdict, and how the node that is asked reaches the others.
 pub(crate) async fn health(mesh: &Mesh, printer: &Printer) -> Result<(), Failure> {
     let verdict = mesh.verdict(&Question::default(), printer).await?;
     let mut all = mesh.ask(Query::Health).await?;

@@ -82,7 +82,7 @@ fn existing(folder: &Path) -> &Path {
     folder.ancestors().find(|folder| folder.exists()).unwrap_or(folder)
 }
 
-/// `cap detect`.
+/// `mesh cap detect`.
 pub(crate) fn detect(paths: &Paths, printer: &Printer) -> Result<(), Failure> {
     let machine = Machine::new(paths, &[]);
     let mut detector = machine.detector()?;

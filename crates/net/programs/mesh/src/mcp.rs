@@ -23,7 +23,7 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let approved = if options.approved { Some(approvals::follow(paths)?) } else { None };
     let tools = tools(&attached.mesh, &options.from, approved, MESH_TOOLS_PATIENCE).await?;
-    let server = McpServer::new(tools.host, "net-mesh", env!("CARGO_PKG_VERSION"));
+    let server = McpServer::new(tools.host, "aspen", env!("CARGO_PKG_VERSION"));
     let fail = |error: std::io::Error| Failure::other(format!("cannot serve: {error}"));
     let Some(port) = options.http else { return server.serve_stdio().await.map_err(fail) };
     let token = match &options.token {

@@ -1,4 +1,4 @@
-//! `node start --metrics`: serves the node's metrics over HTTP.
+//! `mesh start --metrics`: serves the node's metrics over HTTP.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The columns of what only `net-mesh` prints, and the graph of the mesh.
+//! The columns of the lists of `aspen mesh`, and the graph of the mesh.
 
 pub(crate) use net_commands::{Column, Printer};
 use net_commands::{shown, write_text};

@@ -40,7 +40,7 @@ pub(crate) async fn prepare(
         Rebuild::open((folder, is_used), (location, options.backup.as_deref()), key_file).await?;
     let Some(rebuild) = opened else { return Ok(None) };
     if rebuild.restore.manifest.rows.is_some() {
-        let text = "this is the backup of a cluster; restore it with `aspen-node --restore`";
+        let text = "this is the backup of a cluster; restore it with `aspen start --restore`";
         return Err(BackupError::Invalid(text.to_owned()).into());
     }
     let secret = paths.secret_file();

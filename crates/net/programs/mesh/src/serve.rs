@@ -1,4 +1,4 @@
-//! `node start`: runs a node until a signal stops it.
+//! `mesh start`: runs a node until a signal stops it.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -229,7 +229,7 @@ fn announce(
     let is_anywhere = addr.ip().is_unspecified();
     let place = if is_anywhere { format!("HOST:{}", addr.port()) } else { addr.to_string() };
     printer.note(&format!(
-        "To add a node, copy the secret {1} to it and run: net-mesh node start --join {0}@{place}",
+        "To add a node, copy the secret {1} to it and run: aspen mesh start --join {0}@{place}",
         node.entity_id(),
         paths.secret_file().display()
     ));

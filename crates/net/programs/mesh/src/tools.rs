@@ -152,7 +152,7 @@ fn find(tools: &[Arc<ToolDescriptor>], name: &str) -> Result<ToolId, Failure> {
         [tool] => Ok(tool.id().clone()),
         [] => {
             let message =
-                format!("no tool {name:?} in the mesh. List the tools with `net-mesh tool ls`");
+                format!("no tool {name:?} in the mesh. List the tools with `aspen mesh tool ls`");
             Err(Failure::new(Exit::NotFound, message))
         }
         _ => {

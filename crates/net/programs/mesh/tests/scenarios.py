@@ -29,7 +29,7 @@ PIPES = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
 class Mesh(Nodes):
     """Node N has the port PORT + N, and joins the node before it."""
 
-    program = "net-mesh"
+    program = "aspen"
 
     def __init__(self, count, *flags):
         super().__init__(count)
@@ -38,11 +38,11 @@ class Mesh(Nodes):
     def form(self):
         for number in range(self.count):
             self.start(number)
-        self.ids = [self.ask(number, "node status")["node"] for number in range(self.count)]
+        self.ids = [self.ask(number, "mesh status")["node"] for number in range(self.count)]
         self.heal()
 
     def start(self, number):
-        words = f"net-mesh --identity {number} node start --no-lan --listen 127.0.0.1:{PORT + number}".split()
+        words = f"aspen --identity {number} mesh start --no-lan --listen 127.0.0.1:{PORT + number}".split()
         words += ["--join", self.places[number - 1]] if number else []
         self.places[number] = self.launch(number, [*words, *self.flags], r"\w+@127\S+")
 
@@ -50,7 +50,7 @@ class Mesh(Nodes):
         """Waits until each node knows all others and calls the mesh healthy."""
         for number in range(self.count):
             eventually(lambda: len(self.ask(number, "blob status")) == self.count)
-            eventually(lambda: self.ask(number, "node health", code=None)["status"] == "healthy")
+            eventually(lambda: self.ask(number, "mesh health", code=None)["status"] == "healthy")
 
     def at(self, number, line, **options):
         return self.cli("--node", number, *line.split(), **options)
@@ -114,23 +114,23 @@ class Scenarios(unittest.TestCase):
         firewall(*links, *(f"udp {end} {PORT + 1}-{PORT + 4} drop" for end in ["sport", "dport"]))
         for number in range(1, 5):
             mesh.start(number)
-        eventually(lambda: max(route["hops"] for route in [{"hops": 0}, *mesh.ask(0, "route ls")]) == 4)
+        eventually(lambda: max(route["hops"] for route in [{"hops": 0}, *mesh.ask(0, "mesh route ls")]) == 4)
         for hops, in_flight in [(1, 1), (1, 16), (1, 128), (3, 16), (5, 16)]:
             identity = mesh.places[hops - 1].split("@")[0]
             self.assertGreater(mesh.ask(0, f"bench {identity} --time 300ms --in-flight {in_flight}")["calls_per_s"], 0)
 
     def test_scenario_21_typescript_reads_a_snapshot_of_the_tasks_of_python(self):
         write = "from net_mesh import blocking\nwith blocking.start() as node: node.tasks.create('Grüße')"
-        read = """const node = await (await import("@net-mesh/sdk")).start();
+        read = """const node = await (await import("@aspen/sdk")).start();
                   console.log((await node.tasks.find()).map((task) => task.title).join());
                   process.exit();"""
         with Mesh(1) as mesh:
             mesh.run(TARGET / "sdk-python/venv/bin/python", "-c", write)
-            mesh.at(0, "db snapshot all.ndb")
+            mesh.at(0, "mesh db snapshot all.ndb")
             snapshot = (mesh.home / "all.ndb").read_bytes()
         with Mesh(1) as mesh:
             (mesh.home / "all.ndb").write_bytes(snapshot)
-            mesh.at(0, "db restore all.ndb")
+            mesh.at(0, "mesh db restore all.ndb")
             (mesh.home / "node_modules").symlink_to(TARGET / "sdk-typescript/node_modules")
             self.assertEqual(mesh.run("node", "--input-type=module", "-e", read), "Grüße\n")
 
@@ -141,7 +141,7 @@ class Scenarios(unittest.TestCase):
         leader = mesh.ids.index(mesh.ask(0, "log status chat")["leader"])
         other = (leader + 1) % 3
         # This writer knows the leader already, so its next event reaches the leader's copy alone.
-        writer = mesh.spawn("net-mesh", "--node", leader, "--timeout", "5s", "log", "append", "chat", **PIPES)
+        writer = mesh.spawn("aspen", "--node", leader, "--timeout", "5s", "log", "append", "chat", **PIPES)
         print("early", file=writer.stdin, flush=True)
         eventually(lambda: "early" in mesh.events(other, "chat"))
         others = ", ".join(str(PORT + number) for number in range(3) if number != leader)
@@ -159,7 +159,7 @@ class Scenarios(unittest.TestCase):
 
     def test_scenario_24_an_upload_that_was_killed_sends_only_the_rest(self):
         mesh, contents = self.mesh(1), noise(60 * MB)
-        upload = mesh.spawn(*"net-mesh --node 0 blob put - --name film".split(), **PIPES)
+        upload = mesh.spawn(*"aspen --node 0 blob put - --name film".split(), **PIPES)
         print(contents[: 50 * MB], end="", file=upload.stdin, flush=True)
         eventually(lambda: mesh.ask(0, "blob status")[0]["unencrypted_bytes"] > 30 * MB)
         upload.kill()
@@ -222,7 +222,7 @@ class Scenarios(unittest.TestCase):
         done.set()
         eventually(lambda: len(mesh.events(third, "totals")) >= appended.result())
         self.assertEqual(mesh.events(third, "totals"), [str(n + 1) for n in range(appended.result())])
-        [chain] = mesh.ask(third, "chain verify daemon/large")
+        [chain] = mesh.ask(third, "mesh chain verify daemon/large")
         self.assertEqual((chain["identity"], chain["forks"]), (first["identity"], []))
 
     def test_scenario_28_a_quiet_mesh_does_nothing_and_wakes_no_follower(self):
@@ -248,12 +248,12 @@ class Scenarios(unittest.TestCase):
     def test_scenario_29_a_failure_a_timeout_and_a_no_have_their_exit_codes(self):
         mesh = self.mesh(1)
         mesh.at(0, "log append plain unsigned")
-        mesh.at(0, "chain verify plain", code=1)
+        mesh.at(0, "mesh chain verify plain", code=1)
         mesh.ask(0, f"daemon run {COUNTER} --input clicks")
         mesh.at(0, "admin enter-maintenance --drain-for 1s --force", code=7)
         keyboard, terminal = (self.enterContext(open(end, "r+b", buffering=0)) for end in pty.openpty())
         keyboard.write(b"n\n")
-        question = mesh.spawn(*"net-mesh --node 0 log rm plain".split(), **PIPES | {"stdin": terminal})
+        question = mesh.spawn(*"aspen --node 0 log rm plain".split(), **PIPES | {"stdin": terminal})
         self.assertEqual(question.wait(), 8)
         self.assertEqual(mesh.events(0, "plain"), ["unsigned"])
 

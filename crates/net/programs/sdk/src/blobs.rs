@@ -90,7 +90,7 @@ impl OpenBlobs {
         self.0.full_mesh()?;
         self.0.heard(Instant::now() + PROVIDER_TIME, Blobs::find).await?.ok_or_else(|| {
             Error::new(ErrorKind::Unavailable, "no node of the mesh stores blobs").with_hint(
-                "Start one with `net-mesh node start`, or give this program a storage folder",
+                "Start one with `aspen mesh start`, or give this program a storage folder",
             )
         })
     }

@@ -128,7 +128,7 @@ impl OpenDaemons {
         self.0.full_mesh()?;
         self.0.heard(Instant::now() + PROVIDER_TIME, Daemons::find).await?.ok_or_else(|| {
             Error::new(ErrorKind::Unavailable, "no node of the mesh runs daemons").with_hint(
-                "Start one with `net-mesh node start`, or host a kind of daemon in this program",
+                "Start one with `aspen mesh start`, or host a kind of daemon in this program",
             )
         })
     }

@@ -105,7 +105,7 @@ impl From<LogsError> for Error {
             }
             LogsError::TooFewNodes { .. } => (
                 ErrorKind::Unavailable,
-                "`net-mesh node start` starts a node that stores logs, and so does a program that gives a storage folder",
+                "`aspen mesh start` starts a node that stores logs, and so does a program that gives a storage folder",
             ),
             LogsError::Storage(_) => (ErrorKind::Internal, ""),
             LogsError::ShareFull(_) => (ErrorKind::Unavailable, ""),

@@ -308,7 +308,7 @@ impl Node {
     pub(crate) fn full_mesh(&self) -> Result<&MeshNode, Error> {
         if self.inner.refusal.is_some() {
             let message = "the node of a cluster has only events, calls and tools";
-            let hint = "Use aspen-cli for the cluster's members, logs, files and daemons";
+            let hint = "Use aspen for the cluster's members, logs, files and daemons";
             return Err(Error::new(ErrorKind::Denied, message).with_hint(hint));
         }
         self.mesh()

@@ -11,7 +11,7 @@ use net_node::{EntityId, MeshConfig, MeshNode, MeshSecret, StopSignals};
 use net_types::visible;
 use rand_core::{OsRng, RngCore};
 
-/// Sums up what subnets of the mesh offer, as `net-mesh aggregator` tells it to, until Ctrl-C.
+/// Sums up what subnets of the mesh offer, as `aspen mesh aggregator` tells it to, until Ctrl-C.
 #[derive(Parser)]
 #[command(version, about, max_term_width = 100)]
 #[command(after_help = "\
@@ -27,7 +27,7 @@ Example of a file:
 
 Examples:
   net-aggregator-daemon --config aggregator.toml --print-bootstrap
-  net-mesh --node ID@HOST:4747 aggregator ls")]
+  aspen --node ID@HOST:4747 mesh aggregator ls")]
 struct Cli {
     /// The file with its settings
     #[arg(long, value_name = "FILE")]

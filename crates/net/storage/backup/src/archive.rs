@@ -192,9 +192,7 @@ impl Archive {
     }
 
     fn absent(&self, id: &str) -> BackupError {
-        BackupError::NotFound(format!(
-            "{self} has no backup {id:?}; `net-mesh backup ls` lists them"
-        ))
+        BackupError::NotFound(format!("{self} has no backup {id:?}; `aspen backup ls` lists them"))
     }
 
     pub(crate) async fn write_manifest(&self, manifest: &Manifest) -> Result<()> {

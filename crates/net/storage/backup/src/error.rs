@@ -25,9 +25,7 @@ pub enum BackupError {
     #[error("{0}")]
     Exists(String),
     /// Files of the archive are missing or changed.
-    #[error(
-        "{0}. `net-mesh backup verify` names the damaged files, and the backups that are intact"
-    )]
+    #[error("{0}. `aspen backup verify` names the damaged files, and the backups that are intact")]
     Damaged(String),
     /// Another process uses the archive, or this process has failed.
     #[error("{0}")]

@@ -126,9 +126,9 @@ impl From<BlobError> for Failure {
             | BlobError::Storage(_) => Exit::Failed,
         };
         let help = match error {
-            BlobError::NotFound(_) => ". List blobs with: net-mesh blob ls",
-            BlobError::IsFolder(_) => ". Receive it with: net-mesh transfer recv-dir",
-            BlobError::IsFile(_) => ". Receive it with: net-mesh blob get",
+            BlobError::NotFound(_) => ". List blobs with: aspen blob ls",
+            BlobError::IsFolder(_) => ". Receive it with: aspen blob recv-dir",
+            BlobError::IsFile(_) => ". Receive it with: aspen blob get",
             _ => "",
         };
         Self::new(exit, format!("{error}{help}"))

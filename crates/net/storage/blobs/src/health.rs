@@ -83,17 +83,17 @@ impl Store {
         }
         let count = self.damaged_blobs();
         let text = format!(
-            "damaged blobs on this node: {count}. `net-mesh blob scrub --wait` repairs them, or lists the lost ones"
+            "damaged blobs on this node: {count}. `aspen blob scrub --wait` repairs them, or lists the lost ones"
         );
         let unreadable = self.unreadable_blobs.load(Ordering::Relaxed);
         let lost = format!(
             "unreadable blobs: {unreadable}. The nodes that answer have too few of their shards. Start the other \
-             nodes; if all run, `net-mesh blob scrub --wait` lists the lost blobs"
+             nodes; if all run, `aspen blob scrub --wait` lists the lost blobs"
         );
         let is_full = self.pressure().is_ok_and(|pressure| pressure == Pressure::Full)
             || self.free_bytes().is_ok_and(|free| free < MAX_PIECE_BYTES as u64);
         let full = "the room for files is almost used up, and uploads may fail. Enlarge the disk, or run \
-                    `net-mesh blob gc`";
+                    `aspen blob gc`";
         let all = [(count > 0, text), (unreadable > 0, lost), (is_full, full.to_owned())];
         all.into_iter().filter_map(|(is_so, text)| is_so.then_some(text)).collect()
     }

@@ -59,7 +59,7 @@ impl Usage {
 /// Why a remembered node counts, and how to end that.
 pub(crate) fn absence(node: NodeId) -> BlobError {
     BlobError::Unreachable(format!(
-        "node {node} is gone. Start it, or run \"net-mesh blob forget {node}\" if it is gone for good"
+        "node {node} is gone. Start it, or run \"aspen mesh forget {node}\" if it is gone for good"
     ))
 }
 

@@ -100,7 +100,7 @@ impl Logs {
     pub(crate) async fn check_freeze(&self, what: &str, name: &str) -> LogsResult<()> {
         match &self.reconciler.current_conditions().await.freeze {
             Some(freeze) => Err(LogsError::Denied(format!(
-                "cannot {what} {name}: {freeze}. End the freeze with `net-mesh ice thaw`"
+                "cannot {what} {name}: {freeze}. End the freeze with `aspen admin thaw`"
             ))),
             None => Ok(()),
         }

@@ -147,7 +147,7 @@ impl From<NameError> for LogsError {
 impl From<LogsError> for Failure {
     fn from(error: LogsError) -> Self {
         if let LogsError::NotFound { name } = &error {
-            let message = format!("no log {name:?}. List logs with: net-mesh log ls");
+            let message = format!("no log {name:?}. List logs with: aspen log ls");
             return Self::new(Exit::NotFound, message);
         }
         let exit = match error {

@@ -94,7 +94,7 @@ pub(crate) fn describe_others(registry: &Registry) -> Option<String> {
     let more = if others.len() > MAX_NAMED { " and others" } else { "" };
     Some(format!(
         "two meshes have met, and share no logs, daemons or operators. The list of this node has {own} logs. Another \
-         list has {}, on the nodes {}{more}. To end this node's list and keep its logs, run here: net-mesh log merge \
+         list has {}, on the nodes {}{more}. To end this node's list and keep its logs, run here: aspen mesh merge \
          --into {first}. To end the other list, run that command there",
         theirs.logs,
         nodes.join(", ")
@@ -214,7 +214,7 @@ impl ListExchange {
         if self.registry.names().closed.is_some() {
             return Some(
                 "this list of logs is being merged into another one, and no log can be created. If the nodes of the \
-                 other list are gone for good, run: net-mesh log init --force"
+                 other list are gone for good, run: aspen mesh init-logs --force"
                     .to_owned(),
             );
         }
@@ -237,7 +237,7 @@ impl ListExchange {
         if home.members == [own.0] && !is_held {
             return Some(
                 "the only copy of the list of logs is missing or damaged in this node's data folder, so no log can be \
-                 created. Restore the folder, or begin a new list with: net-mesh log init --force"
+                 created. Restore the folder, or begin a new list with: aspen mesh init-logs --force"
                     .to_owned(),
             );
         }

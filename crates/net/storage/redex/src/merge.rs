@@ -28,7 +28,7 @@ fn refused(text: &str) -> LogsError {
 fn check_freeze(authority: &Authority, mesh: &str) -> LogsResult<()> {
     let Some(freeze) = &authority.freeze else { return Ok(()) };
     Err(LogsError::Denied(format!(
-        "cannot {WHAT}: {mesh}, {freeze}. End that with `net-mesh ice thaw`"
+        "cannot {WHAT}: {mesh}, {freeze}. End that with `aspen admin thaw`"
     )))
 }
 
@@ -99,7 +99,7 @@ impl Logs {
         }
         Err(LogsError::Denied(format!(
             "cannot {WHAT}: the list of this node has operators: {}. Merge the other list into this one, or have \
-             them run `net-mesh operator rm` for each operator first",
+             them run `aspen admin operator rm` for each operator first",
             authority.operators.join(", ")
         )))
     }

@@ -97,7 +97,7 @@ impl Logs {
         };
         let text = match (is_left, is_forced) {
             (true, _) => {
-                "this mesh has a list of logs. If most of its nodes are lost, use: net-mesh log recover --all"
+                "this mesh has a list of logs. If most of its nodes are lost, use: aspen log recover --all"
             }
             (false, true) => return Ok(()),
             (false, false) => {

@@ -470,7 +470,7 @@ pub(crate) fn merging() -> LogsError {
 
 /// What a node says while it follows no list.
 pub(crate) const NO_LIST: &str = "this node waits for the list of logs of its mesh. Connect it to a node of that \
-     mesh with --join. If the mesh is new, run once, on one node: net-mesh log init";
+     mesh with --join. If the mesh is new, run once, on one node: aspen mesh init-logs";
 
 pub(crate) fn no_list() -> LogsError {
     LogsError::Unreachable(NO_LIST.to_owned())

@@ -69,7 +69,7 @@ fn weight((log, _): &Seen) -> impl Ord + use<> {
 pub(crate) fn away(name: &str) -> LogsError {
     LogsError::Unreachable(format!(
         "no node that stores the log {name:?} can be reached. Start its nodes, check the network, or see \
-         `net-mesh node health` on them"
+         `aspen mesh health` on them"
     ))
 }
 
@@ -369,7 +369,7 @@ impl Logs {
                     Some(LogsError::Unreachable(_)) if answers > 0 => {
                         LogsError::Unreachable(format!(
                             "no replica leads the log {name:?}, and some are offline. See them with: \
-                             net-mesh log status {name}"
+                             aspen log status {name}"
                         ))
                     }
                     Some(LogsError::NotLeader { .. }) | None => {

@@ -220,7 +220,7 @@ fn faults(store: &Store, logs: &Logs) -> Vec<String> {
     faults.extend(registry.into_iter().flat_map(|registry| lock(&registry.gone).clone()));
     let conditions = logs.reconciler.conditions();
     faults.extend(conditions.freeze.iter().map(|freeze| {
-        format!("{freeze}. Nothing is moved or repaired. End that with `net-mesh ice thaw`")
+        format!("{freeze}. Nothing is moved or repaired. End that with `aspen admin thaw`")
     }));
     faults.extend(conditions.warnings.iter().cloned());
     let Some(registry) = registry else { return faults };
@@ -248,14 +248,14 @@ fn name_faults(store: &Store, registry: &Registry) -> Vec<String> {
     if !nameless.is_empty() {
         faults.push(format!(
             "these logs have lost their names, and can only be reached by their ids: {}. Copy what you need, then \
-             remove them with `net-mesh log rm ID`",
+             remove them with `aspen log rm ID`",
             nameless.join(", ")
         ));
     }
     if !missing.is_empty() {
         faults.push(format!(
             "the data folder lacks its replicas of these logs: {}. Start their other replicas. If no node has a copy, \
-             restore the folder from a backup, or give a log up with `net-mesh log rm NAME`",
+             restore the folder from a backup, or give a log up with `aspen log rm NAME`",
             missing.join(", ")
         ));
     }

@@ -1,6 +1,6 @@
 //! The daemon that every node has: it counts the events of its inputs.
 //!
-//! `aspen-cli daemon run native:counter` works in builds without WebAssembly too, so that people can try
+//! `aspen daemon run native:counter` works in builds without WebAssembly too, so that people can try
 //! daemons before they write one.
 
 use std::collections::BTreeMap;

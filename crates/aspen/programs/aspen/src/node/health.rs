@@ -62,7 +62,6 @@ pub(crate) fn options(
             || tables.all().iter().any(|it| it.blob_name() == Some(name))
     };
     HealthOptions {
-        program: Some("aspen-cli"),
         members: Some(Arc::new(move || names(&named))),
         faults: vec![Arc::new(faults)],
         datasets: vec![Arc::new(store), Arc::new(contents), Arc::new(pins)],

@@ -55,7 +55,7 @@ pub(crate) enum IdentityError {
     /// The folder has a key and no number.
     #[error(
         "only node_key is left in it. Bring the whole folder back as it was when the node stopped, or replace \
-         the node: run \"aspen-cli cluster expunge\", and start a new node on an empty folder"
+         the node: run \"aspen cluster expunge\", and start a new node on an empty folder"
     )]
     OnlyKey,
     /// The settings name another node.

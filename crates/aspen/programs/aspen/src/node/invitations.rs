@@ -41,7 +41,7 @@ fn row_of(secret: &str) -> String {
 
 fn ended() -> ApiError {
     let text = "the invitation has expired, was revoked, or another node has used it. Create a new one with: \
-                aspen-cli cluster invite";
+                aspen cluster invite";
     ApiError::new(ErrorCode::Unauthorized, text)
 }
 
@@ -59,7 +59,7 @@ impl Invitations {
         }
         let ticket = guest_ticket(site).await?.ok_or_else(|| {
             let text = "only a cluster that requires tokens has invitations. Start the new node with --ticket, and \
-                        add it with \"aspen-cli cluster add-learner\"";
+                        add it with \"aspen cluster add-learner\"";
             ApiError::new(ErrorCode::FeatureDisabled, text)
         })?;
         let inviter = match &caller.token {

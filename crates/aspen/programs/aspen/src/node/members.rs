@@ -81,8 +81,7 @@ impl MemberGuard for Guard {
         Box::pin(async move {
             let member = self.member()?;
             if let Some(freeze) = &member.reconciler.conditions().freeze {
-                let text =
-                    format!("not changed: {freeze}. End the freeze with `aspen-cli ice thaw`");
+                let text = format!("not changed: {freeze}. End the freeze with `aspen admin thaw`");
                 let text = crate::node::health::names(&member.node).apply(&text);
                 return Err(ApiError::new(ErrorCode::Forbidden, text));
             }

@@ -12,7 +12,7 @@ use aspen_api::{ApiError, ErrorCode, Key, KeySet};
 use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
-/// The start of the keys, and the commands of `aspen-cli` that change them, if any does.
+/// The start of the keys, and the commands of `aspen` that change them, if any does.
 const PROTECTED: [(&str, &str); 27] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
@@ -86,7 +86,7 @@ impl Interceptor for Protected {
             "cannot change keys that start with {prefix}: they belong to a service of the cluster"
         );
         if !command.is_empty() {
-            text += &format!(". Use \"aspen-cli {command}\"");
+            text += &format!(". Use \"aspen {command}\"");
         }
         Some(Box::pin(core::future::ready(Err(ApiError::new(ErrorCode::Forbidden, text)))))
     }

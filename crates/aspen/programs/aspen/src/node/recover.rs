@@ -1,4 +1,4 @@
-//! `aspen-node recover`: a cluster of one from a member that is left of a cluster.
+//! `aspen cluster recover`: a cluster of one from a member that is left of a cluster.
 
 use std::fs::File;
 use std::io::{IsTerminal, Write, stderr, stdin};
@@ -30,14 +30,14 @@ const MARK: &str = "recovered";
 /// Make the node of a data folder a cluster of one, when most of its cluster's voters are lost for good.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Use the member that holds most: \"aspen-cli cluster metrics --node ID\" tells the last index of each that
+Use the member that holds most: \"aspen cluster metrics --node ID\" tells the last index of each that
 still runs. What the lost members acknowledged after that is gone. Afterwards start the node as always, and
 add new members with empty data folders: the old ones must never run again. All systems continue with that start,
-logs and daemons too. \"aspen-cli cluster lost\" then lists the files and logs that only other members had.
+logs and daemons too. \"aspen cluster lost\" then lists the files and logs that only other members had.
 
 Examples:
-  aspen-node recover --data-dir ./data
-  aspen-node recover --data-dir ./data --yes    do not ask for confirmation")]
+  aspen cluster recover --data-dir ./data
+  aspen cluster recover --data-dir ./data --yes    do not ask for confirmation")]
 pub(crate) struct RecoverArguments {
     /// Folder of the node, which must not run.
     #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
@@ -82,7 +82,7 @@ pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
         last_index = recovered.last.index,
         "the node is a cluster of one now: it holds every entry up to its last index, and what other \
          members acknowledged after that is lost; never start these again, but add new ones. Start the node, \
-         and then run `aspen-cli cluster lost`"
+         and then run `aspen cluster lost`"
     );
     Ok(())
 }

@@ -38,7 +38,7 @@ pub(crate) struct RestoreSettings {
     /// AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL. The data folder must be new. Later starts need no backup.
     #[arg(long, env = "ASPEN_RESTORE", value_name = "LOCATION", conflicts_with_all = ["ticket", "peers"])]
     restore: Option<String>,
-    /// The id of the backup, from `aspen-cli backup ls` [default: the newest]
+    /// The id of the backup, from `aspen backup ls` [default: the newest]
     #[arg(long, env = "ASPEN_BACKUP", value_name = "ID", requires = "restore")]
     backup: Option<String>,
     /// The key of the backups [default: ~/.config/aspen/backup.key]
@@ -60,7 +60,7 @@ pub(crate) async fn open(settings: &Settings) -> Result<Option<Rebuild>, BackupE
         return Ok(None);
     };
     let refusal = match &rebuild.restore.manifest.rows {
-        None => "this is the backup of a mesh; restore it with \"net-mesh node start --restore\"",
+        None => "this is the backup of a mesh; restore it with \"aspen mesh start --restore\"",
         Some(rows) if rows.level > settings.top_level.0 => {
             "a newer version has written the backup; restore it with that version"
         }
@@ -68,7 +68,7 @@ pub(crate) async fn open(settings: &Settings) -> Result<Option<Rebuild>, BackupE
             "another version has written the backup; only that version can read it"
         }
         Some(rows) if rows.requires_tokens && !settings.tokens.is_explicit => {
-            "the cluster of this backup required tokens, and this node would not. Restore it with \"aspen-node init \
+            "the cluster of this backup required tokens, and this node would not. Restore it with \"aspen init \
              --restore\", or add --require-token-auth. To open the data to all clients, add --require-token-auth=false"
         }
         Some(rows) => {
@@ -170,7 +170,7 @@ pub(crate) async fn fill(
     rebuild.finish().await?.iter().for_each(|line| tracing::warn!("{line}"));
     tracing::warn!(
         "the cluster is quiet: it runs no hook, schedule, job or pipeline. Add the other members, check the data, \
-         and run `aspen-cli cluster release`"
+         and run `aspen cluster release`"
     );
     Ok(())
 }

@@ -34,7 +34,7 @@ pub(crate) enum RunError {
     #[error(
         "data folder {path}: an older version wrote it, and this version cannot read it. Keep the \
          folder: it has all keys and secrets, and the older program still runs on it. Start this version with a new \
-         --data-dir, and copy the data with `aspen-cli`"
+         --data-dir, and copy the data with `aspen`"
     )]
     OlderFolder { path: String },
     /// The identity cannot be used.
@@ -53,7 +53,7 @@ pub(crate) enum RunError {
     #[error("{source}")]
     Start { node: MemberId, source: StartError },
     /// The backup to restore cannot be read.
-    #[error("cannot restore: {}", .0.to_string().replace("`net-mesh ", "`aspen-cli "))]
+    #[error("cannot restore: {0}")]
     Backup(#[from] net_backup::BackupError),
     /// The settings cannot be used.
     #[error(transparent)]
@@ -209,7 +209,7 @@ fn replace(node: MemberId) -> String {
     format!(
         "; a member that forgets what it acknowledged could undo it for all, so this one does not \
          start: bring its whole data folder back as it was when the node stopped, or replace the \
-         node: run \"aspen-cli cluster expunge {node}\" with the ticket of another member, and start \
+         node: run \"aspen cluster expunge {node}\" with the ticket of another member, and start \
          a new node on an empty folder with --ticket"
     )
 }

@@ -1,7 +1,7 @@
 //! Settings: a flag wins over `ASPEN_*` in the environment, which wins over the file.
 //!
 //! A variable has the name of its flag, but for one: `ASPEN_JOIN_TICKET`. `ASPEN_TICKET` is what people
-//! export for `aspen-cli`. If a node read it too, a new node in the same shell would silently wait
+//! export for `aspen`. If a node read it too, a new node in the same shell would silently wait
 //! to be added to that cluster, and an old one of another cluster would take on its mesh secret and
 //! be cut off from its own.
 
@@ -66,7 +66,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
     data_dir: Option<PathBuf>,
     /// Also write the ticket to this folder, for the group of the node's user: its members may then do
-    /// everything. aspen-cli looks for it in /run/aspen.
+    /// everything. aspen looks for it in /run/aspen.
     #[arg(long, env = "ASPEN_CLIENT_DIR", value_name = "FOLDER")]
     client_dir: Option<PathBuf>,
     /// Do not start if the data folder is empty. Use it in service units: the folder is empty if its disk is
@@ -116,7 +116,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, env = "ASPEN_HTTP_PORT", value_name = "PORT")]
     http_port: Option<u16>,
     /// Use TLS at all TCP ports, with a certificate that the cluster signs and renews. Clients trust the output
-    /// of `aspen-cli cluster authority`. One member needs --seal-key-file
+    /// of `aspen cluster authority`. One member needs --seal-key-file
     #[arg(long, env = "ASPEN_CLUSTER_TLS", num_args = 0..=1, default_missing_value = "true")]
     cluster_tls: Option<bool>,
     /// Certificate chain for HTTPS, in PEM, the node's own certificate first. It is read again when it changes.
@@ -134,7 +134,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, env = "ASPEN_MAX_CONNECTIONS", value_name = "NUMBER")]
     max_connections: Option<NonZeroUsize>,
     /// Join this cluster: its ticket, or a file with the ticket that only you can read. The node waits until
-    /// you add it. (The variable ASPEN_TICKET is only for aspen-cli.)
+    /// you add it. (The variable ASPEN_TICKET is only for aspen.)
     #[arg(long, env = "ASPEN_JOIN_TICKET", hide_env_values = true)]
     ticket: Option<String>,
     #[command(flatten)]
@@ -176,7 +176,7 @@ pub(crate) struct NodeArguments {
     /// it.
     #[arg(long, env = "ASPEN_REQUIRE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
     require_token_auth: Option<bool>,
-    /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen-cli token keys`
+    /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen token keys`
     /// lists]
     #[arg(long, env = "ASPEN_TRUSTED_ROOT_KEY", value_delimiter = ',')]
     trusted_root_key: Option<Vec<String>>,
@@ -199,7 +199,7 @@ pub(crate) enum SettingsError {
     /// There is no data folder.
     #[error(
         "--data-dir is needed (or ASPEN_DATA_DIR, or data-dir in the settings file). To begin a cluster, run \
-         \"aspen-node init\"; for a cluster to try things on, run \"aspen-node dev\""
+         \"aspen init\"; for a cluster to try things on, run \"aspen dev\""
     )]
     NoDataDir,
     /// The files of HTTPS cannot be used.
@@ -286,7 +286,7 @@ impl Settings {
         let ticket = ticket.map(ticket_from).transpose();
         let ticket = ticket.map_err(|error| value("--ticket", error.to_string()))?;
         if ticket.as_ref().is_some_and(ClusterTicket::is_guest) {
-            let text = "this ticket is for clients. Get an invitation with \"aspen-cli cluster invite\", or use the \
+            let text = "this ticket is for clients. Get an invitation with \"aspen cluster invite\", or use the \
                         file cluster-ticket.txt of a member";
             return Err(value("--ticket", text));
         }
@@ -499,7 +499,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
         let path = file.path().to_str().unwrap();
-        let line = ["aspen-node", "--config", path].into_iter().chain(flags.iter().copied());
+        let line = ["aspen", "start", "--config", path].into_iter().chain(flags.iter().copied());
         Settings::read(line.map(OsString::from).collect())
     }
 

@@ -24,7 +24,7 @@ use crate::node::ticket_file::TicketFile;
 
 /// What `init --restore` adds to its output.
 const QUIET: &str = "\nThe backup is restored. The cluster runs no hook, schedule, job or pipeline yet. Check the data,\n\
-                     make sure that the old cluster is off, and run: aspen-cli cluster release\n";
+                     make sure that the old cluster is off, and run: aspen cluster release\n";
 
 #[derive(Debug, Args)]
 #[command(mut_args = for_setup, after_help = "\
@@ -33,9 +33,9 @@ it writes node.toml in the data folder, and runs the node until Ctrl-C. It takes
 too, and saves them.
 
 Examples:
-  aspen-node init --host 192.0.2.10
-  aspen-node init --host 192.0.2.10 --zone a --s3-port 9000
-  aspen-node init --restore ./backups --seal-key-file seal.key    with all data of a backup")]
+  aspen init --host 192.0.2.10
+  aspen init --host 192.0.2.10 --zone a --s3-port 9000
+  aspen init --restore ./backups --seal-key-file seal.key    with all data of a backup")]
 pub(crate) struct InitArguments {
     #[command(flatten)]
     node: NodeArguments,
@@ -48,10 +48,10 @@ it writes node.toml in the data folder, and runs the node until Ctrl-C. It takes
 too, and saves them.
 
 Examples:
-  aspen-node join aspen-invite-...
-  aspen-node join aspen-invite-... --host 192.0.2.11 --zone b")]
+  aspen join aspen-invite-...
+  aspen join aspen-invite-... --host 192.0.2.11 --zone b")]
 pub(crate) struct JoinArguments {
-    /// From `aspen-node init` or `aspen-cli cluster invite`
+    /// From `aspen init` or `aspen cluster invite`
     #[arg(env = "ASPEN_INVITATION", hide_env_values = true)]
     pub(crate) invitation: String,
     #[command(flatten)]
@@ -177,7 +177,8 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
             return Err(RunError::Setup("the invitation is damaged; copy it again, whole".into()));
         }
         None => {
-            let text = "an invitation starts with aspen-invite-. Create one with: aspen-cli cluster invite";
+            let text =
+                "an invitation starts with aspen-invite-. Create one with: aspen cluster invite";
             return Err(RunError::Setup(text.to_owned()));
         }
     };
@@ -240,18 +241,18 @@ impl Setup {
         self.layout.save(&written::without_restore(&self.layout.read()?))?;
         let sudo = if *is_service { "sudo " } else { "" };
         let mut text = match self.arrival {
-            Arrival::Returning => "This node has joined the cluster before, and starts with its data. If `aspen-cli \
+            Arrival::Returning => "This node has joined the cluster before, and starts with its data. If `aspen \
                                    cluster status` does not list it, repeat the command with a new invitation.\n"
                 .to_owned(),
             Arrival::First => first_login::finish(data, sudo).await?,
             Arrival::Restored => first_login::finish(data, sudo).await? + QUIET,
             Arrival::Invited => "This machine is a member of the cluster. The cluster has three voters once it has three \
-                      members, and five once it has five. See them with: aspen-cli cluster status\n"
+                      members, and five once it has five. See them with: aspen cluster status\n"
                 .to_owned(),
         };
         text += &format!("\nThe settings are in {}.\n", file.display());
         if !is_service {
-            let again = format!("aspen-node --data-dir {}", data.display());
+            let again = format!("aspen start --data-dir {}", data.display());
             text += &format!("The node runs until Ctrl-C. Start it again with: {again}\n");
         }
         // The node keeps running if its output has no reader.

@@ -42,12 +42,12 @@ async fn list(site: Arc<Site>, caller: Caller, _: ListTables) -> Result<TableLis
 fn find(site: &Site, caller: &Caller, name: &str) -> Result<&'static dyn AnyTable, ApiError> {
     let table = site.tables.all().iter().find(|table| table.name() == name);
     let Some(table) = table.filter(|table| !table.info().columns.is_empty()) else {
-        let text = format!("no table {name:?}. List tables with: aspen-cli table ls");
+        let text = format!("no table {name:?}. List tables with: aspen sql table ls");
         return Err(ApiError::new(ErrorCode::NotFound, text));
     };
     if !table.info().is_open_to(caller) {
         let text = format!(
-            "the token does not allow this caller to read the table {name}. List its tables with: aspen-cli \
+            "the token does not allow this caller to read the table {name}. List its tables with: aspen \
              table ls"
         );
         return Err(ApiError::new(ErrorCode::Forbidden, text));

@@ -120,7 +120,7 @@ fn the_context_dev_is_the_development_cluster() {
     };
     let missing = run(None);
     assert_eq!(missing.code, 6);
-    assert!(missing.stderr.contains("aspen-node dev"), "{}", missing.stderr);
+    assert!(missing.stderr.contains("aspen dev"), "{}", missing.stderr);
 
     let path = folder.path().join("aspen/dev/cluster-ticket.txt");
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();

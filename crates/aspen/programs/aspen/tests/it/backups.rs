@@ -11,7 +11,7 @@ use crate::cluster::start;
 use crate::process::{Node, ticket_path, until};
 use crate::ran::{Ran, isolated};
 
-/// A node, and a shell in the test's folder in which `aspen-cli` and `git` reach it.
+/// A node, and a shell in the test's folder in which `aspen` and `git` reach it.
 struct User<'f> {
     folder: &'f Path,
     node: Node,
@@ -57,19 +57,19 @@ impl<'f> User<'f> {
 
     #[track_caller]
     fn json(&self, words: &str) -> Value {
-        self.run(&format!("aspen-cli --json {words}")).json()
+        self.run(&format!("aspen --json {words}")).json()
     }
 
     fn health(&self) -> String {
-        self.run("aspen-cli cluster health").text().to_owned()
+        self.run("aspen cluster health").text().to_owned()
     }
 }
 
 /// An S3 server with the bucket `far`. The file `outside` has its variables.
 fn outside<'f>(folder: &'f TempDir, cluster: &User<'_>) -> User<'f> {
     let server = User { folder: folder.path(), node: start(folder, "far", &["--s3-port", "0"]) };
-    server.ok("aspen-cli s3 key create >outside; echo AWS_ENDPOINT_URL=$S3 >>outside; . ./outside; s3 far -X PUT");
-    cluster.ok("aspen-cli secret put backup/s3 $(cat outside)");
+    server.ok("aspen s3 key create >outside; echo AWS_ENDPOINT_URL=$S3 >>outside; . ./outside; s3 far -X PUT");
+    cluster.ok("aspen secret put backup/s3 $(cat outside)");
     server
 }
 
@@ -77,11 +77,11 @@ fn outside<'f>(folder: &'f TempDir, cluster: &User<'_>) -> User<'f> {
 fn nothing_is_readable_or_restored_without_the_key() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
-    user.ok("aspen-cli kv set a plain-text; echo plain-text >f; aspen-cli blob put f; aspen-cli log create l; aspen-cli log append l plain-text");
-    let first = user.run("aspen-cli backup create b --backup-key-file own.key");
+    user.ok("aspen kv set a plain-text; echo plain-text >f; aspen blob put f; aspen log create l; aspen log append l plain-text");
+    let first = user.run("aspen backup create b --backup-key-file own.key");
     assert!(first.code == 0 && first.stderr.contains("own.key"), "{}", first.stderr);
     assert_eq!(user.run("grep -r plain-text b").code, 1);
-    assert_eq!(user.run("aspen-cli backup create other; aspen-cli backup ls b").code, 5);
+    assert_eq!(user.run("aspen backup create other; aspen backup ls b").code, 5);
     let new = folder.path().join("2");
     let archive = folder.path().join("b");
     let (_, log) = Node::start(&new, &["--restore", archive.to_str().unwrap()]).err().unwrap();
@@ -92,10 +92,10 @@ fn nothing_is_readable_or_restored_without_the_key() {
 fn restored_clusters_are_quiet_and_give_out_higher_numbers_each_time() {
     let folder = TempDir::new().unwrap();
     let old = User::start(&folder, "1", &[]);
-    old.ok("aspen-cli job schedule beat --every 1s --type tick --overlap allow; aspen-cli backup create b");
+    old.ok("aspen job schedule beat --every 1s --type tick --overlap allow; aspen backup create b");
     let numbers = |user: &User<'_>| {
-        let job = user.ok("aspen-cli job submit pay");
-        user.ok("aspen-cli kv set a 1");
+        let job = user.ok("aspen job submit pay");
+        user.ok("aspen kv set a 1");
         let number: u64 = job.rsplit('-').next().unwrap().parse().unwrap();
         (number, user.json("kv get a")["mod_revision"].as_u64().unwrap())
     };
@@ -104,9 +104,15 @@ fn restored_clusters_are_quiet_and_give_out_higher_numbers_each_time() {
     let runs = || first.json("job schedule show beat")["runs"].as_u64().unwrap();
     let quiet_runs = runs();
     let once = numbers(&first);
-    let mut worker =
-        Cli::of(&first.node).start(&["worker", "start", "--allow-shell", "--sandbox", "none"]);
-    let job = first.ok("aspen-cli job run --detach -- true");
+    let mut worker = Cli::of(&first.node).start(&[
+        "job",
+        "worker",
+        "start",
+        "--allow-shell",
+        "--sandbox",
+        "none",
+    ]);
+    let job = first.ok("aspen job run --detach -- true");
     let twice = numbers(&User::restore(&folder, "3"));
     assert!(
         before.0 < once.0
@@ -116,14 +122,14 @@ fn restored_clusters_are_quiet_and_give_out_higher_numbers_each_time() {
             && twice.1 < 1 << 53
     );
 
-    until("the worker", || first.ok("aspen-cli worker ls").contains("none").then_some(()));
+    until("the worker", || first.ok("aspen job worker ls").contains("none").then_some(()));
     assert_eq!(
         (runs(), first.json(&format!("job show {job}"))["attempts"].take()),
         (quiet_runs, json!(0))
     );
-    assert!(first.health().contains("aspen-cli cluster release"), "{}", first.health());
+    assert!(first.health().contains("aspen cluster release"), "{}", first.health());
     assert_eq!(first.json("cluster release")["was_quiet"], true);
-    first.ok(&format!("aspen-cli job wait {job}"));
+    first.ok(&format!("aspen job wait {job}"));
     until("a run of the schedule", || (runs() > quiet_runs).then_some(()));
     worker.kill().unwrap();
     worker.wait().unwrap();
@@ -133,31 +139,30 @@ fn restored_clusters_are_quiet_and_give_out_higher_numbers_each_time() {
 fn single_things_come_back_into_the_running_cluster() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
-    user.ok(r#"aspen-cli s3 key create >key; . ./key; head -c 2000000 /dev/urandom >big
-        for key in app/a app/b app/c other; do aspen-cli kv set $key old; done; aspen-cli kv set app/big --file big
+    user.ok(r#"aspen s3 key create >key; . ./key; head -c 2000000 /dev/urandom >big
+        for key in app/a app/b app/c other; do aspen kv set $key old; done; aspen kv set app/big --file big
         s3 photos -X PUT; s3 photos/cat -T big; s3 photos2 -X PUT; s3 photos2/dog -T big
-        aspen-cli log create orders; aspen-cli log append orders a; aspen-cli log append orders b; aspen-cli log append orders c
-        aspen-cli log trim orders --before 1; aspen-cli blob put key --name report >hash
-        aspen-cli repo create team/app; aspen-cli repo login --name a; aspen-cli issue create Bug --repo team/app
+        aspen log create orders; aspen log append orders a; aspen log append orders b; aspen log append orders c
+        aspen log trim orders --before 1; aspen blob put key --name report >hash
+        aspen repo create team/app; aspen repo login --name a; aspen repo issue create Bug --repo team/app
         git init -q w; git -C w -c user.name=a -c user.email=a@b commit -q --allow-empty -m first
         git -C w push -q http://$HTTP/git/team/app.git HEAD:refs/heads/main
-        aspen-cli backup create b
-        aspen-cli kv delete app/a; aspen-cli kv delete app/big; aspen-cli kv delete other; aspen-cli kv set app/b new; aspen-cli kv set app/d new
-        s3 photos/cat -X DELETE; s3 photos -X DELETE; s3 photos2/dog -X DELETE; aspen-cli blob unpin $(cat hash)"#);
+        aspen backup create b
+        aspen kv delete app/a; aspen kv delete app/big; aspen kv delete other; aspen kv set app/b new; aspen kv set app/d new
+        s3 photos/cat -X DELETE; s3 photos -X DELETE; s3 photos2/dog -X DELETE; aspen blob unpin $(cat hash)"#);
     let only = |what: &str| user.json(&format!("backup restore b --only {what}"));
     let counts = |changes: Value| {
         ["created", "overwritten", "unchanged", "newer"].map(|it| changes[it].as_u64().unwrap())
     };
     assert_eq!([counts(only("keys:app/ --dry-run")), counts(only("keys:app/"))], [[2, 1, 1, 1]; 2]);
     assert_eq!(counts(only("keys:app/ --delete")), [0, 0, 4, 1]);
-    assert_eq!(
-        [user.run("aspen-cli kv get other").code, user.run("aspen-cli kv get app/d").code],
-        [3, 3]
-    );
+    assert_eq!([user.run("aspen kv get other").code, user.run("aspen kv get app/d").code], [3, 3]);
     assert_eq!(counts(only("bucket:photos")), [2, 0, 0, 0]);
-    user.ok(". ./key; s3 photos/cat | cmp - big; aspen-cli kv get app/big | cmp - big; ! s3 photos2/dog");
+    user.ok(
+        ". ./key; s3 photos/cat | cmp - big; aspen kv get app/big | cmp - big; ! s3 photos2/dog",
+    );
     only("file:report");
-    user.ok("aspen-cli blob get $(cat hash) | cmp - key; aspen-cli log append orders d");
+    user.ok("aspen blob get $(cat hash) | cmp - key; aspen log append orders d");
 
     for (what, exit) in [
         ("log:orders", 4),
@@ -166,25 +171,21 @@ fn single_things_come_back_into_the_running_cluster() {
         ("tree:a", 2),
         ("keys:_sys:", 2),
     ] {
-        assert_eq!(
-            user.run(&format!("aspen-cli backup restore b --only {what}")).code,
-            exit,
-            "{what}"
-        );
+        assert_eq!(user.run(&format!("aspen backup restore b --only {what}")).code, exit, "{what}");
     }
     assert_eq!(
         [only("log:orders --as old")["first"].take(), only("log:orders --as old")["next"].take()],
         [1, 3]
     );
     assert_eq!(
-        user.ok("aspen-cli log append old e >/dev/null; aspen-cli log tail old --from 1 --end"),
+        user.ok("aspen log append old e >/dev/null; aspen log tail old --from 1 --end"),
         "b\nc\ne"
     );
-    user.ok("aspen-cli repo rm team/app --yes");
+    user.ok("aspen repo rm team/app --yes");
     until("the repository", || {
-        (user.run("aspen-cli backup restore b --only repo:team/app").code == 0).then_some(())
+        (user.run("aspen backup restore b --only repo:team/app").code == 0).then_some(())
     });
-    let back = user.ok("git clone -q http://$HTTP/git/team/app.git c; git -C c log; aspen-cli issue ls --repo team/app");
+    let back = user.ok("git clone -q http://$HTTP/git/team/app.git c; git -C c log; aspen repo issue ls --repo team/app");
     assert!(back.contains("first") && back.contains("Bug"), "{back}");
 }
 
@@ -192,24 +193,24 @@ fn single_things_come_back_into_the_running_cluster() {
 fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
-    user.ok("aspen-cli kv set app/a v; echo f >f; aspen-cli blob put f >hash
-        for event in a b c; do aspen-cli log append l $event; done; aspen-cli backup create b
-        aspen-cli kv set app/a v --ttl 1h; aspen-cli kv set app/session v --ttl 1h; aspen-cli log trim l --before 2");
+    user.ok("aspen kv set app/a v; echo f >f; aspen blob put f >hash
+        for event in a b c; do aspen log append l $event; done; aspen backup create b
+        aspen kv set app/a v --ttl 1h; aspen kv set app/session v --ttl 1h; aspen log trim l --before 2");
     let changes = user.json("backup restore b --only keys:app/ --delete");
     assert_eq!([&changes["overwritten"], &changes["expiring"], &changes["newer"]], [1, 1, 0]);
-    user.ok("aspen-cli kv get app/session; aspen-cli backup restore b --only file:$(cat hash)");
+    user.ok("aspen kv get app/session; aspen backup restore b --only file:$(cat hash)");
     assert_eq!(user.json("backup restore b --only keys:app/")["unchanged"], 1);
     for flag in ["", "--dry-run"] {
-        assert_eq!(user.run(&format!("aspen-cli backup restore b --only log:l {flag}")).code, 4);
+        assert_eq!(user.run(&format!("aspen backup restore b --only log:l {flag}")).code, 4);
     }
     let inside =
-        format!("ln -s {} link; aspen-cli backup schedule link/b", user.node.folder().display());
+        format!("ln -s {} link; aspen backup schedule link/b", user.node.folder().display());
     assert!(
         user.run(&format!("{inside} --cron '0 3 * * *'")).stderr.contains("outside of the data")
     );
 
-    User::restore(&folder, "2").ok("aspen-cli backup create b");
-    let refused = user.run("aspen-cli backup restore b --only keys:app/");
+    User::restore(&folder, "2").ok("aspen backup create b");
+    let refused = user.run("aspen backup restore b --only keys:app/");
     assert_eq!((refused.code, refused.stderr.matches("--backup ").count()), (2, 2));
 }
 
@@ -218,7 +219,7 @@ fn a_schedule_needs_no_token_and_health_reports_its_failure() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
     let server = outside(&folder, &user);
-    let schedule = "aspen-cli backup schedule s3://far/a --cron '0 3 1 1 *' --keep 1 --credentials";
+    let schedule = "aspen backup schedule s3://far/a --cron '0 3 1 1 *' --keep 1 --credentials";
     assert_eq!(user.run(&format!("{schedule} none")).code, 2);
     let mut last = json!("");
     for _ in 0..2 {
@@ -227,17 +228,19 @@ fn a_schedule_needs_no_token_and_health_reports_its_failure() {
             Some(user.json("backup schedule")[0]["last_backup"].take()).filter(|id| *id != last)
         });
     }
-    let listed = user.run("export $(cat outside); aspen-cli backup verify s3://far/a >&2; aspen-cli --json backup ls s3://far/a").json();
+    let listed = user.run("export $(cat outside); aspen backup verify s3://far/a >&2; aspen --json backup ls s3://far/a").json();
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["id"]), (1, &last));
 
     // The key may list, and no longer write.
-    server.ok("aspen-cli s3 key create --capability read:far/ >reader; echo AWS_ENDPOINT_URL=$S3 >>reader");
-    user.ok(&format!("aspen-cli secret put backup/s3 $(cat reader); {schedule} backup/s3"));
+    server.ok(
+        "aspen s3 key create --capability read:far/ >reader; echo AWS_ENDPOINT_URL=$S3 >>reader",
+    );
+    user.ok(&format!("aspen secret put backup/s3 $(cat reader); {schedule} backup/s3"));
     until("the fault", || {
         user.health().contains("the backup to s3://far/a has failed").then_some(())
     });
-    user.ok("aspen-cli backup schedule s3://far/a --remove");
-    until("health", || (user.run("aspen-cli cluster health").code == 0).then_some(()));
+    user.ok("aspen backup schedule s3://far/a --remove");
+    until("health", || (user.run("aspen cluster health").code == 0).then_some(()));
 }
 
 #[test]
@@ -245,15 +248,15 @@ fn cold_blobs_leave_the_disk_and_are_in_backups() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &["--blob-cache-mib", "0"]);
     let server = outside(&folder, &user);
-    let hash = user.ok("yes plain-text | head -c 3000000 >f; aspen-cli blob put f --name old/f");
-    user.ok("aspen-cli blob policy old/ --cold s3://far/cold --after 0s --credentials backup/s3");
+    let hash = user.ok("yes plain-text | head -c 3000000 >f; aspen blob put f --name old/f");
+    user.ok("aspen blob policy old/ --cold s3://far/cold --after 0s --credentials backup/s3");
     until("a cold blob", || user.json(&format!("blob show {hash}")).get("cold").map(drop));
     assert!(user.json("blob gc --older-than 0s")[0]["bytes"].as_u64() >= Some(3_000_000));
     user.ok(&format!(
-        "aspen-cli blob get {hash} | cmp - f; ! grep -r plain-text far; aspen-cli backup create b"
+        "aspen blob get {hash} | cmp - f; ! grep -r plain-text far; aspen backup create b"
     ));
     server.node.kill();
-    assert!(user.run("aspen-cli blob scrub --wait").stderr.contains("cannot use the cold tier"));
+    assert!(user.run("aspen blob scrub --wait").stderr.contains("cannot use the cold tier"));
     until("the fault", || user.health().contains("cannot use the cold tier").then_some(()));
-    User::restore(&folder, "2").ok(&format!("aspen-cli blob get {hash} | cmp - f"));
+    User::restore(&folder, "2").ok(&format!("aspen blob get {hash} | cmp - f"));
 }

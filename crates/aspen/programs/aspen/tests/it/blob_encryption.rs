@@ -1,4 +1,4 @@
-//! `aspen-node --encrypt-blobs` on real nodes.
+//! `aspen start --encrypt-blobs` on real nodes.
 
 use std::path::Path;
 use std::process::Command;

@@ -51,7 +51,7 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     run(("values", "write:a/"), "kv set a/b --file -", &noise(1, 2_000_000));
 
     // The worker is an administrator, and stores for the team of each job.
-    let _worker = Worker(cli.start(&words("-q worker start --allow-shell --sandbox none")));
+    let _worker = Worker(cli.start(&words("-q job worker start --allow-shell --sandbox none")));
     let artifact = r#"{"args":["touch","f"],"pack":{"out":{"paths":["f"]}}}"#;
     run(("artifacts", "shell"), &format!("job submit shell --wait --data {artifact}"), b"");
     let result = r#"{"args":["sh","-c","printf\t__blob:>$ASPEN_RESULT"]}"#;
@@ -69,7 +69,7 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     work.git(&["switch", "--create", "side"]);
     work.commit("file", "text");
     work.git(&["push", "-o", "patch=Side", "origin", "side"]);
-    run(("merger", "repo-write:"), &format!("patch merge 1 --repo {APP}"), b"");
+    run(("merger", "repo-write:"), &format!("repo patch merge 1 --repo {APP}"), b"");
 
     run(("events", "log-write:a"), "log append a", b"an event");
     let log = cli.json(&["log", "status", "a"]).json();

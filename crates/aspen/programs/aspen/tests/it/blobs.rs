@@ -1,4 +1,4 @@
-//! `aspen-cli blob`, and values of keys that are blobs, on real nodes.
+//! `aspen blob`, and values of keys that are blobs, on real nodes.
 
 use std::time::{Duration, Instant};
 

@@ -14,7 +14,7 @@ pub(crate) fn program() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_aspen"))
 }
 
-/// A program of another package. `cargo test` builds it, but `cargo test -p aspen-node` does not.
+/// A program of another package. `cargo test` builds it, but `cargo test -p aspen` does not.
 pub(crate) fn beside_node(name: &str) -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_aspen")).with_file_name(name);
     let advice = format!("Add `-p {name}` to `cargo test`, or run `cargo build -p {name}`");

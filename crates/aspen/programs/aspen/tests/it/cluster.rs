@@ -1,4 +1,4 @@
-//! `aspen-cli cluster` against real nodes: what a cluster says of itself, growth from one node to
+//! `aspen cluster` against real nodes: what a cluster says of itself, growth from one node to
 //! three, and the death of a leader.
 
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) fn join_with(
     let ticket = first.folder().join("cluster-ticket.txt");
     let mut node = start(folder, name, &[&["--ticket", ticket.to_str().unwrap()], flags].concat());
     let advice = node.next_line();
-    let (_, command) = advice.split_once("aspen-cli ").expect("the log says how to add the node");
+    let (_, command) = advice.split_once("aspen ").expect("the log says how to add the node");
     let (words, addr) = command.split_once('\'').unwrap();
     let addr = addr.trim_end().strip_suffix('\'').unwrap();
     let words: Vec<_> = words.split_whitespace().chain([addr]).collect();
@@ -198,7 +198,7 @@ fn a_ticket_that_was_exported_for_the_client_changes_no_node() {
     assert_eq!(third.field("initialized"), "false");
     assert!(third.next_line().contains("waiting to be added"));
     let undo = third.next_line();
-    let (_, command) = undo.trim_end().split_once("aspen-cli --ticket '").unwrap();
+    let (_, command) = undo.trim_end().split_once("aspen --ticket '").unwrap();
     let (own, verb) = command.split_once("' ").unwrap();
     assert_eq!((own, verb), (ticket_path(third.folder()).to_str().unwrap(), "cluster init"));
     assert_eq!(Cli::of(&third).run(&verb.split(' ').collect::<Vec<_>>()).code, 0);
@@ -302,7 +302,7 @@ fn a_dead_member_is_expunged_and_its_folder_refused() {
     until("the missing member in the leader's health", || {
         let health = cli.run(&["cluster", "health"]);
         let is_named = health.text().contains(&format!("/{two}: does not answer"));
-        (is_named && health.text().contains("aspen-cli cluster remove ")).then_some(())
+        (is_named && health.text().contains("aspen cluster remove ")).then_some(())
     });
     until("the missing member in the status", || {
         let status = cli.run(&["cluster", "status"]);

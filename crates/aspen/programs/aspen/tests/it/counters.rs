@@ -18,11 +18,11 @@ fn every_verb_says_what_the_counter_is_now() {
     assert_eq!(counter(&["incr", "visits"]), "1");
     assert_eq!(counter(&["add", "visits", "18446744073709551615"]), "18446744073709551615");
     assert_eq!(counter(&["set", "visits", "3"]), "3");
-    assert_eq!(counter(&["sub", "visits", "9"]), "0");
+    assert_eq!(counter(&["channel", "sub", "visits", "9"]), "0");
     assert_eq!(counter(&["decr", "visits"]), "0");
-    assert_eq!(counter(&["sub", "balance", "5", "--signed"]), "-5");
+    assert_eq!(counter(&["channel", "sub", "balance", "5", "--signed"]), "-5");
     assert_eq!(counter(&["get", "balance", "--signed"]), "-5");
-    let cas = ["counter", "cas", "visits", "--expected", "0", "--new-value", "7"];
+    let cas = ["coord", "counter", "cas", "visits", "--expected", "0", "--new-value", "7"];
     let won = json!({ "status": "success", "name": "visits", "value": 7, "is_success": true });
     assert_eq!(cli.json(&cas).json(), won);
     let lost = cli.json(&cas);
@@ -31,10 +31,10 @@ fn every_verb_says_what_the_counter_is_now() {
         (&lost.document()["status"], &lost.document()["value"]),
         (&json!("conflict"), &json!(7))
     );
-    let delete = cli.json(&["counter", "rm", "visits"]).json();
+    let delete = cli.json(&["coord", "counter", "rm", "visits"]).json();
     assert_eq!(delete, json!({ "status": "success", "name": "visits", "was_deleted": true }));
     assert_eq!(counter(&["get", "visits"]), "0");
-    let twice = cli.run(&["counter", "rm", "visits"]);
+    let twice = cli.run(&["coord", "counter", "rm", "visits"]);
     assert_eq!((twice.code, twice.text(), &twice.stderr[..]), (3, "", "was not there\n"));
     assert_eq!(counter(&["get", "balance", "--signed"]), "-5");
     assert_eq!(counter(&["rm", "balance", "--signed"]), "deleted");

@@ -81,7 +81,7 @@ fn keys_logs_and_daemons_need_rights_of_their_own() {
     let history = ["daemon", "run", "native:counter", "--name", "spy", "--input", "DAEMON/counter"];
     assert_eq!(run_with(at, &["daemon:spy", "log-full:"], &history), 5);
     // The deck names all logs and daemons.
-    assert_eq!(run_with(at, &["log-full:", "daemon:"], &["--json", "deck"]), 5);
+    assert_eq!(run_with(at, &["log-full:", "daemon:"], &["--json", "top"]), 5);
     let shown = cli.json(&["--token", &root, "deck"]).json();
     assert_eq!(shown["daemons"][0]["name"], "counter");
     assert_eq!(cli.run(&["--token", &root, "daemon", "stop", "Counter"]).code, 0);

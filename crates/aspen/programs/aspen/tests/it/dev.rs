@@ -1,4 +1,4 @@
-//! `aspen-node dev`: found by the command line, and gone without a trace whenever it is stopped.
+//! `aspen dev`: found by the command line, and gone without a trace whenever it is stopped.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::process::{aspen, signal, until};
 use crate::ran::{Ran, isolated};
 use crate::{cli, http};
 
-/// A running `aspen-node dev` with folders of its own.
+/// A running `aspen dev` with folders of its own.
 struct Dev {
     folder: TempDir,
     child: Child,
@@ -90,7 +90,10 @@ fn tried(text: &str) -> Vec<Vec<&str>> {
 }
 
 fn in_folder(command: &mut Command, folder: &Path) {
-    command.env("TMPDIR", folder).env("XDG_RUNTIME_DIR", folder).env("XDG_CONFIG_HOME", folder.join("config"));
+    command
+        .env("TMPDIR", folder)
+        .env("XDG_RUNTIME_DIR", folder)
+        .env("XDG_CONFIG_HOME", folder.join("config"));
 }
 
 /// Files below a folder, and folders of development clusters.
@@ -133,7 +136,7 @@ fn the_command_line_finds_the_cluster_and_ctrl_c_leaves_nothing() {
     assert_eq!(dev.end("INT"), (0, String::new()));
     let gone = client(&folder, &["--json", "kv", "get", "greeting"]);
     assert_eq!(gone.refusal(), (6, "NOT_CONNECTED".into()));
-    assert!(gone.stderr.contains("aspen-node dev"), "{}", gone.stderr);
+    assert!(gone.stderr.contains("aspen dev"), "{}", gone.stderr);
 }
 
 #[test]

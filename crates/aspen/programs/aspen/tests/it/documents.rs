@@ -55,7 +55,7 @@ fn a_token_reaches_only_its_prefixes() {
         &cli,
         &words(&format!("token create {rights} --key-file {}", key_file(&node))),
     );
-    for (line, field) in [("doc ls", "documents"), ("table rows documents", "rows")] {
+    for (line, field) in [("doc ls", "documents"), ("sql table rows documents", "rows")] {
         let list = run(&token, line).json();
         let names: Vec<_> = list[field].as_array().unwrap().iter().map(|it| &it["name"]).collect();
         assert_eq!(names, ["a/1", "c/1"]);

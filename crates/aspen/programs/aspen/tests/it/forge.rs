@@ -172,14 +172,26 @@ fn only_a_merge_changes_a_protected_branch() {
         pushed.stderr
     );
     assert_eq!(work.remote(&admin, "main"), first);
-    cli.json(&["--token", &bob, "patch", "merge", "1", "--fast-forward", "--repo", APP]).json();
+    cli.json(&["--token", &bob, "repo", "patch", "merge", "1", "--fast-forward", "--repo", APP])
+        .json();
     assert_eq!(work.remote(&admin, "main"), second);
 
     // A patch whose branch is protected must not be a way to move that branch, or to delete it.
-    let patch =
-        ["patch", "create", "Back", "--branch", "main", "--base", "release/1", "--repo", APP];
+    let patch = [
+        "repo",
+        "patch",
+        "create",
+        "Back",
+        "--branch",
+        "main",
+        "--base",
+        "release/1",
+        "--repo",
+        APP,
+    ];
     cli.json(&[&["--token", &bob][..], &patch].concat()).json();
-    cli.json(&["--token", &bob, "patch", "merge", "2", "--delete-branch", "--repo", APP]).json();
+    cli.json(&["--token", &bob, "repo", "patch", "merge", "2", "--delete-branch", "--repo", APP])
+        .json();
     assert_eq!(work.remote(&admin, "main"), second);
 }
 
@@ -320,7 +332,10 @@ fn a_push_needs_a_token_on_a_node_that_needs_none() {
     assert!(
         work.refused(&["push", &url(&node, APP, &reader), "main"]).contains("repo-write:team/app")
     );
-    assert_eq!(cli.json(&["issue", "create", "Hello", "--repo", APP]).refusal().1, "UNAUTHORIZED");
+    assert_eq!(
+        cli.json(&["repo", "issue", "create", "Hello", "--repo", APP]).refusal().1,
+        "UNAUTHORIZED"
+    );
     for args in [&["repo", "token", "eve"][..], &["repo", "rm", APP, "--yes"]] {
         assert_eq!(cli.json(&[&["--token", &reader], args].concat()).refusal().1, "FORBIDDEN");
     }
@@ -500,14 +515,14 @@ fn a_repository_whose_packs_are_lost_is_cleared_and_filled_again() {
     let cli = Cli::of(&node);
     let alice = token(&node, "alice", &["repo-admin:"]);
     let url = url(&node, APP, &alice);
-    assert!(work.refused(&["ls-remote", &url]).contains("aspen-cli repo clear"));
+    assert!(work.refused(&["ls-remote", &url]).contains("aspen repo clear"));
     cli.json(&["repo", "clear", APP, "--yes"]).json();
     work.git(&["push", &url, "clean~:refs/heads/main", "clean~:refs/patches/1/head"]);
     work.refused(&["push", "--force", &url, "clean:refs/patches/1/head"]);
     work.git(&["push", &url, "clean:feature"]);
     assert_eq!(work.remote(&url, "refs/patches/1/head"), head);
     Work::init(&folder, "later", &url).refused(&["fetch", "origin", &leaked]);
-    cli.json(&["--token", &alice, "patch", "merge", "1", "--repo", APP]).json();
+    cli.json(&["--token", &alice, "repo", "patch", "merge", "1", "--repo", APP]).json();
     until("the deletion of the old rows", || (rows(&node, "forge:pack/") == 3).then_some(()));
 }
 
@@ -526,7 +541,7 @@ fn trees_that_name_a_billion_files_do_not_fill_the_memory() {
     let bomb = work.git(&["commit-tree", &id, "-p", "main", "-m", "A billion files"]);
     work.git(&["push", "origin", "main"]);
     work.git(&["push", "-o", "patch=Small", "origin", &format!("{bomb}:refs/heads/bomb")]);
-    let shown = Cli::of(&node).json(&["patch", "show", "1", "--diff", "--repo", APP]);
+    let shown = Cli::of(&node).json(&["repo", "patch", "show", "1", "--diff", "--repo", APP]);
     assert!(shown.stderr.contains("more memory than the node gives it"), "{}", shown.stderr);
     assert_eq!(work.remote(&url, "bomb"), bomb);
 }

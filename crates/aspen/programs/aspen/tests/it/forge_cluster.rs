@@ -155,14 +155,16 @@ fn scenario_13_objects_refs_and_reviews_are_the_same_on_every_node() {
         &format!("{first}:refs/heads/main"),
         &format!("{first}:refs/tags/v1"),
     ]);
-    ask(2, &["issue", "create", "Count further"]);
+    ask(2, &["repo", "issue", "create", "Count further"]);
     work.git(&["push", "-o", "patch=Count to two", &urls[2], &format!("{second}:refs/heads/two")]);
-    ask(0, &["patch", "comment", "2", "Good"]);
-    ask(1, &["patch", "merge", "2"]);
-    ask(2, &["issue", "close", "1"]);
+    ask(0, &["repo", "patch", "comment", "2", "Good"]);
+    ask(1, &["repo", "patch", "merge", "2"]);
+    ask(2, &["repo", "issue", "close", "1"]);
 
     // The next leader folds the same changes again.
-    let reviews = |node| [ask(node, &["issue", "show", "1"]), ask(node, &["patch", "show", "2"])];
+    let reviews = |node| {
+        [ask(node, &["repo", "issue", "show", "1"]), ask(node, &["repo", "patch", "show", "2"])]
+    };
     let before = reviews(0);
     assert_eq!([&before[0]["state"], &before[1]["state"]], ["closed", "merged"]);
     cli.json(&["cluster", "transfer-leader"]).json();

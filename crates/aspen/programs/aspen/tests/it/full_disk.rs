@@ -80,7 +80,7 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
         }
     };
     assert_eq!(refused.code, ErrorCode::DiskFull, "{refused}");
-    assert!(refused.message.contains("aspen-cli kv delete"), "{refused}");
+    assert!(refused.message.contains("aspen kv delete"), "{refused}");
     assert!(count > 300, "{count} values of 64 KiB on 80 MiB");
     until("a node that says why it takes no writes", || {
         let mut doors = nodes.iter().map(|node| ask(&node.field("http"), "/writablez"));

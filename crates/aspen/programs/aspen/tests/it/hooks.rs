@@ -289,7 +289,7 @@ fn a_paused_hook_keeps_its_events_and_sends_them_with_its_header_and_both_secret
     let old = receiver.hook(&cli, "h", &["--on", "kv:*", "--header", "x-token: Bearer hidden"]);
     run(&cli, &["hook", "pause", "h"]);
     until("the end of its worker", || {
-        (!run(&cli, &["worker", "ls"]).contains("hook:h")).then_some(())
+        (!run(&cli, &["job", "worker", "ls"]).contains("hook:h")).then_some(())
     });
     run(&cli, &["kv", "set", "a", "1"]);
     let hook = shown(&cli, "h", "/event_count", 1);
@@ -414,7 +414,7 @@ fn a_script_reads_its_event_literally_and_a_plugin_gets_a_request() {
     let hostile = format!("$(touch {0}/x);'\"\n`touch {0}/x`", folder.path().display());
     run(&cli, &["kv", "set", &hostile, &hostile]);
 
-    let mut worker = cli.start(&["worker", "start", "--allow-shell", "--sandbox=none"]);
+    let mut worker = cli.start(&["job", "worker", "start", "--allow-shell", "--sandbox=none"]);
     let event: Value =
         until("the script", || serde_json::from_slice(&std::fs::read(&seen).ok()?).ok());
     worker.kill().unwrap();
@@ -550,7 +550,7 @@ fn pushes_patches_comments_and_runs_of_a_repository_are_events() {
     receiver.hook(&cli, "app", &["--on", "repo:team/app"]);
     as_alice("repo create team/app");
     as_alice("repo create team/app2");
-    as_alice("issue create Other --repo team/app2");
+    as_alice("repo issue create Other --repo team/app2");
     let work = Work::init(&folder, "work", &url(&node, "team/app", &alice));
     let first = work.commit(".aspen/ci.json", "invalid, so its run ends at once");
     work.git(&["push", "origin", "main"]);
@@ -558,8 +558,8 @@ fn pushes_patches_comments_and_runs_of_a_repository_are_events() {
     work.git(&["rm", "--quiet", ".aspen/ci.json"]);
     work.commit("a", "1");
     work.git(&["push", "-o", "patch=One", "origin", "main:one"]);
-    as_alice("patch comment 1 Good --repo team/app");
-    as_alice("patch merge 1 --repo team/app");
+    as_alice("repo patch comment 1 Good --repo team/app");
+    as_alice("repo patch merge 1 --repo team/app");
     let events = receiver.events("app", 7);
     let main = "refs/heads/main";
     let one = "refs/heads/one";

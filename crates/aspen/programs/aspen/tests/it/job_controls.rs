@@ -33,7 +33,7 @@ fn a_type_is_limited_paused_emptied_and_measured() {
     {
         assert_eq!(cli.run(&words(line)).code, 2, "{line}");
     }
-    let start = words("-q worker start --type mail -- sh -c");
+    let start = words("-q job worker start --type mail -- sh -c");
     let _worker = Worker(cli.start(&[&start[..], &["echo $ASPEN_SCHEDULED_AT"]].concat()));
     assert!(cli.run(&words("job submit mail --limit-key a")).stderr.contains("job resume mail"));
     text("job submit mail --tag wrong");
@@ -110,9 +110,11 @@ fn a_revoked_token_ends_its_waits_and_gets_no_job() {
     );
     let token = issued(&folder, &cli, &words(&line));
     let with = |token, line| [&["--token", token], &words(line)[..]].concat();
-    let mut waiters = ["-q worker start --type pay -- true", "-q kv watch a"]
+    let mut waiters = ["-q job worker start --type pay -- true", "-q kv watch a"]
         .map(|line| Worker(cli.start(&with(token.as_str(), line))));
-    until("the worker", || cli.run(&with(&root, "worker ls")).text().contains("pay").then_some(()));
+    until("the worker", || {
+        cli.run(&with(&root, "job worker ls")).text().contains("pay").then_some(())
+    });
     assert_eq!(cli.run(&["--token", &root, "token", "revoke", &token]).code, 0);
     cli.run(&with(&root, "job submit pay"));
     cli.run(&with(&root, "kv set a secret"));

@@ -18,7 +18,7 @@ fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
         let line = format!("token create --key-file {key} --name {name} --capability shell");
         issued(&folder, &cli, &words(&line))
     });
-    let _worker = Worker(cli.start(&words("-q worker start --allow-shell --sandbox none")));
+    let _worker = Worker(cli.start(&words("-q job worker start --allow-shell --sandbox none")));
     let run = |token: &str, line: &str, last: &[&str]| {
         cli.run(&[&["-q", "--token", token], &words(line)[..], last].concat())
     };
@@ -61,7 +61,7 @@ fn a_team_reaches_only_its_own_commands_and_a_worker_runs_those_of_all() {
         let line = format!("token create --key-file {key} --name {name} --capability {right}");
         issued(&folder, &cli, &words(&line))
     });
-    let worker = [&["--token", &w][..], &words("-q worker start --allow-shell --sandbox none")];
+    let worker = [&["--token", &w][..], &words("-q job worker start --allow-shell --sandbox none")];
     let _worker = Worker(cli.start(&worker.concat()));
     let run =
         |token: &str, line: &str| cli.run(&[&["-q", "--token", token], &words(line)[..]].concat());

@@ -26,7 +26,7 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 }
 
 fn worker(cli: &Cli, flags: &str) -> Worker {
-    Worker(cli.start(&words(&format!("-q worker start {flags}"))))
+    Worker(cli.start(&words(&format!("-q job worker start {flags}"))))
 }
 
 /// Runs a script and returns the finished job.
@@ -75,7 +75,7 @@ fn a_job_is_submitted_retried_and_found() {
     assert!(submitted.stderr.contains("no worker takes this type"), "{}", submitted.stderr);
     let handler = "read width; echo try $ASPEN_ATTEMPT; [ $width != 0 ] && echo $((width * 2)) > $ASPEN_RESULT";
     let _worker = Worker(
-        cli.start(&[&words("-q worker start --type resize -- sh -c")[..], &[handler]].concat()),
+        cli.start(&[&words("-q job worker start --type resize -- sh -c")[..], &[handler]].concat()),
     );
     assert_eq!(cli.run(&words("job submit resize --data 100 --wait")).text(), "200\n");
     assert_eq!(cli.run(&words("job wait resize-1")).code, 1);
@@ -93,7 +93,7 @@ fn a_job_is_submitted_retried_and_found() {
         ("job show resize-2", 3),
         ("job show 2", 2),
         ("job submit resize --idempotency-key=", 2),
-        ("worker start --type resize -- ./no-such-program", 2),
+        ("job worker start --type resize -- ./no-such-program", 2),
     ] {
         assert_eq!(cli.run(&words(line)).code, code, "{line}");
     }
@@ -266,8 +266,8 @@ fn commands_need_a_right_of_their_own() {
         (&mail, "job submit mail.send --after shell-1", 5),
         (&keys, "job ls", 5),
         (&workers, "job submit resize", 5),
-        (&workers, "worker start --allow-shell --sandbox none", 5),
-        (&jobs, "worker start --type resize -- true", 5),
+        (&workers, "job worker start --allow-shell --sandbox none", 5),
+        (&jobs, "job worker start --type resize -- true", 5),
         (&jobs, "job run --detach --pool db -- true", 5),
         (&jobs, "job submit shell", 5),
         (&jobs, "job submit hook:deploy", 5),
@@ -287,8 +287,11 @@ fn commands_need_a_right_of_their_own() {
     assert_eq!(run(&jobs, "job schedule ls").json()["count"], 0);
     let _worker = Worker(
         cli.start(
-            &[&["-q", "--token", &workers], &words("worker start --type mail.send -- true")[..]]
-                .concat(),
+            &[
+                &["-q", "--token", &workers],
+                &words("job worker start --type mail.send -- true")[..],
+            ]
+            .concat(),
         ),
     );
     assert_eq!(run(&mail, "job wait mail.send-2").code, 0);

@@ -1,4 +1,4 @@
-//! `aspen-cli kv` against a real node: results, JSON shapes and exit codes.
+//! `aspen kv` against a real node: results, JSON shapes and exit codes.
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -272,7 +272,7 @@ fn a_batch_that_cannot_be_meant_changes_nothing() {
 fn the_lifetime_of_a_key_is_shown() {
     let shared = shared::single();
     let cli = Cli::of(&shared.nodes[0]);
-    assert_eq!(cli.run(&["lease", "grant", "600s", "--id", "7"]).code, 0);
+    assert_eq!(cli.run(&["kv", "lease", "grant", "600s", "--id", "7"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "leased", "v", "--lease", "7"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "mortal", "v", "--ttl", "1h"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "plain", "v"]).code, 0);

@@ -62,18 +62,18 @@ fn scenario_08_all_nodes_share_the_same_counters_locks_and_queues() {
     let [a, b, c] = nodes.each_ref().map(|node| Cli::with(&only(node)));
     std::thread::scope(|scope| {
         for cli in [&a, &b, &c] {
-            let count = || assert_eq!(cli.run(&["counter", "incr", "visits"]).code, 0);
+            let count = || assert_eq!(cli.run(&["coord", "counter", "incr", "visits"]).code, 0);
             scope.spawn(move || (0..5).for_each(|_| count()));
         }
     });
-    assert_eq!(b.run(&["counter", "get", "visits"]).text(), "15\n");
+    assert_eq!(b.run(&["coord", "counter", "get", "visits"]).text(), "15\n");
 
     let lock = |cli: &Cli, args: &[&str]| cli.run(&[args, &["--try"]].concat()).code;
     assert_eq!(lock(&a, &["lock", "acquire", "deploy", "--holder", "x"]), 0);
     assert_eq!(lock(&b, &["lock", "acquire", "deploy", "--holder", "y"]), 1);
-    assert_eq!(lock(&a, &["rwlock", "read", "catalog", "--holder", "x"]), 0);
-    assert_eq!(lock(&b, &["rwlock", "read", "catalog", "--holder", "y"]), 0);
-    assert_eq!(lock(&c, &["rwlock", "write", "catalog", "--holder", "z"]), 1);
+    assert_eq!(lock(&a, &["coord", "rwlock", "read", "catalog", "--holder", "x"]), 0);
+    assert_eq!(lock(&b, &["coord", "rwlock", "read", "catalog", "--holder", "y"]), 0);
+    assert_eq!(lock(&c, &["coord", "rwlock", "write", "catalog", "--holder", "z"]), 1);
 
     assert_eq!(a.run(&["queue", "enqueue", "mail", "hello"]).code, 0);
     let taken = b.json(&["queue", "dequeue", "mail"]).json()["items"][0].clone();
@@ -185,12 +185,14 @@ fn the_next_candidate_leads_when_the_leader_is_asked_to_end() {
     let campaign = |name: &str| {
         let script = files.script(&format!("echo $ASPEN_FENCING_TOKEN > {name}; exec sleep 600"));
         let note = format!("{name}:5432");
-        cli.start(&["election", "campaign", "primary", "--note", &note, "--", "sh", "-c", &script])
+        cli.start(&[
+            "coord", "election", "campaign", "primary", "--note", &note, "--", "sh", "-c", &script,
+        ])
     };
     let leader = |name: &str| {
         files.read(name);
         assert_eq!(
-            cli.run(&["election", "leader", "primary"]).text().trim(),
+            cli.run(&["coord", "election", "leader", "primary"]).text().trim(),
             format!("{name}:5432")
         );
     };
@@ -202,7 +204,7 @@ fn the_next_candidate_leads_when_the_leader_is_asked_to_end() {
     leader("second");
     signal(&second, "INT");
     assert_eq!(end(second).0, 128 + 2);
-    assert_eq!(cli.run(&["election", "leader", "primary"]).code, 3);
+    assert_eq!(cli.run(&["coord", "election", "leader", "primary"]).code, 3);
 }
 
 /// Interrupts a command that waits for a lock just when it gets the lock.

@@ -163,7 +163,7 @@ fn every_page_needs_the_right_to_read_its_repository() {
         assert_eq!(Browser::of(&node, "").get(list).status, 401);
         assert_eq!(reader.get(list).links(APP), [APP]);
         let empty = other.get(list);
-        assert!(empty.links(APP).is_empty() && empty.body.contains("aspen-cli repo create"));
+        assert!(empty.links(APP).is_empty() && empty.body.contains("aspen repo create"));
     }
 }
 
@@ -271,15 +271,23 @@ fn a_patch_shows_each_comment_once_and_at_its_line() {
     work.git(&["switch", "--quiet", "-c", TOPIC]);
     let head = work.commit("a.txt", "one\nsecond\nthird\n");
     work.git(&["push", "--quiet", "-o", &format!("patch={EVIL}"), "origin", TOPIC]);
-    team.review(&["patch", "comment", "1", &format!("**Why** {EVIL}"), "--line", "a.txt:2"]);
-    team.review(&["patch", "approve", "1"]);
-    team.review(&["issue", "create", EVIL, "--text", "[a](javascript:alert(1)) *Broken*"]);
+    team.review(&[
+        "repo",
+        "patch",
+        "comment",
+        "1",
+        &format!("**Why** {EVIL}"),
+        "--line",
+        "a.txt:2",
+    ]);
+    team.review(&["repo", "patch", "approve", "1"]);
+    team.review(&["repo", "issue", "create", EVIL, "--text", "[a](javascript:alert(1)) *Broken*"]);
 
     let comment = "<strong>Why</strong>";
-    let merge = format!("patch merge 1 --commit {head}");
+    let merge = format!("repo patch merge 1 --commit {head}");
     let parts = ["commented on", "approved", "1 commit", ">second<", comment, ">third<", &merge];
     assert_eq!(browser.shows("/patches/1", &parts).body.matches(comment).count(), 1);
-    browser.shows("/issues/2", &["&lt;script", "<em>Broken</em>", "issue close 2"]);
+    browser.shows("/issues/2", &["&lt;script", "<em>Broken</em>", "repo issue close 2"]);
     assert_eq!(browser.shows("/issues", &[]).links(&format!("{APP}/issues/")).len(), 1);
     assert_eq!(browser.get(&format!("{APP}/issues/1")).status, 404);
 
@@ -287,12 +295,12 @@ fn a_patch_shows_each_comment_once_and_at_its_line() {
     work.git(&["push", "--quiet", "origin", TOPIC]);
     browser.shows("/patches/1", &["outdated", comment, "pushed", "no approvals", "2 commits"]);
     // The base moves the lines of this file, so the comment stays out of the diff.
-    team.review(&["patch", "comment", "1", "**Here**", "--line", "a.txt:2"]);
+    team.review(&["repo", "patch", "comment", "1", "**Here**", "--line", "a.txt:2"]);
     work.git(&["switch", "--quiet", "main"]);
     work.commit("a.txt", "zero\none\n");
     work.git(&["push", "--quiet", "origin", "main"]);
     browser.shows("/patches/1", &["<strong>Here</strong>", "can be merged", ">fourth<"]);
-    team.review(&["patch", "merge", "1", "--squash", "--delete-branch"]);
+    team.review(&["repo", "patch", "merge", "1", "--squash", "--delete-branch"]);
     browser.shows("/patches/1", &["merged this as", "2 commits", ">fourth<"]);
     browser.shows("/patches", &["No open patches"]);
     browser.shows("/patches?state=merged", &["/patches/1"]);
@@ -304,8 +312,14 @@ fn a_log_grows_in_its_page_while_the_job_runs() {
     let node = start(&folder, "1", &["--node-id", "1"]);
     let team = Team::new(&folder, &node);
     let browser = Browser::of(&node, "");
-    let _worker =
-        Worker(team.cli.start(&["-q", "worker", "start", "--allow-shell", "--sandbox=none"]));
+    let _worker = Worker(team.cli.start(&[
+        "-q",
+        "job",
+        "worker",
+        "start",
+        "--allow-shell",
+        "--sandbox=none",
+    ]));
     let gate = folder.path().join("gate");
     let script = format!(
         "printf '\\033[31m<script>\\033[0m first\\n'; until [ -e {} ]; do sleep 0.1; done; \

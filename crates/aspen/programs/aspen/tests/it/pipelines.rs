@@ -58,7 +58,7 @@ impl User {
     }
 
     fn worker(&self, flags: &str) -> Worker {
-        Worker(self.cli.start(&self.words(&format!("-q worker start --allow-shell {flags}"))))
+        Worker(self.cli.start(&self.words(&format!("-q job worker start --allow-shell {flags}"))))
     }
 
     /// Commits a file, and pushes the current branch.
@@ -227,7 +227,7 @@ fn a_person_a_newer_commit_a_timeout_and_a_removal_stop_runs() {
         json!({ "name": "next", "script": "true", "depends_on": "slow" }),
     ]);
     alice.push(FILE, &file, &[]);
-    alice.until(1, |run| has(&run["note"], "aspen-cli worker start --allow-shell --pool big"));
+    alice.until(1, |run| has(&run["note"], "aspen job worker start --allow-shell --pool big"));
     let _worker = alice.worker("--sandbox none --pool big --slots 4");
     let process = alice.first_line(1).replace("slow | ", "/proc/");
     assert_eq!(alice.run("ci rerun team/app/1").code, 1);

@@ -244,9 +244,9 @@ fn scenario_03_a_node_runs_only_unchanged_plugins_of_trusted_authors() {
     let untrusted = (5, "SIGNER_UNTRUSTED".to_owned());
     assert_eq!(install(&["--verify-signature"]).refusal(), untrusted);
     assert_eq!(install(&[]).code, 1, "no trusted author has signed it");
-    let add = cli.json(&["plugin-keys", "add", &key, "--name", "Ada"]).json();
+    let add = cli.json(&["plugin", "key", "add", &key, "--name", "Ada"]).json();
     assert_eq!(add["status"], "success");
-    assert_eq!(cli.json(&["plugin-keys", "ls"]).json()["keys"][0]["name"], "Ada");
+    assert_eq!(cli.json(&["plugin", "key", "ls"]).json()["keys"][0]["name"], "Ada");
     state("ready", "");
     install(&["--verify-signature"]).json();
 
@@ -264,7 +264,7 @@ fn scenario_03_a_node_runs_only_unchanged_plugins_of_trusted_authors() {
     let greedy = install(&["--manifest", more.to_str().unwrap()]);
     assert_eq!(greedy.refusal(), (5, "SIGNATURE_INVALID".into()));
 
-    assert_eq!(cli.run(&["plugin-keys", "rm", &key]).code, 0);
+    assert_eq!(cli.run(&["plugin", "key", "rm", &key]).code, 0);
     state("failed", "SIGNER_UNTRUSTED");
-    assert_eq!(cli.run(&["plugin-keys", "rm", &key]).code, 3);
+    assert_eq!(cli.run(&["plugin", "key", "rm", &key]).code, 3);
 }

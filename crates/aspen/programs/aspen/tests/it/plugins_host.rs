@@ -112,7 +112,7 @@ fn the_documents_of_a_plugin_use_its_shares_at_every_member() {
         let line = json!({ "name": format!("notes/{number}"), "line": "a" });
         run(&Cli::with(&only(node)), &format!("plugin call notebook add {line}"));
     }
-    let rows = run(&cli, "table rows documents").to_string();
+    let rows = run(&cli, "sql table rows documents").to_string();
     assert_eq!(rows.matches("of the plugin notebook").count(), nodes.len(), "{rows}");
 }
 
@@ -121,19 +121,22 @@ fn use_services(cli: &Cli) {
         params["name"] = json!("try:a");
         call(cli, "service", json!([service, op, params]))
     };
-    assert_eq!(ask("counter", "set", json!({ "value": 5 }))["value"], 5);
-    assert_eq!(ask("counter", "add", json!({ "amount": 3 }))["value"], 8);
+    assert_eq!(ask("coord", "counter", "set", json!({ "value": 5 }))["value"], 5);
+    assert_eq!(ask("coord", "counter", "add", json!({ "amount": 3 }))["value"], 8);
     assert_eq!(ask("counter", "subtract", json!({ "amount": 1 }))["value"], 7);
-    assert_eq!(cli.run(&["counter", "get", "try:a"]).text(), "7\n");
+    assert_eq!(cli.run(&["coord", "counter", "get", "try:a"]).text(), "7\n");
     assert_eq!(ask("counter", "delete", json!({}))["was_deleted"], true);
-    assert_eq!(ask("counter", "get", json!({}))["value"], 0);
-    assert_eq!(ask("counter", "get", json!({ "stale": true })), "INVALID_REQUEST");
+    assert_eq!(ask("coord", "counter", "get", json!({}))["value"], 0);
+    assert_eq!(ask("coord", "counter", "get", json!({ "stale": true })), "INVALID_REQUEST");
     assert_eq!(ask("hook:try", "get", json!({})), "INVALID_REQUEST");
     assert_eq!(ask("secrets", "get", json!({})), "PERMISSION_DENIED");
-    assert_eq!([1, 2].map(|_| ask("sequence", "next", json!({}))["value"].clone()), [1, 2]);
+    assert_eq!(
+        [1, 2].map(|_| ask("coord", "sequence", "next", json!({}))["value"].clone()),
+        [1, 2]
+    );
     let rate = json!({ "capacity": 1, "refill": 1, "interval_ms": 3_600_000 });
     for is_success in [true, false] {
-        assert_eq!(ask("ratelimit", "acquire", rate.clone())["is_success"], is_success);
+        assert_eq!(ask("coord", "ratelimit", "acquire", rate.clone())["is_success"], is_success);
     }
 
     let acquire = |holder: &str, wait_ms: u64| {
@@ -184,8 +187,8 @@ fn sql_shows_a_plugin_its_own_keys_and_nothing_else() {
         run(&cli, &format!(r#"kv set {key} {{"n":"1"}}"#));
     }
     run(&cli, "log append orders 1");
-    run(&cli, "index create all --prefix= --field n");
-    until("the index", || run(&cli, "index ls").to_string().contains("ready").then_some(()));
+    run(&cli, "sql index create all --prefix= --field n");
+    until("the index", || run(&cli, "sql index ls").to_string().contains("ready").then_some(()));
     let sql = |query: Value| call(&cli, "sql", query);
     let numbers = json!([902.091_338_401_503_1, u64::MAX]);
     assert_eq!(

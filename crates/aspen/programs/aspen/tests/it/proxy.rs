@@ -1,4 +1,4 @@
-//! TCP connections through nodes: `aspen-cli proxy` on real nodes.
+//! TCP connections through nodes: `aspen service proxy` on real nodes.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -30,7 +30,7 @@ fn echo(name: &'static str) -> SocketAddr {
     addr
 }
 
-/// A running `aspen-cli proxy`.
+/// A running `aspen service proxy`.
 struct Tunnel {
     child: Child,
     addr: String,
@@ -106,11 +106,11 @@ fn a_node_connects_only_to_what_it_allows() {
     let folder = TempDir::new().unwrap();
     let target = echo("a").to_string();
     let closed = Node::start(&folder.path().join("closed"), &[]).unwrap();
-    let start = ["proxy", "start", "--target", &target];
+    let start = ["service", "proxy", "start", "--target", &target];
     assert_eq!(Cli::of(&closed).json(&start).refusal().1, "FEATURE_DISABLED");
     let open = Node::start(&folder.path().join("open"), &["--proxy-allow", &target]).unwrap();
     let other = echo("b").to_string();
-    let refused = Cli::of(&open).json(&["proxy", "start", "--target", &other]);
+    let refused = Cli::of(&open).json(&["service", "proxy", "start", "--target", &other]);
     assert_eq!(refused.refusal().1, "FORBIDDEN");
     let proxy = Tunnel::start(&open, &["forward"]);
     let head = |request: &str| {

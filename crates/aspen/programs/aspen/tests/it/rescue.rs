@@ -14,7 +14,7 @@ use crate::process::{Node, client, program, until};
 use crate::ran::Ran;
 use crate::three::formed;
 
-/// Runs `aspen-node recover` on a folder.
+/// Runs `aspen cluster recover` on a folder.
 fn recover(folder: &Path, flags: &[&str]) -> Ran {
     let mut command = crate::process::aspen();
     command.args(["cluster", "recover"]).arg("--data-dir").arg(folder).args(flags);
@@ -32,7 +32,7 @@ fn a_backup_taken_under_writes_begins_another_cluster() {
     let cli = Cli::of(&node);
     let path = folder.path().join("backup");
     let file = path.to_str().unwrap();
-    let lease = cli.json(&["lease", "grant", "1h"]).json()["lease_id"].to_string();
+    let lease = cli.json(&["kv", "lease", "grant", "1h"]).json()["lease_id"].to_string();
     assert_eq!(cli.run(&["kv", "set", "leased", "v", "--lease", &lease]).code, 0);
 
     let written = AtomicU64::new(0);
@@ -57,7 +57,7 @@ fn a_backup_taken_under_writes_begins_another_cluster() {
     assert!((before..=written.load(Ordering::SeqCst)).contains(&held), "{before} {held}");
     let last = format!("app/{held:05}");
     assert_eq!(other.run(&["kv", "get", &last]).code, 0, "the first {held} of them");
-    let leased = other.json(&["lease", "ttl", &lease, "--keys"]).json();
+    let leased = other.json(&["kv", "lease", "ttl", &lease, "--keys"]).json();
     assert_eq!(leased["keys"], json!(["leased"]));
     let new = other.json(&["kv", "set", "leased", "w"]);
     assert_eq!(new.code, 0, "{}", new.stderr);

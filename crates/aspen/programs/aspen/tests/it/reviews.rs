@@ -65,7 +65,7 @@ impl Person {
         Ran::finish(self.command(program(), args), stdin)
     }
 
-    /// The output of `aspen-cli`, which succeeds.
+    /// The output of `aspen`, which succeeds.
     pub(crate) fn cli(&self, args: &[&str]) -> String {
         succeeded(self.run_with(args, b""), args)
     }
@@ -74,7 +74,7 @@ impl Person {
         self.run_with(&[&["--json"], args].concat(), b"").json()
     }
 
-    /// Checks that `aspen-cli` fails with a code and with words.
+    /// Checks that `aspen` fails with a code and with words.
     #[track_caller]
     fn fails(&self, args: &[&str], code: i32, words: &str) {
         let ran = self.run_with(args, b"");
@@ -149,7 +149,7 @@ fn a_login_lets_git_push_and_a_logout_undoes_it() {
     user.clone_app(&node);
     user.commit("README", "hello\n");
     assert_ne!(user.try_git(&["push", "origin", "main"]).code, 0);
-    user.fails(&["issue", "create", "Anonymous"], DENIED, "repo login");
+    user.fails(&["repo", "issue", "create", "Anonymous"], DENIED, "repo login");
 
     let arguments = ["repo", "login", "--url", "https://git.example.com/"];
     user.cli(&arguments);
@@ -160,7 +160,7 @@ fn a_login_lets_git_push_and_a_logout_undoes_it() {
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let token = fs::read_to_string(&file).unwrap();
     user.git(&["push", "origin", "main"]);
-    assert_eq!(user.json(&["issue", "create", "Named"])["author"], "ada-l");
+    assert_eq!(user.json(&["repo", "issue", "create", "Named"])["author"], "ada-l");
     assert!(!config().contains(token.trim()) && !user.home.join(".git-credentials").exists());
     let is_sent_to = |host: &str| {
         let fill = user.command(Path::new("git"), &["credential", "fill"]);
@@ -189,46 +189,47 @@ fn two_people_review_a_patch_and_a_push_ends_its_approvals() {
     bob.clone_app(&node);
     alice.git(&["switch", "--create", "login"]);
     let first = alice.commit("login.rs", "fn login() {}\n");
-    alice.fails(&["patch", "create", "Add login"], NOT_FOUND, "push it first");
+    alice.fails(&["repo", "patch", "create", "Add login"], NOT_FOUND, "push it first");
     alice.git(&["push", "origin", "login"]);
-    let opened = alice.run_with(&["patch", "create", "Add login", "--text", "-"], b"For *users*.");
+    let opened =
+        alice.run_with(&["repo", "patch", "create", "Add login", "--text", "-"], b"For *users*.");
     assert_eq!(opened.text(), "1\n", "{}", opened.stderr);
-    alice.fails(&["patch", "create", "Twice"], FAILED, "open patch 1");
+    alice.fails(&["repo", "patch", "create", "Twice"], FAILED, "open patch 1");
 
-    assert_eq!(bob.cli(&["patch", "ls"]), "1\topen\talice\tlogin\tAdd login");
-    assert!(bob.cli(&["patch", "show", "1", "--diff"]).ends_with("+fn login() {}"));
-    bob.cli(&["patch", "checkout", "1"]);
+    assert_eq!(bob.cli(&["repo", "patch", "ls"]), "1\topen\talice\tlogin\tAdd login");
+    assert!(bob.cli(&["repo", "patch", "show", "1", "--diff"]).ends_with("+fn login() {}"));
+    bob.cli(&["repo", "patch", "checkout", "1"]);
     assert_eq!(bob.git(&["rev-parse", "HEAD"]), first);
-    bob.fails(&["patch", "comment", "1", "?", "--line", "none.rs:1"], NOT_FOUND, "none.rs");
-    bob.cli(&["patch", "comment", "1", "Check the password.", "--line", "login.rs:1"]);
-    alice.cli(&["patch", "approve", "1"]);
-    alice.fails(&["patch", "merge", "1"], FAILED, "0 of the 1 approvals");
-    bob.cli(&["patch", "approve", "1", "--commit", &first]);
+    bob.fails(&["repo", "patch", "comment", "1", "?", "--line", "none.rs:1"], NOT_FOUND, "none.rs");
+    bob.cli(&["repo", "patch", "comment", "1", "Check the password.", "--line", "login.rs:1"]);
+    alice.cli(&["repo", "patch", "approve", "1"]);
+    alice.fails(&["repo", "patch", "merge", "1"], FAILED, "0 of the 1 approvals");
+    bob.cli(&["repo", "patch", "approve", "1", "--commit", &first]);
 
     alice.git(&["reset", "--hard", "main"]);
     let second = alice.commit("login.rs", "fn login(password: &str) {}\n");
     alice.git(&["push", "--force", "origin", "login"]);
-    alice.fails(&["patch", "merge", "1"], FAILED, "0 of the 1 approvals");
-    bob.fails(&["patch", "approve", "1", "--commit", &first], FAILED, "review it again");
-    bob.fails(&["patch", "checkout", "1"], FAILED, "--force");
+    alice.fails(&["repo", "patch", "merge", "1"], FAILED, "0 of the 1 approvals");
+    bob.fails(&["repo", "patch", "approve", "1", "--commit", &first], FAILED, "review it again");
+    bob.fails(&["repo", "patch", "checkout", "1"], FAILED, "--force");
     assert_eq!(bob.git(&["rev-parse", "HEAD"]), first);
-    bob.cli(&["patch", "checkout", "1", "--force"]);
+    bob.cli(&["repo", "patch", "checkout", "1", "--force"]);
     assert_eq!(bob.git(&["rev-parse", "HEAD"]), second);
-    bob.fails(&["patch", "approve", "1"], FAILED, "add --commit");
-    bob.cli(&["patch", "approve", "1", "--commit", &second]);
-    alice.fails(&["patch", "merge", "1", "--commit", &first], FAILED, "review it again");
-    alice.cli(&["patch", "merge", "1", "--commit", &second]);
+    bob.fails(&["repo", "patch", "approve", "1"], FAILED, "add --commit");
+    bob.cli(&["repo", "patch", "approve", "1", "--commit", &second]);
+    alice.fails(&["repo", "patch", "merge", "1", "--commit", &first], FAILED, "review it again");
+    alice.cli(&["repo", "patch", "merge", "1", "--commit", &second]);
 
-    let shown = bob.json(&["patch", "show", "1"]);
+    let shown = bob.json(&["repo", "patch", "show", "1"]);
     assert_eq!((&shown["text"], &shown["approvals"]), (&json!("For *users*."), &json!(["bob"])));
     assert_eq!(shown["merged"]["commit"], bob.tip("%H"));
     let timeline = shown["timeline"].as_array().unwrap();
     let actions: Vec<_> = timeline.iter().map(|entry| entry["action"].as_str().unwrap()).collect();
     assert_eq!(actions, ["comment", "approve", "approve", "push", "approve", "merge"]);
-    assert!(bob.cli(&["patch", "show", "1"]).contains("bob commented on login.rs:1"));
-    assert_eq!(bob.cli(&["patch", "ls"]), "");
-    assert_eq!(bob.json(&["patch", "ls", "--state", "merged"])["count"], 1);
-    bob.fails(&["patch", "reopen", "1"], FAILED, "is merged");
+    assert!(bob.cli(&["repo", "patch", "show", "1"]).contains("bob commented on login.rs:1"));
+    assert_eq!(bob.cli(&["repo", "patch", "ls"]), "");
+    assert_eq!(bob.json(&["repo", "patch", "ls", "--state", "merged"])["count"], 1);
+    bob.fails(&["repo", "patch", "reopen", "1"], FAILED, "is merged");
 }
 
 #[test]
@@ -242,28 +243,28 @@ fn each_strategy_leaves_its_history_and_a_conflict_changes_nothing() {
     alice.git(&["push", "origin", "three"]);
     alice.propose("four", "main", ("README", "four\n"));
 
-    alice.cli(&["patch", "merge", "1", "--fast-forward"]);
+    alice.cli(&["repo", "patch", "merge", "1", "--fast-forward"]);
     assert_eq!(alice.tip("%H"), one);
-    alice.fails(&["patch", "merge", "2", "--fast-forward"], FAILED, "rebase");
-    alice.cli(&["patch", "merge", "2", "--message", "Take two"]);
+    alice.fails(&["repo", "patch", "merge", "2", "--fast-forward"], FAILED, "rebase");
+    alice.cli(&["repo", "patch", "merge", "2", "--message", "Take two"]);
     assert_eq!(alice.tip("%P %s"), format!("{one} {two} Take two"));
     let merged = alice.tip("%H");
-    alice.cli(&["patch", "merge", "3", "--squash", "--delete-branch"]);
+    alice.cli(&["repo", "patch", "merge", "3", "--squash", "--delete-branch"]);
     assert_eq!(alice.tip("%P %s"), format!("{merged} Add three (#3)"));
     assert_eq!(alice.git(&["show", "origin/main:three", "origin/main:two"]), "33\n2");
     assert_eq!(alice.git(&["ls-remote", "origin", "refs/heads/three"]), "");
-    assert!(alice.cli(&["patch", "show", "3", "--diff"]).ends_with("+33"));
+    assert!(alice.cli(&["repo", "patch", "show", "3", "--diff"]).ends_with("+33"));
 
     let squashed = alice.tip("%H");
-    alice.fails(&["patch", "merge", "4"], FAILED, "Conflicts: README");
-    alice.fails(&["patch", "merge", "4", "--squash"], FAILED, "Conflicts: README");
+    alice.fails(&["repo", "patch", "merge", "4"], FAILED, "Conflicts: README");
+    alice.fails(&["repo", "patch", "merge", "4", "--squash"], FAILED, "Conflicts: README");
     assert_eq!(alice.tip("%H"), squashed);
-    assert_eq!(alice.cli(&["patch", "close", "4"]), "closed");
+    assert_eq!(alice.cli(&["repo", "patch", "close", "4"]), "closed");
     alice.git(&["merge", "--strategy-option=ours", "--no-edit", "origin/main"]);
     alice.git(&["push", "origin", "four"]);
-    alice.fails(&["patch", "merge", "4"], FAILED, "is closed");
-    assert_eq!(alice.cli(&["patch", "reopen", "4"]), "open");
-    alice.cli(&["patch", "merge", "4"]);
+    alice.fails(&["repo", "patch", "merge", "4"], FAILED, "is closed");
+    assert_eq!(alice.cli(&["repo", "patch", "reopen", "4"]), "open");
+    alice.cli(&["repo", "patch", "merge", "4"]);
     assert_eq!(alice.git(&["show", &format!("{}:README", alice.tip("%H"))]), "four");
     alice.git(&["fsck", "--strict"]);
 }
@@ -273,16 +274,16 @@ fn a_patch_shows_its_newest_run() {
     let folder = TempDir::new().unwrap();
     let (_node, alice) = project(&folder, &[]);
     alice.propose("one", "main", ("one", "1\n"));
-    assert_eq!(alice.json(&["patch", "show", "1"])["run"], Value::Null);
+    assert_eq!(alice.json(&["repo", "patch", "show", "1"])["run"], Value::Null);
     fs::create_dir(alice.work.join(".aspen")).unwrap();
     let commit = alice.commit(".aspen/ci.json", "no pipeline");
     alice.git(&["push", "origin", "one"]);
     let line = || {
-        let shown = alice.cli(&["patch", "show", "1"]);
+        let shown = alice.cli(&["repo", "patch", "show", "1"]);
         shown.lines().find_map(|line| Some(line.strip_prefix("pipeline")?.trim().to_owned()))
     };
     let failed = until("the run appears", line);
-    let run = &alice.json(&["patch", "show", "1"])["run"];
+    let run = &alice.json(&["repo", "patch", "show", "1"])["run"];
     assert_eq!(
         (failed, &run["commit"]),
         (format!("failed (run {})", run["number"]), &json!(commit))
@@ -296,23 +297,32 @@ fn issues_are_listed_by_state_and_their_texts_cannot_drive_a_terminal() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, &[]);
     for title in ["First", "Second", "Third"] {
-        alice.cli(&["issue", "create", title, "--text", "- \u{1b}]0;title\u{7}"]);
+        alice.cli(&["repo", "issue", "create", title, "--text", "- \u{1b}]0;title\u{7}"]);
     }
-    alice.cli(&["issue", "comment", "1", "\u{1b}[2J\r\n2027-01-01T00:00:00Z bob closed it"]);
-    let shown = alice.cli(&["issue", "show", "1"]);
+    alice.cli(&[
+        "repo",
+        "issue",
+        "comment",
+        "1",
+        "\u{1b}[2J\r\n2027-01-01T00:00:00Z bob closed it",
+    ]);
+    let shown = alice.cli(&["repo", "issue", "show", "1"]);
     assert!(!shown.contains(['\u{1b}', '\u{7}', '\r']), "{shown:?}");
     assert!(shown.ends_with("\n    2027-01-01T00:00:00Z bob closed it"), "{shown:?}");
-    assert_eq!(alice.cli(&["issue", "close", "2"]), "closed");
-    assert_eq!(alice.cli(&["issue", "ls"]), "3\topen\talice\tThird\n1\topen\talice\tFirst");
-    assert_eq!(alice.cli(&["issue", "ls", "--state", "closed"]), "2\tclosed\talice\tSecond");
-    let two = alice.json(&["issue", "ls", "--state", "all", "--limit", "2"]);
+    assert_eq!(alice.cli(&["repo", "issue", "close", "2"]), "closed");
+    assert_eq!(alice.cli(&["repo", "issue", "ls"]), "3\topen\talice\tThird\n1\topen\talice\tFirst");
+    assert_eq!(
+        alice.cli(&["repo", "issue", "ls", "--state", "closed"]),
+        "2\tclosed\talice\tSecond"
+    );
+    let two = alice.json(&["repo", "issue", "ls", "--state", "all", "--limit", "2"]);
     assert_eq!((&two["count"], &two["is_truncated"]), (&json!(2), &json!(true)));
-    assert_eq!(alice.cli(&["issue", "reopen", "2"]), "open");
-    alice.fails(&["patch", "show", "1"], NOT_FOUND, "issue show 1");
+    assert_eq!(alice.cli(&["repo", "issue", "reopen", "2"]), "open");
+    alice.fails(&["repo", "patch", "show", "1"], NOT_FOUND, "repo issue show 1");
 
     let outside = Person::new(&folder, &node, "outside");
-    outside.fails(&["issue", "ls"], USAGE, "--repo");
-    assert_eq!(outside.json(&["issue", "ls", "--repo", "team/app"])["count"], 3);
+    outside.fails(&["repo", "issue", "ls"], USAGE, "--repo");
+    assert_eq!(outside.json(&["repo", "issue", "ls", "--repo", "team/app"])["count"], 3);
     assert_eq!(alice.json(&["repo", "show"])["open_issue_count"], 3);
 }
 
@@ -340,7 +350,7 @@ fn roles_decide_on_a_cluster_that_requires_tokens() {
     writer.propose("one", "main", ("one", "1\n"));
     writer.fails(&["repo", "set", "--unprotect", "main"], DENIED, "repo-admin:team/app");
     writer.fails(&["repo", "rm", "team/app", "--yes"], DENIED, "repo-admin:team/app");
-    writer.fails(&["issue", "ls", "--repo", "other/app"], DENIED, "repo-read:other/app");
+    writer.fails(&["repo", "issue", "ls", "--repo", "other/app"], DENIED, "repo-read:other/app");
     assert_eq!(
         (
             writer.json(&["repo", "ls"])["count"].as_u64(),
@@ -350,7 +360,7 @@ fn roles_decide_on_a_cluster_that_requires_tokens() {
     );
     // A clone without a remote of the cluster gets the patch too.
     reader.git(&["init"]);
-    reader.cli(&["patch", "checkout", "1", "--repo", "team/app"]);
+    reader.cli(&["repo", "patch", "checkout", "1", "--repo", "team/app"]);
     assert!(reader.work.join("one").exists());
     for verb in ["approve", "merge", "close"] {
         reader.fails(&["patch", verb, "1", "--repo", "team/app"], DENIED, "repo-write:team/app");
@@ -361,9 +371,9 @@ fn roles_decide_on_a_cluster_that_requires_tokens() {
     writer.fails(&["--token", &file, "repo", "token", "eve"], DENIED, "create tokens");
     cli.json(&["--token", &root, "token", "revoke", &file]).json();
     writer.fails(
-        &["patch", "merge", "1"],
+        &["repo", "patch", "merge", "1"],
         DENIED,
-        &format!("{file}. Run \"aspen-cli repo login\""),
+        &format!("{file}. Run \"aspen repo login\""),
     );
     writer.fails(&["--token", &file, "repo", "login"], DENIED, "revoked");
     assert_ne!(writer.try_git(&["fetch"]).code, 0);

@@ -40,12 +40,12 @@ fn worker(node: &Node, open: &Path, user: Option<u32>, flags: &str) -> (Worker, 
     let text = ticket(node.folder()).to_text().expose().to_owned();
     fs::write(open.join("ticket"), &text).unwrap();
     // Another user may be unable to reach the build folder.
-    let own = open.join("aspen-cli");
+    let own = open.join("aspen");
     if !own.exists() && fs::hard_link(program(), &own).is_err() {
         fs::copy(program(), &own).unwrap();
     }
     let mut command = isolated(Path::new("/bin/sh"));
-    command.arg("-c").arg(format!("exec ./aspen-cli worker start --allow-shell {flags} 7<ticket"));
+    command.arg("-c").arg(format!("exec ./aspen job worker start --allow-shell {flags} 7<ticket"));
     command.env("ASPEN_TICKET", text).env("PATH", "/usr/bin:/bin:/usr/sbin").current_dir(open);
     if let Some(user) = user {
         command.uid(user).gid(user);
@@ -77,7 +77,7 @@ fn attack(user: Option<u32>, kind: &str) {
     let neighbor = cli.run(&words(neighbor)).text().trim().to_owned();
     let status = || cli.json(&["job", "show", &neighbor]).json()["status"].clone();
     until("the neighbor", || (status() == "running").then_some(()));
-    assert_eq!(cli.json(&words("worker ls")).json()["workers"][0]["sandbox"], sandbox);
+    assert_eq!(cli.json(&words("job worker ls")).json()["workers"][0]["sandbox"], sandbox);
     assert_eq!(
         sandbox.contains("no hard limit on memory"),
         !sandbox.contains("cgroup") && !sandbox.starts_with("vm"),
@@ -243,7 +243,7 @@ fn a_worker_refuses_to_start_without_a_sandbox_or_with_a_token_in_view() {
         command.env("ASPEN_TICKET", crate::process::ticket_path(node.folder())).env("PATH", path);
         command
             .env("ASPEN_TOKEN", path.join("token"))
-            .args(words("worker start --allow-shell"))
+            .args(words("job worker start --allow-shell"))
             .args(flags);
         Ran::finish(command, b"")
     };
@@ -297,7 +297,7 @@ fn a_job_ends_when_its_worker_and_its_keeper_are_killed() {
             let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
             status.contains(&format!("PPid:\t{}\n", worker.0.id()))
         };
-        let keeper = processes_with("./aspen-cli\0keep-job\0").into_iter().find(is_child).unwrap();
+        let keeper = processes_with("./aspen\0keep-job\0").into_iter().find(is_child).unwrap();
         // A stopped process can do nothing more.
         for signal in ["-STOP", "-KILL"] {
             let mut kill = Command::new("sh");

@@ -244,7 +244,7 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     call(&first, "GET /v1/secret/data/none", &token, "");
     until("the audit", || {
         let lines = [r#"read "secret/data/a""#, r#"read "secret/data/none": status 404  [failed]"#];
-        let audit = cli.run(&["audit"]);
+        let audit = cli.run(&["admin", "audit"]);
         lines.iter().all(|line| audit.text().contains(line)).then_some(())
     });
 

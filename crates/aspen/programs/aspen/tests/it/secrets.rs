@@ -73,7 +73,8 @@ fn certificates_are_files_that_servers_read() {
     assert_eq!(pki(&["role", "web", "--allow", "example.com", "--ips"]).code, 0);
     let tls = folder.path().join("tls");
     let out = tls.display().to_string();
-    let issued = cli.json(&["pki", "issue", "web", "api.example.com", "10.0.0.5", "--out", &out]);
+    let issued =
+        cli.json(&["secret", "pki", "issue", "web", "api.example.com", "10.0.0.5", "--out", &out]);
     let serial = issued.json()["serial_number"].as_str().unwrap().to_owned();
     assert_eq!(fs::read_to_string(tls.join("ca.pem")).unwrap(), root.text());
     assert!(fs::read_to_string(tls.join("cert.pem")).unwrap().contains("BEGIN CERTIFICATE"));
@@ -85,7 +86,7 @@ fn certificates_are_files_that_servers_read() {
     assert_eq!(pki(&["issue", "web", "10.0.0.6"]).code, 0);
     assert_eq!(pki(&["issue", "web", "example.org"]).code, 2);
     assert_eq!(pki(&["issue", "web", "*.example.com"]).code, 2);
-    assert_eq!(cli.json(&["pki", "revoke", &serial]).json()["state"], json!("revoked"));
+    assert_eq!(cli.json(&["secret", "pki", "revoke", &serial]).json()["state"], json!("revoked"));
 }
 
 #[test]
@@ -120,15 +121,16 @@ fn scenario_10_keys_sign_and_wrap_data_keys() {
     let folder = TempDir::new().unwrap();
     let node = keeper(&folder, &[]);
     let cli = Cli::of(&node);
-    cli.json(&["transit", "create", "releases", "--type", "ed25519"]).json();
-    let signature = cli.run_with(&["transit", "sign", "releases"], b"text");
-    let verify = ["transit", "verify", "releases", signature.text().trim()];
+    cli.json(&["secret", "transit", "create", "releases", "--type", "ed25519"]).json();
+    let signature = cli.run_with(&["secret", "transit", "sign", "releases"], b"text");
+    let verify = ["secret", "transit", "verify", "releases", signature.text().trim()];
     assert_eq!([b"text", b"next"].map(|text| cli.run_with(&verify, text).code), [0, 1]);
 
-    cli.json(&["transit", "create", "orders"]).json();
-    let key = cli.json(&["transit", "datakey", "orders"]).json();
+    cli.json(&["secret", "transit", "create", "orders"]).json();
+    let key = cli.json(&["secret", "transit", "datakey", "orders"]).json();
     let part = |name: &str| key[name].as_str().unwrap().as_bytes();
-    let opened = cli.run_with(&["transit", "decrypt", "orders"], part("ciphertext")).stdout;
+    let opened =
+        cli.run_with(&["secret", "transit", "decrypt", "orders"], part("ciphertext")).stdout;
     assert_eq!(opened.len(), 32);
     assert_eq!(opened, data_encoding::BASE64.decode(part("plaintext")).unwrap());
 }

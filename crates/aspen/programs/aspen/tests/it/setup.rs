@@ -56,7 +56,8 @@ impl Machine {
         // The folder is named, since the machine of the tests may have the package.
         command.args(words).env("ASPEN_DATA_DIR", self.data()).env_remove("ASPEN_BACKUP_KEY_FILE");
         if words.is_empty() {
- command.arg("start"); } else {
+            command.arg("start");
+        } else {
             command.args(["--host", &self.host, "--machine", &self.host]);
         }
         command
@@ -164,7 +165,7 @@ fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
     laptop.refuses(&["join", &one], "another node has used it");
     let short = laptop.text("cluster invite --expires-in 1s", "invitation");
     until("the end of the invitation", || {
-        (laptop.json("table rows invitations")["count"] == 0).then_some(())
+        (laptop.json("sql table rows invitations")["count"] == 0).then_some(())
     });
     laptop.refuses(&["join", &short], "has expired");
     second.refuses(&["join", &one[..one.len() / 2]], "damaged");

@@ -151,7 +151,7 @@ fn every_node_tells_who_leads_and_who_is_silent() {
     }
     let top = until("the advice in a terminal", || {
         let top = Cli::of(&first).run(&["top", "--once"]);
-        top.text().contains("aspen-cli cluster remove").then_some(top)
+        top.text().contains("aspen cluster remove").then_some(top)
     });
     assert!(top.text().contains("SILENT") && top.text().contains("LATENCY"), "{}", top.text());
     let json = Cli::of(&second).json(&["top"]).json();

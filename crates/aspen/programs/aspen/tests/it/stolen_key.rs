@@ -192,7 +192,7 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     let path = node.folder().to_owned();
     node.kill();
     let node = Node::start(&path, &[&TIMING[..], &flags].concat()).unwrap();
-    let patch = run(&node, &admin, "patch ls --repo team/app")["patches"][0].take();
+    let patch = run(&node, &admin, "repo patch ls --repo team/app")["patches"][0].take();
     assert_eq!(patch["lapsed_approvals"], json!(["mallory"]));
     for (credentials, should) in
         [(&loot, false), (&more_loot, false), (&old, true), (&others, true)]
@@ -244,7 +244,7 @@ fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     // A log has no majority without the thief's node, and the thief freezes the cluster.
     let create = ["log", "create", "orders", "--replicas", "2"];
     until("a log on both nodes", || (with(&node, &admin, &create).code == 0).then_some(()));
-    run(&node, &stolen, "ice freeze --reason mine --yes");
+    run(&node, &stolen, "admin freeze --reason mine --yes");
     let is_listed =
         |text: &str| ["takes --force", "orders", "mine"].iter().all(|it| text.contains(it));
     until("the refusal", || {

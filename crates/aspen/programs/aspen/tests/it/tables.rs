@@ -33,13 +33,13 @@ impl<'c> User<'c> {
 
     /// The values of one column.
     fn column(&self, table: &str, column: &str) -> Value {
-        let rows = self.run(&format!("table rows {table}")).json();
+        let rows = self.run(&format!("sql table rows {table}")).json();
         rows["rows"].as_array().unwrap().iter().map(|row| row[column].clone()).collect()
     }
 
     fn tables(&self) -> Vec<String> {
         let name = |table: &Value| table["name"].as_str().unwrap().to_owned();
-        self.run("table ls").json()["tables"].as_array().unwrap().iter().map(name).collect()
+        self.run("sql table ls").json()["tables"].as_array().unwrap().iter().map(name).collect()
     }
 
     fn client(&self, node: &Node) -> Client {
@@ -87,10 +87,10 @@ fn a_token_reads_only_the_rows_that_its_systems_show_it() {
     let own = bob.tables();
     assert!(own.contains(&"schedules".into()) && !own.contains(&"repos".into()), "{own:?}");
     for table in admin.tables().iter().filter(|table| !own.contains(table)) {
-        assert_eq!(bob.run(&format!("table rows {table}")).code, 5, "{table}");
+        assert_eq!(bob.run(&format!("sql table rows {table}")).code, 5, "{table}");
     }
     let stranger = user("--capability full:");
-    for line in ["table ls", "table rows repos", "table rows counters"] {
+    for line in ["sql table ls", "sql table rows repos", "sql table rows counters"] {
         assert_eq!(stranger.run(line).refusal(), (5, "FORBIDDEN".into()), "{line}");
     }
 }
@@ -112,12 +112,12 @@ fn no_table_shows_a_secret() {
         "kv set hunter2 hunter2",
         r#"job submit mail --data "hunter2""#,
         r#"job schedule daily --every 10h --type mail --data "hunter2""#,
-        "counter add visits 7",
+        "coord counter add visits 7",
         "lock acquire door --holder ann --ttl 1h",
     ] {
         admin.run(line).json();
     }
-    let rows = |table: &String| admin.run(&format!("table rows {table}")).json().to_string();
+    let rows = |table: &String| admin.run(&format!("sql table rows {table}")).json().to_string();
     let all: String = admin.tables().iter().map(rows).collect();
     for secret in [&json!("hunter2"), &hook["secret"], &key["secret_access_key"]] {
         assert!(!all.contains(secret.as_str().unwrap()), "{secret} is in {all}");
@@ -127,7 +127,7 @@ fn no_table_shows_a_secret() {
     assert_eq!(admin.column("locks", "holder"), json!(["ann"]));
     assert_eq!(admin.column("counters", "value"), json!([7]));
     for table in ["job_data", "hook_urls", "mesh_secret", "secret_seal", "table_cursor_key"] {
-        assert_eq!(admin.run(&format!("table rows {table}")).code, 3, "{table}");
+        assert_eq!(admin.run(&format!("sql table rows {table}")).code, 3, "{table}");
     }
 }
 
@@ -182,6 +182,6 @@ async fn pages_are_bounded_and_their_cursors_reveal_no_key() {
     assert_eq!(code(earlier.clone()).await, ErrorCode::Forbidden);
     let count: usize = pages(&all, earlier).await.iter().map(|page| page.rows.len()).sum();
     assert_eq!(count, MAX_EXAMINED_ROWS + 100);
-    let cut = user.run("table rows log_names x --limit 40").json();
+    let cut = user.run("sql table rows log_names x --limit 40").json();
     assert_eq!((&cut["count"], &cut["is_truncated"]), (&json!(40), &json!(true)));
 }

@@ -206,13 +206,13 @@ fn a_lease_with_keys_of_others_is_closed_to_a_token() {
         with(token, &["kv", "set", key, "v", "--lease", lease])
     };
     let touch = [
-        &["lease", "keepalive"][..],
-        &["lease", "ttl", "--keys"],
-        &["lease", "revoke", "--dry-run"],
-        &["lease", "revoke"],
+        &["kv", "lease", "keepalive"][..],
+        &["kv", "lease", "ttl", "--keys"],
+        &["kv", "lease", "revoke", "--dry-run"],
+        &["kv", "lease", "revoke"],
     ];
     for (id, token, foreign) in [("7", &app, "other/x"), ("8", &everything, "_sys:x")] {
-        assert_eq!(with(token, &["lease", "grant", "600s", "--id", id]).code, 0);
+        assert_eq!(with(token, &["kv", "lease", "grant", "600s", "--id", id]).code, 0);
         assert_eq!(hang(token, "app/a", id).code, 0);
         assert_eq!(hang(&root, foreign, id).code, 0);
         for args in touch {
@@ -221,7 +221,7 @@ fn a_lease_with_keys_of_others_is_closed_to_a_token() {
             assert!(refused.stderr.contains("the lease has keys"), "{}", refused.stderr);
         }
         assert_eq!(hang(token, "app/b", id).refusal(), (5, "FORBIDDEN".into()));
-        assert_eq!(with(token, &["lease", "ttl", id]).json()["key_count"], 2);
+        assert_eq!(with(token, &["kv", "lease", "ttl", id]).json()["key_count"], 2);
         // With its own keys alone it is the caller's again.
         assert_eq!(with(&root, &["kv", "delete", foreign]).code, 0);
         assert_eq!(hang(token, "app/b", id).code, 0);
@@ -250,14 +250,14 @@ fn a_lease_without_keys_is_closed_to_other_tokens() {
     let again = generate("full:app/");
     let other = generate("full:b/");
     let with = |token: &str, args: &[&str]| cli.json(&[&["--token", token][..], args].concat());
-    assert_eq!(with(&app, &["lease", "grant", "600s", "--id", "7"]).code, 0);
+    assert_eq!(with(&app, &["kv", "lease", "grant", "600s", "--id", "7"]).code, 0);
     let hang = ["kv", "set", "b/x", "v", "--lease", "7"];
-    for args in [&hang[..], &["lease", "keepalive", "7"], &["lease", "revoke", "7"]] {
+    for args in [&hang[..], &["kv", "lease", "keepalive", "7"], &["kv", "lease", "revoke", "7"]] {
         assert_eq!(with(&other, args).refusal(), (5, "FORBIDDEN".into()), "{args:?}");
     }
     for owner in [&app, &again] {
         assert_eq!(with(owner, &["kv", "set", "app/x", "v", "--lease", "7"]).code, 0);
-        assert_eq!(with(owner, &["lease", "keepalive", "7"]).code, 0);
+        assert_eq!(with(owner, &["kv", "lease", "keepalive", "7"]).code, 0);
     }
 }
 

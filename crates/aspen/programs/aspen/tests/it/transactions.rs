@@ -22,7 +22,7 @@ fn get(cli: &Cli, key: &str) -> Value {
 fn a_swap_sets_the_lifetime_with_the_value_or_nothing() {
     let shared = shared::single();
     let cli = Cli::of(&shared.nodes[0]);
-    assert_eq!(cli.run(&["lease", "grant", "600s", "--id", "17"]).code, 0);
+    assert_eq!(cli.run(&["kv", "lease", "grant", "600s", "--id", "17"]).code, 0);
     let swap = |args: &[&str]| {
         let ran = cli.json(&[&["kv", "cas", "timed"], args].concat());
         assert_eq!(ran.stderr, "");

@@ -45,7 +45,7 @@ fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
         let found = net_crypto::load_or_create(&folder.join(name), || [seed; 32]).unwrap();
         found.keypair.entity_id().to_string()
     };
-    let operator = answer(folder, &["identity", "create", "ops"])["identity"].clone();
+    let operator = answer(folder, &["mesh", "identity", "create", "ops"])["identity"].clone();
     let operators = json!([operator, key("one.key", 1), key("two.key", 2)]);
     let running = Running::start(folder, "first", None);
     let [(_one, one), (_two, two)] =
@@ -66,10 +66,10 @@ fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
     assert_eq!(at(&one, "create mesh --template all --identity ops").1["group"], "mesh");
     assert_eq!(at(&one, "create mesh --template all --identity ops").0, 4);
     until(folder, &["rpc", "ls"], |_| at(&one, "scale mesh --replicas 2 --identity ops").0 == 0);
-    until(folder, &["--node", &two, "aggregator", "ls"], |rows| {
+    until(folder, &["--node", &two, "mesh", "aggregator", "ls"], |rows| {
         rows[0]["aggregators"][1].is_string()
     });
-    let tells = ["cap", "find", "--where", "metadata.summary.mesh.nodes = 3"];
+    let tells = ["mesh", "cap", "find", "--where", "metadata.summary.mesh.nodes = 3"];
     until(folder, &tells, |rows| rows[1].is_object());
     assert_eq!(at(&two, "show mesh").1["nodes"], 3);
     assert_eq!(at("first", "show mesh").0, 3);

@@ -1,4 +1,4 @@
-//! `backup` and `node start --restore`.
+//! `backup` and `mesh start --restore`.
 
 use crate::program::{Running, answer, command, run};
 
@@ -20,12 +20,12 @@ fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
     let origin = |folder| {
         answer(folder, &[&["backup", "create", &archive][..], &key].concat())["origin"].take()
     };
-    assert!(run(old, &["secret", "rotate"]).status.success());
+    assert!(run(old, &["mesh", "secret", "rotate"]).status.success());
     assert_eq!(origin(old), made["origin"]);
     assert_eq!(node.end("-TERM"), Some(0));
 
     let start = [
-        &["--identity", "1", "node", "start", "--listen", "127.0.0.1:0", "--restore", &archive][..],
+        &["--identity", "1", "mesh", "start", "--listen", "127.0.0.1:0", "--restore", &archive][..],
         &key,
     ]
     .concat();

@@ -27,7 +27,7 @@ fn an_encrypted_node_starts_only_with_its_key_file() {
     let [data, key, inside, file] =
         ["data", "key", "data/key", "file"].map(|name| folder.join(name));
     let start =
-        ["--identity", "0", "node", "start", "--listen", "127.0.0.1:0", "--data-dir", text(&data)];
+        ["--identity", "0", "mesh", "start", "--listen", "127.0.0.1:0", "--data-dir", text(&data)];
     let with = |key| [&start[..], &["--blob-key-file", text(key)]].concat();
     assert_eq!(run(folder, &with(&inside)).status.code(), Some(2));
     let node = Running::spawn(&mut command(folder, &with(&key)));
@@ -58,7 +58,7 @@ fn a_policy_needs_enough_machines_and_a_running_node_is_not_forgotten() {
 #[test]
 fn a_node_starts_without_a_cache() {
     let folder = tempfile::tempdir().unwrap();
-    let start = ["node", "start", "--listen", "127.0.0.1:0", "--blob-cache", "0"];
+    let start = ["mesh", "start", "--listen", "127.0.0.1:0", "--blob-cache", "0"];
     assert_eq!(Running::spawn(&mut command(folder.path(), &start)).end("-TERM"), Some(0));
 }
 
@@ -97,9 +97,9 @@ fn scenario_25_a_folder_arrives_whole_or_not_at_all() {
     for number in 0..500 {
         std::fs::write(photos.join(number.to_string()), vec![number as u8; 20_000]).unwrap();
     }
-    let sent = answer(folder, &["--node", "0", "transfer", "send-dir", text(&photos), "--store"]);
+    let sent = answer(folder, &["--node", "0", "blob", "send-dir", text(&photos), "--store"]);
     let reference = sent["reference"].as_str().unwrap();
-    let args = ["--node", "2", "transfer", "recv-dir", reference, "--dest", text(&out)];
+    let args = ["--node", "2", "blob", "recv-dir", reference, "--dest", text(&out)];
     for time in [20, 50, 100] {
         let receiving = Killed(command(folder, &args).spawn().unwrap());
         std::thread::sleep(Duration::from_millis(time));
@@ -116,6 +116,6 @@ fn scenario_25_a_folder_arrives_whole_or_not_at_all() {
         );
     }
     std::os::unix::fs::symlink("/etc/passwd", photos.join("link")).unwrap();
-    let refused = run(folder, &["--node", "0", "transfer", "send-dir", text(&photos)]);
+    let refused = run(folder, &["--node", "0", "blob", "send-dir", text(&photos)]);
     assert_eq!(refused.status.code(), Some(2));
 }

@@ -18,7 +18,7 @@ fn serve(node: &MeshNode, name: &str, callers: Callers) -> Served {
 fn admit(folder: &Path, authority: &str, member: EntityId, group: &str) -> (Group, String) {
     let signed = answer(
         folder,
-        &["--identity", authority, "cap", "admit", &member.to_string(), "--group", group],
+        &["--identity", authority, "mesh", "cap", "admit", &member.to_string(), "--group", group],
     );
     (
         signed["group"].as_str().unwrap().parse().unwrap(),
@@ -33,7 +33,11 @@ fn scenario_18_a_service_runs_only_for_the_callers_that_it_admits() {
     let folder = folder.path();
     let _entered = runtime.enter();
     let [ann, bob] = ["ann", "bob"].map(|name| -> EntityId {
-        answer(folder, &["identity", "create", name])["identity"].as_str().unwrap().parse().unwrap()
+        answer(folder, &["mesh", "identity", "create", name])["identity"]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap()
     });
     let (ops, of_ops) = admit(folder, "authority", ann, "ops");
     let (subnet, of_subnet) = admit(folder, "authority", bob, "subnet-3");
@@ -64,7 +68,7 @@ fn scenario_18_a_service_runs_only_for_the_callers_that_it_admits() {
     expect(5, "bob rpc show by-group");
     // A caller that ignores announcements, and a node that announces a service without having it.
     expect(5, &format!("bob rpc call by-node.run --on {}", node.node_id()));
-    expect(2, "first cap announce nrpc:by-node.run");
+    expect(2, "first mesh cap announce nrpc:by-node.run");
     // A shorter list counts before any caller hears of it.
     node.wait_for("news");
     drop(by_node);

@@ -25,7 +25,7 @@ pub(crate) fn three(folder: &Path) -> Vec<Option<Running>> {
 /// The name of the identity whose node has an id.
 pub(crate) fn name_of(folder: &Path, node: &Value) -> usize {
     let is_meant = |name: &usize| {
-        answer(folder, &["--node", &name.to_string(), "node", "status"])["node"] == *node
+        answer(folder, &["--node", &name.to_string(), "mesh", "status"])["node"] == *node
     };
     (0..3).find(is_meant).unwrap()
 }
@@ -88,7 +88,7 @@ fn scenario_26_a_daemon_counts_on_wherever_it_is() {
 
     let at = answer(folder, &["--node", "0", "daemon", "status", "counter"])["node"].clone();
     let next = (name_of(folder, &at) + 1) % 3;
-    let node = answer(folder, &["--node", &next.to_string(), "node", "status"])["node"].clone();
+    let node = answer(folder, &["--node", &next.to_string(), "mesh", "status"])["node"].clone();
     assert_eq!(daemon("0", &["migrate", "counter", "--to", node.as_str().unwrap()]), 0);
     append("0", 10);
     counts_to("0", 20);
@@ -135,7 +135,7 @@ fn scenario_29_a_drained_node_has_no_daemons() {
         assert!(ran.status.success(), "{ran:?}");
     }
     drain_when_allowed(folder, &["--node", "1", "admin", "drain", "--drain-for", "30s"]);
-    let empty = answer(folder, &["--node", "1", "node", "status"])["node"].clone();
+    let empty = answer(folder, &["--node", "1", "mesh", "status"])["node"].clone();
     let all = answer(folder, &["--node", "0", "daemon", "ls"]);
     let all = all.as_array().unwrap();
     assert_eq!(all.len(), 3);

@@ -9,7 +9,8 @@ use crate::terminal::Terminal;
 
 fn open(folder: &Path, node: &str) -> Terminal {
     let program = env!("CARGO_BIN_EXE_aspen");
-    let line = format!("{program} --context mesh --config-dir {} --node {node} top", folder.display());
+    let line =
+        format!("{program} --context mesh --config-dir {} --node {node} top", folder.display());
     Terminal::open(folder, &line)
 }
 
@@ -49,7 +50,7 @@ fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
     terminal.shows(&["[1 Nodes] 2 Daemons 3 Logs 4 5", &last, "silent"]);
     terminal.resize(80, 24);
     terminal.press(&["4"]);
-    terminal.shows(&["degraded: ", "3 nodes, 1 away", "answer", "net-mesh node start"]);
+    terminal.shows(&["degraded: ", "3 nodes, 1 away", "answer", "aspen mesh start"]);
     terminal.press(&["2"]);
     terminal.shows(&["counter", "running"]);
     terminal.press(&["q"]);

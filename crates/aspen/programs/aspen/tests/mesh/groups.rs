@@ -131,7 +131,7 @@ fn a_drain_ends_standbys_and_obeys_a_freeze() {
     until(folder, &status, |daemon| daemon["standbys"][0].is_string());
     let standby = name_of(folder, &answer(folder, &status)["standbys"][0]).to_string();
     drain_when_allowed(folder, &["--node", &standby, "admin", "drain"]);
-    done(folder, "ice freeze --reason test --yes");
+    done(folder, "admin freeze --reason test --yes");
     until(folder, &["--node", "0", "daemon", "ls"], |_| {
         typed(folder, "daemon start s").status.code() == Some(5)
     });

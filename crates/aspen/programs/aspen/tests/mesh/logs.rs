@@ -23,7 +23,7 @@ fn three(folder: &Path) -> Vec<Option<Running>> {
 fn start(folder: &Path, at: usize, others: &[Option<Running>]) -> Running {
     let name = at.to_string();
     let mut args =
-        vec!["--identity", &name, "node", "start", "--listen", "127.0.0.1:0", "--no-lan"];
+        vec!["--identity", &name, "mesh", "start", "--listen", "127.0.0.1:0", "--no-lan"];
     args.extend(others.iter().flatten().flat_map(|other| ["--join", other.place.as_str()]));
     Running::spawn(&mut command(folder, &args))
 }
@@ -117,12 +117,12 @@ fn two_meshes_that_meet_keep_the_events_of_both() {
     drop(alone);
     std::fs::copy(servers.join("secret"), laptop.join("secret")).unwrap();
     let _joined = start(laptop, 9, &nodes);
-    let health = || serde_json::from_slice::<Value>(&run(laptop, &["node", "health"]).stdout);
-    wait_for(|| health().is_ok_and(|health| health["faults"].to_string().contains("log merge")));
+    let health = || serde_json::from_slice::<Value>(&run(laptop, &["mesh", "health"]).stdout);
+    wait_for(|| health().is_ok_and(|health| health["faults"].to_string().contains("mesh merge")));
     let of = |log: &str| events(laptop, 9, log);
     assert_eq!(of("orders"), ["of the laptop"]);
     let server = &nodes[0].as_ref().unwrap().node;
-    let merged = ask(laptop, 9, &["log", "merge", "--into", server, "--yes"]);
+    let merged = ask(laptop, 9, &["mesh", "merge", "--into", server, "--yes"]);
     assert_eq!(merged["names_taken"], json!(["orders"]));
     assert_eq!(of("orders"), ["of the servers"]);
     let listed = until(servers, &["--node", "0", "log", "ls"], |logs| {
@@ -143,11 +143,11 @@ fn one_command_recovers_all_logs_and_their_readers_continue() {
     let group = ["--input", "clicks", "--output", "totals", "--replicas", "2"];
     ask(folder, 0, &[&["daemon", "run", COUNTER], &group[..]].concat());
     ask(folder, 0, &["log", "append", "clicks", "a", "b"]);
-    ask(folder, 0, &["db", "set", "users", "ann", "1"]);
-    ask(folder, 0, &["chain", "append", "audit", "before"]);
+    ask(folder, 0, &["mesh", "db", "set", "users", "ann", "1"]);
+    ask(folder, 0, &["mesh", "chain", "append", "audit", "before"]);
     wait_for(|| events(folder, 0, "totals").len() == 2);
     let known = ["clicks", "totals", "daemon/counter", "daemon/counter/1", "db/records/users"];
-    for log in known.into_iter().chain(["audit", "sys/names"]) {
+    for log in known.into_iter().chain(["admin", "audit", "sys/names"]) {
         until(folder, &["--node", "0", "log", "status", log], |status| {
             let replicas = status["replicas"].as_array().unwrap();
             let is_whole = |it: &Value| it["next"] == status["next"] && it["role"] != "catching up";
@@ -169,8 +169,8 @@ fn one_command_recovers_all_logs_and_their_readers_continue() {
 
     assert_eq!(ask(folder, 0, &recover)[0]["log"], "sys/names");
     ask(folder, 0, &["log", "append", "clicks", "c", "d"]);
-    ask(folder, 0, &["db", "set", "users", "bob", "2"]);
-    ask(folder, 0, &["chain", "append", "audit", "after"]);
+    ask(folder, 0, &["mesh", "db", "set", "users", "bob", "2"]);
+    ask(folder, 0, &["mesh", "chain", "append", "audit", "after"]);
     wait_for(|| events(folder, 0, "totals").len() == 4);
     nodes.clear();
     let _restarted = start(folder, 0, &nodes);
@@ -179,8 +179,8 @@ fn one_command_recovers_all_logs_and_their_readers_continue() {
     let mut totals = events(folder, 0, "totals");
     totals.sort_by_key(Value::to_string);
     assert_eq!(totals, ["1", "1", "2", "2", "3", "3"]);
-    assert_eq!(ask(folder, 0, &["db", "get", "users", "ann"]), 1);
-    assert_eq!(ask(folder, 0, &["chain", "verify", "audit"])[0]["events"], 2);
+    assert_eq!(ask(folder, 0, &["mesh", "db", "get", "users", "ann"]), 1);
+    assert_eq!(ask(folder, 0, &["mesh", "chain", "verify", "audit"])[0]["events"], 2);
     assert_eq!(ask(folder, 0, &["log", "ls", "clicks"])[0]["events"], 6);
     assert_eq!(ask(folder, 0, &["daemon", "ls"]).as_array().unwrap().len(), 2);
 }
@@ -190,29 +190,29 @@ fn every_node_reads_all_writes_of_collections() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let mut nodes = three(folder);
-    let created = ask(folder, 0, &["db", "tasks", "create", "ship it"]);
+    let created = ask(folder, 0, &["mesh", "db", "tasks", "create", "ship it"]);
     assert_eq!(created["id"], 1);
     for round in 0..10 {
         let title = format!("task {round}");
-        ask(folder, round % 3, &["db", "tasks", "rename", "1", &title]);
+        ask(folder, round % 3, &["mesh", "db", "tasks", "rename", "1", &title]);
         for at in 0..3 {
-            assert_eq!(ask(folder, at, &["db", "tasks", "ls"])[0]["title"], title);
+            assert_eq!(ask(folder, at, &["mesh", "db", "tasks", "ls"])[0]["title"], title);
         }
     }
-    ask(folder, 1, &["db", "set", "users", "ann", "{\"age\": 31}"]);
+    ask(folder, 1, &["mesh", "db", "set", "users", "ann", "{\"age\": 31}"]);
     let file = folder.join("all.ndb");
-    ask(folder, 2, &["db", "snapshot", file.to_str().unwrap()]);
-    assert!(run(folder, &["--node", "0", "db", "compact"]).status.success());
+    ask(folder, 2, &["mesh", "db", "snapshot", file.to_str().unwrap()]);
+    assert!(run(folder, &["--node", "0", "mesh", "db", "compact"]).status.success());
     nodes.clear();
 
     // Another mesh reads the file.
     let other = tempfile::tempdir().unwrap();
     let other = other.path();
     let _node = Running::start(other, "default", None);
-    assert!(run(other, &["db", "restore", file.to_str().unwrap()]).status.success());
-    assert_eq!(answer(other, &["db", "tasks", "ls"])[0]["title"], "task 9");
-    assert_eq!(answer(other, &["db", "get", "users", "ann"]), json!({ "age": 31 }));
-    let again = run(other, &["db", "restore", file.to_str().unwrap()]);
+    assert!(run(other, &["mesh", "db", "restore", file.to_str().unwrap()]).status.success());
+    assert_eq!(answer(other, &["mesh", "db", "tasks", "ls"])[0]["title"], "task 9");
+    assert_eq!(answer(other, &["mesh", "db", "get", "users", "ann"]), json!({ "age": 31 }));
+    let again = run(other, &["mesh", "db", "restore", file.to_str().unwrap()]);
     assert_eq!(again.status.code(), Some(4));
 }
 
@@ -221,15 +221,18 @@ fn signed_events_are_checked_and_mistakes_have_exit_codes() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let _node = Running::start(folder, "default", None);
-    answer(folder, &["chain", "append", "audit", "opened", "closed"]);
-    answer(folder, &["identity", "create", "ann"]);
-    answer(folder, &["--node", "default", "--identity", "ann", "chain", "append", "audit", "ok"]);
-    let chains = answer(folder, &["chain", "verify", "audit"]);
+    answer(folder, &["mesh", "chain", "append", "audit", "opened", "closed"]);
+    answer(folder, &["mesh", "identity", "create", "ann"]);
+    answer(
+        folder,
+        &["--node", "default", "--identity", "ann", "mesh", "chain", "append", "audit", "ok"],
+    );
+    let chains = answer(folder, &["mesh", "chain", "verify", "audit"]);
     let rows = chains.as_array().unwrap();
     assert_eq!(rows.len(), 2);
     assert!(rows.iter().all(|row| row["forks"] == json!([])));
     answer(folder, &["log", "append", "audit", "not signed"]);
-    assert_eq!(run(folder, &["chain", "verify", "audit"]).status.code(), Some(1));
+    assert_eq!(run(folder, &["mesh", "chain", "verify", "audit"]).status.code(), Some(1));
     for (code, args) in [
         (3, &["log", "tail", "none"][..]),
         (0, &["log", "append", "none", "the log is created"]),
@@ -237,7 +240,7 @@ fn signed_events_are_checked_and_mistakes_have_exit_codes() {
         (4, &["log", "create", "audit"]),
         (2, &["log", "create", "a*"]),
         (1, &["log", "create", "big", "--replicas", "3"]),
-        (3, &["db", "tasks", "complete", "7"]),
+        (3, &["mesh", "db", "tasks", "complete", "7"]),
     ] {
         assert_eq!(run(folder, args).status.code(), Some(code), "{args:?}");
     }

@@ -18,7 +18,7 @@ fn nodes_find_each_other_and_are_measured_also_through_a_third() {
     let third = Running::start(folder, "third", Some(&second));
     let knows_all = |found: &serde_json::Value| found.as_array().unwrap().len() == 3;
     until(folder, &["--node", "first", "graph"], knows_all);
-    let routes = answer(folder, &["--node", "first", "route", "ls"]);
+    let routes = answer(folder, &["--node", "first", "mesh", "route", "ls"]);
     assert_eq!(routes.as_array().unwrap().len(), 2);
     // An id may be cut short.
     let ping = answer(folder, &["--node", "first", "ping", &third.node[..8], "--count", "2"]);
@@ -49,20 +49,20 @@ fn an_identity_has_one_node_and_one_that_was_killed_is_not_asked() {
     let code = |args: &[&str]| run(folder, args).status.code().unwrap();
     let first = Running::start(folder, "default", None);
     let other = Running::start(folder, "other", None);
-    assert_eq!(code(&["node", "start", "--listen", "127.0.0.1:0"]), 4);
-    assert_eq!(answer(folder, &["node", "status"])["node"], first.node);
+    assert_eq!(code(&["mesh", "start", "--listen", "127.0.0.1:0"]), 4);
+    assert_eq!(answer(folder, &["mesh", "status"])["node"], first.node);
     drop(first);
-    assert_eq!(code(&["--node", "default", "node", "status"]), 6);
+    assert_eq!(code(&["--node", "default", "mesh", "status"]), 6);
     // Nor is another one in its place, unless it ended by itself.
-    assert_eq!(code(&["node", "status"]), 6);
-    assert_eq!(answer(folder, &["--node", "other", "node", "status"])["node"], other.node);
+    assert_eq!(code(&["mesh", "status"]), 6);
+    assert_eq!(answer(folder, &["--node", "other", "mesh", "status"])["node"], other.node);
     Running::start(folder, "default", None);
 }
 
 #[test]
 fn a_node_ends_cleanly_when_its_terminal_closes() {
     let folder = tempfile::tempdir().unwrap();
-    let mut command = command(folder.path(), &["node", "start", "--listen", "127.0.0.1:0"]);
+    let mut command = command(folder.path(), &["mesh", "start", "--listen", "127.0.0.1:0"]);
     assert_eq!(Running::spawn(&mut command).end("-HUP"), Some(0));
 }
 
@@ -72,11 +72,11 @@ fn an_identity_is_shown_and_is_removed_unless_a_node_runs_as_it() {
     let folder = folder.path();
     let code = |args: &[&str]| run(folder, args).status.code().unwrap();
     let node = Running::start(folder, "first", None);
-    let show = ["identity", "show", "first"];
+    let show = ["mesh", "identity", "show", "first"];
     let shown = answer(folder, &show);
     assert_eq!((&shown["node"], &shown["running"]), (&node.node.clone().into(), &true.into()));
     let file = std::path::PathBuf::from(shown["file"].as_str().unwrap());
-    let remove = ["identity", "rm", "first", "--yes"];
+    let remove = ["mesh", "identity", "rm", "first", "--yes"];
     assert_eq!(code(&remove), 5);
     drop(node);
     assert_eq!(answer(folder, &show)["running"], false);
@@ -86,7 +86,7 @@ fn an_identity_is_shown_and_is_removed_unless_a_node_runs_as_it() {
     assert!(!file.exists());
     assert_eq!((code(&show), code(&remove)), (3, 3));
     fs::write(&file, "damaged").unwrap();
-    assert!(answer(folder, &["identity", "ls"])[0]["error"].is_string());
+    assert!(answer(folder, &["mesh", "identity", "ls"])[0]["error"].is_string());
     assert_eq!((code(&show), code(&remove), file.exists()), (1, 0, false));
 }
 
@@ -95,7 +95,7 @@ fn a_node_serves_what_it_counts_on_loopback_unless_told_otherwise() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let start = |identity: &str, place: &str| {
-        let start = ["--identity", identity, "node", "start", "--listen", "127.0.0.1:0"];
+        let start = ["--identity", identity, "mesh", "start", "--listen", "127.0.0.1:0"];
         Running::spawn(&mut command(folder, &[&start[..], &["--metrics", place]].concat()))
     };
     for (identity, place, ip) in
@@ -108,9 +108,9 @@ fn a_node_serves_what_it_counts_on_loopback_unless_told_otherwise() {
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
         assert!(answer.contains("\nnet_packets_total{dir=\"in\"} "), "{answer}");
     }
-    let refused = ["node", "start", "--listen", "127.0.0.1:0", "--metrics", "127.0.0.1"];
+    let refused = ["mesh", "start", "--listen", "127.0.0.1:0", "--metrics", "127.0.0.1"];
     assert_eq!(run(folder, &refused).status.code(), Some(2));
-    assert_eq!(run(folder, &["node", "status"]).status.code(), Some(6));
+    assert_eq!(run(folder, &["mesh", "status"]).status.code(), Some(6));
 }
 
 #[test]
@@ -129,11 +129,11 @@ fn a_node_that_starts_again_at_another_port_finds_its_peers() {
     let first = Running::start(folder, "first", None);
     let second = Running::start(folder, "second", Some(&first));
     let kept = folder.join("peers/first");
-    until(folder, &["--node", "first", "node", "status"], |_| kept.exists());
+    until(folder, &["--node", "first", "mesh", "status"], |_| kept.exists());
     drop(first);
     let _first = Running::start(folder, "first", None);
     let has_peer = |peers: &serde_json::Value| peers[0]["node"] == second.node;
-    until(folder, &["--node", "first", "peer", "ls"], has_peer);
+    until(folder, &["--node", "first", "mesh", "peer", "ls"], has_peer);
 }
 
 #[test]
@@ -149,9 +149,9 @@ fn a_node_that_reaches_none_that_it_joins_is_not_well_and_counts_no_one_who_asks
     };
     fs::write(folder.join("other"), "another secret").unwrap();
     let mut start = vec!["--secret-file", &other_secret[1], "--identity", "second"];
-    start.extend(["node", "start", "--listen", "127.0.0.1:0", "--join", &first.place]);
+    start.extend(["mesh", "start", "--listen", "127.0.0.1:0", "--join", &first.place]);
     let _second = Running::spawn(&mut command(folder, &start));
-    let health = ask(&["--node", "second", "node", "health"]);
+    let health = ask(&["--node", "second", "mesh", "health"]);
     assert_eq!(health.status.code(), Some(1));
     let health: serde_json::Value = serde_json::from_slice(&health.stdout).unwrap();
     assert!(health["faults"].to_string().contains(&first.place), "{health}");
@@ -165,10 +165,11 @@ fn a_secret_is_made_by_a_node_alone_and_told_when_others_can_read_it() {
     let nodes = folder.path().join("nodes");
     let other = folder.path().join("other");
     let node = Running::start(&nodes, "default", None);
-    assert_eq!(run(&other, &["--node", &node.place, "peer", "ls"]).status.code(), Some(3));
+    assert_eq!(run(&other, &["--node", &node.place, "mesh", "peer", "ls"]).status.code(), Some(3));
     assert!(!other.join("secret").exists());
     let warning = || {
-        let output = crate::program::text_command(&nodes).args(["peer", "ls"]).output().unwrap();
+        let output =
+            crate::program::text_command(&nodes).args(["mesh", "peer", "ls"]).output().unwrap();
         String::from_utf8(output.stderr).unwrap()
     };
     assert_eq!(warning(), "");
@@ -196,26 +197,26 @@ fn a_mesh_changes_its_secret_and_excludes_a_machine() {
     let third = Running::start(stolen.path(), "third", Some(&first));
     let knows = |folder: &Path, count: usize| {
         let peers = |found: &serde_json::Value| found.as_array().unwrap().len() == count;
-        until(folder, &["peer", "ls"], peers);
+        until(folder, &["mesh", "peer", "ls"], peers);
     };
     knows(&home, 2);
-    assert_eq!(run(&home, &["secret", "rotate", "--finish"]).status.code(), Some(3));
-    assert_eq!(answer(&home, &["secret", "rotate"])["accepts_old"], true);
-    assert_eq!(run(&home, &["secret", "rotate"]).status.code(), Some(4));
+    assert_eq!(run(&home, &["mesh", "secret", "rotate", "--finish"]).status.code(), Some(3));
+    assert_eq!(answer(&home, &["mesh", "secret", "rotate"])["accepts_old"], true);
+    assert_eq!(run(&home, &["mesh", "secret", "rotate"]).status.code(), Some(4));
     fs::copy(&secret, friend.path().join("secret")).unwrap();
     knows(&home, 2);
     // The other nodes are named too, until they have shown the new secret. Each call waits a while for that.
     let refusal =
-        || String::from_utf8(run(&home, &["secret", "rotate", "--finish"]).stderr).unwrap();
+        || String::from_utf8(run(&home, &["mesh", "secret", "rotate", "--finish"]).stderr).unwrap();
     let names = |text: &str, node: &Running| text.contains(&format!("/{}", &node.node[..4]));
     let is_settled = |text: &String| !names(text, &first) && !names(text, &second);
     let text = std::iter::repeat_with(refusal).take(10).find(is_settled);
     assert!(text.as_ref().is_some_and(|text| names(text, &third)), "{text:?}");
     for folder in [&home, friend.path()] {
-        answer(folder, &["secret", "rotate", "--finish", "--force"]);
+        answer(folder, &["mesh", "secret", "rotate", "--finish", "--force"]);
     }
     knows(&home, 1);
-    assert_eq!(answer(&home, &["peer", "ls"])[0]["node"], second.node);
+    assert_eq!(answer(&home, &["mesh", "peer", "ls"])[0]["node"], second.node);
     // Nodes that start again find each other with the new secret.
     drop(second);
     let _second = Running::start(friend.path(), "second", Some(&first));
@@ -233,31 +234,31 @@ fn scenario_29_identities_are_kept_and_failures_have_codes_of_their_own() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let code = |args: &[&str]| run(folder, args).status.code().unwrap();
-    let made = answer(folder, &["identity", "create", "a"]);
-    assert_eq!(code(&["identity", "create", "a"]), 4);
-    assert_eq!(answer(folder, &["identity", "ls"])[0], made);
-    let rotated = answer(folder, &["identity", "rotate", "a"]);
+    let made = answer(folder, &["mesh", "identity", "create", "a"]);
+    assert_eq!(code(&["mesh", "identity", "create", "a"]), 4);
+    assert_eq!(answer(folder, &["mesh", "identity", "ls"])[0], made);
+    let rotated = answer(folder, &["mesh", "identity", "rotate", "a"]);
     assert_ne!(rotated["identity"], made["identity"]);
-    assert_eq!(answer(folder, &["identity", "ls"]).as_array().unwrap().len(), 1);
-    assert_eq!(code(&["identity", "rotate", "b"]), 3);
-    assert_eq!(code(&["identity", "create", "../b"]), 2);
-    assert_eq!(code(&["peer", "ls"]), 6);
-    assert_eq!(code(&["--node", "nonsense@", "peer", "ls"]), 2);
-    assert_eq!(code(&["--context", "none", "peer", "ls"]), 2);
+    assert_eq!(answer(folder, &["mesh", "identity", "ls"]).as_array().unwrap().len(), 1);
+    assert_eq!(code(&["mesh", "identity", "rotate", "b"]), 3);
+    assert_eq!(code(&["mesh", "identity", "create", "../b"]), 2);
+    assert_eq!(code(&["mesh", "peer", "ls"]), 6);
+    assert_eq!(code(&["--node", "nonsense@", "mesh", "peer", "ls"]), 2);
+    assert_eq!(code(&["--context", "none", "mesh", "peer", "ls"]), 2);
     let no_port = format!("{}@localhost:99999", made["identity"].as_str().unwrap());
     for args in [
-        &["ping", "a", "--count", "0"][..],
+        &["mesh", "ping", "a", "--count", "0"][..],
         &["bench", "a", "--time", "0s"],
         &["none"],
-        &["node", "start", "--join", &no_port],
-        &["node", "start", "--listen", "127.0.0.1:0", "--heartbeat", "1ms"],
-        &["node", "start", "--public-addr", "0.0.0.0:4646"],
+        &["mesh", "start", "--join", &no_port],
+        &["mesh", "start", "--listen", "127.0.0.1:0", "--heartbeat", "1ms"],
+        &["mesh", "start", "--public-addr", "0.0.0.0:4646"],
     ] {
         let refused = run(folder, args);
         let error: serde_json::Value = serde_json::from_slice(&refused.stderr).unwrap();
         assert_eq!((refused.status.code(), &error["code"]), (Some(2), &"USAGE".into()), "{args:?}");
     }
     fs::write(folder.join("config.toml"), "[default]\nidentity = \"a\"\nnode = \"b\"\n").unwrap();
-    let error = run(folder, &["peer", "ls"]);
+    let error = run(folder, &["mesh", "peer", "ls"]);
     assert!(String::from_utf8_lossy(&error.stderr).contains("no node is running"));
 }

@@ -12,7 +12,7 @@ use crate::program::{Running, answer, command, drain_when_allowed, run, until};
 /// Starts the node of a number, which joins the others and replaces a lost node after a second.
 fn start(folder: &Path, number: usize, others: &[Option<Running>]) -> Running {
     let name = number.to_string();
-    let mut args = vec!["--identity", &name, "node", "start", "--listen", "127.0.0.1:0"];
+    let mut args = vec!["--identity", &name, "mesh", "start", "--listen", "127.0.0.1:0"];
     args.extend(["--no-lan", "--replace-after", "1s"]);
     args.extend(others.iter().flatten().flat_map(|other| ["--join", other.place.as_str()]));
     Running::spawn(&mut command(folder, &args))
@@ -53,7 +53,7 @@ fn fails(folder: &Path, node: &str, args: &[&str], code: i32, words: &str) -> Ou
 
 /// The faults of a node.
 fn faults(folder: &Path, node: &str) -> String {
-    String::from_utf8(run(folder, &["--node", node, "node", "health"]).stdout).unwrap()
+    String::from_utf8(run(folder, &["--node", node, "mesh", "health"]).stdout).unwrap()
 }
 
 /// Waits until something holds.
@@ -68,10 +68,10 @@ fn wait_for(is_right: impl Fn() -> bool) {
 
 /// Creates an identity, and returns its key.
 fn key_of(folder: &Path, name: &str) -> String {
-    answer(folder, &["identity", "create", name])["identity"].as_str().unwrap().to_owned()
+    answer(folder, &["mesh", "identity", "create", name])["identity"].as_str().unwrap().to_owned()
 }
 
-const FREEZE: [&str; 5] = ["ice", "freeze", "--reason", "bad deploy", "--yes"];
+const FREEZE: [&str; 5] = ["admin", "freeze", "--reason", "bad deploy", "--yes"];
 
 /// The lines of the audit.
 fn audit(folder: &Path, args: &[&str]) -> Vec<Value> {
@@ -89,22 +89,22 @@ fn scenario_29_a_freeze_needs_two_operators() {
     let _nodes = nodes(folder, 2);
     assert!(audit(folder, &[]).is_empty(), "a new mesh has no log of commands");
     for (name, by) in [("alice", "alice"), ("bob", "alice")] {
-        says(folder, by, &["operator", "add", name, "--key", &key_of(folder, name)]);
+        says(folder, by, &["admin", "operator", "add", name, "--key", &key_of(folder, name)]);
     }
-    answer(folder, &["identity", "create", "eve"]);
-    let freeze = ["ice", "freeze", "--reason", "bad deploy", "--yes"];
-    let preview = says(folder, "eve", &["ice", "freeze", "--reason", "bad deploy", "--preview"]);
+    answer(folder, &["mesh", "identity", "create", "eve"]);
+    let freeze = ["admin", "freeze", "--reason", "bad deploy", "--yes"];
+    let preview = says(folder, "eve", &["admin", "freeze", "--reason", "bad deploy", "--preview"]);
     assert!(preview["effects"].to_string().contains("on 2 nodes") && preview["signatures"] == 2);
     assert_eq!(code(folder, "eve", &freeze), 5);
     assert_eq!(code(folder, "alice", &freeze[..4]), 2, "no terminal to ask, and no --yes");
 
     let asked = says(folder, "alice", &freeze);
     assert_eq!(asked["state"], "waiting");
-    let sign = ["ice", "sign", asked["id"].as_str().unwrap(), "--yes"];
+    let sign = ["admin", "sign", asked["id"].as_str().unwrap(), "--yes"];
     assert_eq!(code(folder, "alice", &sign), 5, "the same operator twice");
     assert_eq!(code(folder, "eve", &sign), 5);
     assert_eq!(says(folder, "bob", &sign)["state"], "done");
-    let frozen = &answer(folder, &["--node", "1", "ice", "ls"])[0];
+    let frozen = &answer(folder, &["--node", "1", "admin", "status"])[0];
     assert_eq!((&frozen["state"], &frozen["by"]), (&"frozen".into(), &"alice and bob".into()));
 
     // One operator is enough for a node.
@@ -198,7 +198,7 @@ fn system_logs_refuse_removal_trimming_and_junk() {
     fails(folder, "1", &["log", "rm", "sys/names", "--yes"], 5, "sys/names");
     // The note about the daemon is in a log that drops old events.
     fails(folder, "0", &["log", "status", "sys/admin"], 3, "no log");
-    says(folder, "0", &["ice", "thaw"]);
+    says(folder, "0", &["admin", "thaw"]);
     for log in ["sys/names", "sys/admin", "sys/notes", "daemon/counter"] {
         let status = answer(folder, &["--node", "0", "log", "status", log]);
         for name in [log, status["id"].as_str().unwrap()] {
@@ -226,7 +226,7 @@ fn a_freeze_stops_changes_through_every_node() {
     let folder = folder.path();
     let mut nodes = nodes(folder, 3);
     answer(folder, &["--node", "0", "daemon", "run", COUNTER, "--input", "clicks"]);
-    says(folder, "0", &["ice", "thaw"]);
+    says(folder, "0", &["admin", "thaw"]);
     for log in ["sys/names", "sys/admin"] {
         until(folder, &["--node", "0", "log", "status", log], |status| {
             let replicas = status["replicas"].as_array().unwrap();
@@ -247,18 +247,19 @@ fn a_freeze_stops_changes_through_every_node() {
 
     // No log has a majority.
     nodes.drain(..2);
-    let listed = fails(folder, "2", &["--timeout", "1s", "ice", "ls"], 7, "log recover --all");
+    let listed =
+        fails(folder, "2", &["--timeout", "1s", "admin", "status"], 7, "log recover --all");
     assert_eq!(serde_json::from_slice::<Value>(&listed.stdout).unwrap()[0]["state"], "frozen");
-    for args in [&["ice", "thaw"][..], &["audit"]] {
+    for args in [&["admin", "thaw"][..], &["admin", "audit"]] {
         fails(folder, "2", &[&["--timeout", "1s"], args].concat(), 7, "waited for 1s");
     }
     // What the error says helps, and a new node reads the recovered log.
     // The freeze lets only the system logs continue.
     let recover = ["log", "recover", "--all", "--yes"];
-    fails(folder, "2", &recover, 5, "net-mesh ice thaw");
+    fails(folder, "2", &recover, 5, "aspen admin thaw");
     nodes.push(Some(start(folder, 3, &nodes)));
     wait_for(|| faults(folder, "3").contains("bad deploy"));
-    answer(folder, &["--node", "2", "ice", "thaw"]);
+    answer(folder, &["--node", "2", "admin", "thaw"]);
     wait_for(|| ["2", "3"].iter().all(|node| !faults(folder, node).contains("frozen")));
     answer(folder, &[&["--node", "2"], &recover[..]].concat());
 
@@ -303,18 +304,19 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     let _nodes = nodes(folder, 2);
     let alice = key_of(folder, "alice");
     key_of(folder, "eve");
-    let add = ["operator", "add", "alice", "--key", &alice];
+    let add = ["admin", "operator", "add", "alice", "--key", &alice];
     assert_eq!(code(folder, "eve", &add), 5, "no proof that the key exists");
     says(folder, "alice", &add);
     let forged = "x\n2030-01-01T00:00:00Z  alice  thaw the mesh  [done]\u{1b}[2K\r";
-    assert_eq!(code(folder, "eve", &["ice", "freeze", "--yes", "--reason", forged]), 5);
-    assert_eq!(code(folder, "eve", &["operator", "rm", forged, "--lost"]), 3);
+    assert_eq!(code(folder, "eve", &["admin", "freeze", "--yes", "--reason", forged]), 5);
+    assert_eq!(code(folder, "eve", &["admin", "operator", "rm", forged, "--lost"]), 3);
     let long = "x".repeat(1_001);
-    assert_eq!(code(folder, "alice", &["ice", "freeze", "--yes", "--reason", &long]), 2);
-    assert_eq!(code(folder, "alice", &["operator", "rm", &long]), 2);
-    let preview = ["ice", "freeze", "--reason", "r", "--preview", "--ttl", "48h"];
+    assert_eq!(code(folder, "alice", &["admin", "freeze", "--yes", "--reason", &long]), 2);
+    assert_eq!(code(folder, "alice", &["admin", "operator", "rm", &long]), 2);
+    let preview = ["admin", "freeze", "--reason", "r", "--preview", "--ttl", "48h"];
     assert_eq!(code(folder, "alice", &preview), 2);
-    let text = crate::program::text_command(folder).args(["--node", "1", "audit"]).output().unwrap();
+    let text =
+        crate::program::text_command(folder).args(["--node", "1", "audit"]).output().unwrap();
     let text = String::from_utf8(text.stdout).unwrap();
     let is_done: Vec<bool> = text.lines().map(|line| line.ends_with("[done]")).collect();
     assert_eq!(is_done, [false, true, false, false], "{text}");
@@ -322,11 +324,14 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     let kept = answer(folder, &["--node", "0", "log", "status", "sys/admin"]);
     assert_eq!(kept["next"], 1, "refused commands are not kept for ever");
 
-    assert!(says(folder, "eve", &["operator", "rm", "alice", "--lost"])["removed_at"].is_string());
-    wait_for(|| faults(folder, "1").contains("operator keep alice"));
-    assert_eq!(code(folder, "eve", &["operator", "keep", "alice"]), 5);
-    says(folder, "alice", &["operator", "keep", "alice"]);
-    assert!(says(folder, "eve", &["operator", "ls"])[0]["removed_at"].is_null());
+    assert!(
+        says(folder, "eve", &["admin", "operator", "rm", "alice", "--lost"])["removed_at"]
+            .is_string()
+    );
+    wait_for(|| faults(folder, "1").contains("admin operator keep alice"));
+    assert_eq!(code(folder, "eve", &["admin", "operator", "keep", "alice"]), 5);
+    says(folder, "alice", &["admin", "operator", "keep", "alice"]);
+    assert!(says(folder, "eve", &["admin", "operator", "ls"])[0]["removed_at"].is_null());
     wait_for(|| !faults(folder, "1").contains("alice"));
 }
 
@@ -337,21 +342,25 @@ fn a_merge_ends_no_list_with_operators_and_enters_no_frozen_mesh() {
     let server = server.path();
     let laptop = laptop.path();
     let nodes = nodes(server, 1);
-    says(server, "alice", &["operator", "add", "alice", "--key", &key_of(server, "alice")]);
+    says(
+        server,
+        "alice",
+        &["admin", "operator", "add", "alice", "--key", &key_of(server, "alice")],
+    );
     let alone = start(laptop, 9, &[]);
     answer(laptop, &["--node", "9", "log", "append", "x", "a"]);
     drop(alone);
     std::fs::copy(server.join("secret"), laptop.join("secret")).unwrap();
     let joined = start(laptop, 9, &nodes);
-    wait_for(|| faults(server, "0").contains("log merge"));
-    wait_for(|| faults(laptop, "9").contains("log merge"));
+    wait_for(|| faults(server, "0").contains("mesh merge"));
+    wait_for(|| faults(laptop, "9").contains("mesh merge"));
 
-    let merge = ["log", "merge", "--yes", "--into"];
+    let merge = ["mesh", "merge", "--yes", "--into"];
     fails(server, "0", &[&merge[..], &[&joined.node]].concat(), 5, "has operators: alice");
     let merge = [&merge[..], &[&nodes[0].as_ref().unwrap().node]].concat();
     says(server, "alice", &FREEZE);
     fails(laptop, "9", &merge, 5, "bad deploy");
-    says(server, "alice", &["ice", "thaw"]);
+    says(server, "alice", &["admin", "thaw"]);
     answer(laptop, &[&["--node", "9"], &merge[..]].concat());
     let audit = || String::from_utf8(run(server, &["--node", "0", "audit"]).stdout).unwrap();
     wait_for(|| audit().contains("merged a list"));

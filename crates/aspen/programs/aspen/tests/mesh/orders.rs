@@ -36,19 +36,19 @@ fn a_restart_has_a_preview_signatures_and_audit_lines_and_happens_once() {
     ask(folder, "--node 0 admin restart-all-daemons --yes");
     assert_eq!(starts(), 2);
 
-    ask(folder, "--node 0 ice freeze --reason test --yes");
+    ask(folder, "--node 0 admin freeze --reason test --yes");
     assert_eq!(code(folder, "--node 0 admin restart-all-daemons --yes"), 5);
     for name in ["alice", "bob"] {
-        let key = ask(folder, &format!("identity create {name}"))["identity"]
+        let key = ask(folder, &format!("mesh identity create {name}"))["identity"]
             .as_str()
             .unwrap()
             .to_owned();
-        ask(folder, &format!("--node 0 --identity alice operator add {name} --key {key}"));
+        ask(folder, &format!("--node 0 --identity alice admin operator add {name} --key {key}"));
     }
-    assert_eq!(code(folder, "--node 0 ice force-restart-daemon counter --yes"), 5);
-    let waiting = ask(folder, "--node 0 --identity alice ice force-restart-daemon Counter --yes");
+    assert_eq!(code(folder, "--node 0 admin force-restart-daemon counter --yes"), 5);
+    let waiting = ask(folder, "--node 0 --identity alice admin force-restart-daemon Counter --yes");
     let sign = |name| {
-        format!("--node 0 --identity {name} ice sign {} --yes", waiting["id"].as_str().unwrap())
+        format!("--node 0 --identity {name} admin sign {} --yes", waiting["id"].as_str().unwrap())
     };
     assert_eq!((code(folder, &sign("alice")), starts()), (5, 2.into()));
     ask(folder, &sign("bob"));
@@ -82,7 +82,7 @@ fn replicas_leave_a_node_and_only_force_makes_them_fewer() {
     until(folder, &["--node", "0", "blob", "status"], |all| all.as_array().unwrap().len() == 4);
     ask(folder, "--node 0 admin drop-replicas --yes");
     assert!(!has(first) && has(second) && has(&fourth));
-    ask(folder, &format!("--node 0 ice force-evict-replica clicks --from {} --yes", second.node));
+    ask(folder, &format!("--node 0 admin force-evict-replica clicks --from {} --yes", second.node));
     assert!(!has(first) && !has(second));
     ask(folder, "--node 0 log append clicks 3");
     assert_eq!(totals(folder, &["--node", "0"], "clicks", 3), [1, 2, 3]);

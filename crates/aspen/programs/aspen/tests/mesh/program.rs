@@ -19,7 +19,7 @@ pub(crate) fn command(folder: &Path, args: &[&str]) -> Command {
         command.arg("--json").args(args);
         return command;
     };
-    // That version was a program of its own, which said `node start`.
+    // That version was a program of its own, which said `mesh start`.
     let mut command = Command::new(older);
     let args = args.iter().map(|word| if *word == "mesh" { "node" } else { word });
     command.arg("--config-dir").arg(folder).arg("--json").args(args);
@@ -79,7 +79,7 @@ pub(crate) fn drain_when_allowed(folder: &Path, args: &[&str]) -> Value {
 pub(crate) fn wait_until_healthy(folder: &Path, options: &[&str]) {
     let begun = Instant::now();
     loop {
-        let health = run(folder, &[options, &["node", "health"]].concat());
+        let health = run(folder, &[options, &["mesh", "health"]].concat());
         if health.status.success() {
             return;
         }
@@ -130,14 +130,14 @@ impl Running {
         listen: &str,
         join: Option<&Running>,
     ) -> Self {
-        let mut args = vec!["--identity", identity, "node", "start", "--listen", listen];
+        let mut args = vec!["--identity", identity, "mesh", "start", "--listen", listen];
         args.extend(join.iter().flat_map(|other| ["--join", other.place.as_str()]));
         Self::spawn(&mut command(folder, &args))
     }
 
     /// Starts a node on loopback that writes all that it can log to a file.
     pub(crate) fn start_logged(folder: &Path, identity: &str, log: &Path) -> Self {
-        let args = ["--identity", identity, "node", "start", "--listen", "127.0.0.1:0"];
+        let args = ["--identity", identity, "mesh", "start", "--listen", "127.0.0.1:0"];
         let log = std::fs::File::create(log).unwrap();
         Self::spawn(command(folder, &args).env("RUST_LOG", "trace").stderr(log))
     }

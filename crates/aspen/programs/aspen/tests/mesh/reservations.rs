@@ -20,19 +20,19 @@ fn commands_take_turns_and_keep_their_exit_codes() {
     let folder = folder.path();
     let _node = Running::start(folder, "a", None);
     let mut first = hold(folder, "a", "one");
-    until(folder, &["reservations"], |_| folder.join("one").exists());
+    until(folder, &["mesh", "reservations"], |_| folder.join("one").exists());
     let mut second = hold(folder, "a", "two");
-    let rows = until(folder, &["reservations"], |rows| rows[1]["state"] == "waits");
+    let rows = until(folder, &["mesh", "reservations"], |rows| rows[1]["state"] == "waits");
     assert!(rows[0]["by"].as_str().unwrap().ends_with(&first.0.id().to_string()), "{rows}");
     assert_eq!(
-        run(folder, &["reserve", "gpu-0", "--wait", "4s", "--", "true"]).status.code(),
+        run(folder, &["mesh", "reserve", "gpu-0", "--wait", "4s", "--", "true"]).status.code(),
         Some(7)
     );
     assert!(!folder.join("two").exists());
     assert_eq!(first.0.wait().unwrap().code(), Some(42));
-    until(folder, &["reservations"], |_| folder.join("two").exists());
+    until(folder, &["mesh", "reservations"], |_| folder.join("two").exists());
     second.0.wait().unwrap();
-    until(folder, &["reservations"], |rows| rows[0].is_null());
+    until(folder, &["mesh", "reservations"], |rows| rows[0].is_null());
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn health_names_nodes_that_are_too_old_to_share_logs() {
     let older = node.service("net.storage").unary("logs", async |_, (): ()| Ok(()));
     let _served = runtime.block_on(async { older.start().unwrap() });
     let health = loop {
-        let output = run(folder, &["node", "health"]);
+        let output = run(folder, &["mesh", "health"]);
         let health: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         if health["status"] != "healthy" {
             break health;

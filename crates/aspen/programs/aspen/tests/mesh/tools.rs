@@ -78,24 +78,25 @@ async fn scenario_19_the_command_line_lists_and_calls_tools_and_writes_types_for
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let _mesh = mesh(folder).await;
-    let tools = until(folder, &["tool", "ls"], |tools| tools.as_array().unwrap().len() == 1);
+    let tools =
+        until(folder, &["mesh", "tool", "ls"], |tools| tools.as_array().unwrap().len() == 1);
     assert!(tools[0]["tool"].as_str().unwrap().starts_with("greet-"));
-    assert_eq!(answer(folder, &["tool", "call", "greet"])["data"], "Hello, mesh");
-    assert_eq!(run(folder, &["tool", "call", "none"]).status.code(), Some(3));
-    assert_eq!(run(folder, &["tool", "call", "greet", "[]"]).status.code(), Some(2));
+    assert_eq!(answer(folder, &["mesh", "tool", "call", "greet"])["data"], "Hello, mesh");
+    assert_eq!(run(folder, &["mesh", "tool", "call", "none"]).status.code(), Some(3));
+    assert_eq!(run(folder, &["mesh", "tool", "call", "greet", "[]"]).status.code(), Some(2));
     let file = |name: &str| folder.join(name).to_str().unwrap().to_owned();
     let tools = file("tools.json");
     let types = file("types");
-    assert_eq!(answer(folder, &["typegen", "snapshot", "--out", &tools])["tools"], 1);
-    assert_eq!(answer(folder, &["typegen", "diff", &tools, &tools]), json!([]));
+    assert_eq!(answer(folder, &["mesh", "typegen", "snapshot", "--out", &tools])["tools"], 1);
+    assert_eq!(answer(folder, &["mesh", "typegen", "diff", &tools, &tools]), json!([]));
     std::fs::write(file("none.json"), r#"{ "format": 1, "tools": [] }"#).unwrap();
-    let differ = run(folder, &["typegen", "diff", &tools, &file("none.json")]);
+    let differ = run(folder, &["mesh", "typegen", "diff", &tools, &file("none.json")]);
     let changes: Value = serde_json::from_slice(&differ.stdout).unwrap();
     assert_eq!(changes, json!([{ "tool": "greet", "change": "removed" }]));
     assert_eq!(differ.status.code(), Some(1));
     for language in ["typescript", "python", "rust"] {
         let from = ["--language", language, "--out", &types, "--from-snapshot", &tools];
-        let written = answer(folder, &[&["typegen", "generate"][..], &from].concat());
+        let written = answer(folder, &[&["mesh", "typegen", "generate"][..], &from].concat());
         let files = written["files"].as_array().unwrap();
         assert!(
             files.iter().all(|file| folder.join("types").join(file.as_str().unwrap()).exists())
@@ -112,7 +113,7 @@ async fn commands_about_tools_wait_no_longer_than_told_and_name_the_nodes_that_a
     drop(offered);
     let both = LocalTools::new([greet::tool(), wait::tool()]).unwrap();
     let _offered = offer_tools(&node, both, Callers::ALL).unwrap();
-    until(folder, &["tool", "ls"], |tools| tools.as_array().unwrap().len() == 2);
+    until(folder, &["mesh", "tool", "ls"], |tools| tools.as_array().unwrap().len() == 2);
     let silent = join(folder, &running).await;
     let list = |_, _: u32| pending::<Result<(), RpcFailure>>();
     let _served = silent.service("tools").unary("list", list).start().unwrap();
@@ -143,7 +144,7 @@ async fn commands_about_tools_wait_no_longer_than_told_and_name_the_nodes_that_a
     assert!(listed.contains("greet-") && !listed.contains(&silent), "{listed}");
     fails_with(&["call", "none"], &["none", &silent]);
     fails_with(&["call", "wait"], &["wait-", &node, "1s"]);
-    let call = ["--timeout", "3s", "tool", "call", "greet"];
+    let call = ["--timeout", "3s", "mesh", "tool", "call", "greet"];
     assert_eq!(answer(folder, &call)["data"], "Hello, mesh", "silent nodes leave time for it");
 }
 
@@ -155,10 +156,10 @@ async fn a_signal_stops_a_tool_at_its_node_and_is_no_success() {
     drop(offered);
     let _offered =
         offer_tools(&node, LocalTools::new([rest::tool()]).unwrap(), Callers::ALL).unwrap();
-    until(folder, &["tool", "ls"], |tools| {
+    until(folder, &["mesh", "tool", "ls"], |tools| {
         tools[0]["tool"].as_str().is_some_and(|tool| tool.starts_with("rest-"))
     });
-    let mut call = command(folder, &["tool", "call", "rest"]).spawn().unwrap();
+    let mut call = command(folder, &["mesh", "tool", "call", "rest"]).spawn().unwrap();
     RESTS.notified().await;
     let pid = call.id().to_string();
     assert!(kill().args(["-TERM", &pid]).status().unwrap().success());
@@ -170,7 +171,7 @@ async fn a_signal_stops_a_tool_at_its_node_and_is_no_success() {
 async fn a_client_calls_a_tool_of_the_mesh() {
     let folder = tempfile::tempdir().unwrap();
     let _mesh = mesh(folder.path()).await;
-    let mut client = Client::start(folder.path(), &["mcp"]);
+    let mut client = Client::start(folder.path(), &["mesh", "mcp"]);
     let name = client.find("greet");
     assert_eq!(client.call(&name), (false, "Hello, mesh".to_owned()));
     client.end();
@@ -180,9 +181,9 @@ async fn a_client_calls_a_tool_of_the_mesh() {
 async fn tools_for_members_of_a_group_or_for_some_nodes_are_called_under_an_identity() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    let ann = answer(folder, &["identity", "create", "ann"]);
+    let ann = answer(folder, &["mesh", "identity", "create", "ann"]);
     let identity = ann["identity"].as_str().unwrap();
-    let admit = ["--identity", "authority", "cap", "admit", identity, "--group", "ops"];
+    let admit = ["--identity", "authority", "mesh", "cap", "admit", identity, "--group", "ops"];
     let admitted = answer(folder, &admit);
     let group = admitted["group"].as_str().unwrap();
     let token = admitted["token"].as_str().unwrap();
@@ -191,18 +192,18 @@ async fn tools_for_members_of_a_group_or_for_some_nodes_are_called_under_an_iden
     let as_ann = ["--identity", "ann"];
     let as_member = [&as_ann[..], &["--member", token]].concat();
     let has_tool = |tools: &Value| tools[0]["tool"].is_string();
-    until(folder, &[&as_member[..], &["tool", "ls"]].concat(), has_tool);
-    let mut client = Client::start(folder, &[&as_member[..], &["mcp"]].concat());
+    until(folder, &[&as_member[..], &["mesh", "tool", "ls"]].concat(), has_tool);
+    let mut client = Client::start(folder, &[&as_member[..], &["mesh", "mcp"]].concat());
     let name = client.find("greet");
     assert_eq!(client.call(&name), (false, "Hello, mesh".to_owned()));
     client.end();
-    assert_eq!(run(folder, &["tool", "call", "greet"]).status.code(), Some(3));
+    assert_eq!(run(folder, &["mesh", "tool", "call", "greet"]).status.code(), Some(3));
     drop(offered);
     let ann: EntityId = identity.parse().unwrap();
     let callers = Callers::only([ann.node_id()], []);
     let _offered = offer_tools(&node, LocalTools::new([greet::tool()]).unwrap(), callers).unwrap();
-    until(folder, &[&as_ann[..], &["tool", "ls"]].concat(), has_tool);
-    let call = [&as_ann[..], &["tool", "call", "greet"]].concat();
+    until(folder, &[&as_ann[..], &["mesh", "tool", "ls"]].concat(), has_tool);
+    let call = [&as_ann[..], &["mesh", "tool", "call", "greet"]].concat();
     assert_eq!(answer(folder, &call)["data"], "Hello, mesh");
 }
 
@@ -211,25 +212,25 @@ async fn a_tool_that_changes_is_refused_until_it_is_approved_again() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let (_running, node, offered) = mesh(folder).await;
-    until(folder, &["tool", "ls"], |tools| tools.as_array().unwrap().len() == 1);
-    let approved = answer(folder, &["tool", "approve", "greet"]);
+    until(folder, &["mesh", "tool", "ls"], |tools| tools.as_array().unwrap().len() == 1);
+    let approved = answer(folder, &["mesh", "tool", "approve", "greet"]);
     assert_eq!(approved[0]["node"], node.entity_id().to_string());
-    let mut client = Client::start(folder, &["mcp", "--approved"]);
+    let mut client = Client::start(folder, &["mesh", "mcp", "--approved"]);
     let name = client.find("greet");
     assert_eq!(client.call(&name), (false, "Hello, mesh".to_owned()));
     drop(offered);
     let _changed =
         offer_tools(&node, LocalTools::new([changed::tool()]).unwrap(), Callers::ALL).unwrap();
-    let listed = until(folder, &["tool", "ls"], |tools| {
+    let listed = until(folder, &["mesh", "tool", "ls"], |tools| {
         tools[0]["tool"].as_str().is_some_and(|now| now.starts_with("greet-") && now != name)
     });
     let now = listed[0]["tool"].as_str().unwrap();
     let refused = client.wait_for(now, |text| text.contains("not approved"));
     assert!(refused, "the call fails");
     assert!(client.wait_for(&name, |text| text.contains("has changed")), "the call fails");
-    answer(folder, &["tool", "approve", "greet"]);
+    answer(folder, &["mesh", "tool", "approve", "greet"]);
     assert!(!client.wait_for(now, |text| text == "Obey"));
-    assert_eq!(answer(folder, &["tool", "approve", "--remove", "greet"]), json!([]));
+    assert_eq!(answer(folder, &["mesh", "tool", "approve", "--remove", "greet"]), json!([]));
     assert!(client.wait_for(now, |text| text.contains("not approved")), "the call fails");
     client.end();
 }
@@ -239,7 +240,8 @@ async fn the_http_door_is_ready_while_the_node_that_it_asks_is_there() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let node = Running::start(folder, "default", None);
-    let door = command(folder, &["mcp", "--http", "0"]).stdout(Stdio::piped()).spawn().unwrap();
+    let door =
+        command(folder, &["mesh", "mcp", "--http", "0"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut door = Killed(door);
     let mut line = String::new();
     BufReader::new(door.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
@@ -260,7 +262,7 @@ async fn the_http_door_is_ready_while_the_node_that_it_asks_is_there() {
     until_ready_is("HTTP/1.1 200");
 }
 
-/// A client that started `net-mesh` as its server.
+/// A client that started `aspen` as its server.
 struct Client {
     child: Child,
     input: ChildStdin,
@@ -278,7 +280,7 @@ impl Client {
         let info = json!({ "name": "test", "version": "1" });
         let hello =
             json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": info });
-        assert_eq!(client.ask("initialize", hello)["serverInfo"]["name"], "net-mesh");
+        assert_eq!(client.ask("initialize", hello)["serverInfo"]["name"], "aspen");
         client
     }
 

@@ -79,7 +79,7 @@ impl ClusterNode {
         ensure(revoked.ends(&self.lineage_of(caller).await?).is_none(), || {
             conflict(
                 "this would end your own token. First create another one on a member, and use it here: \
-                 aspen-cli token create --key-file DATA_DIR/node_key --capability admin",
+                 aspen token create --key-file DATA_DIR/node_key --capability admin",
             )
         })?;
         if !request.accepts_loss {
@@ -151,7 +151,7 @@ impl ClusterNode {
         ensure(!ids.contains(&own), || {
             conflict(format!(
                 "this would expunge node {own}, which leads. Name it with --keep-member if you know it; else \
-                 first run \"aspen-cli cluster expunge {own}\""
+                 first run \"aspen cluster expunge {own}\""
             ))
         })?;
         Ok((ids, ended))
@@ -172,7 +172,7 @@ impl ClusterNode {
             members.map(|one| (one.node_id, one.addr.entity_id)).collect();
         if let Some((id, _)) = members.iter().find(|(_, own)| *own == key) {
             return Err(conflict(format!(
-                "this is the key of node {id}, and a member may do everything. First run \"aspen-cli \
+                "this is the key of node {id}, and a member may do everything. First run \"aspen \
                  cluster expunge {id}\""
             )));
         }
@@ -185,7 +185,7 @@ impl ClusterNode {
             )?);
         }
         ensure(others.remove(key).is_some(), || {
-            let text = "the cluster has no such key; list the keys with \"aspen-cli token keys\"";
+            let text = "the cluster has no such key; list the keys with \"aspen token keys\"";
             ApiError::new(ErrorCode::NotFound, text)
         })?;
         if let Some(unknown) = kept.iter().find(|key| !others.contains_key(key)) {

@@ -39,14 +39,14 @@ pub(crate) struct ClusterArguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Create a cluster of one node: the first one in the ticket.
-    #[command(after_help = "Example:\n  aspen-cli --ticket cluster-ticket.txt cluster init")]
+    #[command(after_help = "Example:\n  aspen --ticket cluster-ticket.txt cluster init")]
     Init,
     /// Print the command with which one more machine joins.
     #[command(after_help = "\
 Anyone with an invitation can become a member, and so can read everything. It works once.
 
 Example:
-  aspen-cli cluster invite")]
+  aspen cluster invite")]
     Invite {
         /// Time in which it can be used, at most 24h.
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = aspen_command::values::parse_life)]
@@ -55,15 +55,15 @@ Example:
     /// Print the authority of the nodes' TLS certificates, in PEM.
     #[command(after_help = "\
 Example:
-  aspen-cli cluster authority > ca.pem && curl --cacert ca.pem https://192.0.2.10:7080/readyz")]
+  aspen cluster authority > ca.pem && curl --cacert ca.pem https://192.0.2.10:7080/readyz")]
     Authority,
     /// Replace the seal key and the key that encrypts secrets, and encrypt all secrets again.
     #[command(after_help = "\
 The cluster keeps working. Members add the new seal key to their files; older keys stay there for older backups.
 
 Examples:
-  aspen-cli cluster rotate-keys
-  aspen-cli cluster rotate-keys --keep-seal-key     if the nodes cannot write their key files")]
+  aspen cluster rotate-keys
+  aspen cluster rotate-keys --keep-seal-key     if the nodes cannot write their key files")]
     RotateKeys {
         /// Replace only the key that encrypts the secrets.
         #[arg(long)]
@@ -72,17 +72,17 @@ Examples:
     /// Let a restored cluster run its hooks, schedules, jobs and pipelines.
     ///
     /// They may repeat what the old cluster did after the backup. Stop the old cluster first.
-    #[command(after_help = "Example:\n  aspen-cli cluster release")]
+    #[command(after_help = "Example:\n  aspen cluster release")]
     Release,
     /// List the members and their roles.
-    #[command(after_help = "Example:\n  aspen-cli --json cluster status")]
+    #[command(after_help = "Example:\n  aspen --json cluster status")]
     Status,
     /// Check all members and all data. Exit code 0 only if nothing is wrong.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster health                   each fault, with the command that fixes it
-  aspen-cli cluster health --without db-2    may I stop this machine now?
-  aspen-cli cluster health --node db-2       does this one member serve writes?")]
+  aspen cluster health                   each fault, with the command that fixes it
+  aspen cluster health --without db-2    may I stop this machine now?
+  aspen cluster health --node db-2       does this one member serve writes?")]
     Health {
         /// List only what would stop or be at risk without this member. May be repeated
         #[arg(long, value_name = "MACHINE")]
@@ -94,17 +94,17 @@ Examples:
     },
     /// List the objects, repositories, values and logs that have no good copy. Exit code 1 if there are any.
     #[command(
-        after_help = "Examples:\n  aspen-cli cluster lost\n  aspen-cli --json cluster lost | jq -r '.lost[].name'"
+        after_help = "Examples:\n  aspen cluster lost\n  aspen --json cluster lost | jq -r '.lost[].name'"
     )]
     Lost,
     /// Show the Raft state of a node.
-    #[command(after_help = "Example:\n  aspen-cli cluster metrics --node db-2")]
+    #[command(after_help = "Example:\n  aspen cluster metrics --node db-2")]
     Metrics {
         #[command(flatten)]
         of: AnyNode,
     },
     /// Print a node's metrics as Prometheus text.
-    #[command(after_help = "Example:\n  aspen-cli cluster prometheus | grep aspen_")]
+    #[command(after_help = "Example:\n  aspen cluster prometheus | grep aspen_")]
     Prometheus {
         #[command(flatten)]
         of: AnyNode,
@@ -112,14 +112,14 @@ Examples:
     /// Print a ticket with all members. It is a secret: it gives access to the cluster.
     #[command(after_help = "\
 Example:
-  (umask 077; aspen-cli cluster ticket > ticket.txt)")]
+  (umask 077; aspen cluster ticket > ticket.txt)")]
     Ticket,
     /// Replace the mesh secret, which is in all tickets. Nodes and clients keep working.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster rotate-secret               1. members use a new secret, and accept the old one too
-  (umask 077; aspen-cli cluster ticket > t)     2. give the new ticket to your clients
-  aspen-cli cluster rotate-secret --finish      3. old tickets become invalid
+  aspen cluster rotate-secret               1. members use a new secret, and accept the old one too
+  (umask 077; aspen cluster ticket > t)     2. give the new ticket to your clients
+  aspen cluster rotate-secret --finish      3. old tickets become invalid
 
 Run these commands on a member, whose own ticket is always current. Daemons keep their keys.")]
     RotateSecret {
@@ -133,8 +133,8 @@ Run these commands on a member, whose own ticket is always current. Daemons keep
     /// Add a node as a learner: it copies the data and does not vote.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster add-learner --node-id 2 --addr '{\"id\":\"<64 hex>\",\"addrs\":[{\"Ip\":\"10.0.0.2:7000\"}]}'
-  aspen-cli cluster add-learner --node-id 2 --addr <64 hex>@10.0.0.2:7000")]
+  aspen cluster add-learner --node-id 2 --addr '{\"id\":\"<64 hex>\",\"addrs\":[{\"Ip\":\"10.0.0.2:7000\"}]}'
+  aspen cluster add-learner --node-id 2 --addr <64 hex>@10.0.0.2:7000")]
     AddLearner {
         /// The node's number.
         #[arg(long)]
@@ -146,8 +146,8 @@ Examples:
     /// Make a learner a voter.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster promote db-2
-  aspen-cli cluster promote db-4 --replace-node db-2    db-2 hands over its data, and db-4 votes instead")]
+  aspen cluster promote db-2
+  aspen cluster promote db-4 --replace-node db-2    db-2 hands over its data, and db-4 votes instead")]
     Promote {
         /// The learner.
         #[arg(value_name = "MACHINE")]
@@ -160,7 +160,7 @@ Examples:
         force: bool,
     },
     /// Set the voters. Voters that are not listed hand over their data, and leave the cluster.
-    #[command(after_help = "Example:\n  aspen-cli cluster change-membership db-1 db-2 db-3")]
+    #[command(after_help = "Example:\n  aspen cluster change-membership db-1 db-2 db-3")]
     ChangeMembership {
         /// All new voters.
         #[arg(required = true, num_args = 1..=100, value_name = "MACHINE")]
@@ -171,8 +171,8 @@ Examples:
     /// Remove a member. It hands over its data first, and may be switched off when the command returns.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster remove db-2
-  aspen-cli cluster remove db-2 --force    at once; lists what would be lost, and asks
+  aspen cluster remove db-2
+  aspen cluster remove db-2 --force    at once; lists what would be lost, and asks
 
 A member that is lost for good is removed at once if the others have its data. After Ctrl-C the member stays,
 and takes new work again within a minute.")]
@@ -186,10 +186,10 @@ and takes new work again within a minute.")]
     /// Remove a member as `remove` does, or name a former one by its number. Its identity can never return.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster expunge db-3
-  aspen-cli cluster expunge db-3 --force    also if it answers, and without a handover
+  aspen cluster expunge db-3
+  aspen cluster expunge db-3 --force    also if it answers, and without a handover
 
-Its tokens stay valid. If the machine was stolen, also run `aspen-cli token revoke-key`.")]
+Its tokens stay valid. If the machine was stolen, also run `aspen token revoke-key`.")]
     Expunge {
         /// The member.
         #[arg(value_name = "MACHINE")]
@@ -200,7 +200,7 @@ Its tokens stay valid. If the machine was stolen, also run `aspen-cli token revo
     /// Tell one node the new address of another node.
     #[command(after_help = "\
 Example:
-  aspen-cli cluster update-peer --node-id db-2 --addr <64 hex>@10.0.0.2:7000 --node db-3")]
+  aspen cluster update-peer --node-id db-2 --addr <64 hex>@10.0.0.2:7000 --node db-3")]
     UpdatePeer {
         /// The member that moved.
         #[arg(long, value_name = "MACHINE")]
@@ -212,14 +212,14 @@ Example:
         at: FirstNode,
     },
     /// Hand over leadership to another voter.
-    #[command(after_help = "Example:\n  aspen-cli cluster transfer-leader --to db-3")]
+    #[command(after_help = "Example:\n  aspen cluster transfer-leader --to db-3")]
     TransferLeader {
         /// The new leader [default: the leader chooses]
         #[arg(long, value_name = "MACHINE")]
         to: Option<String>,
     },
     /// Create a snapshot on one node and shorten its log.
-    #[command(after_help = "Example:\n  aspen-cli cluster snapshot --node db-2")]
+    #[command(after_help = "Example:\n  aspen cluster snapshot --node db-2")]
     Snapshot {
         #[command(flatten)]
         of: FirstNode,

@@ -35,7 +35,7 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 const SAFE_VOTERS: usize = 3;
 /// What `expunge` leaves to do.
 const KEY_STAYS: &str = "tokens that this node's key signs stay valid. If others may have its disk, find the key with \
-                         `aspen-cli token keys` and run `aspen-cli token revoke-key KEY`";
+                         `aspen token keys` and run `aspen token revoke-key KEY`";
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct LeaveOptions {
@@ -150,7 +150,7 @@ impl<'c> Changer<'c> {
         {
             let message = format!(
                 "not changed: {0} answers, and once it is expunged it cannot come back without an empty data \
-                 folder. Run `aspen-cli cluster remove {0}`, or add --force to do it anyway",
+                 folder. Run `aspen cluster remove {0}`, or add --force to do it anyway",
                 self.before.name(node_id)
             );
             return Err(Failure { exit: Exit::Failed, code: "CONFLICT", message });
@@ -228,7 +228,7 @@ impl<'c> Changer<'c> {
         let sent = tokio::select! {
             sent = self.repeat(request) => sent,
             Err(stopped) = aborted_by_signal() => {
-                say("if the members have not changed yet, they stay as they are. See: aspen-cli cluster status");
+                say("if the members have not changed yet, they stay as they are. See: aspen cluster status");
                 return Err(stopped);
             }
         };

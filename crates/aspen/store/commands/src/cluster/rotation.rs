@@ -55,9 +55,9 @@ pub(super) async fn begin(client: &Client) -> Result<Outcome, Failure> {
             named(&missing)
         )
     } else if is_guest {
-        "Logins stay valid. Now run `aspen-cli cluster rotate-secret --finish`".to_owned()
+        "Logins stay valid. Now run `aspen cluster rotate-secret --finish`".to_owned()
     } else {
-        "Give clients the new ticket from `aspen-cli cluster ticket`. Then run `aspen-cli cluster \
+        "Give clients the new ticket from `aspen cluster ticket`. Then run `aspen cluster \
                  rotate-secret --finish`: old tickets become invalid"
             .to_owned()
     };
@@ -123,7 +123,7 @@ pub(super) async fn keys(
     }
     if !missing.is_empty() {
         printer.warn(&format!(
-            "no file on {} has the new key. See: aspen-cli cluster health",
+            "no file on {} has the new key. See: aspen cluster health",
             missing.join(", ")
         ));
     }

@@ -35,18 +35,18 @@ pub(crate) enum BackupCommand {
     /// Back up everything, while the cluster works. Later backups copy only the changes.
     #[command(after_help = "\
 Examples:
-  aspen-cli backup create ./backups
-  aspen-cli backup create s3://offsite/aspen --keep 14
-  aspen-node --data-dir ./new --restore ./backups          a new cluster with all data
+  aspen backup create ./backups
+  aspen backup create s3://offsite/aspen --keep 14
+  aspen start --data-dir ./new --restore ./backups          a new cluster with all data
   aspen mesh start --restore ./backups                     a new mesh with all data")]
     Create(Create),
     /// Have the cluster back itself up, or list the schedules. The first backup begins at once.
     #[command(after_help = "\
 Examples:
-  aspen-cli secret put backup/s3 AWS_ACCESS_KEY_ID=.. AWS_SECRET_ACCESS_KEY=.. AWS_ENDPOINT_URL=https://..
-  aspen-cli backup schedule s3://offsite/aspen --cron \"0 3 * * *\" --keep 14 --credentials backup/s3
-  aspen-cli backup schedule                                list the schedules
-  aspen-cli backup schedule s3://offsite/aspen --remove")]
+  aspen secret put backup/s3 AWS_ACCESS_KEY_ID=.. AWS_SECRET_ACCESS_KEY=.. AWS_ENDPOINT_URL=https://..
+  aspen backup schedule s3://offsite/aspen --cron \"0 3 * * *\" --keep 14 --credentials backup/s3
+  aspen backup schedule                                list the schedules
+  aspen backup schedule s3://offsite/aspen --remove")]
     Schedule(Schedule),
     /// Undo a mistake in the running cluster: bring back keys, a bucket, a repository, a volume, a log or a
     /// file.
@@ -55,11 +55,11 @@ Examples:
     /// repository or a log comes back if it is missing. Contents that the cluster has lost come back too.
     #[command(after_help = "\
 Examples:
-  aspen-cli backup restore ./backups --only keys:app/ --dry-run
-  aspen-cli backup restore ./backups --only bucket:photos --backup 20270301-030000-5f3a9c
-  aspen-cli backup restore ./backups --only repo:team/app
-  aspen-cli backup restore ./backups --only log:orders --as orders-monday
-  aspen-cli backup restore ./backups --only file:report.pdf")]
+  aspen backup restore ./backups --only keys:app/ --dry-run
+  aspen backup restore ./backups --only bucket:photos --backup 20270301-030000-5f3a9c
+  aspen backup restore ./backups --only repo:team/app
+  aspen backup restore ./backups --only log:orders --as orders-monday
+  aspen backup restore ./backups --only file:report.pdf")]
     Restore {
         #[command(flatten)]
         options: RestoreOnly,
@@ -222,7 +222,7 @@ async fn schedule(client: &Client, options: &Schedule, printer: &Printer) -> Res
         .send(SetBackupSchedule { schedule, key: SecretText::new(HEXLOWER.encode(key.as_bytes())) })
         .await?;
     let text = format!(
-        "the first backup to {} begins now; `aspen-cli backup schedule` shows its result",
+        "the first backup to {} begins now; `aspen backup schedule` shows its result",
         set.location
     );
     printer.result(&row(&set), &Text::Lines(text))?;

@@ -85,7 +85,7 @@ pub(crate) fn fault(schedule: &BackupSchedule, now_ms: u64) -> Option<String> {
     let late_ms = now_ms.saturating_sub(schedule.due_ms);
     match &schedule.failure {
         Some(why) => Some(format!(
-            "the backup to {location} has failed (see `aspen-cli backup schedule`): {why}"
+            "the backup to {location} has failed (see `aspen backup schedule`): {why}"
         )),
         None if Duration::from_millis(late_ms) > LATE_TIME => Some(format!(
             "the backup to {location} is {} hours late. See the leader's log",
@@ -222,7 +222,7 @@ pub(crate) async fn remove(
         let absent = || {
             ApiError::new(
                 ErrorCode::NotFound,
-                format!("{location} has no schedule; `aspen-cli backup schedule` lists them"),
+                format!("{location} has no schedule; `aspen backup schedule` lists them"),
             )
         };
         txn.get(&SCHEDULES, location).await?.ok_or_else(absent)?;
@@ -295,7 +295,6 @@ async fn run(site: &Site, stored: Stored) -> Result<(), ApiError> {
         }
         Err(failure) => (None, Some(failure.message)),
     };
-    let failure = failure.map(|why| why.replace("`net-mesh ", "`aspen-cli "));
     failure
         .iter()
         .for_each(|why| tracing::error!(location, "a scheduled backup has failed: {why}"));

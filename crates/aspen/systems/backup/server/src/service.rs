@@ -100,7 +100,7 @@ impl Service for Backups {
         let known = lock(&self.known);
         let now_ms = self.site.member.wall().0;
         let quiet = "the cluster was restored, and runs no hook, schedule, job or pipeline. Check the data, make sure \
-                     that the old cluster is off, and run `aspen-cli cluster release`";
+                     that the old cluster is off, and run `aspen cluster release`";
         let texts = if !self.site.member.is_leader() {
             Vec::new()
         } else if known.is_quiet {

@@ -35,7 +35,7 @@ impl JobSpec {
     pub fn queue_note(&self) -> String {
         let pool = self.pool.as_ref().map(|pool| format!(" --pool {pool}")).unwrap_or_default();
         format!(
-            "waiting for a free worker; start one with: aspen-cli worker start --allow-shell{pool}"
+            "waiting for a free worker; start one with: aspen job worker start --allow-shell{pool}"
         )
     }
 }

@@ -43,7 +43,7 @@ enum CiCommand {
     /// List the runs of a repository, newest first.
     #[command(
         visible_alias = "ls",
-        after_help = "Examples:\n  aspen-cli ci runs team/app\n  aspen-cli ci runs --patch 3"
+        after_help = "Examples:\n  aspen ci runs team/app\n  aspen ci runs --patch 3"
     )]
     Runs {
         /// The repository [default: that of the clone in this folder]
@@ -57,13 +57,13 @@ enum CiCommand {
         limit: u32,
     },
     /// Show a run with its jobs.
-    #[command(after_help = "Examples:\n  aspen-cli ci show team/app/12\n  aspen-cli ci show 12")]
+    #[command(after_help = "Examples:\n  aspen ci show team/app/12\n  aspen ci show 12")]
     Show(Named),
     /// Print the logs of a run, or of one of its jobs.
     #[command(after_help = "\
 Examples:
-  aspen-cli ci logs team/app/12 --follow
-  aspen-cli ci logs 12 test
+  aspen ci logs team/app/12 --follow
+  aspen ci logs 12 test
 
 With --follow, the exit code is 0 only if the run, or the job, succeeds. Ctrl-C does not cancel the run.")]
     Logs {
@@ -77,7 +77,7 @@ With --follow, the exit code is 0 only if the run, or the job, succeeds. Ctrl-C 
     },
     /// Start a run, whatever the triggers say. Needs the capability pipelines.
     #[command(
-        after_help = "Examples:\n  aspen-cli ci run team/app\n  aspen-cli ci run team/app v1.0 --follow\n  aspen-cli ci run --patch 3"
+        after_help = "Examples:\n  aspen ci run team/app\n  aspen ci run team/app v1.0 --follow\n  aspen ci run --patch 3"
     )]
     Run {
         /// The repository [default: that of the clone in this folder]
@@ -94,10 +94,10 @@ With --follow, the exit code is 0 only if the run, or the job, succeeds. Ctrl-C 
         follow: bool,
     },
     /// Stop a run.
-    #[command(after_help = "Example:\n  aspen-cli ci cancel team/app/12")]
+    #[command(after_help = "Example:\n  aspen ci cancel team/app/12")]
     Cancel(Named),
     /// Start a new run for the commit of a finished or blocked run. Needs the capability pipelines.
-    #[command(after_help = "Example:\n  aspen-cli ci rerun team/app/12 --follow")]
+    #[command(after_help = "Example:\n  aspen ci rerun team/app/12 --follow")]
     Rerun {
         #[command(flatten)]
         named: Named,
@@ -108,9 +108,9 @@ With --follow, the exit code is 0 only if the run, or the job, succeeds. Ctrl-C 
     /// List the artifacts of a run, or download those of a job as a tar archive.
     #[command(after_help = "\
 Examples:
-  aspen-cli ci artifacts team/app/12
-  aspen-cli ci artifacts team/app/12 build              # writes build.tar
-  aspen-cli ci artifacts team/app/12 build -o - | tar x")]
+  aspen ci artifacts team/app/12
+  aspen ci artifacts team/app/12 build              # writes build.tar
+  aspen ci artifacts team/app/12 build -o - | tar x")]
     Artifacts {
         #[command(flatten)]
         named: Named,
@@ -124,7 +124,7 @@ Examples:
     #[command(subcommand)]
     Cache(cache::CacheCommand),
     /// Check a pipeline file, and list all its errors. Needs no cluster.
-    #[command(after_help = "Examples:\n  aspen-cli ci check\n  aspen-cli ci check new.json")]
+    #[command(after_help = "Examples:\n  aspen ci check\n  aspen ci check new.json")]
     Check {
         /// The file [default: .aspen/ci.json of the clone in this folder]
         file: Option<PathBuf>,

@@ -62,7 +62,7 @@ fn full_place(
 impl NewRun {
     /// The status and the note of a valid run that cannot start.
     fn obstacle(&self, id: RunId, active: &[RunId]) -> Option<(RunStatus, String)> {
-        let rerun = format!("aspen-cli ci rerun {}/{}", self.repo.name, id.number);
+        let rerun = format!("aspen ci rerun {}/{}", self.repo.name, id.number);
         if !self.may_run_commands {
             let approve = if self.patch.is_some() { "approve the patch, or " } else { "" };
             let note = format!(
@@ -112,7 +112,7 @@ impl NewRun {
         let (mut jobs, errors, obstacle) = match &definition.pipeline {
             Ok(pipeline) => (pipeline.first_jobs(&summary), Vec::new(), self.obstacle(id, active)),
             Err(errors) => {
-                let note = format!("{PIPELINE_FILE} has errors. Check it with: aspen-cli ci check");
+                let note = format!("{PIPELINE_FILE} has errors. Check it with: aspen ci check");
                 (Vec::new(), errors.clone(), Some((RunStatus::Failed, note)))
             }
         };

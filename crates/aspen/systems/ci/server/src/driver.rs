@@ -148,9 +148,8 @@ impl Driver {
     ) -> ApiResult<()> {
         let id = earlier.run.summary.id();
         let target = earlier.run.summary.target();
-        let note = format!(
-            "waiting for the earlier run of {target}; stop it with: aspen-cli ci cancel {id}"
-        );
+        let note =
+            format!("waiting for the earlier run of {target}; stop it with: aspen ci cancel {id}");
         if rows.run.summary.note.as_ref() != Some(&note) {
             rows.run.summary.note = Some(note);
             return self.node.save(&rows).await.map(drop);

@@ -32,7 +32,7 @@ fn index_of(run: &Run, job: &str) -> ApiResult<usize> {
     run.jobs.iter().position(|known| known.name == job).ok_or_else(|| {
         let id = run.summary.id();
         not_found(format!(
-            "the run {id} has no job {job:?}; list its jobs with: aspen-cli ci show {id}"
+            "the run {id} has no job {job:?}; list its jobs with: aspen ci show {id}"
         ))
     })
 }
@@ -53,7 +53,7 @@ impl Pipelines {
         let rows = self.load(RunId { repo: self.forge.repo(repo).await?.id, number }).await?;
         rows.ok_or_else(|| {
             not_found(format!(
-                "there is no run {repo}/{number}; list the runs with: aspen-cli ci runs {repo}"
+                "there is no run {repo}/{number}; list the runs with: aspen ci runs {repo}"
             ))
         })
     }

@@ -48,10 +48,10 @@ fn update(own: &mut RunJob, job: &Job, spec: &JobSpec) {
         }
         (JobState::Queued, None) => Some(spec.queue_note()),
         (JobState::Failed, Some(error)) if own.lacks_secrets => Some(format!(
-            "{error}. It got no secrets, which are for protected refs; see --secrets of \"aspen-cli repo set\""
+            "{error}. It got no secrets, which are for protected refs; see --secrets of \"aspen repo set\""
         )),
         (JobState::Failed, Some(error)) if spec.cache.is_some() => Some(format!(
-            "{error}. If its cache is the cause, \"aspen-cli ci rerun\" starts without it"
+            "{error}. If its cache is the cause, \"aspen ci rerun\" starts without it"
         )),
         (JobState::Failed | JobState::Cancelled, error) => error.clone(),
         _ => None,

@@ -32,7 +32,7 @@ impl Pipelines {
         }
         let text = format!(
             "{name} is protected and no longer at {:.8}, so only an administrator of the repository can rerun \
-             that commit. Run the newest one with: aspen-cli ci run {repo} {name}",
+             that commit. Run the newest one with: aspen ci run {repo} {name}",
             new.commit
         );
         Err(ApiError::new(ErrorCode::Forbidden, text))

@@ -85,7 +85,7 @@ pub(super) async fn jobs(client: &Client) -> Result<List, Failure> {
     let mut list = List::new(JOBS);
     let jobs = job::list(client, Filter::default(), MAX_ROWS + 1).await?;
     list.note = (jobs.len() > MAX_ROWS)
-        .then(|| format!("Only the newest {MAX_ROWS} jobs. Search all with: aspen-cli job ls"));
+        .then(|| format!("Only the newest {MAX_ROWS} jobs. Search all with: aspen job ls"));
     for job in jobs.iter().take(MAX_ROWS) {
         let tone = match job.status {
             JobStatus::Completed => Tone::Good,

@@ -83,7 +83,7 @@ async fn list(visit: Visit) -> PageResult {
         (search("q", &wanted, "Find a daemon", &[]))
         @if names.is_empty() {
             (empty("No daemons found", "A daemon reads logs, keeps a state and moves between members. You see those that your token allows.",
-                &["aspen-cli daemon run native:counter --input clicks --output totals"]))
+                &["aspen daemon run native:counter --input clicks --output totals"]))
         } @else { (table(&["Daemon", "State", "Node", "Inputs", "Output", " Lag"], rows)) }
         (pager(None, names.get(PAGE_ROWS).map(|name| link("/daemons", &[("q", wanted.as_bytes()), ("from", name.as_bytes())]))))
     })

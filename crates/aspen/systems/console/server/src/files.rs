@@ -118,7 +118,7 @@ async fn list(visit: &Visit) -> Result<Markup, ApiError> {
     Ok(html! {
         (search("q", &wanted, "Find a file by its name or hash", &[]))
         @if !rows.is_empty() { (table(&["Name", "Hash", " Size", "Stored on", "Added"], html! { @for row in &rows { (row) } })) }
-        @else if next.is_none() { (empty("No files found", "Upload a file. The cluster keeps copies on several members.", &["aspen-cli blob put FILE"])) }
+        @else if next.is_none() { (empty("No files found", "Upload a file. The cluster keeps copies on several members.", &["aspen blob put FILE"])) }
         @if next.is_some() && rows.len() < PAGE_ROWS { p.notice { "This page has searched only some files. Continue with Next." } }
         (pager(None, next))
     })
@@ -183,7 +183,7 @@ async fn show(visit: Visit) -> PageResult {
         }
     });
     let page = if blob.is_folder {
-        page.command(["transfer", "recv-dir", &hash, "--dest", "FOLDER"])
+        page.command(["blob", "recv-dir", &hash, "--dest", "FOLDER"])
     } else {
         page.command(["blob", "get", &hash])
     };

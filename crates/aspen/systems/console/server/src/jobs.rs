@@ -83,7 +83,7 @@ fn types(stats: &JobStats) -> Markup {
     };
     html! {
         (table(&["Type", " Pending", " Running", " Retrying", " Failed", " Completed", " Workers", " Action"], rows))
-        @if stats.types.len() > PAGE_ROWS { (notice(html! { "There are more types. See " code { "aspen-cli job status" } "." })) }
+        @if stats.types.len() > PAGE_ROWS { (notice(html! { "There are more types. See " code { "aspen job status" } "." })) }
     }
 }
 
@@ -125,7 +125,7 @@ async fn list(visit: Visit) -> PageResult {
     page.actions(schedules).command(["job", "status"]).command(["job", "ls"].into_iter().chain(flags.flatten())).show(html! {
         div #jobs data-live {
             @if stats.types.is_empty() && found.jobs.is_empty() && found.before.is_none() {
-                @let lines = ["aspen-cli worker start --type hello -- cat", "aspen-cli job submit hello --data '\"world\"'"];
+                @let lines = ["aspen job worker start --type hello -- cat", "aspen job submit hello --data '\"world\"'"];
                 (empty("No jobs", "A job completes even if its worker dies. Start a worker, and submit a job:", &lines))
             } @else {
                 (types(&stats))

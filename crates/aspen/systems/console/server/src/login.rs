@@ -1,4 +1,4 @@
-//! Begins and ends sessions: with a link from `aspen-cli console`, or with a pasted token.
+//! Begins and ends sessions: with a link from `aspen console`, or with a pasted token.
 
 use std::sync::Arc;
 

@@ -67,7 +67,7 @@ async fn list(visit: Visit) -> PageResult {
     Page::new("Logs").actions(actions).command(["log", "ls"]).show(html! {
         (search("q", &wanted, "Find a log", &[]))
         @if logs.is_empty() {
-            (empty("No logs found", "A log keeps events in order. Logs that your token may read appear here.", &["aspen-cli log append clicks hello"]))
+            (empty("No logs found", "A log keeps events in order. Logs that your token may read appear here.", &["aspen log append clicks hello"]))
         } @else { (table(&["Log", " Events", "Leader", "Stored on"], rows)) }
         (pager(None, logs.get(PAGE_ROWS).map(|log| link("/logs", &[("q", wanted.as_bytes()), ("from", log.manifest.name.as_bytes())]))))
     })

@@ -1,7 +1,7 @@
 //! Authorizes the console's access to blobs, logs and daemons.
 //!
 //! These mesh services check node identities and not tokens, and this node has all rights there. So pages get
-//! their handles only from this module, which applies the same check as for `aspen-cli`.
+//! their handles only from this module, which applies the same check as for `aspen`.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(crate) fn failed(error: impl Into<Failure>) -> ApiError {
             ErrorCode::Conflict
         }
     };
-    ApiError::new(code, message.replace("net-mesh ", "aspen-cli "))
+    ApiError::new(code, message)
 }
 
 pub(crate) fn blobs(visit: &Visit, rights: Rights) -> Result<Blobs, ApiError> {

@@ -115,12 +115,12 @@ async fn list(visit: Visit) -> PageResult {
     } } };
     let add = html! { @if has_logins(&visit) { a.button.primary href="/people/new" { "Add a person or program" } } };
     Page::new("People").actions(add).command(["user", "ls"]).show(html! {
-        @if !has_logins(&visit) { (empty("No logins", NO_LOGINS, &["aspen-node init   # begins a cluster with logins"])) }
+        @if !has_logins(&visit) { (empty("No logins", NO_LOGINS, &["aspen init   # begins a cluster with logins"])) }
         @if !names.names.is_empty() { (search("q", &wanted, "Find a name", &[])) }
         @if !found.is_empty() {
             (table(&["Name", "Kind", "Rights", " Tokens", "Last token ends", "Added"], rows))
         } @else if has_logins(&visit) {
-            (empty("No names found", "Each person gets a login of their own.", &["aspen-cli user add alice --role developer"]))
+            (empty("No names found", "Each person gets a login of their own.", &["aspen user add alice --role developer"]))
         }
         (pager(None, next))
     })
@@ -237,7 +237,7 @@ fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> 
         (token_facts(visit, listed))
         @if let Some(login) = login {
             h2 { "Login" }
-            p.soft { "For this console, for " code { "aspen-cli login" } " and for " code { "ASPEN_TICKET" } "." }
+            p.soft { "For this console, for " code { "aspen login" } " and for " code { "ASPEN_TICKET" } "." }
             pre #login .commands.credential { (login.expose()) }
         }
         h2 { "Token" }
@@ -284,7 +284,7 @@ async fn remove(visit: Visit, form: Form) -> PageResult {
     } } };
     let revocations: Vec<_> = issued
         .iter()
-        .map(|it| format!("aspen-cli token revoke {} --id {:.12}", it.holder, it.id))
+        .map(|it| format!("aspen token revoke {} --id {:.12}", it.holder, it.id))
         .collect();
     let preview = html! {
         p { "All access of " b { (visible(&name)) } " ends at once. This cannot be undone." }

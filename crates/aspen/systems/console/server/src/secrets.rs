@@ -62,7 +62,7 @@ async fn list(visit: Visit) -> PageResult {
         }
         @match found.as_ref().map(|found| texts(&found["keys"])) {
             Err(error) => (alert(error)),
-            Ok(names) if names.is_empty() => (empty("No secrets here", "Secrets are encrypted, and keep their older versions.", &["aspen-cli secret put app/db user=app password=-"])),
+            Ok(names) if names.is_empty() => (empty("No secrets here", "Secrets are encrypted, and keep their older versions.", &["aspen secret put app/db user=app password=-"])),
             Ok(names) => {
                 (table(&["Name"], html! { @for name in names.iter().take(PAGE_ROWS) { (row(name)) } }))
                 (pager(None, (names.len() > PAGE_ROWS).then(|| format!("{}&after={}", folder.link("", &folder.path), encode(names[PAGE_ROWS - 1])))))

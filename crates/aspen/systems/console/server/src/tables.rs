@@ -38,10 +38,10 @@ async fn index(visit: Visit) -> PageResult {
             td.soft.wrap { (it.columns.iter().map(|column| &*column.name).collect::<Vec<_>>().join(", ")) }
         } }
     };
-    Page::new("Tables").command(["table", "ls"]).show(html! {
+    Page::new("Tables").command(["sql", "table", "ls"]).show(html! {
         (search("q", &wanted, "Find a table", &[]))
         @if tables.is_empty() {
-            (empty("No tables", "No table that your token may read has such a name.", &["aspen-cli whoami"]))
+            (empty("No tables", "No table that your token may read has such a name.", &["aspen user whoami"]))
         } @else {
             (table(&["Table", "Columns"], rows))
         }
@@ -162,7 +162,7 @@ async fn find(visit: &Visit, mut read: ReadTable, wanted: &str) -> Result<Found,
 
 fn with_command(page: Page, read: &ReadTable) -> Page {
     page.command(
-        ["table", "rows", &read.table]
+        ["sql", "table", "rows", &read.table]
             .into_iter()
             .chain(read.prefix.iter().map_while(Key::as_text)),
     )
@@ -194,7 +194,7 @@ async fn list(visit: Visit, Path(name): Path<String>) -> PageResult {
         } @else if next.is_none() && read.after.is_some() {
             (empty("No further rows", "This is the end of the table.", &[]))
         } @else if next.is_none() && wanted.is_empty() {
-            (empty("No rows", "Rows that your token may read appear here when their system is used.", &["aspen-cli --help"]))
+            (empty("No rows", "Rows that your token may read appear here when their system is used.", &["aspen --help"]))
         } @else if next.is_none() {
             (empty("No match", &format!("No row contains “{}”.", visible(&wanted)), &[]))
         }

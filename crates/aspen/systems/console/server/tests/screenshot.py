@@ -1,4 +1,4 @@
-"""Writes docs/console.png: the overview of `aspen-node dev`, after three minutes of changing load."""
+"""Writes docs/console.png: the overview of `aspen dev`, after three minutes of changing load."""
 
 import math
 import os
@@ -13,11 +13,11 @@ PICTURE = Path(__file__).resolve().parents[6] / "docs/console.png"
 
 
 class Dev(Nodes):
-    program = "aspen-cli"
+    program = "aspen"
 
     def form(self):
         places = ["--zone", "north,south,west", "--machine", "db-1,db-2,db-3"]
-        self.link = self.launch(0, ["aspen-node", "dev", *places], r"http://\S+login\S+")
+        self.link = self.launch(0, ["aspen", "dev", *places], r"http://\S+login\S+")
 
     def work(self, turn):
         for number in range(round(5 + 4 * math.sin(turn / 9))):

@@ -62,7 +62,7 @@ class Keys(Data):
         self.cli("kv", "get", key, code=3)
 
     def test_an_untouched_form_keeps_bytes_and_lifetime(self):
-        page, lease = self.open("/keys"), self.cluster.json("lease", "grant", "1h")["lease_id"]
+        page, lease = self.open("/keys"), self.cluster.json("kv", "lease", "grant", "1h")["lease_id"]
         for value, life in (b"\n\ta\nb \n", ["--ttl", "1h"]), (b"a\r\nb\r", ["--lease", lease]), (bytes(range(256)), []):
             self.cli("kv", "set", self.name, "--file", self.file(value), *life)
             before = self.cluster.json("kv", "get", self.name)
@@ -94,10 +94,10 @@ class Keys(Data):
 
 
 class Dev(Nodes):
-    program = "aspen-cli"
+    program = "aspen"
 
     def form(self):
-        self.link = self.launch(0, ["aspen-node", "dev"], r"http://\S+login\S+")
+        self.link = self.launch(0, ["aspen", "dev"], r"http://\S+login\S+")
 
 
 class Secrets(Data):

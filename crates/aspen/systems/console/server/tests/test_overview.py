@@ -40,7 +40,7 @@ class Overview(Case):
             expect(page.locator(".map")).to_contain_text("silent")
             self.judge(page, "degraded")
             with self.cluster.without(0):
-                expect(page.locator(".verdict")).to_contain_text("aspen-node recover")
+                expect(page.locator(".verdict")).to_contain_text("aspen cluster recover")
                 page.reload()
                 expect(page.locator(".verdict h2")).to_have_text("Unhealthy")
                 expect(page.locator("#backups")).to_contain_text("Cannot tell")

@@ -29,7 +29,7 @@ class Tables(Case):
         self.cli("volume", "create", self.name)
         self.cli("volume", "put", self.name, HOSTILE, input="")
         self.cli("repo", "create", f"{self.name}/app", "--description", HOSTILE)
-        self.cli("issue", "create", HOSTILE, "--text", HOSTILE, "--repo", f"{self.name}/app")
+        self.cli("repo", "issue", "create", HOSTILE, "--text", HOSTILE, "--repo", f"{self.name}/app")
         page = self.open("/tables")
         self.judge(page, "tables")
         for link in page.eval_on_selector_all("tbody a", "all => all.map(it => it.href)"):

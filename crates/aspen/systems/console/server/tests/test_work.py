@@ -13,7 +13,7 @@ def press(page, name):
 class Work(Case):
     def test_retry_a_failed_job_while_a_member_dies(self):
         script = "cat; test -e $HOME/fixed || exit 3"
-        self.cluster.spawn("aspen-cli", "worker", "start", "--type", self.name, "--", "sh", "-c", script, stderr=subprocess.DEVNULL)
+        self.cluster.spawn("aspen", "job", "worker", "start", "--type", self.name, "--", "sh", "-c", script, stderr=subprocess.DEVNULL)
         leader = self.cluster.leader()
         page = self.open("/jobs", self.cluster.login(f"job:{self.name}"), member=(leader + 1) % 3)
         job = self.cli("job", "submit", self.name, "--data", json.dumps(HOSTILE)).strip()
@@ -110,7 +110,7 @@ class Forge(Case):
         press(page, "Merge…")
         expect(page.locator("h1")).to_contain_text("into other")
         command = page.locator("main").inner_text().splitlines()[-1]
-        self.cli("patch", "set", "1", "--base", "main", "--repo", self.repo)
+        self.cli("repo", "patch", "set", "1", "--base", "main", "--repo", self.repo)
         self.assertIn("is main now", self.git(f"! {command} 2>&1"))
 
     def test_a_logout_clears_drafts(self):

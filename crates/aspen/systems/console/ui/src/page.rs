@@ -71,9 +71,9 @@ impl Page {
         Self { header: Some(header), ..self }
     }
 
-    /// Adds a command that does the same: the arguments of `aspen-cli`, which are quoted here.
+    /// Adds a command that does the same: the arguments of `aspen`, which are quoted here.
     pub fn command<'w>(self, words: impl IntoIterator<Item = &'w str>) -> Self {
-        self.program("aspen-cli", words)
+        self.program("aspen", words)
     }
 
     /// The same for another program.
@@ -132,7 +132,7 @@ fn login(error: &ApiError, back: &str) -> Markup {
         @if !error.message.is_empty() { (alert(error)) }
         form.card.stack.narrow method="post" action="/login" {
             p { "Run this command, and open the link that it prints:" }
-            pre.commands { "aspen-cli console" }
+            pre.commands { "aspen console" }
             (hidden("next", back))
             label { "Or paste your login or token" input type="password" name="token" required autocomplete="current-password"; }
             div { button.primary { "Log in" } }

@@ -134,7 +134,7 @@ fn with_doubt(mut error: ApiError) -> ApiError {
 }
 
 impl Visit {
-    /// Sends a request with the person's token. It is checked, counted and audited as if `aspen-cli` had sent
+    /// Sends a request with the person's token. It is checked, counted and audited as if `aspen` had sent
     /// it.
     pub fn ask<R: Request>(&self, request: R) -> BoxFuture<'_, Result<R::Reply, ApiError>> {
         Box::pin(async move {

@@ -15,9 +15,9 @@ pub(crate) enum BarrierCommand {
     /// Wait until enough participants have come, and print the number of the round.
     #[command(after_help = "\
 Example, on each of three hosts:
-  round=$(aspen-cli barrier enter migration --count 3 --participant $HOSTNAME)
+  round=$(aspen coord barrier enter migration --count 3 --participant $HOSTNAME)
   ./migrate.sh
-  aspen-cli barrier leave migration $round --participant $HOSTNAME")]
+  aspen coord barrier leave migration $round --participant $HOSTNAME")]
     Enter {
         /// The barrier's name.
         name: Key,
@@ -36,7 +36,7 @@ Example, on each of three hosts:
     /// Wait until all participants of a round leave it, or the next round begins.
     #[command(after_help = "\
 Example:
-  aspen-cli barrier leave migration 812 --participant $HOSTNAME")]
+  aspen coord barrier leave migration 812 --participant $HOSTNAME")]
     Leave {
         /// The barrier's name.
         name: Key,
@@ -49,7 +49,7 @@ Example:
         wait: WaitOptions,
     },
     /// Show the open round, or how many participants wait for one.
-    #[command(after_help = "Example:\n  aspen-cli barrier status migration")]
+    #[command(after_help = "Example:\n  aspen coord barrier status migration")]
     Status {
         /// The barrier's name.
         name: Key,

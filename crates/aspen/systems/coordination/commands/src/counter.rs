@@ -16,8 +16,8 @@ pub(crate) enum CounterCommand {
     /// Print a counter. A new counter is 0.
     #[command(after_help = "\
 Examples:
-  aspen-cli counter get visits
-  aspen-cli counter get balance --signed")]
+  aspen coord counter get visits
+  aspen coord counter get balance --signed")]
     Get {
         /// The counter's name.
         name: Key,
@@ -26,13 +26,13 @@ Examples:
         signed: bool,
     },
     /// Add 1.
-    #[command(after_help = "Example:\n  aspen-cli counter incr visits")]
+    #[command(after_help = "Example:\n  aspen coord counter incr visits")]
     Incr {
         /// The counter's name.
         name: Key,
     },
     /// Subtract 1. A counter at 0 stays 0.
-    #[command(after_help = "Example:\n  aspen-cli counter decr visits")]
+    #[command(after_help = "Example:\n  aspen coord counter decr visits")]
     Decr {
         /// The counter's name.
         name: Key,
@@ -40,8 +40,8 @@ Examples:
     /// Add a number. The maximum is 2^64 - 1, or 2^63 - 1 for a signed counter.
     #[command(after_help = "\
 Examples:
-  aspen-cli counter add visits 10
-  aspen-cli counter add balance 250 --signed")]
+  aspen coord counter add visits 10
+  aspen coord counter add balance 250 --signed")]
     Add {
         /// The counter's name.
         name: Key,
@@ -54,8 +54,8 @@ Examples:
     /// Subtract a number. The minimum is 0, or -2^63 for a signed counter.
     #[command(after_help = "\
 Examples:
-  aspen-cli counter sub visits 10
-  aspen-cli counter sub balance 250 --signed")]
+  aspen coord counter sub visits 10
+  aspen coord counter sub balance 250 --signed")]
     Sub {
         /// The counter's name.
         name: Key,
@@ -66,7 +66,7 @@ Examples:
         signed: bool,
     },
     /// Set a counter.
-    #[command(after_help = "Example:\n  aspen-cli counter set visits 0")]
+    #[command(after_help = "Example:\n  aspen coord counter set visits 0")]
     Set {
         /// The counter's name.
         name: Key,
@@ -76,7 +76,7 @@ Examples:
     /// Set a counter if it has the expected value. Exit code 1 if it has not.
     #[command(after_help = "\
 Example:
-  aspen-cli counter cas visits --expected 10 --new-value 0")]
+  aspen coord counter cas visits --expected 10 --new-value 0")]
     Cas {
         /// The counter's name.
         name: Key,
@@ -88,7 +88,7 @@ Example:
         new_value: u64,
     },
     /// Delete a counter, which is 0 again.
-    #[command(after_help = "Example:\n  aspen-cli counter rm visits")]
+    #[command(after_help = "Example:\n  aspen coord counter rm visits")]
     Rm {
         /// The counter's name.
         name: Key,

@@ -22,8 +22,8 @@ pub(crate) enum ElectionCommand {
     /// Wait until this process is the leader, and lead while a command runs, or until Ctrl-C.
     #[command(after_help = "\
 Examples:
-  aspen-cli election campaign primary --note 10.0.0.5:5432 -- ./serve.sh
-  aspen-cli election campaign primary                      print the fencing token, lead until Ctrl-C
+  aspen coord election campaign primary --note 10.0.0.5:5432 -- ./serve.sh
+  aspen coord election campaign primary                      print the fencing token, lead until Ctrl-C
 
 The command finds the election's name in ASPEN_LOCK and the fencing token in ASPEN_FENCING_TOKEN.")]
     Campaign {
@@ -36,7 +36,7 @@ The command finds the election's name in ASPEN_LOCK and the fencing token in ASP
         options: Box<LeaseOptions>,
     },
     /// Print what the leader tells, or its name. Exit code 3 if there is no leader.
-    #[command(after_help = "Example:\n  psql -h $(aspen-cli election leader primary)")]
+    #[command(after_help = "Example:\n  psql -h $(aspen coord election leader primary)")]
     Leader {
         /// The election's name.
         name: Key,
@@ -44,11 +44,11 @@ The command finds the election's name in ASPEN_LOCK and the fencing token in ASP
     /// Print the leader, and each new one, until Ctrl-C.
     #[command(after_help = "\
 Examples:
-  aspen-cli election observe primary
-  aspen-cli election observe primary --known 812 --count 1    wait for the leader after this one")]
+  aspen coord election observe primary
+  aspen coord election observe primary --known 812 --count 1    wait for the leader after this one")]
     Observe(ObserveOptions),
     /// Change what the leader tells others. Exit code 1 if it does not lead any more.
-    #[command(after_help = "Example:\n  aspen-cli election proclaim primary 812 10.0.0.5:5433")]
+    #[command(after_help = "Example:\n  aspen coord election proclaim primary 812 10.0.0.5:5433")]
     Proclaim {
         /// The election's name.
         name: Key,
@@ -58,7 +58,7 @@ Examples:
         note: String,
     },
     /// End the term of a leader. Exit code 1 if it does not lead any more.
-    #[command(after_help = "Example:\n  aspen-cli election resign primary 812")]
+    #[command(after_help = "Example:\n  aspen coord election resign primary 812")]
     Resign {
         /// The election's name.
         name: Key,

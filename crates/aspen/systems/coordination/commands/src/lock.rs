@@ -16,13 +16,13 @@ pub(crate) enum LockCommand {
     /// Acquire a lock, and hold it while a command runs. Without a command, print the fencing token.
     #[command(after_help = "\
 Examples:
-  aspen-cli lock acquire deploy -- ./deploy.sh             wait, run the script, release
-  aspen-cli lock acquire deploy --try -- ./deploy.sh       exit code 1 if another process has it
-  token=$(aspen-cli lock acquire deploy --ttl 10min)       hold it for ten minutes
+  aspen lock acquire deploy -- ./deploy.sh             wait, run the script, release
+  aspen lock acquire deploy --try -- ./deploy.sh       exit code 1 if another process has it
+  token=$(aspen lock acquire deploy --ttl 10min)       hold it for ten minutes
 
 The command finds the lock's name in ASPEN_LOCK and the fencing token in ASPEN_FENCING_TOKEN. Use
 ASPEN_FENCE as a condition, so that a command that lost the lock cannot write:
-  aspen-cli kv txn - <<END
+  aspen kv txn - <<END
   {\"if\": [$ASPEN_FENCE], \"then\": [{\"set\": \"app/version\", \"value\": \"7\"}]}
   END")]
     Acquire {
@@ -32,7 +32,7 @@ ASPEN_FENCE as a condition, so that a command that lost the lock cannot write:
         options: Box<LeaseOptions>,
     },
     /// Renew a lock: its time starts again. Exit code 1 if it has ended.
-    #[command(after_help = "Example:\n  aspen-cli lock renew deploy 812 --ttl 10min")]
+    #[command(after_help = "Example:\n  aspen lock renew deploy 812 --ttl 10min")]
     Renew {
         /// The lock's name.
         name: Key,
@@ -43,7 +43,7 @@ ASPEN_FENCE as a condition, so that a command that lost the lock cannot write:
         ttl: Duration,
     },
     /// Release a lock. Exit code 1 if it has ended.
-    #[command(after_help = "Example:\n  aspen-cli lock release deploy 812")]
+    #[command(after_help = "Example:\n  aspen lock release deploy 812")]
     Release {
         /// The lock's name.
         name: Key,
@@ -51,7 +51,7 @@ ASPEN_FENCE as a condition, so that a command that lost the lock cannot write:
         token: u64,
     },
     /// Show who holds a lock.
-    #[command(after_help = "Example:\n  aspen-cli lock status deploy")]
+    #[command(after_help = "Example:\n  aspen lock status deploy")]
     Status {
         /// The lock's name.
         name: Key,

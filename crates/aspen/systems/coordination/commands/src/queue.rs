@@ -28,7 +28,7 @@ pub(crate) enum QueueCommand {
     /// Create a queue with settings of its own. Other queues exist from their first item on.
     #[command(after_help = "\
 Example:
-  aspen-cli queue create mail --visibility 5min --max-attempts 10")]
+  aspen queue create mail --visibility 5min --max-attempts 10")]
     Create {
         /// The queue's name.
         name: Key,
@@ -43,7 +43,7 @@ Example:
         max_attempts: u32,
     },
     /// Delete a queue with all its items.
-    #[command(after_help = "Example:\n  aspen-cli queue rm mail")]
+    #[command(after_help = "Example:\n  aspen queue rm mail")]
     Rm {
         /// The queue's name.
         name: Key,
@@ -51,10 +51,10 @@ Example:
     /// Add an item, and print its id.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue enqueue mail '{\"to\": 1}'
-  aspen-cli queue enqueue mail --file letter.json --delay 10min
-  aspen-cli queue enqueue mail '{\"to\": 1}' --group customer-1    in order, one at a time, for each group
-  aspen-cli queue enqueue mail '{\"to\": 1}' --dedup-id order-77   once in five minutes")]
+  aspen queue enqueue mail '{\"to\": 1}'
+  aspen queue enqueue mail --file letter.json --delay 10min
+  aspen queue enqueue mail '{\"to\": 1}' --group customer-1    in order, one at a time, for each group
+  aspen queue enqueue mail '{\"to\": 1}' --dedup-id order-77   once in five minutes")]
     Enqueue {
         /// The queue's name.
         name: Key,
@@ -73,8 +73,8 @@ Examples:
     /// Add several items, and print their ids.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue enqueue-batch mail one two three
-  aspen-cli queue enqueue-batch mail --file jobs.txt    an item for each line")]
+  aspen queue enqueue-batch mail one two three
+  aspen queue enqueue-batch mail --file jobs.txt    an item for each line")]
     EnqueueBatch {
         /// The queue's name.
         name: Key,
@@ -90,10 +90,10 @@ Examples:
     /// Take the next item, print it, and have it until its visibility timeout. Exit code 3 if there is none.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue dequeue mail --wait                        print the next item, and wait for one if need be
-  aspen-cli queue dequeue mail --wait -- ./send              run a command with the item on standard input
-  aspen-cli queue dequeue mail --wait --forever -- ./send    the same for one item after the other
-  aspen-cli --json queue dequeue mail --max 10
+  aspen queue dequeue mail --wait                        print the next item, and wait for one if need be
+  aspen queue dequeue mail --wait -- ./send              run a command with the item on standard input
+  aspen queue dequeue mail --wait --forever -- ./send    the same for one item after the other
+  aspen --json queue dequeue mail --max 10
 
 A printed item is still in the queue: \"queue ack\" removes it. With a command, exit code 0 of the command
 acknowledges the item, and any other one gives it back. The command has ASPEN_QUEUE, ASPEN_ITEM_ID and
@@ -102,8 +102,8 @@ ASPEN_ATTEMPT in its environment.")]
     /// Show the next items, and change nothing.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue peek mail
-  aspen-cli queue peek mail --all    delayed items and those that consumers have, too")]
+  aspen queue peek mail
+  aspen queue peek mail --all    delayed items and those that consumers have, too")]
     Peek {
         /// The queue's name.
         name: Key,
@@ -115,7 +115,7 @@ Examples:
         limit: usize,
     },
     /// Acknowledge items: they are done, and leave the queue. Exit code 1 if the time of one was over.
-    #[command(after_help = "Example:\n  aspen-cli queue ack mail RECEIPT")]
+    #[command(after_help = "Example:\n  aspen queue ack mail RECEIPT")]
     Ack {
         /// The queue's name.
         name: Key,
@@ -126,8 +126,8 @@ Examples:
     /// Give an item back, for a further attempt. Exit code 1 if its time was over.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue nack mail RECEIPT --delay 1min --error 'no route to host'
-  aspen-cli queue nack mail RECEIPT --reject    make it a dead letter")]
+  aspen queue nack mail RECEIPT --delay 1min --error 'no route to host'
+  aspen queue nack mail RECEIPT --reject    make it a dead letter")]
     Nack {
         /// The queue's name.
         name: Key,
@@ -147,7 +147,7 @@ Examples:
         error: Option<String>,
     },
     /// Keep an item for longer. Exit code 1 if its time was over.
-    #[command(after_help = "Example:\n  aspen-cli queue extend mail RECEIPT --visibility 10min")]
+    #[command(after_help = "Example:\n  aspen queue extend mail RECEIPT --visibility 10min")]
     Extend {
         /// The queue's name.
         name: Key,
@@ -158,13 +158,13 @@ Examples:
         visibility: Duration,
     },
     /// Count the items of a queue.
-    #[command(after_help = "Example:\n  aspen-cli queue status mail")]
+    #[command(after_help = "Example:\n  aspen queue status mail")]
     Status {
         /// The queue's name.
         name: Key,
     },
     /// List dead letters: items that were rejected, or delivered too often.
-    #[command(after_help = "Example:\n  aspen-cli queue dlq mail")]
+    #[command(after_help = "Example:\n  aspen queue dlq mail")]
     Dlq {
         /// The queue's name.
         name: Key,
@@ -175,8 +175,8 @@ Examples:
     /// Return dead letters to the queue, as if they had never been delivered.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue redrive mail 12
-  aspen-cli queue redrive mail --all")]
+  aspen queue redrive mail 12
+  aspen queue redrive mail --all")]
     Redrive {
         /// The queue's name.
         name: Key,
@@ -190,8 +190,8 @@ Examples:
     /// Remove all items of a queue.
     #[command(after_help = "\
 Examples:
-  aspen-cli queue purge mail
-  aspen-cli queue purge mail --dead    the dead letters alone")]
+  aspen queue purge mail
+  aspen queue purge mail --dead    the dead letters alone")]
     Purge {
         /// The queue's name.
         name: Key,

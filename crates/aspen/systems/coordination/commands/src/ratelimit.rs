@@ -17,7 +17,7 @@ pub(crate) enum RateLimitCommand {
     /// Take tokens if there are enough. Exit code 1 if not.
     #[command(after_help = "\
 Example:
-  aspen-cli ratelimit try-acquire mails --rate 100/min && ./send.sh")]
+  aspen coord ratelimit try-acquire mails --rate 100/min && ./send.sh")]
     TryAcquire {
         #[command(flatten)]
         limiter: Limiter,
@@ -28,8 +28,8 @@ Example:
     /// Take tokens, and wait until there are enough.
     #[command(after_help = "\
 Examples:
-  aspen-cli ratelimit acquire mails --rate 100/min
-  aspen-cli ratelimit acquire api --rate 10/s --capacity 50 --tokens 5 --wait 30s")]
+  aspen coord ratelimit acquire mails --rate 100/min
+  aspen coord ratelimit acquire api --rate 10/s --capacity 50 --tokens 5 --wait 30s")]
     Acquire {
         #[command(flatten)]
         limiter: Limiter,
@@ -40,13 +40,13 @@ Examples:
         wait: WaitOptions,
     },
     /// Print how many tokens there are.
-    #[command(after_help = "Example:\n  aspen-cli ratelimit available mails --rate 100/min")]
+    #[command(after_help = "Example:\n  aspen coord ratelimit available mails --rate 100/min")]
     Available {
         #[command(flatten)]
         limiter: Limiter,
     },
     /// Fill the rate limiter up.
-    #[command(after_help = "Example:\n  aspen-cli ratelimit reset mails --rate 100/min")]
+    #[command(after_help = "Example:\n  aspen coord ratelimit reset mails --rate 100/min")]
     Reset {
         #[command(flatten)]
         limiter: Limiter,

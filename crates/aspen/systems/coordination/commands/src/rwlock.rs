@@ -21,8 +21,8 @@ pub(crate) enum RwLockCommand {
     /// Acquire a lock together with other readers, and hold it while a command runs.
     #[command(after_help = "\
 Examples:
-  aspen-cli rwlock read catalog -- ./report.sh
-  aspen-cli rwlock read catalog --holder me --ttl 10min    print the token and return")]
+  aspen coord rwlock read catalog -- ./report.sh
+  aspen coord rwlock read catalog --holder me --ttl 10min    print the token and return")]
     Read {
         /// The lock's name.
         name: Key,
@@ -32,8 +32,8 @@ Examples:
     /// Acquire a lock alone, and hold it while a command runs. Later readers wait behind a waiting writer.
     #[command(after_help = "\
 Examples:
-  aspen-cli rwlock write catalog -- ./import.sh
-  aspen-cli rwlock write catalog --try -- ./import.sh      exit code 1 if another process has it")]
+  aspen coord rwlock write catalog -- ./import.sh
+  aspen coord rwlock write catalog --try -- ./import.sh      exit code 1 if another process has it")]
     Write {
         /// The lock's name.
         name: Key,
@@ -42,17 +42,17 @@ Examples:
     },
     /// Renew a lock: its time starts again. Exit code 1 if it has ended.
     #[command(
-        after_help = "Example:\n  aspen-cli rwlock renew catalog 812 --holder me --ttl 10min"
+        after_help = "Example:\n  aspen coord rwlock renew catalog 812 --holder me --ttl 10min"
     )]
     Renew(RenewOptions),
     /// Turn writing into reading, and let other readers in. Exit code 1 if the lock has ended.
-    #[command(after_help = "Example:\n  aspen-cli rwlock downgrade catalog 812 --holder me")]
+    #[command(after_help = "Example:\n  aspen coord rwlock downgrade catalog 812 --holder me")]
     Downgrade(RenewOptions),
     /// Release a lock. Exit code 1 if it has ended.
-    #[command(after_help = "Example:\n  aspen-cli rwlock release catalog 812 --holder me")]
+    #[command(after_help = "Example:\n  aspen coord rwlock release catalog 812 --holder me")]
     Release(Grant),
     /// Show who holds a lock.
-    #[command(after_help = "Example:\n  aspen-cli rwlock status catalog")]
+    #[command(after_help = "Example:\n  aspen coord rwlock status catalog")]
     Status {
         /// The lock's name.
         name: Key,

@@ -22,9 +22,9 @@ pub(crate) enum SemaphoreCommand {
     /// Acquire permits, and hold them while a command runs.
     #[command(after_help = "\
 Examples:
-  aspen-cli semaphore acquire builds --capacity 3 -- make           at most three builds at a time
-  aspen-cli semaphore acquire memory --capacity 64 --permits 16 -- ./train.sh
-  aspen-cli semaphore acquire builds --capacity 3 --holder me --ttl 10min")]
+  aspen coord semaphore acquire builds --capacity 3 -- make           at most three builds at a time
+  aspen coord semaphore acquire memory --capacity 64 --permits 16 -- ./train.sh
+  aspen coord semaphore acquire builds --capacity 3 --holder me --ttl 10min")]
     Acquire {
         /// The semaphore's name.
         name: Key,
@@ -38,7 +38,9 @@ Examples:
         options: Box<LeaseOptions>,
     },
     /// Renew permits: their time starts again. Exit code 1 if they have ended.
-    #[command(after_help = "Example:\n  aspen-cli semaphore renew builds --holder me --ttl 10min")]
+    #[command(
+        after_help = "Example:\n  aspen coord semaphore renew builds --holder me --ttl 10min"
+    )]
     Renew {
         /// The semaphore's name.
         name: Key,
@@ -50,7 +52,7 @@ Examples:
         ttl: Duration,
     },
     /// Release permits. Exit code 1 if they have ended.
-    #[command(after_help = "Example:\n  aspen-cli semaphore release builds --holder me")]
+    #[command(after_help = "Example:\n  aspen coord semaphore release builds --holder me")]
     Release {
         /// The semaphore's name.
         name: Key,
@@ -62,7 +64,7 @@ Examples:
         permits: Option<u64>,
     },
     /// Show who holds permits.
-    #[command(after_help = "Example:\n  aspen-cli semaphore status builds")]
+    #[command(after_help = "Example:\n  aspen coord semaphore status builds")]
     Status {
         /// The semaphore's name.
         name: Key,

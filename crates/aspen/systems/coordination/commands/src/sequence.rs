@@ -11,7 +11,7 @@ use serde_json::json;
 #[derive(Debug, Subcommand)]
 pub(crate) enum SequenceCommand {
     /// Take the next number. The first one is 1.
-    #[command(after_help = "Example:\n  aspen-cli sequence next invoices")]
+    #[command(after_help = "Example:\n  aspen coord sequence next invoices")]
     Next {
         /// The sequence's name.
         name: Key,
@@ -19,7 +19,7 @@ pub(crate) enum SequenceCommand {
     /// Take several numbers in a row, and print the first one.
     #[command(after_help = "\
 Example:
-  first=$(aspen-cli sequence reserve invoices 100)    first to first + 99 are yours")]
+  first=$(aspen coord sequence reserve invoices 100)    first to first + 99 are yours")]
     Reserve {
         /// The sequence's name.
         name: Key,
@@ -28,7 +28,7 @@ Example:
         count: u64,
     },
     /// Print the last number that was taken, 0 if none was.
-    #[command(after_help = "Example:\n  aspen-cli sequence current invoices")]
+    #[command(after_help = "Example:\n  aspen coord sequence current invoices")]
     Current {
         /// The sequence's name.
         name: Key,

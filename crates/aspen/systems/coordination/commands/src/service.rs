@@ -25,8 +25,8 @@ pub(crate) enum ServiceCommand {
     /// Register an instance, and keep it registered while a command runs. Without a command, print its token.
     #[command(after_help = "\
 Examples:
-  aspen-cli service register api --address 10.0.0.1:80 -- ./server
-  aspen-cli service register api --address 10.0.0.1:80 --version 1.4.2 --tag eu --ttl 10min
+  aspen service register api --address 10.0.0.1:80 -- ./server
+  aspen service register api --address 10.0.0.1:80 --version 1.4.2 --tag eu --ttl 10min
 
 With a command, the instance is registered until the command ends, and the command's exit code is passed on.
 Without one, it is registered until its time to live is over: repeat \"service heartbeat\" before that.")]
@@ -34,8 +34,8 @@ Without one, it is registered until its time to live is over: repeat \"service h
     /// End the registration of an instance.
     #[command(after_help = "\
 Examples:
-  aspen-cli service deregister api 10.0.0.1:80 812
-  aspen-cli service deregister api 10.0.0.1:80 --force    without the token")]
+  aspen service deregister api 10.0.0.1:80 812
+  aspen service deregister api 10.0.0.1:80 --force    without the token")]
     Deregister {
         #[command(flatten)]
         instance: Instance,
@@ -49,8 +49,8 @@ Examples:
     /// Find the instances of a service.
     #[command(after_help = "\
 Examples:
-  aspen-cli service discover api --healthy
-  aspen-cli service discover api --version 1. --tag eu --tag canary")]
+  aspen service discover api --healthy
+  aspen service discover api --version 1. --tag eu --tag canary")]
     Discover {
         /// The service.
         service: Key,
@@ -68,26 +68,26 @@ Examples:
         limit: usize,
     },
     /// List the services that have instances.
-    #[command(after_help = "Example:\n  aspen-cli service ls")]
+    #[command(after_help = "Example:\n  aspen service ls")]
     Ls {
         /// Only services whose name begins like this.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
     /// Show one instance.
-    #[command(after_help = "Example:\n  aspen-cli --json service show api 10.0.0.1:80")]
+    #[command(after_help = "Example:\n  aspen --json service show api 10.0.0.1:80")]
     Show {
         #[command(flatten)]
         instance: Instance,
     },
     /// Keep an instance registered: its time to live starts again. Exit code 1 if it is not registered.
-    #[command(after_help = "Example:\n  aspen-cli service heartbeat api 10.0.0.1:80 812")]
+    #[command(after_help = "Example:\n  aspen service heartbeat api 10.0.0.1:80 812")]
     Heartbeat {
         #[command(flatten)]
         registration: Registration,
     },
     /// Set the health of an instance: healthy, unhealthy or unknown.
-    #[command(after_help = "Example:\n  aspen-cli service health api 10.0.0.1:80 812 unhealthy")]
+    #[command(after_help = "Example:\n  aspen service health api 10.0.0.1:80 812 unhealthy")]
     Health {
         #[command(flatten)]
         registration: Registration,
@@ -98,7 +98,7 @@ Examples:
     /// Change what an instance tells others.
     #[command(after_help = "\
 Example:
-  aspen-cli service update api 10.0.0.1:80 812 --version 1.4.3 --weight 50")]
+  aspen service update api 10.0.0.1:80 812 --version 1.4.3 --weight 50")]
     Update {
         #[command(flatten)]
         registration: Registration,

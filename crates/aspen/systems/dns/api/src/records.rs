@@ -26,7 +26,7 @@ const RESERVED_NAMES: [&str; 2] = ["_zone", "_change"];
 pub(crate) fn ensure_own(name: &Domain) -> Result<(), ApiError> {
     if name.is_within(SERVICES_DOMAIN) {
         let text = format!(
-            "names below .{SERVICES_DOMAIN} are those of services and nodes; use \"aspen-cli service register\""
+            "names below .{SERVICES_DOMAIN} are those of services and nodes; use \"aspen service register\""
         );
         return Err(invalid(text));
     }

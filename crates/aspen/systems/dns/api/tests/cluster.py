@@ -23,13 +23,13 @@ def free_port():
 
 
 class Node:
-    """A process of aspen-node."""
+    """A process of `aspen start`."""
 
     def __init__(self, programs, folder, number, *flags):
         self.folder, self.port = os.path.join(folder, str(number)), free_port()
         self.programs, self.log = programs, os.path.join(folder, f"{number}.log")
         command = [
-            f"{programs}/aspen-node", "--data-dir", self.folder, "--node-id", str(number), "--http-port", "0",
+            f"{programs}/aspen", "start", "--data-dir", self.folder, "--node-id", str(number), "--http-port", "0",
             "--dns-port", str(self.port), *flags,
         ]
         with open(self.log, "w", encoding="utf-8") as log:
@@ -47,15 +47,15 @@ class Node:
         return os.path.join(self.folder, "cluster-ticket.txt")
 
     def cli(self, *arguments, fails=False):
-        """Runs aspen-cli, and returns its JSON."""
-        command = [f"{self.programs}/aspen-cli", "--ticket", self.ticket(), "--json", *arguments]
+        """Runs aspen, and returns its JSON."""
+        command = [f"{self.programs}/aspen", "--ticket", self.ticket(), "--json", *arguments]
         ran = subprocess.run(command, capture_output=True, text=True, check=False)
         assert (ran.returncode != 0) == fails, (command, ran.stdout, ran.stderr)
         return json.loads(ran.stdout or ran.stderr)
 
     def join(self, first):
         """Becomes a member."""
-        advice = until("advice", lambda: re.search("aspen-cli (cluster add-learner .*)", self.text()))
+        advice = until("advice", lambda: re.search("aspen (cluster add-learner .*)", self.text()))
         first.cli(*shlex.split(advice[1]))
 
     def kill(self):

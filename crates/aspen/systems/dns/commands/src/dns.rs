@@ -21,13 +21,13 @@ pub(crate) enum DnsCommand {
     /// Set the values of a record type of a name, in place of the old ones.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns set api.example.com A 10.0.0.5 10.0.0.6
-  aspen-cli dns set '*.dev.example.com' AAAA fd00::5 --ttl 1m
-  aspen-cli dns set www.example.com CNAME web.example.com
-  aspen-cli dns set example.com MX '10 mail.example.com' '20 backup.example.com'
-  aspen-cli dns set example.com TXT 'v=spf1 mx -all'
-  aspen-cli dns set _sip._tcp.example.com SRV '1 5 5060 sip.example.com'
-  aspen-cli dns set example.com CAA '0 issue ca.example.net'
+  aspen dns set api.example.com A 10.0.0.5 10.0.0.6
+  aspen dns set '*.dev.example.com' AAAA fd00::5 --ttl 1m
+  aspen dns set www.example.com CNAME web.example.com
+  aspen dns set example.com MX '10 mail.example.com' '20 backup.example.com'
+  aspen dns set example.com TXT 'v=spf1 mx -all'
+  aspen dns set _sip._tcp.example.com SRV '1 5 5060 sip.example.com'
+  aspen dns set example.com CAA '0 issue ca.example.net'
 
 Nodes with --dns-port answer queries: dig @127.0.0.1 -p 5300 api.example.com")]
     Set {
@@ -46,8 +46,8 @@ Nodes with --dns-port answer queries: dig @127.0.0.1 -p 5300 api.example.com")]
     /// Show the records of a name.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns get api.example.com
-  aspen-cli --json dns get example.com MX")]
+  aspen dns get api.example.com
+  aspen --json dns get example.com MX")]
     Get {
         /// The name.
         name: Domain,
@@ -56,7 +56,7 @@ Examples:
         record_type: Option<RecordType>,
     },
     /// List records.
-    #[command(after_help = "Examples:\n  aspen-cli dns ls\n  aspen-cli dns ls api.")]
+    #[command(after_help = "Examples:\n  aspen dns ls\n  aspen dns ls api.")]
     Ls {
         /// Only names that begin like this.
         #[arg(default_value = "", hide_default_value = true)]
@@ -68,8 +68,8 @@ Examples:
     /// Delete the records of a name.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns rm api.example.com
-  aspen-cli dns rm example.com TXT")]
+  aspen dns rm api.example.com
+  aspen dns rm example.com TXT")]
     Rm {
         /// The name.
         name: Domain,
@@ -80,8 +80,8 @@ Examples:
     /// Resolve a name with its wildcards and aliases.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns resolve www.example.com
-  aspen-cli dns resolve example.com MX")]
+  aspen dns resolve www.example.com
+  aspen dns resolve example.com MX")]
     Resolve {
         /// The name.
         name: Domain,

@@ -20,7 +20,7 @@ use crate::responder::Responder;
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
 pub struct Settings {
-    /// Answer DNS queries at this port, over UDP and TCP. Set records with "aspen-cli dns
+    /// Answer DNS queries at this port, over UDP and TCP. Set records with "aspen dns
     /// set". [default: no DNS]
     #[arg(long, env = "ASPEN_DNS_PORT", value_name = "PORT")]
     pub dns_port: Option<u16>,

@@ -68,7 +68,7 @@ impl FromStr for DocumentId {
         let mut checked = [0; 20];
         match (bs58::decode(text).with_check(None).onto(&mut checked), checked.first_chunk()) {
             (Ok(16), Some(&bytes)) => Ok(Self(bytes)),
-            _ => Err(invalid("invalid Automerge URL; `aspen-cli doc ls` prints the URLs")),
+            _ => Err(invalid("invalid Automerge URL; `aspen doc ls` prints the URLs")),
         }
     }
 }
@@ -84,7 +84,7 @@ impl FromStr for ChangeId {
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
         let bytes = HEXLOWER.decode(text.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
-        let text = "a change has 64 hexadecimal digits; `aspen-cli doc history` prints them";
+        let text = "a change has 64 hexadecimal digits; `aspen doc history` prints them";
         bytes.map(Self).ok_or_else(|| invalid(text))
     }
 }

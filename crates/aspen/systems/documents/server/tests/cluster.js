@@ -33,7 +33,7 @@ export async function until(what, look) {
 
 export async function cli(...words) {
   const access = ["--ticket", `${folder}/1/cluster-ticket.txt`, "--token", `${folder}/root`, "--json", "--timeout", "120s"];
-  return JSON.parse((await promisify(execFile)("aspen-cli", [...access, ...words], { maxBuffer: 1 << 28 })).stdout);
+  return JSON.parse((await promisify(execFile)("aspen", [...access, ...words], { maxBuffer: 1 << 28 })).stdout);
 }
 
 export const log = (n) => read(`${n}.log`);
@@ -54,7 +54,7 @@ export async function metric(n, name) {
 export async function start(n, ...flags) {
   const [out, before] = [fs.openSync(`${folder}/${n}.log`, "a"), log(n).length];
   flags.push("--data-dir", `${folder}/${n}`, "--node-id", n, "--http-port", firstPort + n, "--require-token-auth");
-  children[n] = spawn("aspen-node", flags, { stdio: ["ignore", out, out], env: { ...process.env, HOME: folder } });
+  children[n] = spawn("aspen", ["start", ...flags], { stdio: ["ignore", out, out], env: { ...process.env, HOME: folder } });
   await until(`node ${n}`, () => {
     if (children[n].exitCode !== null) throw new Error(log(n));
     return log(n).includes(" serving ", before);

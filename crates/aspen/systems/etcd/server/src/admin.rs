@@ -89,7 +89,7 @@ pub(crate) async fn alarm(
     match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => {}
         Ok(AlarmAction::Deactivate) => return Ok(AlarmResponse::default()),
-        _ => return Err(Status::unimplemented("aspen-cli cluster health")),
+        _ => return Err(Status::unimplemented("aspen cluster health")),
     }
     let state = session.ask(&GetClusterState {}).await?;
     let full = state.nodes.iter().filter(|node| node.lacks_room);

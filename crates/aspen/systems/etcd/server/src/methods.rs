@@ -58,11 +58,11 @@ fn administration(routes: Routes) -> Routes {
         .on("/grpc.health.v1.Health/Check", &[], admin::check_health)
 }
 
-/// Calls that `aspen-cli` replaces.
+/// Calls that `aspen` replaces.
 fn elsewhere(routes: Routes) -> Routes {
     routes
         .elsewhere(
-            "aspen-cli cluster",
+            "aspen cluster",
             &[
                 ("/etcdserverpb.Cluster/MemberAdd", "cluster/member/add"),
                 ("/etcdserverpb.Cluster/MemberRemove", "cluster/member/remove"),
@@ -72,11 +72,11 @@ fn elsewhere(routes: Routes) -> Routes {
             ],
         )
         .elsewhere(
-            "aspen-cli backup create",
+            "aspen backup create",
             &[("/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot")],
         )
         .elsewhere(
-            "aspen-cli token",
+            "aspen token",
             &[
                 ("/etcdserverpb.Auth/AuthEnable", "auth/enable"),
                 ("/etcdserverpb.Auth/AuthDisable", "auth/disable"),

@@ -118,7 +118,7 @@ impl FromStr for Invitation {
         let text = text.trim().strip_prefix(START).filter(|it| it.len() <= MAX_INVITATION_BYTES);
         let text = text.ok_or_else(|| {
             invalid(format!(
-                "an invitation starts with {START}. Get it from: aspen-cli federation share"
+                "an invitation starts with {START}. Get it from: aspen federation share"
             ))
         })?;
         let damaged = || invalid("the invitation is damaged; copy it again, whole");

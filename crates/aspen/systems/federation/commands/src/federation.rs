@@ -38,22 +38,22 @@ enum Command {
     /// Let another cluster follow data, and print its invitation. Repeat it to add more, or for a new
     /// invitation.
     #[command(
-        after_help = "Example:\n  aspen-cli federation share --keys config/ --repo team/app --doc notes --with berlin"
+        after_help = "Example:\n  aspen federation share --keys config/ --repo team/app --doc notes --with berlin"
     )]
     Share(ShareArguments),
     /// End a share. The other cluster keeps its copies.
-    #[command(after_help = "Example:\n  aspen-cli federation unshare berlin")]
+    #[command(after_help = "Example:\n  aspen federation unshare berlin")]
     Unshare {
         /// The follower.
         name: String,
     },
     /// Follow the data in an invitation, and wait for the first copy. The copy continues after Ctrl-C.
     #[command(
-        after_help = "Examples:\n  aspen-cli federation follow aspen-share-... --dry-run\n  aspen-cli federation follow aspen-share-... --as paris --under paris/"
+        after_help = "Examples:\n  aspen federation follow aspen-share-... --dry-run\n  aspen federation follow aspen-share-... --as paris --under paris/"
     )]
     Follow(FollowArguments),
     /// Stop following a cluster. Its keys, repositories and documents stay, and become local.
-    #[command(after_help = "Example:\n  aspen-cli federation unfollow paris")]
+    #[command(after_help = "Example:\n  aspen federation unfollow paris")]
     Unfollow {
         /// The source.
         name: String,
@@ -62,7 +62,7 @@ enum Command {
         delete_keys: bool,
     },
     /// Change how a cluster is followed.
-    #[command(group = ArgGroup::new("setting").required(true).multiple(true), after_help = "Example:\n  aspen-cli federation set paris --priority 10 --forward true")]
+    #[command(group = ArgGroup::new("setting").required(true).multiple(true), after_help = "Example:\n  aspen federation set paris --priority 10 --forward true")]
     Set {
         /// The source.
         name: String,
@@ -74,31 +74,31 @@ enum Command {
         forward: Option<bool>,
     },
     /// Exchange nothing with a source until `resume`.
-    #[command(after_help = "Example:\n  aspen-cli federation pause paris")]
+    #[command(after_help = "Example:\n  aspen federation pause paris")]
     Pause {
         /// The source.
         name: String,
     },
     /// Continue to follow a source that is paused, or whose administrator here was removed.
-    #[command(after_help = "Example:\n  aspen-cli federation resume paris")]
+    #[command(after_help = "Example:\n  aspen federation resume paris")]
     Resume {
         /// The source.
         name: String,
     },
     /// Show sources and followers: lag, last contact and conflicts.
-    #[command(after_help = "Example:\n  aspen-cli federation status")]
+    #[command(after_help = "Example:\n  aspen federation status")]
     Status,
     /// List the known clusters, with their keys, systems and plugins.
-    #[command(after_help = "Example:\n  aspen-cli federation ls")]
+    #[command(after_help = "Example:\n  aspen federation ls")]
     Ls,
     /// List the keys, branches and documents that differ from their sources.
-    #[command(after_help = "Example:\n  aspen-cli federation conflicts paris")]
+    #[command(after_help = "Example:\n  aspen federation conflicts paris")]
     Conflicts {
         /// Only this source.
         name: Option<String>,
     },
     /// Set the name that this cluster's invitations propose.
-    #[command(after_help = "Example:\n  aspen-cli federation name paris")]
+    #[command(after_help = "Example:\n  aspen federation name paris")]
     Name {
         /// The name.
         name: String,
@@ -217,7 +217,7 @@ async fn share(
         .flat_map(|(kind, names)| names.into_iter().map(move |name| Item { kind, name }));
     let invitation = client.send(Share { with: with.clone(), items: items.collect(), via }).await?;
     printer.progress(&format!("shared with {with}: {}", Item::list(&invitation.items)));
-    printer.progress("Keep the invitation secret. In that cluster, within 7 days: aspen-cli federation follow INVITATION");
+    printer.progress("Keep the invitation secret. In that cluster, within 7 days: aspen federation follow INVITATION");
     let text = invitation.to_text();
     let json = json!({ "status": "success", "name": with, "items": show::items(&invitation.items), "invitation": text.expose() });
     Ok(Outcome::new(json, text.expose()))

@@ -187,7 +187,7 @@ impl Federation {
     ) -> Result<Done> {
         let with = &with;
         let update = self.site.update(caller.request_id, |txn| async move {
-            let text = format!("nothing is shared with {with:?}. See: aspen-cli federation status");
+            let text = format!("nothing is shared with {with:?}. See: aspen federation status");
             txn.get(&SHARES, with).await?.ok_or(ApiError::new(ErrorCode::NotFound, text))?;
             txn.delete(&SHARES, with);
             Ok(Done {})
@@ -275,7 +275,7 @@ impl Federation {
                     || is_narrower(&old.value) =>
             {
                 Err(conflict(format!(
-                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen-cli federation unfollow {0} --delete-keys\" and ask for a new invitation",
+                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen federation unfollow {0} --delete-keys\" and ask for a new invitation",
                     old.key
                 )))
             }
@@ -310,7 +310,7 @@ impl Federation {
         request: Unfollow,
     ) -> Result<Done> {
         if self.site.is_quiet().await? {
-            let text = "a restored cluster would end the share of its original. Use \"aspen-cli federation pause\", or first \"aspen-cli cluster release\"";
+            let text = "a restored cluster would end the share of its original. Use \"aspen federation pause\", or first \"aspen cluster release\"";
             return Err(conflict(text.to_owned()));
         }
         self.change_source(caller, &request.name, false, &|source| {

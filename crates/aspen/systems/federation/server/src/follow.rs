@@ -172,7 +172,7 @@ impl Follower {
             return Ok(());
         }
         let text = format!(
-            "the administrator who added it was removed or revoked. If you trust the source: aspen-cli federation resume {name}"
+            "the administrator who added it was removed or revoked. If you trust the source: aspen federation resume {name}"
         );
         Err(ApiError::new(ErrorCode::Unauthorized, text))
     }

@@ -216,8 +216,7 @@ pub(crate) async fn sources(store: &AnyStore, at: Option<Revision>) -> Result<Ve
 }
 
 pub(crate) fn no_source(name: &str) -> ApiError {
-    let text =
-        format!("this cluster follows no cluster {name:?}. See: aspen-cli federation status");
+    let text = format!("this cluster follows no cluster {name:?}. See: aspen federation status");
     ApiError::new(ErrorCode::NotFound, text)
 }
 

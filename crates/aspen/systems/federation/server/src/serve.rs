@@ -132,7 +132,7 @@ impl Federation {
             return Err(no_share());
         }
         quiet.map_or(Ok(share), |_| {
-            Err(unavailable("it was restored, and waits for: aspen-cli cluster release"))
+            Err(unavailable("it was restored, and waits for: aspen cluster release"))
         })
     }
 

@@ -157,9 +157,8 @@ impl Service for Federation {
             let error = progress.read(|it| {
                 it.failing_since.filter(|at| at.elapsed() > MAX_STALE_TIME).and(it.error())
             })?;
-            let mut text = printable(&format!(
-                "cannot follow {name} (see aspen-cli federation status): {error}"
-            ));
+            let mut text =
+                printable(&format!("cannot follow {name} (see aspen federation status): {error}"));
             text.truncate(text.floor_char_boundary(MAX_HEALTH_REASON_BYTES - "federation: ".len()));
             Some(HealthReason { prevents: None, text })
         };

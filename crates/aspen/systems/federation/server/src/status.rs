@@ -205,7 +205,7 @@ impl Federation {
             let Some(link) = self.progress_of(source, |it| it.link.upgrade()).flatten() else {
                 failure = explain(
                     ErrorCode::CapabilityUnavailable,
-                    "it is paused or not connected. See: aspen-cli federation status",
+                    "it is paused or not connected. See: aspen federation status",
                 );
                 continue;
             };

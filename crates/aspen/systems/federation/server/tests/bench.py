@@ -19,7 +19,7 @@ PEER_SECONDS = 60
 def delay():
     with Cluster("paris", 3, f"{LAB}-a", "10.77.0.1") as paris, Cluster("berlin", 3, f"{LAB}-b", "10.77.0.2") as berlin:
         berlin.follow(paris, "--keys config/")
-        watch, times = berlin.spawn("aspen-cli", "-q", "kv", "watch", "config/", stdout=subprocess.PIPE), []
+        watch, times = berlin.spawn("aspen", "-q", "kv", "watch", "config/", stdout=subprocess.PIPE), []
         time.sleep(2)
         for number in range(200):
             start = time.perf_counter()

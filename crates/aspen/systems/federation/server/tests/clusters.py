@@ -1,4 +1,4 @@
-"""A cluster from `aspen-node init` in a network namespace."""
+"""A cluster from `aspen init` in a network namespace."""
 
 import re
 
@@ -6,7 +6,7 @@ from nodes import Nodes, eventually
 
 
 class Cluster(Nodes):
-    program = "aspen-cli"
+    program = "aspen"
 
     def __init__(self, name, count, namespace, host, port=4700):
         super().__init__(count)
@@ -17,10 +17,10 @@ class Cluster(Nodes):
             flags = ["--data-dir", f"n{number}", "--host", self.host, "--machine", f"m{number}"]
             flags += ["--bind-port", self.port + number, "--http-port", self.port + number]
             if number == 0:
-                self.cli("login", self.launch(0, ["aspen-node", "init", *flags], r"aspen-login-\S+"))
+                self.cli("login", self.launch(0, ["aspen", "init", *flags], r"aspen-login-\S+"))
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
-                self.launch(number, ["aspen-node", "join", invitation, *flags], "until Ctrl-C")
+                self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
         eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["nodes"]) == self.count)
         self.cli("federation", "name", self.name)
 
@@ -29,7 +29,7 @@ class Cluster(Nodes):
         for number in self.nodes:
             self.kill(number)
         for number in self.nodes:
-            self.launch(number, ["aspen-node", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
+            self.launch(number, ["aspen", "start", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
 
     def follow(self, source, shared, *options, **env):
         invitation = source.cli("federation", "share", "--with", self.name, *shared.split())

@@ -122,7 +122,7 @@ class Outages(Network):
 
         paris.kill(0)
         flags = ["--host", paris.host, "--http-port", 0, "--seal-key-file", "restored.key", "--require-token-auth=false"]
-        paris.launch(0, ["aspen-node", "--data-dir", "new", "--restore", "backups", *flags], "serving")
+        paris.launch(0, ["aspen", "start", "--data-dir", "new", "--restore", "backups", *flags], "serving")
         paris.env["ASPEN_TICKET"] = str(paris.home / "new/cluster-ticket.txt")
         with self.assertRaisesRegex(AssertionError, "cluster release"):
             berlin.follow(paris, "")

@@ -101,7 +101,7 @@ impl RepoSettings {
         let hides_commit = (SHORT_ID_DIGITS..=40).contains(&small.len())
             && small.bytes().all(|byte| byte.is_ascii_hexdigit())
             && !self.protects(name);
-        // `patch checkout` makes such branches.
+        // `repo patch checkout` makes such branches.
         let hides_patch = name.tag().is_some() && first == "patch" && rest.parse::<u64>().is_ok();
         // `git ls-remote` matches the ends of names.
         let has_full_name =

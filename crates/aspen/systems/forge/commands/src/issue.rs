@@ -23,8 +23,8 @@ enum IssueCommand {
     /// Open an issue, and print its number.
     #[command(after_help = "\
 Examples:
-  aspen-cli issue create 'Login fails' --text 'The button does nothing.'
-  aspen-cli issue create 'Crash at start' --repo team/app --text - < report.md")]
+  aspen repo issue create 'Login fails' --text 'The button does nothing.'
+  aspen repo issue create 'Crash at start' --repo team/app --text - < report.md")]
     Create {
         /// One line.
         title: String,
@@ -34,33 +34,33 @@ Examples:
     },
     /// List issues, newest first.
     #[command(
-        after_help = "Examples:\n  aspen-cli issue ls\n  aspen-cli --json issue ls --state all"
+        after_help = "Examples:\n  aspen repo issue ls\n  aspen --json repo issue ls --state all"
     )]
     Ls(ListArguments),
     /// Show an issue with its comments.
-    #[command(after_help = "Example:\n  aspen-cli issue show 7")]
+    #[command(after_help = "Example:\n  aspen repo issue show 7")]
     Show {
         /// The issue.
         number: u64,
     },
     /// Change the title or the text of an issue.
-    #[command(after_help = "Example:\n  aspen-cli issue set 7 --title 'Login fails on phones'")]
+    #[command(after_help = "Example:\n  aspen repo issue set 7 --title 'Login fails on phones'")]
     Set(SetArguments),
     /// Add a comment to an issue, or edit or remove a comment.
     #[command(after_help = "\
 Examples:
-  aspen-cli issue comment 7 'Fixed in patch 8.'
-  aspen-cli issue comment 7 'Fixed in patch 9.' --edit 1
-  aspen-cli issue comment 7 --remove 1")]
+  aspen repo issue comment 7 'Fixed in patch 8.'
+  aspen repo issue comment 7 'Fixed in patch 9.' --edit 1
+  aspen repo issue comment 7 --remove 1")]
     Comment(CommentArguments),
     /// Close an issue.
-    #[command(after_help = "Example:\n  aspen-cli issue close 7")]
+    #[command(after_help = "Example:\n  aspen repo issue close 7")]
     Close {
         /// The issue.
         number: u64,
     },
     /// Open a closed issue again.
-    #[command(after_help = "Example:\n  aspen-cli issue reopen 7")]
+    #[command(after_help = "Example:\n  aspen repo issue reopen 7")]
     Reopen {
         /// The issue.
         number: u64,

@@ -27,8 +27,8 @@ enum PatchCommand {
     /// Open a patch for a branch that you have pushed, and print its number.
     #[command(after_help = "\
 Examples:
-  git push origin login && aspen-cli patch create 'Add login'
-  aspen-cli patch create 'Fix the crash' --branch fix --base release/1.0 --text - < notes.md
+  git push origin login && aspen repo patch create 'Add login'
+  aspen repo patch create 'Fix the crash' --branch fix --base release/1.0 --text - < notes.md
 
 A push can open the patch too:
   git push -o patch='Add login' origin login")]
@@ -47,13 +47,13 @@ A push can open the patch too:
     },
     /// List patches, newest first.
     #[command(
-        after_help = "Examples:\n  aspen-cli patch ls\n  aspen-cli --json patch ls --state merged"
+        after_help = "Examples:\n  aspen repo patch ls\n  aspen --json repo patch ls --state merged"
     )]
     Ls(ListArguments),
     /// Show a patch with its comments and what keeps it from being merged, or its changes.
     #[command(
-        after_help = "Examples:\n  aspen-cli patch show 8\n  aspen-cli patch show 8 --diff | less\n  \
-                      aspen-cli patch show 8 --diff --raw | git apply"
+        after_help = "Examples:\n  aspen repo patch show 8\n  aspen repo patch show 8 --diff | less\n  \
+                      aspen repo patch show 8 --diff --raw | git apply"
     )]
     Show {
         /// The patch.
@@ -66,7 +66,7 @@ A push can open the patch too:
         raw: bool,
     },
     /// Fetch a patch, and switch to it as the local branch patch/NUMBER.
-    #[command(after_help = "Example:\n  aspen-cli patch checkout 8")]
+    #[command(after_help = "Example:\n  aspen repo patch checkout 8")]
     Checkout {
         /// The patch.
         number: u64,
@@ -77,8 +77,8 @@ A push can open the patch too:
     /// Change the title, the text or the base of a patch.
     #[command(after_help = "\
 Examples:
-  aspen-cli patch set 8 --title 'Add login and logout'
-  aspen-cli patch set 8 --base release/1.0")]
+  aspen repo patch set 8 --title 'Add login and logout'
+  aspen repo patch set 8 --base release/1.0")]
     Set {
         #[command(flatten)]
         set: SetArguments,
@@ -89,10 +89,10 @@ Examples:
     /// Add a comment to a patch, or edit or remove a comment.
     #[command(after_help = "\
 Examples:
-  aspen-cli patch comment 8 'Please add a test.'
-  aspen-cli patch comment 8 'This can overflow.' --line src/main.rs:42
-  aspen-cli patch comment 8 'Please add two tests.' --edit 1
-  aspen-cli patch comment 8 --remove 1")]
+  aspen repo patch comment 8 'Please add a test.'
+  aspen repo patch comment 8 'This can overflow.' --line src/main.rs:42
+  aspen repo patch comment 8 'Please add two tests.' --edit 1
+  aspen repo patch comment 8 --remove 1")]
     Comment {
         #[command(flatten)]
         comment: CommentArguments,
@@ -103,8 +103,8 @@ Examples:
     /// Approve a patch. The next push to its branch ends the approval.
     #[command(after_help = "\
 Examples:
-  aspen-cli patch approve 8
-  aspen-cli patch approve 8 --commit $(git rev-parse HEAD)")]
+  aspen repo patch approve 8
+  aspen repo patch approve 8 --commit $(git rev-parse HEAD)")]
     Approve {
         /// The patch.
         number: u64,
@@ -118,17 +118,17 @@ Examples:
     /// Merge a patch into its base, by default with a merge commit.
     #[command(after_help = "\
 Examples:
-  aspen-cli patch merge 8
-  aspen-cli patch merge 8 --squash --delete-branch")]
+  aspen repo patch merge 8
+  aspen repo patch merge 8 --squash --delete-branch")]
     Merge(MergeArguments),
     /// Close a patch without merging it.
-    #[command(after_help = "Example:\n  aspen-cli patch close 8")]
+    #[command(after_help = "Example:\n  aspen repo patch close 8")]
     Close {
         /// The patch.
         number: u64,
     },
     /// Open a closed patch again, at the newest commit of its branch.
-    #[command(after_help = "Example:\n  aspen-cli patch reopen 8")]
+    #[command(after_help = "Example:\n  aspen repo patch reopen 8")]
     Reopen {
         /// The patch.
         number: u64,
@@ -235,7 +235,7 @@ async fn merge(patches: &Reviews<'_>, arguments: MergeArguments) -> Result<Outco
     Ok(match run.filter(|run| run.status != RunStatus::Success) {
         Some(run) => outcome.with_note(format!(
             "warning: the newest run of the patch, {}, has the status {}. To refuse such merges into protected \
-             branches, run: aspen-cli repo set {} --require-run",
+             branches, run: aspen repo set {} --require-run",
             run.id(),
             run.status.name(),
             run.repo
@@ -301,14 +301,14 @@ async fn diff(patches: &Reviews<'_>, number: u64, is_raw: bool) -> Result<Outcom
     let mut notes = vec![format!("this is what the commit {head} changes in {base}")];
     if !warnings.is_empty() {
         notes.push(format!(
-            "{warnings}to review the rest, run \"aspen-cli patch checkout {number}\", and use git diff --text"
+            "{warnings}to review the rest, run \"aspen repo patch checkout {number}\", and use git diff --text"
         ));
     }
     if !found.is_truncated && patches.get(number).await?.summary.state == State::Open {
         // The name of a branch can have characters that a shell obeys.
         let base = base.as_str().replace('\'', r"'\''");
         notes.push(format!(
-            "to approve it: aspen-cli patch approve {number} --commit {head} --base '{base}'"
+            "to approve it: aspen repo patch approve {number} --commit {head} --base '{base}'"
         ));
     }
     if !found.conflicts.is_empty() {

@@ -30,9 +30,9 @@ pub(crate) enum RepoCommand {
     /// Create an empty repository, and print its URL.
     #[command(after_help = "\
 Examples:
-  aspen-cli repo create team/app
-  aspen-cli repo create team/notes --pijul
-  git remote add origin $(aspen-cli repo create team/app --protect main --approvals 1)")]
+  aspen repo create team/app
+  aspen repo create team/notes --pijul
+  git remote add origin $(aspen repo create team/app --protect main --approvals 1)")]
     Create {
         /// The repository, as TEAM/NAME.
         name: RepoName,
@@ -43,13 +43,13 @@ Examples:
         settings: Settings,
     },
     /// List the repositories that you may read.
-    #[command(after_help = "Examples:\n  aspen-cli repo ls\n  aspen-cli --json repo ls team/")]
+    #[command(after_help = "Examples:\n  aspen repo ls\n  aspen --json repo ls team/")]
     Ls {
         /// Only names that start with this text.
         prefix: Option<String>,
     },
     /// Show a repository with its settings and its URL.
-    #[command(after_help = "Example:\n  aspen-cli repo show team/app")]
+    #[command(after_help = "Example:\n  aspen repo show team/app")]
     Show {
         /// The repository [default: that of the clone in the current folder]
         #[arg(env = "ASPEN_REPO")]
@@ -58,7 +58,7 @@ Examples:
     /// Print the address of a Pijul repository, with a password that stands for your token.
     #[command(after_help = "\
 Example:
-  pijul clone $(aspen-cli repo pijul-url team/notes)
+  pijul clone $(aspen repo pijul-url team/notes)
 
 The password works at every member, only for this repository, and until the token expires or is revoked.")]
     PijulUrl {
@@ -68,9 +68,9 @@ The password works at every member, only for this repository, and until the toke
     /// Change the settings of a repository.
     #[command(after_help = "\
 Examples:
-  aspen-cli repo set team/app --protect main --protect release --approvals 1
-  aspen-cli repo set team/app --protect main --protect-tags 'v*' --require-run
-  aspen-cli repo set team/app --unprotect release --require-run=false --description 'The shop'")]
+  aspen repo set team/app --protect main --protect release --approvals 1
+  aspen repo set team/app --protect main --protect-tags 'v*' --require-run
+  aspen repo set team/app --unprotect release --require-run=false --description 'The shop'")]
     Set {
         /// The repository [default: that of the clone in the current folder]
         #[arg(env = "ASPEN_REPO")]
@@ -85,7 +85,7 @@ Examples:
         unprotect_tags: Vec<TagPattern>,
     },
     /// Remove a repository with its issues, patches and pipelines.
-    #[command(after_help = "Example:\n  aspen-cli repo rm team/app --yes")]
+    #[command(after_help = "Example:\n  aspen repo rm team/app --yes")]
     Rm {
         /// The repository.
         name: RepoName,
@@ -96,7 +96,7 @@ Examples:
     /// Remove all commits, branches and tags of a repository. Its issues, patches and settings stay.
     #[command(after_help = "\
 Example, to replace the history, or to refill a repository after a restore:
-  aspen-cli repo clear team/app --yes
+  aspen repo clear team/app --yes
   git push -o ci=skip origin --all && git push -o ci=skip origin --tags")]
     Clear {
         /// The repository.
@@ -108,28 +108,28 @@ Example, to replace the history, or to refill a repository after a restore:
     /// Create a token for a person, and print it. Needs the capability `admin` if the cluster requires tokens.
     #[command(after_help = "\
 Examples:
-  aspen-cli repo token alice --repo team/ --pipelines
-  aspen-cli repo token deploy --repo team/app --role read --expires-in 30d
+  aspen repo token alice --repo team/ --pipelines
+  aspen repo token deploy --repo team/app --role read --expires-in 30d
 
-The person saves the token with \"aspen-cli repo login --with-token\", or gives it to git as the password.
+The person saves the token with \"aspen repo login --with-token\", or gives it to git as the password.
 The cluster cannot show the token again.")]
     Token(TokenArguments),
     /// Save a token, and tell git to use it for this cluster.
     #[command(after_help = "\
 Examples:
-  aspen-cli repo login                                get a token for all repositories, valid for a year
-  aspen-cli --token admin.token repo login            the same, if the cluster requires tokens
-  aspen-cli repo login --with-token < alice.token     save a token of \"aspen-cli repo token\"
-  aspen-cli repo login --url https://git.example.com  if git reaches the cluster by a name
+  aspen repo login                                get a token for all repositories, valid for a year
+  aspen --token admin.token repo login            the same, if the cluster requires tokens
+  aspen repo login --with-token < alice.token     save a token of \"aspen repo token\"
+  aspen repo login --url https://git.example.com  if git reaches the cluster by a name
 
 The commands repo, patch, issue and ci use the saved token, unless you pass --token.")]
     Login(login::LoginArguments),
     /// Remove the saved token, and the git settings of "repo login".
-    #[command(after_help = "Example:\n  aspen-cli repo logout")]
+    #[command(after_help = "Example:\n  aspen repo logout")]
     Logout,
     /// Connect git with a repository through the mesh. Git runs this for aspen:// addresses.
     #[command(hide = true)]
-    #[command(after_help = "Example:\n  aspen-cli repo login && git clone aspen:///team/app")]
+    #[command(after_help = "Example:\n  aspen repo login && git clone aspen:///team/app")]
     RemoteHelper {
         /// The name of the remote.
         remote: String,
@@ -302,7 +302,7 @@ fn warning(Repo { settings, name, .. }: &Repo) -> Option<String> {
     let has_rules = settings.required_approvals > 0 || settings.requires_run;
     (has_rules && settings.protected.is_empty()).then(|| {
         let branch = &settings.default_branch;
-        format!("only protected branches need approvals and runs. Run: aspen-cli repo set {name} --protect {branch}")
+        format!("only protected branches need approvals and runs. Run: aspen repo set {name} --protect {branch}")
     })
 }
 
@@ -320,13 +320,13 @@ async fn create(client: &Client, request: CreateRepo) -> Result<Outcome, Failure
     let url = name.clone_url(address, is_pijul);
     let steps = if is_pijul {
         format!(
-            "created {name}. Next steps:\n  aspen-cli repo login    once on each machine\n  \
-             pijul clone $(aspen-cli repo pijul-url {name})\nor, in a repository that you have:\n  \
-             pijul push $(aspen-cli repo pijul-url {name})"
+            "created {name}. Next steps:\n  aspen repo login    once on each machine\n  \
+             pijul clone $(aspen repo pijul-url {name})\nor, in a repository that you have:\n  \
+             pijul push $(aspen repo pijul-url {name})"
         )
     } else {
         format!(
-            "created {name}. Next steps:\n  aspen-cli repo login    once on each machine\n  git clone {url}\n\
+            "created {name}. Next steps:\n  aspen repo login    once on each machine\n  git clone {url}\n\
              or, in a repository that you have:\n  git remote add aspen {url}\n  \
              git push aspen --all && git push aspen --tags"
         )
@@ -371,7 +371,7 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
     let json =
         json!({ "token": token, "name": name, "capabilities": rights, "expires_ms": expires_ms });
     Ok(Outcome::new(json, token).with_note(format!(
-        "the token of {name} allows \"{}\" until {}. {name} saves it with: aspen-cli repo login --with-token",
+        "the token of {name} allows \"{}\" until {}. {name} saves it with: aspen repo login --with-token",
         rights.join(" "),
         shown_time(expires_ms)
     )))
@@ -413,9 +413,7 @@ fn details(
         ("description", Some(settings.description.clone()).filter(|text| !text.is_empty())),
         (
             "clone",
-            is_pijul
-                .then(|| format!("$(aspen-cli repo pijul-url {name})"))
-                .or(urls.first().cloned()),
+            is_pijul.then(|| format!("$(aspen repo pijul-url {name})")).or(urls.first().cloned()),
         ),
         ("browse", addresses.first().map(|address| format!("{address}/repos/{name}"))),
         ("channels", Some(channels.join(" ")).filter(|text| !text.is_empty())),

@@ -103,9 +103,7 @@ impl Forge {
         txn.allow_on_full_disk();
         until(deadline, || txn.load(vec![key.clone()])).await?;
         let row = txn.get(&REPOS, name).await?.ok_or_else(|| {
-            not_found(format!(
-                "no repository is called {name}; list them with \"aspen-cli repo ls\""
-            ))
+            not_found(format!("no repository is called {name}; list them with \"aspen repo ls\""))
         })?;
         Ok((row, txn))
     }

@@ -33,7 +33,7 @@ record! {
 }
 
 fn unauthorized(text: &str) -> ApiError {
-    let advice = "Get one with \"aspen-cli repo login\"; git and browsers take it as the password";
+    let advice = "Get one with \"aspen repo login\"; git and browsers take it as the password";
     ApiError::new(ErrorCode::Unauthorized, format!("{text}. {advice}"))
 }
 

@@ -70,7 +70,7 @@ impl RepoRow {
         if self.is_pijul {
             Err(invalid(format!(
                 "{name} is a Pijul repository, and this works only with git repositories. Use pijul with the \
-                 address from \"aspen-cli repo pijul-url {name}\""
+                 address from \"aspen repo pijul-url {name}\""
             )))
         } else {
             Ok(())
@@ -83,7 +83,7 @@ impl RepoRow {
             Ok(())
         } else {
             Err(invalid(format!(
-                "{name} is a git repository. Create another one with \"aspen-cli repo create NAME --pijul\""
+                "{name} is a git repository. Create another one with \"aspen repo create NAME --pijul\""
             )))
         }
     }

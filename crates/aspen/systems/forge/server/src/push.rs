@@ -298,7 +298,7 @@ impl Push {
         if !has_room {
             report.notes.push(format!(
                 "warning: not all refs of this push start pipelines: it has more than {TAGS_WITH_PIPELINES} tags, or \
-                 many branches. Start one with \"aspen-cli ci run\""
+                 many branches. Start one with \"aspen ci run\""
             ));
         }
         Ok(report)

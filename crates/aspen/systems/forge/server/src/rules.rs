@@ -1,4 +1,4 @@
-//! The requirements for merging a patch. The merge, the web page and `patch show` use the same function.
+//! The requirements for merging a patch. The merge, the web page and `repo patch show` use the same function.
 //!
 //! Invariant: approvals count only while a merge makes the change that reviewers could see.
 
@@ -15,7 +15,7 @@ use crate::{ApiResult, Forge, PIPELINE_FILE, Preview};
 
 pub(crate) fn unrelated(number: u64, patch: &Patch) -> String {
     format!(
-        "{} is gone, or shares no history with patch {number}. Choose another base with \"aspen-cli patch set \
+        "{} is gone, or shares no history with patch {number}. Choose another base with \"aspen repo patch set \
          {number} --base BRANCH\"",
         patch.base
     )
@@ -113,13 +113,13 @@ impl Forge {
                 format!("in the run {}, {gap}. Push a fix", run.id())
             }
             Some(run) if run.status.is_final() => format!(
-                "the run {id} has the status {}. Push a fix, or run \"aspen-cli ci rerun {id}\"",
+                "the run {id} has the status {}. Push a fix, or run \"aspen ci rerun {id}\"",
                 run.status.name(),
                 id = run.id()
             ),
             Some(run) => format!("the run {} is unfinished. Wait for it", run.id()),
             None => format!(
-                "the commit has none yet. If none starts, run \"aspen-cli ci run {name} --patch {number}\""
+                "the commit has none yet. If none starts, run \"aspen ci run {name} --patch {number}\""
             ),
         };
         Ok(Some(format!("{} requires a successful run, and {why}", patch.base)))

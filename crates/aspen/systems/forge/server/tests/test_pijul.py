@@ -283,7 +283,7 @@ class Pijul(unittest.TestCase):
         self.assertIn("is a Pijul repository", self.http(f"/repos/{self.name}/history")[1])
         for words in [("ci", "run", self.name), ("repo", "set", self.name, "--protect", "main")]:
             self.assertIn("Pijul repository", cluster.cli(*words, code=2))
-        cluster.cli("issue", "create", "A typo", "--repo", self.name)
+        cluster.cli("repo", "issue", "create", "A typo", "--repo", self.name)
         self.assertIn("A typo", self.http(f"/repos/{self.name}/issues")[1])
         cluster.cli("repo", "rm", self.name, "--yes")
         cluster.cli("repo", "create", self.name)
@@ -298,10 +298,10 @@ class Pijul(unittest.TestCase):
         self.work.record("after")
         self.work("push", "-a")
         caches = self.caches()
-        content = cluster.json("table", "rows", "repos", self.name)["rows"][0]["content_id"]
-        self.assertIn(content, cluster.cli("table", "rows", "pijul_log"))
+        content = cluster.json("sql", "table", "rows", "repos", self.name)["rows"][0]["content_id"]
+        self.assertIn(content, cluster.cli("sql", "table", "rows", "pijul_log"))
         cluster.cli("repo", "rm", self.name, "--yes")
-        eventually(lambda: content not in cluster.cli("table", "rows", "pijul_log") and not any(map(os.path.exists, caches)))
+        eventually(lambda: content not in cluster.cli("sql", "table", "rows", "pijul_log") and not any(map(os.path.exists, caches)))
         # It is refused until the last rows are deleted.
         eventually(lambda: cluster.cli("backup", "restore", archive, "--only", f"repo:{self.name}", code=None))
         self.assertEqual(Clone(self.url()).files(), saved)
@@ -310,11 +310,11 @@ class Pijul(unittest.TestCase):
 
 
 class Bare(Nodes):
-    program = "aspen-cli"
+    program = "aspen"
 
     def form(self):
         self.env |= {"PATH": str(PROGRAMS), "ASPEN_TICKET": "node/cluster-ticket.txt"}
-        self.launch(0, ["aspen-node", "--data-dir", "node", "--http-port", 0, "--bind-port", 0], "serving")
+        self.launch(0, ["aspen", "start", "--data-dir", "node", "--http-port", 0, "--bind-port", 0], "serving")
         eventually(lambda: self.cli("kv", "set", "alive", "yes", code=None))
 
 

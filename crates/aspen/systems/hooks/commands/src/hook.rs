@@ -28,11 +28,11 @@ pub(crate) enum HookCommand {
     /// Add a hook: each event of a source starts a webhook, a job or a plugin.
     #[command(after_help = "\
 Examples:
-  aspen-cli hook add deploy --on 'kv:app/config/*' --url https://ci.example.com/hook
-  aspen-cli hook add thumbnails --on 'blob:photos/*' --only blob_added --job resize
-  aspen-cli hook add alert --on 'job:*' --only job_failed --file alert.sh
-  aspen-cli hook add chat --on 'repo:team/*' --only patch_opened,run_finished --url https://chat.example.com/in
-  aspen-cli hook add audit --on members --plugin auditor
+  aspen hook add deploy --on 'kv:app/config/*' --url https://ci.example.com/hook
+  aspen hook add thumbnails --on 'blob:photos/*' --only blob_added --job resize
+  aspen hook add alert --on 'job:*' --only job_failed --file alert.sh
+  aspen hook add chat --on 'repo:team/*' --only patch_opened,run_finished --url https://chat.example.com/in
+  aspen hook add audit --on members --plugin auditor
 
 Sources and their events:
   kv:KEY, kv:PREFIX*       write_committed, delete_committed, ttl_expired
@@ -47,13 +47,13 @@ Sources and their events:
 With --url, the command prints the secret that signs the requests (Standard Webhooks).")]
     Add(Box<AddArguments>),
     /// List hooks, and how they are doing.
-    #[command(after_help = "Examples:\n  aspen-cli hook ls\n  aspen-cli --json hook ls")]
+    #[command(after_help = "Examples:\n  aspen hook ls\n  aspen --json hook ls")]
     Ls,
     /// Show a hook with its deliveries, its errors and its URLs.
     #[command(after_help = "\
 Examples:
-  aspen-cli hook show deploy
-  aspen-cli hook show deploy --secret")]
+  aspen hook show deploy
+  aspen hook show deploy --secret")]
     Show {
         /// The hook.
         name: HookName,
@@ -62,13 +62,13 @@ Examples:
         secret: bool,
     },
     /// Stop the calls of a hook's URL or plugin. The hook keeps its events until you resume it.
-    #[command(after_help = "Example:\n  aspen-cli hook pause deploy")]
+    #[command(after_help = "Example:\n  aspen hook pause deploy")]
     Pause {
         /// The hook.
         name: HookName,
     },
     /// Deliver the events of a paused hook.
-    #[command(after_help = "Example:\n  aspen-cli hook resume deploy")]
+    #[command(after_help = "Example:\n  aspen hook resume deploy")]
     Resume {
         /// The hook.
         name: HookName,
@@ -76,8 +76,8 @@ Examples:
     /// Give a webhook a new secret, and print it. Its pending events stay.
     #[command(after_help = "\
 Examples:
-  aspen-cli hook rotate-secret deploy
-  aspen-cli hook rotate-secret deploy --overlap 0s    # the old secret has leaked")]
+  aspen hook rotate-secret deploy
+  aspen hook rotate-secret deploy --overlap 0s    # the old secret has leaked")]
     RotateSecret {
         /// The hook.
         name: HookName,
@@ -86,7 +86,7 @@ Examples:
         overlap: Duration,
     },
     /// Remove a hook with its URLs, and cancel the pending calls of its URL or plugin.
-    #[command(after_help = "Example:\n  aspen-cli hook rm deploy")]
+    #[command(after_help = "Example:\n  aspen hook rm deploy")]
     Rm {
         /// The hook.
         name: HookName,
@@ -94,10 +94,10 @@ Examples:
     /// Start one hook now, or all hooks that watch a type of events.
     #[command(after_help = "\
 Examples:
-  aspen-cli hook trigger deploy --data '{\"version\": \"1.2\"}'
-  aspen-cli hook trigger write_committed --data '{\"key\": \"app/config/db\"}'
+  aspen hook trigger deploy --data '{\"version\": \"1.2\"}'
+  aspen hook trigger write_committed --data '{\"key\": \"app/config/db\"}'
 
-The command prints the job of each hook. Follow it with \"aspen-cli job show ID\".")]
+The command prints the job of each hook. Follow it with \"aspen job show ID\".")]
     Trigger {
         /// A hook, or an event type such as write_committed.
         #[arg(value_name = "NAME|EVENT", value_parser = parse_recipients)]
@@ -109,7 +109,7 @@ The command prints the job of each hook. Follow it with \"aspen-cli job show ID\
     /// Create a URL that triggers one hook. Anyone who has the URL can POST to it.
     #[command(after_help = "\
 Example:
-  url=$(aspen-cli hook create-url deploy --expires 30d)
+  url=$(aspen hook create-url deploy --expires 30d)
   curl -d '{\"version\": \"1.2\"}' \"$url\"
 
 The cluster cannot show the URL again. Its path works at the HTTP port of every node.")]
@@ -121,7 +121,7 @@ The cluster cannot show the URL again. Its path works at the HTTP port of every 
         expires: Duration,
     },
     /// End a URL of "hook create-url" before it expires.
-    #[command(after_help = "Example:\n  aspen-cli hook revoke-url deploy 3f9c0a7e51b2d486")]
+    #[command(after_help = "Example:\n  aspen hook revoke-url deploy 3f9c0a7e51b2d486")]
     RevokeUrl {
         /// The hook.
         name: HookName,
@@ -292,7 +292,7 @@ async fn create_url(
     let urls: Vec<String> = addresses.iter().map(|address| format!("{address}{path}")).collect();
     let json = json!({ "id": id, "url": urls.first(), "urls": urls, "path": path, "expires_ms": expires_ms });
     Ok(Outcome::new(json, urls.first().map_or(path, String::as_str)).with_note(format!(
-        "works at the HTTP port of every node until {}; end it earlier with \"aspen-cli hook revoke-url {name} {id}\"",
+        "works at the HTTP port of every node until {}; end it earlier with \"aspen hook revoke-url {name} {id}\"",
         shown_time(expires_ms)
     )))
 }

@@ -123,7 +123,7 @@ impl Cursor {
 }
 
 pub(crate) fn no_hook(name: &HookName) -> ApiError {
-    let text = format!("no hook is called {name}; list the hooks with \"aspen-cli hook ls\"");
+    let text = format!("no hook is called {name}; list the hooks with \"aspen hook ls\"");
     ApiError::new(ErrorCode::NotFound, text)
 }
 

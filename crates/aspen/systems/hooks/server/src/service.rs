@@ -150,7 +150,7 @@ impl HookService {
         let site = &self.hooks.site;
         if HOOKS.scan().keys(&site.store, MAX_HOOKS).await?.len() >= MAX_HOOKS {
             let text =
-                format!("the cluster has {MAX_HOOKS} hooks; remove one with \"aspen-cli hook rm\"");
+                format!("the cluster has {MAX_HOOKS} hooks; remove one with \"aspen hook rm\"");
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
         // The clean-up skips this step once a new hook has the name.
@@ -179,7 +179,7 @@ impl HookService {
             if let Target::Job { job_type, .. } = &stored.hook.target {
                 let verb = if is_paused { "pause" } else { "resume" };
                 return Err(invalid(format!(
-                    "the hook {name} submits jobs; {verb} these: aspen-cli job {verb} {job_type}"
+                    "the hook {name} submits jobs; {verb} these: aspen job {verb} {job_type}"
                 )));
             }
             if stored.is_paused != is_paused {
@@ -371,7 +371,7 @@ impl Service for HookService {
         let count = lock(&self.hooks.health).values().filter(|of| of.has_waited_long()).count();
         // Health needs no token, so it names no hook.
         let text = format!(
-            "hooks that wait and may lose events: {count}; see aspen-cli hook ls and hook show"
+            "hooks that wait and may lose events: {count}; see aspen hook ls and hook show"
         );
         let is_due = count > 0 && self.hooks.site.member.is_leader();
         is_due.then_some(HealthReason { prevents: None, text }).into_iter().collect()

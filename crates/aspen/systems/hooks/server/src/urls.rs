@@ -62,9 +62,8 @@ pub(crate) async fn create(
         return Err(invalid("the lifetime of a URL must be more than zero and at most five years"));
     }
     if list(site, &name).await?.len() >= MAX_HOOK_URLS {
-        let text = format!(
-            "the hook has {MAX_HOOK_URLS} URLs; revoke one with \"aspen-cli hook revoke-url\""
-        );
+        let text =
+            format!("the hook has {MAX_HOOK_URLS} URLs; revoke one with \"aspen hook revoke-url\"");
         return Err(ApiError::new(ErrorCode::TooLarge, text));
     }
     let secret = HEXLOWER.encode(&random::<24>());

@@ -1,5 +1,5 @@
 //! How a node joins: an administrator creates an invitation, the node trades it for the ticket, and then asks
-//! to be a member. `aspen-node` answers these requests, since they change the members.
+//! to be a member. The node itself answers these requests, since they change the members.
 //!
 //! Invariants: an invitation gives the mesh's secret to one key; no row has the secret of an invitation.
 
@@ -50,7 +50,7 @@ record! {
 
     /// The answer to [`CreateInvitation`].
     pub struct CreatedInvitation {
-        /// The text for `aspen-node join`.
+        /// The text for `aspen join`.
         pub text: SecretText,
         /// When it ends, in Unix milliseconds.
         pub expires_ms: u64,

@@ -19,14 +19,14 @@ const LONGEST_LINE: u64 = 64 << 10;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A login comes from \"aspen-node init\" or \"aspen-cli user add\". Other users of this machine can read the
+A login comes from \"aspen init\" or \"aspen user add\". Other users of this machine can read the
 arguments of a command, so prefer standard input there.
 
 Examples:
-  aspen-cli login aspen-login-...
-  aspen-cli login - --as staging < login.txt
-  aspen-cli login                                   tell git of new members
-  aspen-cli --ticket FILE --token FILE login        make a login of a ticket and a token")]
+  aspen login aspen-login-...
+  aspen login - --as staging < login.txt
+  aspen login                                   tell git of new members
+  aspen --ticket FILE --token FILE login        make a login of a ticket and a token")]
 pub(crate) struct LoginArguments {
     /// The login, or - to read it from standard input [default: the one in use]
     login: Option<String>,
@@ -56,7 +56,7 @@ impl LoginArguments {
             }
             Some(_) => Err(Failure::usage("the login is damaged; copy it again, whole")),
             None => Err(Failure::usage(
-                "a login starts with aspen-login-. An administrator creates one with: aspen-cli user add NAME",
+                "a login starts with aspen-login-. An administrator creates one with: aspen user add NAME",
             )),
         }
     }
@@ -105,7 +105,7 @@ pub(super) async fn login(
     let (Some(ticket), Some(name), Some(token)) = (ticket, identity.holder, token_of(source))
     else {
         return Err(Failure::usage(
-            "this cluster requires no tokens, so it has no logins. For git, run: aspen-cli repo login",
+            "this cluster requires no tokens, so it has no logins. For git, run: aspen repo login",
         ));
     };
     let context = place(arguments.save_as.as_deref(), target, &ticket)?;

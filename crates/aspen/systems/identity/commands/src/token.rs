@@ -42,9 +42,9 @@ The cluster lists the tokens that it signs, and warns before they expire. It doe
 --key-file: revoke these by their text.
 
 Examples:
-  aspen-cli token create billing --capability read:billing/
-  aspen-cli token create dashboard --role viewer --login       one text for ASPEN_TICKET, with the token in it
-  aspen-cli token create --key-file data/node_key --capability admin --expires-in 1h")]
+  aspen token create billing --capability read:billing/
+  aspen token create dashboard --role viewer --login       one text for ASPEN_TICKET, with the token in it
+  aspen token create --key-file data/node_key --capability admin --expires-in 1h")]
     Create {
         /// The name of the program.
         #[arg(value_name = "NAME", required_unless_present = "key_file", conflicts_with = "name")]
@@ -59,7 +59,7 @@ Examples:
         issue: Issue,
     },
     /// List the tokens that the cluster has signed.
-    #[command(after_help = "Examples:\n  aspen-cli token ls\n  aspen-cli token ls billing")]
+    #[command(after_help = "Examples:\n  aspen token ls\n  aspen token ls billing")]
     Ls {
         /// Only those of this person or program.
         name: Option<String>,
@@ -67,8 +67,8 @@ Examples:
     /// Print a new token of a person or a program. The old one stays valid until it expires or you revoke it.
     #[command(after_help = "\
 Examples:
-  aspen-cli token renew billing
-  aspen-cli token renew admin --login | aspen-cli login -")]
+  aspen token renew billing
+  aspen token renew admin --login | aspen login -")]
     Renew {
         /// The person or program.
         name: String,
@@ -82,10 +82,10 @@ Examples:
     /// Remove a name with all its tokens and access keys, or revoke one token.
     #[command(after_help = "\
 Examples:
-  aspen-cli token revoke billing
-  aspen-cli token revoke billing --id 3f9c0a7e51b2
-  aspen-cli token revoke aspentoken...
-  aspen-cli token revoke ./leaked.token")]
+  aspen token revoke billing
+  aspen token revoke billing --id 3f9c0a7e51b2
+  aspen token revoke aspentoken...
+  aspen token revoke ./leaked.token")]
     Revoke {
         /// A name, the text of a token, or the path of a file with a token. A path needs a slash.
         #[arg(value_name = "NAME|TOKEN")]
@@ -97,7 +97,7 @@ Examples:
     #[command(flatten)]
     Offline(OfflineTokenCommand),
     /// List the keys that sign tokens: those of members and of former members. Needs the capability `admin`.
-    #[command(after_help = "Example:\n  aspen-cli token keys")]
+    #[command(after_help = "Example:\n  aspen token keys")]
     Keys,
     /// Revoke the key of a former member, its tokens, and all credentials that were created with them. Shows
     /// what ends, and asks. This cannot be undone. Needs the capability `admin`.
@@ -106,10 +106,10 @@ Use it after a machine was stolen, or before you give its disk away. `token show
 its issuer.
 
 Examples:
-  aspen-cli token revoke-key <64 hex> --dry-run
-  aspen-cli token revoke-key <64 hex> --keep-member 2,3 --expunge-others
-  aspen-cli token revoke-key <64 hex> --keep-before 2026-03-01T08:00:00Z
-  aspen-cli token revoke-key <64 hex> --keep-before now --yes       # the disk was never out of your hands")]
+  aspen token revoke-key <64 hex> --dry-run
+  aspen token revoke-key <64 hex> --keep-member 2,3 --expunge-others
+  aspen token revoke-key <64 hex> --keep-before 2026-03-01T08:00:00Z
+  aspen token revoke-key <64 hex> --keep-before now --yes       # the disk was never out of your hands")]
     RevokeKey(revoke_key::Arguments),
 }
 
@@ -117,7 +117,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 pub(crate) enum OfflineTokenCommand {
     /// Show the content of a token and check its signature. Needs no connection.
-    #[command(after_help = "Example:\n  aspen-cli token show aspentoken...")]
+    #[command(after_help = "Example:\n  aspen token show aspentoken...")]
     Show {
         /// The token's text, or a file that only you can read with it.
         token: String,
@@ -126,7 +126,7 @@ pub(crate) enum OfflineTokenCommand {
     /// as its audience and have the capability `delegate`.
     #[command(after_help = "\
 Example:
-  aspen-cli token delegate team.token --key-file my_key --capability read:app/public/")]
+  aspen token delegate team.token --key-file my_key --capability read:app/public/")]
     Delegate {
         /// The token's text, or a file that only you can read with it.
         token: String,

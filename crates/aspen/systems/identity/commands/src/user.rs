@@ -27,9 +27,9 @@ Roles:
   viewer      read keys, logs and repositories; the policy \"viewer\" of secrets
 
 Examples:
-  aspen-cli user add alice --role developer
-  aspen-cli user add bob --role viewer --capability repo-admin:team/
-  aspen-cli token renew alice --login               a new login for alice")]
+  aspen user add alice --role developer
+  aspen user add bob --role viewer --capability repo-admin:team/
+  aspen token renew alice --login               a new login for alice")]
     Add {
         /// Small letters, digits and the characters . _ - @
         name: String,
@@ -44,12 +44,10 @@ Examples:
         expires_in: Duration,
     },
     /// List people and programs.
-    #[command(after_help = "Example:\n  aspen-cli user ls")]
+    #[command(after_help = "Example:\n  aspen user ls")]
     Ls,
     /// Remove a person. Their tokens end, and so do the access keys, hook URLs and invitations that they own.
-    #[command(
-        after_help = "Examples:\n  aspen-cli user rm alice --dry-run\n  aspen-cli user rm alice"
-    )]
+    #[command(after_help = "Examples:\n  aspen user rm alice --dry-run\n  aspen user rm alice")]
     Rm {
         /// The person.
         name: String,
@@ -85,7 +83,7 @@ pub(super) async fn run(client: &Client, command: UserCommand) -> Result<Outcome
 /// Fails unless the cluster can give logins.
 pub(super) async fn ensure_logins(client: &Client) -> Result<(), Failure> {
     let text = "this cluster requires no tokens, so it has no logins: everyone with its ticket may do everything. \
-                Begin a cluster with \"aspen-node init\", or start all nodes with --require-token-auth";
+                Begin a cluster with \"aspen init\", or start all nodes with --require-token-auth";
     client
         .send(WhoAmI {})
         .await?
@@ -158,8 +156,8 @@ pub(super) async fn remove(
             issued.iter().map(|it| format!("{} --id {:.12}", it.holder, it.id)).collect();
         outcome = outcome.and_note(&format!(
             "{name} has created these tokens of others, and may have copies. They stay valid until you renew and \
-             revoke them:\n  aspen-cli token revoke {}",
-            others.join("\n  aspen-cli token revoke ")
+             revoke them:\n  aspen token revoke {}",
+            others.join("\n  aspen token revoke ")
         ));
     }
     Ok(outcome)

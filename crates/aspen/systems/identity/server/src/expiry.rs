@@ -37,14 +37,14 @@ fn warnings(tokens: &[ListedToken], now_ms: u64) -> Vec<String> {
             hours => format!("{} days", hours / 24),
         };
         format!(
-            "a token of {holder} expires in {left}. Run `aspen-cli token renew {holder}`, or end it with \
-             `aspen-cli token revoke {holder} --id {id:.12}`"
+            "a token of {holder} expires in {left}. Run `aspen token renew {holder}`, or end it with \
+             `aspen token revoke {holder} --id {id:.12}`"
         )
     };
     let mut all: Vec<_> = tokens.iter().filter(ends_soon).filter(is_last).map(warn).collect();
     if let more @ 1.. = all.len().saturating_sub(NAMED) {
         all.truncate(NAMED);
-        all.push(format!("{more} more tokens expire soon. See `aspen-cli token ls`"));
+        all.push(format!("{more} more tokens expire soon. See `aspen token ls`"));
     }
     all
 }

@@ -68,7 +68,7 @@ impl Identities {
     async fn named(&self, name: &str) -> Result<Principal, ApiError> {
         find(&self.site, name).await?.ok_or_else(|| {
             let text = format!(
-                "no person or program is called {name:?}; list them with \"aspen-cli user ls\""
+                "no person or program is called {name:?}; list them with \"aspen user ls\""
             );
             ApiError::new(ErrorCode::NotFound, text)
         })
@@ -97,17 +97,16 @@ impl Identities {
         if known.as_ref().is_some_and(|known| !may_exist(known)) {
             let name = &new.name;
             let text = format!(
-                "the name {name} is taken. Get a new token of it with \"aspen-cli token renew {name}\", or \
-                 remove it first with \"aspen-cli user rm {name}\""
+                "the name {name} is taken. Get a new token of it with \"aspen token renew {name}\", or \
+                 remove it first with \"aspen user rm {name}\""
             );
             return Err(ApiError::new(ErrorCode::Conflict, text));
         }
         if known.is_none()
             && NAMES.scan().keys(&self.site.store, MAX_NAMES).await?.len() >= MAX_NAMES
         {
-            let text = format!(
-                "the cluster has {MAX_NAMES} names; remove some with \"aspen-cli user rm\""
-            );
+            let text =
+                format!("the cluster has {MAX_NAMES} names; remove some with \"aspen user rm\"");
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
         let owner = known.as_ref().unwrap_or(&new);

@@ -76,7 +76,7 @@ impl Identities {
         let sponsors = self.sponsors(caller, owner).await?;
         let token = self.sign(&owner.name, &capabilities, ttl_seconds, &sponsors).await?;
         if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
-            let advice = "revoke some with \"aspen-cli token revoke\"";
+            let advice = "revoke some with \"aspen token revoke\"";
             let text = format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}");
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
@@ -123,7 +123,7 @@ impl Identities {
             |it: &Capability| matches!(it, Capability::ClusterAdmin {} | Capability::Policy { .. });
         if self.site.ports.tokens != TokenPolicy::Required && wanted.iter().any(opens_secrets) {
             let text = "roles, admin and policy:NAME give rights to secrets, so you need an administrator's token. \
-                        Create it on a member: aspen-cli token create --key-file DATA_DIR/node_key --capability admin";
+                        Create it on a member: aspen token create --key-file DATA_DIR/node_key --capability admin";
             return Err(ApiError::new(ErrorCode::Forbidden, text));
         }
         Ok(String::new())
@@ -135,14 +135,13 @@ impl Identities {
         if sponsors.sponsors.len() + 2 > MAX_SPONSORS {
             return Err(invalid(
                 "your token descends from the keys of too many members. Create another one on a member, and use \
-                 it here: aspen-cli token create --key-file DATA_DIR/node_key --capability admin",
+                 it here: aspen token create --key-file DATA_DIR/node_key --capability admin",
             ));
         }
         if has_ended(&sponsors, &self.site.store, Consistency::Linearizable).await? {
             let name = &owner.name;
-            let text = format!(
-                "the removal of {name} has begun. Finish it with \"aspen-cli user rm {name}\""
-            );
+            let text =
+                format!("the removal of {name} has begun. Finish it with \"aspen user rm {name}\"");
             return Err(ApiError::new(ErrorCode::Conflict, text));
         }
         Ok(sponsors)
@@ -176,7 +175,7 @@ impl Identities {
         match (self.site.check_token)(Origin::Process, trial).await {
             Err(error) if error.code == ErrorCode::Unauthorized => {
                 let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
-                            \"aspen-cli token create NAME --key-file FILE\" and one of these keys";
+                            \"aspen token create NAME --key-file FILE\" and one of these keys";
                 Err(ApiError::new(ErrorCode::FeatureDisabled, text))
             }
             checked => checked.and_then(|_| sign(claims.sponsored(sponsors))),
@@ -214,9 +213,8 @@ impl Identities {
                 0 => (ErrorCode::NotFound, "no token"),
                 _ => (ErrorCode::Conflict, "several tokens"),
             };
-            let text = format!(
-                "{holder:?} has {count} with this id; list them with \"aspen-cli token ls\""
-            );
+            let text =
+                format!("{holder:?} has {count} with this id; list them with \"aspen token ls\"");
             return Err(ApiError::new(code, text));
         };
         // From its issue on at least, so that a clock which is ahead does not end the row too early.

@@ -340,7 +340,7 @@ impl JobLog {
     pub fn gap(&self, asked: u64) -> Option<String> {
         let bytes = self.from.checked_sub(asked).filter(|bytes| *bytes > 0)?;
         let why = if self.from > first_within_limit(self.job.log_bytes) {
-            ": the team's share of the room for jobs was almost full. Remove finished jobs with aspen-cli \
+            ": the team's share of the room for jobs was almost full. Remove finished jobs with aspen \
                  job rm, or ask for a higher --job-storage-mib"
         } else {
             ""

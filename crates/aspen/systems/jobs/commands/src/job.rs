@@ -53,9 +53,9 @@ pub(crate) enum JobCommand {
     /// Submit a job for the workers of a type.
     #[command(after_help = "\
 Examples:
-  aspen-cli job submit resize --data '{\"width\": 200}' --wait
-  aspen-cli job submit mail --data-file mail.json --retries 5 --idempotency-key order-42
-  aspen-cli job submit publish --after resize-41 --after resize-42
+  aspen job submit resize --data '{\"width\": 200}' --wait
+  aspen job submit mail --data-file mail.json --retries 5 --idempotency-key order-42
+  aspen job submit publish --after resize-41 --after resize-42
 
 Prints the id of the job; with --wait, its result.")]
     Submit {
@@ -77,14 +77,14 @@ Prints the id of the job; with --wait, its result.")]
     /// Run a script or a command on a worker, or a WebAssembly module on a node, and show its output.
     #[command(after_help = "\
 Examples:
-  aspen-cli job run --file backup.sh --secrets app/db
-  aspen-cli job run --pool db --detach -- pg_dump shop --file /backups/shop.sql
-  aspen-cli job run --image ./debian-root --network host -- curl https://example.com
-  aspen-cli job run --file resize.wasm --data '{\"width\": 200}'
+  aspen job run --file backup.sh --secrets app/db
+  aspen job run --pool db --detach -- pg_dump shop --file /backups/shop.sql
+  aspen job run --image ./debian-root --network host -- curl https://example.com
+  aspen job run --file resize.wasm --data '{\"width\": 200}'
 
 The exit code is that of the command. Ctrl-C cancels the job.
 A command runs again later, without a retry, after: echo 30s > $ASPEN_RUN_AGAIN; exit 0
-Commands need a worker: aspen-cli worker start --allow-shell")]
+Commands need a worker: aspen job worker start --allow-shell")]
     Run {
         #[command(flatten)]
         launch: Launch,
@@ -100,9 +100,9 @@ Commands need a worker: aspen-cli worker start --allow-shell")]
     /// List jobs, the newest first.
     #[command(after_help = "\
 Examples:
-  aspen-cli job ls --status failed
-  aspen-cli job ls --type resize --limit 1000
-  aspen-cli job ls --tag schedule=nightly")]
+  aspen job ls --status failed
+  aspen job ls --type resize --limit 1000
+  aspen job ls --tag schedule=nightly")]
     Ls {
         #[command(flatten)]
         filter: Filter,
@@ -112,33 +112,33 @@ Examples:
     },
     /// Show a job with its data and its result.
     #[command(
-        after_help = "Examples:\n  aspen-cli job show resize-42\n  aspen-cli --json job show resize-42 | jq .result"
+        after_help = "Examples:\n  aspen job show resize-42\n  aspen --json job show resize-42 | jq .result"
     )]
     Show {
         /// The job.
         id: JobId,
     },
     /// Count the jobs of each type, and their workers.
-    #[command(after_help = "Example:\n  aspen-cli job status")]
+    #[command(after_help = "Example:\n  aspen job status")]
     Status,
     /// Limit how many jobs of a type run at once and how often they start, over all workers.
     Limit(LimitArguments),
     /// Start no more jobs of a type. Running jobs finish, and new jobs wait.
-    #[command(after_help = "Example:\n  aspen-cli job pause mail")]
+    #[command(after_help = "Example:\n  aspen job pause mail")]
     Pause {
         /// The type of the jobs.
         #[arg(value_name = "TYPE")]
         job_type: JobType,
     },
     /// Let the jobs of a paused type start.
-    #[command(after_help = "Example:\n  aspen-cli job resume mail")]
+    #[command(after_help = "Example:\n  aspen job resume mail")]
     Resume {
         /// The type of the jobs.
         #[arg(value_name = "TYPE")]
         job_type: JobType,
     },
     /// Wait until a job is finished, and print its result.
-    #[command(after_help = "Example:\n  aspen-cli job wait resize-42")]
+    #[command(after_help = "Example:\n  aspen job wait resize-42")]
     Wait {
         /// The job.
         id: JobId,
@@ -146,7 +146,7 @@ Examples:
         quiet: bool,
     },
     /// Print what a job has logged. The newest 4 MiB are kept.
-    #[command(after_help = "Example:\n  aspen-cli job logs shell-7 --follow")]
+    #[command(after_help = "Example:\n  aspen job logs shell-7 --follow")]
     Logs {
         /// The job.
         id: JobId,
@@ -159,14 +159,14 @@ Examples:
     /// Give failed or cancelled jobs all their attempts again, or start jobs that wait for their time.
     #[command(after_help = "\
 Examples:
-  aspen-cli job retry resize-42
-  aspen-cli job retry --status failed --type resize --yes")]
+  aspen job retry resize-42
+  aspen job retry --status failed --type resize --yes")]
     Retry(Selection),
     /// Cancel jobs. The worker of a running job stops it.
     #[command(after_help = "\
 Examples:
-  aspen-cli job cancel resize-42 --reason 'wrong picture'
-  aspen-cli job cancel --status pending --tag customer=42")]
+  aspen job cancel resize-42 --reason 'wrong picture'
+  aspen job cancel --status pending --tag customer=42")]
     Cancel {
         #[command(flatten)]
         selection: Selection,
@@ -177,7 +177,7 @@ Examples:
     /// Remove finished jobs with their results and logs. Nodes do that themselves after a day, or after 30 days
     /// for failed jobs.
     #[command(
-        after_help = "Examples:\n  aspen-cli job rm resize-42\n  aspen-cli job rm --status failed --yes"
+        after_help = "Examples:\n  aspen job rm resize-42\n  aspen job rm --status failed --yes"
     )]
     Rm(Selection),
 }

@@ -20,7 +20,7 @@ pub(crate) enum WorkerCommand {
     /// Take jobs and run them on this machine, until Ctrl-C.
     Start(Box<Start>),
     /// List the workers.
-    #[command(after_help = "Example:\n  aspen-cli worker ls")]
+    #[command(after_help = "Example:\n  aspen job worker ls")]
     Ls,
 }
 

@@ -37,7 +37,7 @@ const UPLOAD_PAUSE: Duration = Duration::from_secs(15);
 
 /// Never `NOT_FOUND`, which tells readers that the job is gone.
 fn unreadable(id: &JobId, why: &str) -> ApiError {
-    let text = format!("cannot read the log of {id}: {why}. Run: aspen-cli cluster health");
+    let text = format!("cannot read the log of {id}: {why}. Run: aspen cluster health");
     ApiError::new(ErrorCode::ServiceUnavailable, text)
 }
 

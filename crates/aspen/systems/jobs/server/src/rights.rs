@@ -75,7 +75,7 @@ pub(crate) fn check_rules(team: &Team, set: &SetJobRules) -> Result<(), ApiError
     // A hook has a pause of its own, after which it retries even old events.
     if let (Some(hook), Some(true)) = (job_type.as_str().strip_prefix(HOOK_JOBS), set.is_paused) {
         return Err(invalid(format!(
-            "the jobs of the type {job_type} are deliveries of a hook; run: aspen-cli hook pause {hook}"
+            "the jobs of the type {job_type} are deliveries of a hook; run: aspen hook pause {hook}"
         )));
     }
     let is_change = set.is_paused.is_some() || set.all.is_some() || set.per_key.is_some();

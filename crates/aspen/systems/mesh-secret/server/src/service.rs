@@ -54,7 +54,7 @@ async fn change(
     let seen = stored.as_ref().map(|stored| stored.revision);
     let lines = match stored {
         Some(Stored { secrets, .. }) if secrets.previous.is_some() => {
-            let text = "a change has begun, and old tickets are still valid. To end it, run: aspen-cli cluster \
+            let text = "a change has begun, and old tickets are still valid. To end it, run: aspen cluster \
                         rotate-secret --finish";
             return Err(ApiError::new(ErrorCode::Conflict, text));
         }
@@ -76,8 +76,7 @@ async fn end_old(
 ) -> Result<MeshSecretState, ApiError> {
     let stored = rows::read(&site.store, &Keys::of(&site)).await?;
     let Some(stored) = stored.filter(|stored| stored.secrets.previous.is_some()) else {
-        let text =
-            "no change has begun. To create a new secret, run: aspen-cli cluster rotate-secret";
+        let text = "no change has begun. To create a new secret, run: aspen cluster rotate-secret";
         return Err(ApiError::new(ErrorCode::Conflict, text));
     };
     let lines = stored.lines.settled();

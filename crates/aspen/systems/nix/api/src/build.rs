@@ -1,4 +1,4 @@
-//! A Nix build as a job: one script, which `aspen-cli nix build` and pipelines both submit.
+//! A Nix build as a job: one script, which `aspen nix build` and pipelines both submit.
 
 use crate::NixEndpoint;
 

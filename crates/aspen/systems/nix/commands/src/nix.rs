@@ -23,9 +23,9 @@ pub(crate) enum NixCommand {
     /// Build on a worker that has Nix, and upload the results to a cache.
     #[command(after_help = "\
 Examples:
-  aspen-cli nix build --cache team .#app
-  aspen-cli nix build --cache team --file default.nix --pool nix
-  aspen-cli nix build --cache team --secrets nix/team nixpkgs#hello")]
+  aspen nix build --cache team .#app
+  aspen nix build --cache team --file default.nix --pool nix
+  aspen nix build --cache team --secrets nix/team nixpkgs#hello")]
     Build(Box<build::BuildArguments>),
 }
 

@@ -48,7 +48,7 @@ pub(crate) async fn remove_path(
             return Err(rows::no_path(&(cache, hash)));
         };
         if let Some(pinned) = graph.nodes.iter().find(|node| node.is_pinned && !node.is_kept) {
-            let command = format!("aspen-cli nix path unpin {cache} {}", pinned.hash);
+            let command = format!("aspen nix path unpin {cache} {}", pinned.hash);
             return Err(conflict(format!("a pin keeps {hash}. First run: {command}")));
         }
         if !referrers.is_empty() && !with_referrers {

@@ -47,7 +47,7 @@ async fn uploader(caches: &Caches, caller: Caller) -> Option<String> {
 fn other_contents(cache: &str, old: &PathRow) -> ApiError {
     let path = &old.info.path;
     let advice = if old.is_lost {
-        format!("They are lost. First run: aspen-cli nix path rm {cache} {}", path.hash)
+        format!("They are lost. First run: aspen nix path rm {cache} {}", path.hash)
     } else {
         "It keeps them. Run `nix copy` with --refresh, which skips this path".to_owned()
     };

@@ -129,7 +129,7 @@ pub(crate) async fn cache(txn: &Txn, name: &str) -> Result<CacheRow, ApiError> {
 }
 
 pub(crate) fn no_cache(name: &str) -> ApiError {
-    let text = format!("the Nix cache {name} does not exist. See: aspen-cli nix cache ls");
+    let text = format!("the Nix cache {name} does not exist. See: aspen nix cache ls");
     ApiError::new(ErrorCode::NotFound, text)
 }
 

@@ -39,7 +39,7 @@ def path_hash(name):
 
 
 class Cluster(Nodes):
-    program = "aspen-cli"
+    program = "aspen"
 
     def form(self):
         self.ports = [free_port() for _ in range(self.count)]
@@ -47,17 +47,17 @@ class Cluster(Nodes):
             flags = ["--data-dir", f"n{number}", "--host", "127.0.0.1", "--machine", f"m{number}"]
             flags += ["--bind-port", free_port(), "--http-port", port]
             if number == 0:
-                self.cli("login", self.launch(0, ["aspen-node", "init", *flags], r"aspen-login-\S+"))
+                self.cli("login", self.launch(0, ["aspen", "init", *flags], r"aspen-login-\S+"))
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
-                self.launch(number, ["aspen-node", "join", invitation, *flags], "until Ctrl-C")
+                self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
         eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["nodes"]) == self.count)
         self.authority = self.home / "ca.pem"
         self.authority.write_text(self.cli("cluster", "authority"))
         self.tls = ssl.create_default_context(cafile=self.authority)
 
     def start(self, number):
-        self.launch(number, ["aspen-node", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
+        self.launch(number, ["aspen", "start", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
 
     def token(self, name, *rights):
         return self.cli("-q", "token", "create", name, *(f"--capability={right}" for right in rights)).strip()

@@ -76,7 +76,7 @@ class Drills(Case):
         self.assertEqual(other.get(url)[0], 404)
         self.assertEqual(other.put_info("a", archive), 409)
         for table in ["nix_caches", "nix_paths", "nix_uses"]:
-            sees = [cache.name in self.it.cli("table", "rows", table, ASPEN_TOKEN=it.reader) for it in [cache, other]]
+            sees = [cache.name in self.it.cli("sql", "table", "rows", table, ASPEN_TOKEN=it.reader) for it in [cache, other]]
             self.assertEqual(sees, [True, False], table)
         self.assertNotIn(cache.name, self.it.cli("nix", "cache", "ls", ASPEN_TOKEN=other.reader))
         self.it.cli("blob", "ls", code=5, ASPEN_TOKEN=other.writer)

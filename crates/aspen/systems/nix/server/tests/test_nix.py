@@ -99,7 +99,7 @@ class Builds(Case):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cls.it.launch("worker", ["aspen-cli", "worker", "start", "--allow-shell", "--allow-network"], r"\S")
+        cls.it.launch("worker", ["aspen", "job", "worker", "start", "--allow-shell", "--allow-network"], r"\S")
 
     def write_source(self, salt):
         folder, app = self.it.home / self.cache.name, f"({PACKAGES.replace('SALT', salt)})"
@@ -116,7 +116,7 @@ class Builds(Case):
 
         def build(*words, code=0):
             words = ["--cache", self.cache.name, "--source", folder, "--env", f"NIX_CONFIG={self.OFFLINE}", *words]
-            out = self.it.run("sh", "-c", 'aspen-cli nix build "$@" 2>&1; echo "exit $?"', "-", *words)
+            out = self.it.run("sh", "-c", 'aspen nix build "$@" 2>&1; echo "exit $?"', "-", *words)
             self.assertIn(f"exit {code}\n", out)
             return out
 
@@ -135,7 +135,7 @@ class Builds(Case):
         script = 'echo ${self} ${self.rev or "dirty"} ${toString self.lastModified} > $out; /bin/ls -A /job/work/sub'
         app = f'name = "app"; system = "{platform.machine()}-linux"; builder = "/bin/sh"; args = [ "-c" "{script}" ];'
         (root / "sub/flake.nix").write_text(f"{{ outputs = {{ self }}: {{ app = derivation {{ {app} }}; }}; }}")
-        build = f"aspen-cli nix build --cache {self.cache.name} --no-upload --env 'NIX_CONFIG={self.OFFLINE}'"
+        build = f"aspen nix build --cache {self.cache.name} --no-upload --env 'NIX_CONFIG={self.OFFLINE}'"
 
         def shell(text, **options):
             return machine.run("sh", "-ec", f"cd {root}; {text}", **options)

@@ -75,7 +75,7 @@ Examples:
   cargo aspen-plugin sign
   cargo aspen-plugin sign --key /media/stick/signing-key
 
-The signature is a file beside the module; \"aspen-cli plugin install\" finds it there.")]
+The signature is a file beside the module; \"aspen plugin install\" finds it there.")]
     Sign {
         /// The file with your key. By default the key that `keygen` creates.
         #[arg(long, value_name = "FILE")]
@@ -95,7 +95,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   cargo aspen-plugin keygen
-  aspen-cli plugin-keys add PUBLIC-KEY --name ann    have a cluster trust your plugins")]
+  aspen plugin key add PUBLIC-KEY --name ann    have a cluster trust your plugins")]
     Keygen {
         /// The new file. By default aspen/plugin-signing-key in your configuration folder.
         #[arg(long, value_name = "FILE")]

@@ -1,4 +1,4 @@
-//! Answers for the keys under its prefix, in place of the store: `aspen-cli kv set` and `kv get` ask this
+//! Answers for the keys under its prefix, in place of the store: `aspen kv set` and `kv get` ask this
 //! plugin.
 
 use aspen_wasm_guest_sdk::{
@@ -10,7 +10,7 @@ const PREFIX: &str = "my-plugin:";
 
 struct Plugin;
 
-/// The key in the store. `aspen-cli plugin call` may leave the prefix out.
+/// The key in the store. `aspen plugin call` may leave the prefix out.
 fn full(key: Data) -> Data {
     if key.starts_with(PREFIX.as_bytes()) {
         return key;

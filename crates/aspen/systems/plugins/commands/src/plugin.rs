@@ -21,27 +21,27 @@ pub(crate) enum PluginCommand {
     /// Install a plugin, or a new version of it, on all nodes.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin install target/wasm32-unknown-unknown/release/aspen_my_plugin.wasm
-  aspen-cli plugin install my_plugin.wasm --approve    also if it asks for new permissions
-  aspen-cli plugin install my_plugin.wasm --name test --kv-prefixes test:
+  aspen plugin install target/wasm32-unknown-unknown/release/aspen_my_plugin.wasm
+  aspen plugin install my_plugin.wasm --approve    also if it asks for new permissions
+  aspen plugin install my_plugin.wasm --name test --kv-prefixes test:
 
 The manifest is plugin.json in this folder if that belongs to the plugin. Otherwise it is the \
 manifest that the module was built with. Options replace fields of the manifest.
 
 A new plugin gets the permissions that its manifest asks for. If a new version asks for more, the \
-present version keeps running until \"aspen-cli plugin approve\".")]
+present version keeps running until \"aspen plugin approve\".")]
     Install(Box<Install>),
     /// List the plugins of the cluster.
-    #[command(after_help = "Example:\n  aspen-cli plugin ls")]
+    #[command(after_help = "Example:\n  aspen plugin ls")]
     Ls,
     /// Show a plugin: its manifest, its permissions, and how it is on each node.
-    #[command(after_help = "Example:\n  aspen-cli plugin show my-plugin")]
+    #[command(after_help = "Example:\n  aspen plugin show my-plugin")]
     Show {
         /// The plugin.
         name: String,
     },
     /// Have all nodes run a plugin again.
-    #[command(after_help = "Example:\n  aspen-cli plugin enable my-plugin")]
+    #[command(after_help = "Example:\n  aspen plugin enable my-plugin")]
     Enable {
         /// The plugin.
         name: String,
@@ -49,7 +49,7 @@ present version keeps running until \"aspen-cli plugin approve\".")]
         wait: Wait,
     },
     /// Have all nodes stop a plugin. It stays installed.
-    #[command(after_help = "Example:\n  aspen-cli plugin disable my-plugin")]
+    #[command(after_help = "Example:\n  aspen plugin disable my-plugin")]
     Disable {
         /// The plugin.
         name: String,
@@ -57,8 +57,8 @@ present version keeps running until \"aspen-cli plugin approve\".")]
     /// Give a new version the permissions that it asks for, and run it.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin show my-plugin       shows what it asks for
-  aspen-cli plugin approve my-plugin")]
+  aspen plugin show my-plugin       shows what it asks for
+  aspen plugin approve my-plugin")]
     Approve {
         /// The plugin.
         name: String,
@@ -66,7 +66,7 @@ Examples:
         wait: Wait,
     },
     /// Go back to the version before the present one.
-    #[command(after_help = "Example:\n  aspen-cli plugin rollback my-plugin")]
+    #[command(after_help = "Example:\n  aspen plugin rollback my-plugin")]
     Rollback {
         /// The plugin.
         name: String,
@@ -76,9 +76,9 @@ Examples:
     /// Remove a plugin. Its keys stay.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin rm my-plugin
-  aspen-cli plugin rm my-plugin --purge          says how many keys that deletes
-  aspen-cli plugin rm my-plugin --purge --yes    with all keys under its prefixes")]
+  aspen plugin rm my-plugin
+  aspen plugin rm my-plugin --purge          says how many keys that deletes
+  aspen plugin rm my-plugin --purge --yes    with all keys under its prefixes")]
     Rm {
         /// The plugin.
         name: String,
@@ -93,7 +93,7 @@ Examples:
         yes: bool,
     },
     /// Have all nodes load a plugin again, or all plugins.
-    #[command(after_help = "Example:\n  aspen-cli plugin reload my-plugin")]
+    #[command(after_help = "Example:\n  aspen plugin reload my-plugin")]
     Reload {
         /// The plugin.
         name: Option<String>,
@@ -103,8 +103,8 @@ Examples:
     /// Find plugins by name, description or tag.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin search counter
-  aspen-cli plugin search --tag storage")]
+  aspen plugin search counter
+  aspen plugin search --tag storage")]
     Search {
         /// Part of the name or the description.
         #[arg(default_value = "", hide_default_value = true)]
@@ -116,9 +116,9 @@ Examples:
     /// Show what a plugin needs. Without a name, show the order in which plugins start.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin deps
-  aspen-cli plugin deps my-plugin
-  aspen-cli plugin deps my-plugin --reverse    which plugins need it")]
+  aspen plugin deps
+  aspen plugin deps my-plugin
+  aspen plugin deps my-plugin --reverse    which plugins need it")]
     Deps {
         /// The plugin.
         name: Option<String>,
@@ -127,15 +127,15 @@ Examples:
         reverse: bool,
     },
     /// Check that every plugin finds what it needs. Exit code 1 if one does not.
-    #[command(after_help = "Example:\n  aspen-cli plugin check")]
+    #[command(after_help = "Example:\n  aspen plugin check")]
     Check,
     /// Ask a plugin, and print its answer.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin call my-plugin Ping
-  aspen-cli plugin call my-plugin ReadKey '{\"key\": \"app:a\"}'
-  aspen-cli plugin call counter increment '{\"name\": \"visits\"}'    a request that only this plugin has
-  aspen-cli plugin call counter increment - < request.json
+  aspen plugin call my-plugin Ping
+  aspen plugin call my-plugin ReadKey '{\"key\": \"app:a\"}'
+  aspen plugin call counter increment '{\"name\": \"visits\"}'    a request that only this plugin has
+  aspen plugin call counter increment - < request.json
 
 Bytes that are no text are written as {\"base64\": \"...\"}.")]
     Call {
@@ -150,8 +150,8 @@ Bytes that are no text are written as {\"base64\": \"...\"}.")]
     /// Show what each node has counted: requests, errors, times.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin metrics my-plugin
-  aspen-cli plugin metrics | grep error_count")]
+  aspen plugin metrics my-plugin
+  aspen plugin metrics | grep error_count")]
     Metrics {
         /// The plugin [default: all]
         name: Option<String>,
@@ -159,8 +159,8 @@ Examples:
     /// Show what a plugin has logged, on all nodes.
     #[command(after_help = "\
 Examples:
-  aspen-cli plugin logs my-plugin
-  aspen-cli plugin logs my-plugin --follow")]
+  aspen plugin logs my-plugin
+  aspen plugin logs my-plugin --follow")]
     Logs(logs::Logs),
 }
 

@@ -12,7 +12,7 @@ pub(crate) enum PluginKeysCommand {
     /// Trust an author: nodes run what the author signs, also where they refuse other plugins.
     #[command(after_help = "\
 Example:
-  aspen-cli plugin-keys add 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c --name Ada
+  aspen plugin key add 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c --name Ada
 
 \"cargo aspen-plugin keygen\" prints the public key of an author.")]
     Add {
@@ -23,12 +23,12 @@ Example:
         name: String,
     },
     /// List the trusted authors.
-    #[command(after_help = "Example:\n  aspen-cli plugin-keys ls")]
+    #[command(after_help = "Example:\n  aspen plugin key ls")]
     Ls,
     /// Stop trusting an author. Nodes end the plugins that need this trust.
     #[command(after_help = "\
 Example:
-  aspen-cli plugin-keys rm 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c")]
+  aspen plugin key rm 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c")]
     Rm {
         /// The author's public key.
         key: String,

@@ -150,7 +150,7 @@ macro_rules! register_plugin {
     };
 }
 
-/// Makes the module of a job from a function, for `aspen-cli job run --file MODULE`.
+/// Makes the module of a job from a function, for `aspen job run --file MODULE`.
 ///
 /// The function gets the job's data and returns its result. It can [log](host::log_info_msg), and reaches
 /// nothing else.

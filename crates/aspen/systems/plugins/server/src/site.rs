@@ -25,7 +25,7 @@ pub enum SignaturePolicy {
 #[group(skip)]
 pub struct Settings {
     /// Which plugins this node runs: "off" runs all, "verify" rejects invalid signatures, "require" runs only
-    /// plugins of trusted authors (aspen-cli plugin-keys).
+    /// plugins of trusted authors (aspen plugin key).
     #[arg(
         long,
         env = "ASPEN_PLUGIN_SIGNATURES",

@@ -30,8 +30,8 @@ pub(crate) enum ProxyCommand {
 The node must allow the target: start it with --proxy-allow.
 
 Examples:
-  aspen-cli proxy start --target 127.0.0.1:5432 --local-addr 127.0.0.1:15432
-  aspen-cli proxy start --target db.internal:5432 --node db-2")]
+  aspen service proxy start --target 127.0.0.1:5432 --local-addr 127.0.0.1:15432
+  aspen service proxy start --target db.internal:5432 --node db-2")]
     Start {
         /// Host and port, as seen from the node.
         #[arg(long, value_name = "HOST:PORT")]
@@ -42,7 +42,7 @@ Examples:
     /// Run an HTTP proxy whose requests leave from a node. Ctrl-C ends it.
     #[command(after_help = "\
 Example:
-  aspen-cli proxy forward --local-addr 127.0.0.1:3128
+  aspen service proxy forward --local-addr 127.0.0.1:3128
   curl --proxy http://127.0.0.1:3128 http://intranet/")]
     Forward {
         #[command(flatten)]

@@ -30,7 +30,7 @@ const TAKE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
 pub struct Settings {
-    /// Connect to these targets for "aspen-cli proxy": "loopback", HOST:PORT, HOST:*, or "*", separated by
+    /// Connect to these targets for "aspen service proxy": "loopback", HOST:PORT, HOST:*, or "*", separated by
     /// commas. [default: none]
     #[arg(long, env = "ASPEN_PROXY_ALLOW", value_name = "TARGETS")]
     pub proxy_allow: Option<Targets>,
@@ -145,7 +145,7 @@ async fn open(
     OpenTunnel { target }: OpenTunnel,
 ) -> Result<TunnelOpened, ApiError> {
     let Origin::Mesh(client) = caller.origin else {
-        let text = "connections are carried by the mesh; ask with aspen-cli proxy";
+        let text = "connections are carried by the mesh; ask with aspen service proxy";
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     };
     // Connect to the addresses that were checked: a name may resolve differently later.

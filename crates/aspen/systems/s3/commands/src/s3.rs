@@ -24,9 +24,9 @@ pub(crate) enum KeyCommand {
     /// Create an access key, and print it as variables that S3 programs read.
     #[command(after_help = "\
 Examples:
-  export $(aspen-cli s3 key create)
-  aspen-cli s3 key create --name backups --capability full:backups/
-  aspen-cli s3 key create --name viewer --capability read:films/2024/ --capability read:music/")]
+  export $(aspen s3 key create)
+  aspen s3 key create --name backups --capability full:backups/
+  aspen s3 key create --name viewer --capability read:films/2024/ --capability read:music/")]
     Create {
         /// What the key is for. Keys and tokens with one name have one share of the room for blobs.
         #[arg(long, default_value = "")]
@@ -37,10 +37,10 @@ Examples:
         capabilities: Vec<Capability>,
     },
     /// List access keys, without their secrets.
-    #[command(after_help = "Example:\n  aspen-cli s3 key ls")]
+    #[command(after_help = "Example:\n  aspen s3 key ls")]
     Ls,
     /// Revoke an access key.
-    #[command(after_help = "Example:\n  aspen-cli s3 key revoke ASPENMFRGGZDFMZTWQ2LK")]
+    #[command(after_help = "Example:\n  aspen s3 key revoke ASPENMFRGGZDFMZTWQ2LK")]
     Revoke {
         /// The access key's id.
         id: String,

@@ -1,4 +1,4 @@
-//! Authorizes S3 requests by access keys, which operators create with `aspen-cli s3 key create`.
+//! Authorizes S3 requests by access keys, which operators create with `aspen s3 key create`.
 //!
 //! An access key has capabilities like a token. They are about names `BUCKET/KEY`, so `read:films/2024/` reads
 //! the objects of the bucket `films` whose keys begin with `2024/`.

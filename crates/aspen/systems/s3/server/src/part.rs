@@ -18,7 +18,7 @@ use crate::rows::TABLES;
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
 pub struct Settings {
-    /// Serve S3 at this port, at the HTTP address and with its TLS. Create access keys with `aspen-cli s3 key
+    /// Serve S3 at this port, at the HTTP address and with its TLS. Create access keys with `aspen s3 key
     /// create`. [default: no S3]
     #[arg(long, env = "ASPEN_S3_PORT", value_name = "PORT")]
     pub s3_port: Option<u16>,

@@ -67,7 +67,7 @@ pub(crate) enum PkiCommand {
 The key stays in the cluster. Install the certificate where programs look for trusted authorities.
 
 Example:
-  aspen-cli pki root --name \"Team CA\" > ca.pem")]
+  aspen secret pki root --name \"Team CA\" > ca.pem")]
     Root {
         #[command(flatten)]
         mount: Mount,
@@ -81,8 +81,8 @@ Example:
     /// Create or replace a role. It says which certificates a caller gets.
     #[command(after_help = "\
 Examples:
-  aspen-cli pki role web --allow example.com --max-ttl 2160h
-  aspen-cli pki role dev --allow localhost --ips")]
+  aspen secret pki role web --allow example.com --max-ttl 2160h
+  aspen secret pki role dev --allow localhost --ips")]
     Role {
         #[command(flatten)]
         mount: Mount,
@@ -97,8 +97,8 @@ The cluster does not store the key. cert.pem has the certificate and those above
 want it.
 
 Examples:
-  aspen-cli pki issue web api.example.com --out ./tls
-  aspen-cli pki issue web db.example.com db-1.example.com --ttl 720h --out ./tls")]
+  aspen secret pki issue web api.example.com --out ./tls
+  aspen secret pki issue web db.example.com db-1.example.com --ttl 720h --out ./tls")]
     Issue {
         #[command(flatten)]
         mount: Mount,
@@ -106,7 +106,7 @@ Examples:
         options: IssueOptions,
     },
     /// List the serial numbers of issued certificates.
-    #[command(after_help = "Example:\n  aspen-cli pki ls")]
+    #[command(after_help = "Example:\n  aspen secret pki ls")]
     Ls {
         #[command(flatten)]
         mount: Mount,
@@ -114,7 +114,7 @@ Examples:
     /// Revoke a certificate. Programs that read the authority's list reject it.
     #[command(after_help = "\
 Example:
-  aspen-cli pki revoke 5d:0e:6f:...      the serial number, as \"pki issue\" and \"pki ls\" print it")]
+  aspen secret pki revoke 5d:0e:6f:...      the serial number, as \"secret pki issue\" and \"secret pki ls\" print it")]
     Revoke {
         #[command(flatten)]
         mount: Mount,
@@ -122,7 +122,7 @@ Example:
         serial: String,
     },
     /// Print the certificate of the authority.
-    #[command(after_help = "Example:\n  aspen-cli pki ca > ca.pem")]
+    #[command(after_help = "Example:\n  aspen secret pki ca > ca.pem")]
     Ca {
         #[command(flatten)]
         mount: Mount,

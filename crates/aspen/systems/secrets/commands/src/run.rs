@@ -20,8 +20,8 @@ and digits: the field \"api-key\" is API_KEY. The command gets the signals that 
 and its exit code is passed on.
 
 Examples:
-  aspen-cli run --secrets app/db -- ./server
-  aspen-cli run --secrets app/db --secrets app/mail --prefix APP_ -- env")]
+  aspen secret run --secrets app/db -- ./server
+  aspen secret run --secrets app/db --secrets app/mail --prefix APP_ -- env")]
 pub(crate) struct RunArguments {
     /// The secret's path; can be repeated.
     #[arg(long = "secrets", value_name = "PATH", required = true)]

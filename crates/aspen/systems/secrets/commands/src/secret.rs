@@ -51,10 +51,10 @@ Others on this machine can see what you type as arguments. Files and standard in
 If a file has one line, its line end is left out. Write FIELD=\\@TEXT for a text that starts with @.
 
 Examples:
-  aspen-cli secret put app/db user=app password=@password.txt
-  pwgen 32 1 | aspen-cli secret put app/db user=app password=-
-  aspen-cli secret put app/db @db.json
-  aspen-cli secret put app/db user=app --if-version 0      only if there is no such secret")]
+  aspen secret put app/db user=app password=@password.txt
+  pwgen 32 1 | aspen secret put app/db user=app password=-
+  aspen secret put app/db @db.json
+  aspen secret put app/db user=app --if-version 0      only if there is no such secret")]
     Put {
         #[command(flatten)]
         place: SecretPath,
@@ -62,7 +62,7 @@ Examples:
         fields: Fields,
     },
     /// Write a new version of a secret that differs in these fields.
-    #[command(after_help = "Example:\n  aspen-cli secret patch app/db password=@password.txt")]
+    #[command(after_help = "Example:\n  aspen secret patch app/db password=@password.txt")]
     Patch {
         #[command(flatten)]
         place: SecretPath,
@@ -72,9 +72,9 @@ Examples:
     /// Print a secret.
     #[command(after_help = "\
 Examples:
-  aspen-cli secret get app/db
-  aspen-cli secret get app/db --version 1
-  export PGPASSWORD=$(aspen-cli secret get app/db --field password)")]
+  aspen secret get app/db
+  aspen secret get app/db --version 1
+  export PGPASSWORD=$(aspen secret get app/db --field password)")]
     Get {
         #[command(flatten)]
         place: SecretPath,
@@ -86,7 +86,7 @@ Examples:
         field: Option<String>,
     },
     /// List secrets. Folders end with "/".
-    #[command(after_help = "Examples:\n  aspen-cli secret ls\n  aspen-cli secret ls app")]
+    #[command(after_help = "Examples:\n  aspen secret ls\n  aspen secret ls app")]
     Ls {
         /// The folder [default: the whole mount]
         #[arg(default_value = "", hide_default_value = true)]
@@ -98,8 +98,8 @@ Examples:
     /// Delete versions, so that they can be undeleted.
     #[command(after_help = "\
 Examples:
-  aspen-cli secret delete app/db                   the newest version
-  aspen-cli secret delete app/db --versions 1,2")]
+  aspen secret delete app/db                   the newest version
+  aspen secret delete app/db --versions 1,2")]
     Delete {
         #[command(flatten)]
         place: SecretPath,
@@ -108,7 +108,7 @@ Examples:
         versions: Vec<u64>,
     },
     /// Restore deleted versions.
-    #[command(after_help = "Example:\n  aspen-cli secret undelete app/db --versions 1")]
+    #[command(after_help = "Example:\n  aspen secret undelete app/db --versions 1")]
     Undelete {
         #[command(flatten)]
         place: SecretPath,
@@ -117,7 +117,7 @@ Examples:
         versions: Vec<u64>,
     },
     /// Erase versions. This cannot be undone, and later backups do not have them.
-    #[command(after_help = "Example:\n  aspen-cli secret destroy app/db --versions 1")]
+    #[command(after_help = "Example:\n  aspen secret destroy app/db --versions 1")]
     Destroy {
         #[command(flatten)]
         place: SecretPath,
@@ -126,7 +126,7 @@ Examples:
         versions: Vec<u64>,
     },
     /// Erase a secret with all its versions. This cannot be undone, and later backups do not have it.
-    #[command(after_help = "Example:\n  aspen-cli secret rm app/db")]
+    #[command(after_help = "Example:\n  aspen secret rm app/db")]
     Rm {
         #[command(flatten)]
         place: SecretPath,
@@ -134,8 +134,8 @@ Examples:
     /// Print the versions of a secret and its settings, or change them.
     #[command(after_help = "\
 Examples:
-  aspen-cli secret metadata app/db
-  aspen-cli secret metadata app/db --max-versions 3 --set owner=web --delete-after 720h")]
+  aspen secret metadata app/db
+  aspen secret metadata app/db --max-versions 3 --set owner=web --delete-after 720h")]
     Metadata {
         #[command(flatten)]
         place: SecretPath,
@@ -268,7 +268,7 @@ pub(super) async fn read(
             Err(Failure::not_found(match about["destroyed"].as_bool() {
                 Some(true) => format!("version {number} of {path} was erased"),
                 _ => format!(
-                    "version {number} of {path} is deleted; restore it with \"aspen-cli secret undelete {path} \
+                    "version {number} of {path} is deleted; restore it with \"aspen secret undelete {path} \
                      --versions {number}\""
                 ),
             }))

@@ -71,8 +71,8 @@ pub(crate) enum TransitCommand {
     /// Create a key. One that exists stays as it is.
     #[command(after_help = "\
 Examples:
-  aspen-cli transit create orders
-  aspen-cli transit create releases --type ed25519      signs")]
+  aspen secret transit create orders
+  aspen secret transit create releases --type ed25519      signs")]
     Create {
         #[command(flatten)]
         key: KeyPath,
@@ -84,30 +84,30 @@ Examples:
         derived: bool,
     },
     /// List keys.
-    #[command(after_help = "Example:\n  aspen-cli transit ls")]
+    #[command(after_help = "Example:\n  aspen secret transit ls")]
     Ls {
         /// The mount: an engine "transit".
         #[arg(long, default_value = "transit")]
         mount: String,
     },
     /// Print a key's versions and settings, never the key itself.
-    #[command(after_help = "Example:\n  aspen-cli transit show orders")]
+    #[command(after_help = "Example:\n  aspen secret transit show orders")]
     Show {
         #[command(flatten)]
         key: KeyPath,
     },
     /// Add a new version of a key. Older ones still decrypt and verify.
-    #[command(after_help = "Example:\n  aspen-cli transit rotate orders")]
+    #[command(after_help = "Example:\n  aspen secret transit rotate orders")]
     Rotate {
         #[command(flatten)]
         key: KeyPath,
     },
     /// Encrypt standard input, at most 32 KiB.
     #[command(after_help = "\
-A missing key is created. Encrypt larger data yourself, with a key from \"transit datakey\".
+A missing key is created. Encrypt larger data yourself, with a key from \"secret transit datakey\".
 
 Example:
-  aspen-cli transit encrypt orders < plain.txt > cipher.txt")]
+  aspen secret transit encrypt orders < plain.txt > cipher.txt")]
     Encrypt {
         #[command(flatten)]
         key: KeyPath,
@@ -115,7 +115,7 @@ Example:
         bound: Bound,
     },
     /// Decrypt standard input.
-    #[command(after_help = "Example:\n  aspen-cli transit decrypt orders < cipher.txt")]
+    #[command(after_help = "Example:\n  aspen secret transit decrypt orders < cipher.txt")]
     Decrypt {
         #[command(flatten)]
         key: KeyPath,
@@ -123,7 +123,7 @@ Example:
         bound: Bound,
     },
     /// Encrypt a ciphertext on standard input again, with the newest version of its key.
-    #[command(after_help = "Example:\n  aspen-cli transit rewrap orders < cipher.txt > new.txt")]
+    #[command(after_help = "Example:\n  aspen secret transit rewrap orders < cipher.txt > new.txt")]
     Rewrap {
         #[command(flatten)]
         key: KeyPath,
@@ -132,7 +132,7 @@ Example:
     },
     /// Sign standard input, at most 32 KiB.
     #[command(
-        after_help = "Example:\n  aspen-cli transit sign releases < SHA256SUMS > SHA256SUMS.sig"
+        after_help = "Example:\n  aspen secret transit sign releases < SHA256SUMS > SHA256SUMS.sig"
     )]
     Sign {
         #[command(flatten)]
@@ -141,7 +141,7 @@ Example:
     /// Verify a signature of standard input. Exit code 1 if it is invalid.
     #[command(after_help = "\
 Example:
-  aspen-cli transit verify releases \"$(cat SHA256SUMS.sig)\" < SHA256SUMS")]
+  aspen secret transit verify releases \"$(cat SHA256SUMS.sig)\" < SHA256SUMS")]
     Verify {
         #[command(flatten)]
         key: KeyPath,
@@ -150,11 +150,11 @@ Example:
     },
     /// Create a key for your own program, and print it in base64 and encrypted.
     #[command(after_help = "\
-Encrypt your data with the first line, and store the second line with it. \"transit decrypt\" turns
+Encrypt your data with the first line, and store the second line with it. \"secret transit decrypt\" turns
 the second line into the key again.
 
 Example:
-  aspen-cli transit datakey orders")]
+  aspen secret transit datakey orders")]
     Datakey {
         #[command(flatten)]
         key: KeyPath,

@@ -272,10 +272,9 @@ async fn read_for_node(
     let body: serde_json::Value = serde_json::from_str(reply.body.expose()).unwrap_or_default();
     match (reply.status, &body["data"]["data"]) {
         (200, fields) => Ok(SecretText::new(fields.to_string())),
-        (404, _) => Err(failed(
-            ErrorCode::NotFound,
-            "it does not exist. Store it with `aspen-cli secret put`",
-        )),
+        (404, _) => {
+            Err(failed(ErrorCode::NotFound, "it does not exist. Store it with `aspen secret put`"))
+        }
         _ => Err(failed(ErrorCode::ServiceUnavailable, &body["errors"].to_string())),
     }
 }

@@ -24,8 +24,8 @@ pub(crate) enum IndexCommand {
     /// Create an index, and wait until the members have built it. Writes go on meanwhile.
     #[command(group = ArgGroup::new("on").required(true), after_help = "\
 Examples:
-  aspen-cli index create owner --prefix app/ --field owner
-  aspen-cli index create leases --column lease_id")]
+  aspen sql index create owner --prefix app/ --field owner
+  aspen sql index create leases --column lease_id")]
     Create {
         /// The index's name.
         name: String,
@@ -43,10 +43,10 @@ Examples:
         unique: bool,
     },
     /// List the indexes.
-    #[command(after_help = "Example:\n  aspen-cli index ls")]
+    #[command(after_help = "Example:\n  aspen sql index ls")]
     Ls,
     /// Remove an index. Its keys stay.
-    #[command(after_help = "Example:\n  aspen-cli index rm owner")]
+    #[command(after_help = "Example:\n  aspen sql index rm owner")]
     Rm {
         /// The index's name.
         name: String,
@@ -74,7 +74,7 @@ pub(super) async fn run(client: &Client, command: IndexCommand) -> Result<Outcom
             let slow = |_| {
                 Failure::new(
                     net_commands::Exit::Timeout,
-                    "the members still build the index. See: aspen-cli index ls",
+                    "the members still build the index. See: aspen sql index ls",
                 )
             };
             let status = tokio::time::timeout(client.deadline(), built(client, &spec))
@@ -137,7 +137,7 @@ async fn built(client: &Client, spec: &IndexSpec) -> Result<IndexStatus, Failure
                 }
                 IndexState::TooLarge => {
                     let advice =
-                        "Remove it with `aspen-cli index rm`, and choose a longer --prefix";
+                        "Remove it with `aspen sql index rm`, and choose a longer --prefix";
                     return Err(Failure::other(format!(
                         "the index does not fit into the memory for indexes. {advice}"
                     )));

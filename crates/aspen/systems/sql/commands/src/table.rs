@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 #[derive(Debug, Subcommand)]
 pub(crate) enum TableCommand {
     /// List the tables that you may read, and their columns.
-    #[command(after_help = "Example:\n  aspen-cli table ls")]
+    #[command(after_help = "Example:\n  aspen sql table ls")]
     Ls,
     /// Print the rows of a table that you may read, all at one revision.
     #[command(after_help = "\
 Examples:
-  aspen-cli table rows failed_jobs
-  aspen-cli table rows s3_objects backups    the objects of one bucket
-  aspen-cli --json table rows repos | jq '[.rows[].bytes] | add'")]
+  aspen sql table rows failed_jobs
+  aspen sql table rows s3_objects backups    the objects of one bucket
+  aspen --json sql table rows repos | jq '[.rows[].bytes] | add'")]
     Rows {
         /// The table's name.
         name: String,

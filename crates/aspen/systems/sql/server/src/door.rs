@@ -58,7 +58,7 @@ impl SqlDoor {
         if self.tokens != TokenPolicy::Ignored {
             let Some(token) = ask_password(stream).await? else {
                 let text =
-                    "the password must be an access token. Create one with: aspen-cli token create";
+                    "the password must be an access token. Create one with: aspen token create";
                 return refuse(stream, &ErrorKind::Denied.error(text)).await;
             };
             caller.token = Some(token);

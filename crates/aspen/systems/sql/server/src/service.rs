@@ -106,7 +106,7 @@ impl Service for Sql {
         let problem = |name| HealthReason {
             prevents: None,
             text: format!(
-                "the index {name} is too large, so queries scan. Remove it with: aspen-cli index rm"
+                "the index {name} is too large, so queries scan. Remove it with: aspen sql index rm"
             ),
         };
         self.cluster.indexes.too_large().into_iter().map(problem).collect()
@@ -143,7 +143,7 @@ async fn create(site: Arc<Site>, caller: Caller, create: CreateIndex) -> Result<
         match txn.get(&INDEXES, name).await? {
             Some(known) if known == *spec => Ok(Done {}),
             Some(_) => conflict(format!(
-                "the index {name} has another definition. First: aspen-cli index rm {name}"
+                "the index {name} has another definition. First: aspen sql index rm {name}"
             )),
             None if count >= MAX_INDEXES as u64 => {
                 conflict(format!("a cluster has at most {MAX_INDEXES} indexes"))
@@ -161,7 +161,7 @@ async fn create(site: Arc<Site>, caller: Caller, create: CreateIndex) -> Result<
 async fn remove(site: Arc<Site>, caller: Caller, remove: RemoveIndex) -> Result<Done, ApiError> {
     let name = &remove.name;
     site.update(caller.request_id, |txn| async move {
-        let text = format!("no index {name:?}. List indexes with: aspen-cli index ls");
+        let text = format!("no index {name:?}. List indexes with: aspen sql index ls");
         txn.get(&INDEXES, name).await?.ok_or(ApiError::new(ErrorCode::NotFound, text))?;
         txn.delete(&INDEXES, name);
         let count = txn.get(&COUNT, &Only).await?.unwrap_or(0);

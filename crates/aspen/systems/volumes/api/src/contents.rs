@@ -77,7 +77,7 @@ pub fn assemble(extents: &[Extent], range: &Range<u64>) -> Bytes {
 
 fn damaged(blob: Part) -> ApiError {
     let text = format!(
-        "the contents of the file are lost or damaged (blob {}); see \"aspen-cli cluster lost\"",
+        "the contents of the file are lost or damaged (blob {}); see \"aspen cluster lost\"",
         blob.hash
     );
     ApiError::new(ErrorCode::InternalError, text)

@@ -20,8 +20,8 @@ pub(crate) enum VolumeCommand {
     /// Create an empty volume. Your user owns its top folder.
     #[command(after_help = "\
 Examples:
-  aspen-cli volume create shared
-  aspen-cli volume create team/cache --quota 50GB")]
+  aspen volume create shared
+  aspen volume create team/cache --quota 50GB")]
     Create {
         /// The volume.
         name: String,
@@ -30,13 +30,13 @@ Examples:
         quota: Option<u64>,
     },
     /// List volumes.
-    #[command(after_help = "Example:\n  aspen-cli volume ls team/")]
+    #[command(after_help = "Example:\n  aspen volume ls team/")]
     Ls {
         /// Only names that start with this.
         prefix: Option<String>,
     },
     /// Show the usage and the quota of a volume.
-    #[command(after_help = "Example:\n  aspen-cli volume show shared")]
+    #[command(after_help = "Example:\n  aspen volume show shared")]
     Show {
         /// The volume.
         name: String,
@@ -44,8 +44,8 @@ Examples:
     /// Change the quota of a volume.
     #[command(after_help = "\
 Examples:
-  aspen-cli volume set shared --quota 1TB
-  aspen-cli volume set shared --no-quota")]
+  aspen volume set shared --quota 1TB
+  aspen volume set shared --no-quota")]
     Set {
         /// The volume.
         name: String,
@@ -57,7 +57,7 @@ Examples:
         no_quota: bool,
     },
     /// Remove a volume with all its files.
-    #[command(after_help = "Example:\n  aspen-cli volume rm shared")]
+    #[command(after_help = "Example:\n  aspen volume rm shared")]
     Rm {
         /// The volume.
         name: String,
@@ -69,7 +69,7 @@ Examples:
         force: bool,
     },
     /// List a folder without mounting the volume.
-    #[command(after_help = "Example:\n  aspen-cli volume files shared reports")]
+    #[command(after_help = "Example:\n  aspen volume files shared reports")]
     Files {
         /// The volume.
         name: String,
@@ -78,10 +78,10 @@ Examples:
         path: PathBuf,
     },
     /// Store a file without mounting the volume. It appears when it is complete.
-    #[command(after_help = "Example:\n  aspen-cli volume put shared reports/may.pdf may.pdf")]
+    #[command(after_help = "Example:\n  aspen volume put shared reports/may.pdf may.pdf")]
     Put(files::Transfer),
     /// Read a file without mounting the volume.
-    #[command(after_help = "Example:\n  aspen-cli volume get shared reports/may.pdf may.pdf")]
+    #[command(after_help = "Example:\n  aspen volume get shared reports/may.pdf may.pdf")]
     Get(files::Transfer),
 }
 
@@ -98,7 +98,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<Outco
                 .send(CreateVolume { name: name.clone(), quota_bytes: quota, uid, gid })
                 .await
                 .map_err(taken)?;
-            let note = format!("mount it with: aspen-fuse --mount-point FOLDER --volume {name}");
+            let note = format!("mount it with: aspen mount {name} FOLDER");
             Ok(Outcome::new(json!({ "name": name, "quota_bytes": quota }), "created")
                 .with_note(note))
         }

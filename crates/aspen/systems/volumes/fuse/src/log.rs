@@ -55,7 +55,7 @@ fn default_path(mount_point: &Path) -> io::Result<PathBuf> {
     let state = named
         .or_else(|| rustix::process::geteuid().is_root().then(|| "/var/log".into()))
         .or_else(|| Some(std::env::home_dir()?.join(".local/state")));
-    let folder = state.ok_or_else(|| io::Error::other("you have no home"))?.join("aspen-fuse");
+    let folder = state.ok_or_else(|| io::Error::other("you have no home"))?.join("aspen-mount");
     fs::create_dir_all(&folder)?;
     let name = mount_point.to_string_lossy().trim_matches('/').replace('/', "-");
     Ok(folder.join(format!("{}.log", &name[..name.floor_char_boundary(NAME_BYTES)])))

@@ -47,10 +47,10 @@ def large_file(cluster):
     # Two files, since equal pieces are stored once.
     cluster.run("bash", "-ec", f"for name in one two; do head -c {MIB}M /dev/urandom > $name; done")
     ours = timed(cluster, f"dd if=one of={volume(cluster)}/large bs=1M conv=fsync")
-    report("volume-write", "MB/s", MB / ours, "blob put", MB / timed(cluster, "aspen-cli --timeout 10m blob put two > hash"))
+    report("volume-write", "MB/s", MB / ours, "blob put", MB / timed(cluster, "aspen --timeout 10m blob put two > hash"))
     # A new mount has nothing in its cache. Both copies are synced to the local disk.
     ours = timed(cluster, f"dd if={volume(cluster)}/large of=one.copy bs=1M conv=fsync")
-    theirs = timed(cluster, "aspen-cli --timeout 10m blob get $(cat hash) --out two.copy; sync two.copy")
+    theirs = timed(cluster, "aspen --timeout 10m blob get $(cat hash) --out two.copy; sync two.copy")
     report("volume-read", "MB/s", MB / ours, "blob get", MB / theirs)
     cluster.run("cmp", "one", "one.copy")
 

@@ -88,7 +88,7 @@ class Keys(Case):
         self.set("in", "--file", local)
         mount = self.mount()
         self.assertEqual((mount / "in").stat().st_size, 3 << 20)
-        self.sh(mount, f"cp in copy; mv copy out; aspen-cli kv get {self.name}/out | cmp - {local}")
+        self.sh(mount, f"cp in copy; mv copy out; aspen kv get {self.name}/out | cmp - {local}")
         text = f"__blob:{'0' * 64}:5"
         (mount / "text").write_text(text)
         self.assertEqual(self.cli("kv", "get", f"{self.name}/text"), text)
@@ -110,14 +110,14 @@ class Keys(Case):
         self.assertCountEqual(os.listdir(mount / "big"), map(str, range(2500)))
 
     def test_edits_keep_the_lifetime(self):
-        lease = self.cluster.json("lease", "grant", "1h")["lease_id"]
+        lease = self.cluster.json("kv", "lease", "grant", "1h")["lease_id"]
         self.set("ttl", "a", "--ttl", "1h")
         self.set("leased", "a", "--lease", lease)
         mount = self.mount()
         self.sh(mount, "echo b | tee ttl leased; sed -i s/b/c/ ttl leased; mv ttl moved")
         self.assertIn("expires_at_ms", self.item("moved"))
         self.set("moved", "brief", "--ttl", "2s")
-        self.cli("lease", "revoke", lease)
+        self.cli("kv", "lease", "revoke", lease)
         eventually(lambda: not (mount / "moved").exists() and not os.listdir(mount))
 
     def test_a_rename_is_atomic_or_refused(self):
@@ -168,7 +168,7 @@ class Keys(Case):
     def test_random_operations(self):
         folder, mount = self.cluster.folder(), self.mount()
         (folder / "fsx.toml").write_text("weights = { mapwrite = 0, mapread = 0, close_open = 2, fsync = 1 }")
-        self.sh(folder, f"fsx -f fsx.toml -P . -N 2000 {mount}/a; aspen-cli kv get {self.name}/a | cmp - {mount}/a")
+        self.sh(folder, f"fsx -f fsx.toml -P . -N 2000 {mount}/a; aspen kv get {self.name}/a | cmp - {mount}/a")
 
     def test_a_deleted_open_file_does_not_return(self):
         mount = self.mount()

@@ -105,7 +105,7 @@ class Program(Case):
         self.sh(home, f"mkdir m; cp {PROGRAMS}/aspen-fuse .; cp {self.cluster.login('full:')} login; chown -R daemon .")
         user = f"setpriv --reuid daemon --regid daemon --clear-groups env -i HOME={home} PATH=/usr/bin"
         for number in signal.SIGKILL, signal.SIGTERM:
-            told = json.loads(self.sh(home, f"{user} ./aspen-fuse --json --mount-point m/ --keys {self.name}/ --ticket login"))
+            told = json.loads(self.sh(home, f"{user} ./aspen mount --json keys:{self.name}/ m/ --ticket login"))
             self.sh(home, f"{user} sh -c 'echo >> m/a'")
             self.fails("EACCES", os.listdir, home / "m")
             os.kill(told["pid"], number)

@@ -13,7 +13,7 @@ use crate::rows::{INODES, REMOVED, SESSIONS, USAGE, Usage, VOLUMES, VolumeRow};
 use crate::{READS, Volumes, outside_share};
 
 fn unknown(name: &str) -> ApiError {
-    let text = format!("there is no volume {name:?}. Create it with \"aspen-cli volume create\"");
+    let text = format!("there is no volume {name:?}. Create it with \"aspen volume create\"");
     ApiError::new(ErrorCode::NotFound, text)
 }
 

@@ -49,10 +49,10 @@ fn objection(
     if !is_replaced && missing.is_none_or(|missing| is_accepted || !missing.needs_person()) {
         return None;
     }
-    let start = |what| format!("To continue {what}, run `net-mesh daemon start {name}`");
+    let start = |what| format!("To continue {what}, run `aspen daemon start {name}`");
     let advice = match (has_places, inputs.is_empty(), output.is_none()) {
         (true, ..) => format!(
-            "Its replicas share the events by places in the old log. Remove the group with `net-mesh daemon rm {}`, \
+            "Its replicas share the events by places in the old log. Remove the group with `aspen daemon rm {}`, \
              and run it again",
             group_of(name).0
         ),

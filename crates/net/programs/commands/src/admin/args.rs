@@ -39,26 +39,26 @@ pub enum NodeCommand {
     /// Give a node nothing new. It keeps its replicas and daemons
     #[command(after_help = "\
 Examples:
-  net-mesh admin cordon --node db-2                the machine db-2
-  net-mesh admin cordon --node 3d40                the node whose id begins so
-  net-mesh admin cordon                            the node of this machine")]
+  aspen admin cordon --node db-2                the machine db-2
+  aspen admin cordon --node 3d40                the node whose id begins so
+  aspen admin cordon                            the node of this machine")]
     Cordon(Consent),
     /// End a cordon or a drain
     #[command(alias = "resume")]
     #[command(after_help = "\
 Examples:
-  net-mesh admin uncordon --node db-2")]
+  aspen admin uncordon --node db-2")]
     Uncordon(Consent),
     /// Move all daemons of a node to other nodes, and give it nothing new until `admin uncordon`
     #[command(after_help = "\
 Examples:
-  net-mesh admin drain --node db-2 --drain-for 30s")]
+  aspen admin drain --node db-2 --drain-for 30s")]
     Drain(DrainOptions),
     /// Prepare a node for a repair: move its daemons and the leadership of its logs away. Its replicas stay
     #[command(after_help = "\
 Examples:
-  net-mesh admin enter-maintenance --node db-2
-  net-mesh admin enter-maintenance --node db-2 --for 8h
+  aspen admin enter-maintenance --node db-2
+  aspen admin enter-maintenance --node db-2 --for 8h
 
 Returns once you can stop the node. Other nodes replace its replicas after the time of --for, not
 before, so that a repair copies no data. Fails if something stays on the node, or would stop without it,
@@ -67,23 +67,23 @@ and says what and why.")]
     /// End a maintenance. A cordon of the node stays
     #[command(after_help = "\
 Examples:
-  net-mesh admin exit-maintenance --node db-2")]
+  aspen admin exit-maintenance --node db-2")]
     ExitMaintenance(Consent),
     /// Restart the daemons of a node, one at a time. They keep their states
     #[command(after_help = "\
 Examples:
-  net-mesh admin restart-all-daemons --node db-2")]
+  aspen admin restart-all-daemons --node db-2")]
     RestartAllDaemons(Consent),
     /// Take a node off the avoid lists, so that it gets daemons again at once
     #[command(after_help = "\
 Examples:
-  net-mesh admin clear-avoid-list --node db-2")]
+  aspen admin clear-avoid-list --node db-2")]
     ClearAvoidList(Consent),
     /// Move a node's replicas of logs to other nodes. They stay away for an hour, or while it is cordoned
     #[command(after_help = "\
 Examples:
-  net-mesh admin drop-replicas --node db-2 --preview
-  net-mesh admin drop-replicas --node db-2 clicks orders")]
+  aspen admin drop-replicas --node db-2 --preview
+  aspen admin drop-replicas --node db-2 clicks orders")]
     DropReplicas {
         /// The logs [default: all]
         #[arg(value_parser = parse_word)]
@@ -95,12 +95,12 @@ Examples:
     /// Let the daemons of a node move at once if another node is better, also pinned daemons
     #[command(after_help = "\
 Examples:
-  net-mesh admin invalidate-placement --node db-2")]
+  aspen admin invalidate-placement --node db-2")]
     InvalidatePlacement(Consent),
     /// List the nodes that are cordoned or in maintenance
     #[command(after_help = "\
 Examples:
-  net-mesh admin ls")]
+  aspen admin ls")]
     Ls,
 }
 

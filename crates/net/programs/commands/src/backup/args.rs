@@ -58,14 +58,14 @@ pub enum ArchiveCommand {
     /// List the backups, oldest first, without checking their data
     #[command(after_help = "\
 Examples:
-  net-mesh backup ls ./backups
-  net-mesh backup ls s3://offsite/prod")]
+  aspen backup ls ./backups
+  aspen backup ls s3://offsite/prod")]
     Ls(Location),
     /// Read all files of the backups, and name those that are damaged or missing
     #[command(after_help = "\
 Examples:
-  net-mesh backup verify ./backups
-  net-mesh backup verify ./backups --repair")]
+  aspen backup verify ./backups
+  aspen backup verify ./backups --repair")]
     Verify {
         /// The archive.
         #[command(flatten)]
@@ -77,8 +77,8 @@ Examples:
     /// Remove backups, and free the space that no other backup needs
     #[command(after_help = "\
 Examples:
-  net-mesh backup rm ./backups 20270301-030000-5f3a9c
-  net-mesh backup rm ./backups                            only free space, as after an interrupted backup")]
+  aspen backup rm ./backups 20270301-030000-5f3a9c
+  aspen backup rm ./backups                            only free space, as after an interrupted backup")]
     Rm {
         /// The archive.
         #[command(flatten)]

@@ -14,15 +14,15 @@ pub enum BlobCommand {
     /// Store a file, and print its hash
     #[command(after_help = "\
 Examples:
-  net-mesh blob put big.iso                     three nodes store it, or all if there are fewer
-  net-mesh blob put big.iso --replicas 2        fail unless two nodes have stored it
-  pg_dump shop | net-mesh blob put - --name shop.sql")]
+  aspen blob put big.iso                     three nodes store it, or all if there are fewer
+  aspen blob put big.iso --replicas 2        fail unless two nodes have stored it
+  pg_dump shop | aspen blob put - --name shop.sql")]
     Put(PutBlob),
     /// Write a blob to a file or to stdout
     #[command(after_help = "\
 Examples:
-  net-mesh blob get HASH --out big.iso          run it again to continue after an interruption
-  net-mesh blob get HASH | tar x")]
+  aspen blob get HASH --out big.iso          run it again to continue after an interruption
+  aspen blob get HASH | tar x")]
     Get {
         /// Hash of the blob, as `blob put` and `blob ls` print it
         hash: BlobHash,
@@ -33,8 +33,8 @@ Examples:
     /// Send a folder, and print its reference
     #[command(after_help = "\
 Examples:
-  net-mesh transfer send-dir ./photos           receive it elsewhere within a day
-  net-mesh transfer send-dir ./photos --store   keep it until `blob unpin`")]
+  aspen blob send-dir ./photos           receive it elsewhere within a day
+  aspen blob send-dir ./photos --store   keep it until `blob unpin`")]
     SendDir {
         /// The folder
         folder: PathBuf,
@@ -45,9 +45,9 @@ Examples:
     /// Receive a folder. It appears once it is complete
     #[command(after_help = "\
 Examples:
-  net-mesh transfer recv-dir REFERENCE --dest ./photos    run it again to continue after an interruption")]
+  aspen blob recv-dir REFERENCE --dest ./photos    run it again to continue after an interruption")]
     RecvDir {
-        /// The reference that `transfer send-dir` printed
+        /// The reference that `blob send-dir` printed
         reference: BlobHash,
         /// The new folder
         #[arg(long, value_name = "DIR")]
@@ -59,13 +59,13 @@ Examples:
     /// List the blobs that nodes keep, with their names
     #[command(after_help = "\
 Examples:
-  net-mesh blob ls
-  net-mesh --json blob ls | jq -r '.[].hash'")]
+  aspen blob ls
+  aspen --json blob ls | jq -r '.[].hash'")]
     Ls,
     /// Show a blob: its size, its names, and the nodes that store it
     #[command(after_help = "\
 Examples:
-  net-mesh blob show HASH")]
+  aspen blob show HASH")]
     Show {
         /// Hash of the blob
         hash: BlobHash,
@@ -73,8 +73,8 @@ Examples:
     /// Keep a blob by one more name, or on more nodes
     #[command(after_help = "\
 Examples:
-  net-mesh blob pin HASH --name release-2
-  net-mesh blob pin HASH --name release-2 --replicas 5")]
+  aspen blob pin HASH --name release-2
+  aspen blob pin HASH --name release-2 --replicas 5")]
     Pin {
         /// Hash of the blob
         hash: BlobHash,
@@ -88,8 +88,8 @@ Examples:
     /// Release a blob, so that `blob gc` removes it
     #[command(after_help = "\
 Examples:
-  net-mesh blob unpin HASH                      release all its names
-  net-mesh blob unpin HASH --name release-1     keep it if it has other names")]
+  aspen blob unpin HASH                      release all its names
+  aspen blob unpin HASH --name release-1     keep it if it has other names")]
     Unpin {
         /// Hash of the blob
         hash: BlobHash,
@@ -106,8 +106,8 @@ Examples:
     /// under way stay, at any age.
     #[command(after_help = "\
 Examples:
-  net-mesh blob gc --dry-run                    show how much it would remove
-  net-mesh blob gc --older-than 1h")]
+  aspen blob gc --dry-run                    show how much it would remove
+  aspen blob gc --older-than 1h")]
     Gc {
         /// Keep blobs that were stored within this time, so that interrupted uploads can continue
         #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "24h")]
@@ -120,8 +120,8 @@ Examples:
     /// once a week, at a low pace
     #[command(after_help = "\
 Examples:
-  net-mesh blob scrub                           \"blob status\" shows how far the nodes are
-  net-mesh blob scrub --wait                    fails if a blob is lost, and lists the lost blobs")]
+  aspen blob scrub                           \"blob status\" shows how far the nodes are
+  aspen blob scrub --wait                    fails if a blob is lost, and lists the lost blobs")]
     Scrub {
         /// Wait for the end, and show the result. After Ctrl-C the nodes continue
         #[arg(long)]
@@ -134,16 +134,16 @@ Examples:
     /// policy, the blobs get whole copies again.
     #[command(after_help = "\
 Examples:
-  net-mesh blob policy archive/ --erasure 4+2 --after 7days
-  net-mesh blob policy old/ --cold s3://archive/mesh --after 90days
-  net-mesh blob policy                          list the policies
-  net-mesh blob policy archive/ --remove")]
+  aspen blob policy archive/ --erasure 4+2 --after 7days
+  aspen blob policy old/ --cold s3://archive/mesh --after 90days
+  aspen blob policy                          list the policies
+  aspen blob policy archive/ --remove")]
     Policy(PolicyOptions),
     /// Show for each node what it stores, its free space, missing and damaged copies, its cache, its moves, and
     /// its last scrub
     #[command(after_help = "\
 Examples:
-  net-mesh blob status")]
+  aspen blob status")]
     Status,
 }
 

@@ -10,21 +10,21 @@ pub enum DaemonCommand {
     /// Run a program on a node that can run it
     #[command(after_help = "\
 Examples:
-  net-mesh daemon run counter.wasm --input clicks --output totals
-  net-mesh daemon run detector.wasm --input pictures --output finds --require 'hardware.memory_gb >= 16'
-  net-mesh daemon run resize.wasm --input images --replicas 3    each event goes to one of three replicas
-  net-mesh daemon run count.wasm --input clicks --replicas 4 --key user
-  net-mesh daemon run ledger.wasm --input payments --standbys 2  two other nodes have the state ready")]
+  aspen daemon run counter.wasm --input clicks --output totals
+  aspen daemon run detector.wasm --input pictures --output finds --require 'hardware.memory_gb >= 16'
+  aspen daemon run resize.wasm --input images --replicas 3    each event goes to one of three replicas
+  aspen daemon run count.wasm --input clicks --replicas 4 --key user
+  aspen daemon run ledger.wasm --input payments --standbys 2  two other nodes have the state ready")]
     Run(RunDaemon),
     /// List daemons, and the nodes that they are on
     #[command(after_help = "\
 Examples:
-  net-mesh daemon ls")]
+  aspen daemon ls")]
     Ls,
     /// Show a daemon: its node, its state, and how far it has read
     #[command(after_help = "\
 Examples:
-  net-mesh daemon status counter")]
+  aspen daemon status counter")]
     Status {
         /// Name of the daemon
         name: String,
@@ -32,8 +32,8 @@ Examples:
     /// Print what a daemon logs, and why it stopped
     #[command(after_help = "\
 Examples:
-  net-mesh daemon logs counter
-  net-mesh daemon logs counter --follow")]
+  aspen daemon logs counter
+  aspen daemon logs counter --follow")]
     Logs {
         /// Name of the daemon
         name: String,
@@ -44,12 +44,12 @@ Examples:
     /// Move a daemon to a node while events arrive, and keep it there
     #[command(after_help = "\
 Examples:
-  net-mesh daemon migrate counter --to 3d40
-  net-mesh daemon migrate counter --auto")]
+  aspen daemon migrate counter --to 3d40
+  aspen daemon migrate counter --auto")]
     Migrate {
         /// Name of the daemon
         name: String,
-        /// Id of the node, or its beginning; see `net-mesh graph`
+        /// Id of the node, or its beginning; see `aspen mesh graph`
         #[arg(long, value_name = "NODE", required_unless_present = "auto")]
         to: Option<String>,
         /// Let the mesh choose its node again
@@ -59,7 +59,7 @@ Examples:
     /// Show why a daemon runs where it does, and the score of each node
     #[command(after_help = "\
 Examples:
-  net-mesh daemon why resize
+  aspen daemon why resize
 Nodes are sorted by the replicas in their zone, then by points. Fewer are better.")]
     Why {
         /// Name of the daemon
@@ -68,12 +68,12 @@ Nodes are sorted by the replicas in their zone, then by points. Fewer are better
     /// Start a new daemon with the present state and the inputs of another one
     #[command(after_help = "\
 Examples:
-  net-mesh daemon fork ledger --name trial --module v2.wasm --output trial-totals")]
+  aspen daemon fork ledger --name trial --module v2.wasm --output trial-totals")]
     Fork(ForkDaemon),
     /// List the ancestors of a fork, and check their proofs
     #[command(after_help = "\
 Examples:
-  net-mesh daemon lineage trial")]
+  aspen daemon lineage trial")]
     Lineage {
         /// Name of the daemon
         name: String,
@@ -81,7 +81,7 @@ Examples:
     /// Leave out the event at which a daemon crashes. The event stays in its log
     #[command(after_help = "\
 Examples:
-  net-mesh daemon skip counter 1042")]
+  aspen daemon skip counter 1042")]
     Skip {
         /// Name of the daemon or of its replica
         name: String,
@@ -91,8 +91,8 @@ Examples:
     /// Change the number of replicas that share the events of a daemon
     #[command(after_help = "\
 Examples:
-  net-mesh daemon scale resize 5
-  net-mesh daemon scale ledger 1 --standbys 2
+  aspen daemon scale resize 5
+  aspen daemon scale ledger 1 --standbys 2
 
 Prints from which event of each input the new number counts.")]
     Scale {
@@ -108,7 +108,7 @@ Prints from which event of each input the new number counts.")]
     /// Have another program continue with the state of a daemon
     #[command(after_help = "\
 Examples:
-  net-mesh daemon update counter new.wasm")]
+  aspen daemon update counter new.wasm")]
     Update {
         /// Name of the daemon
         name: String,
@@ -118,7 +118,7 @@ Examples:
     /// Stop a daemon. Its identity and its state stay
     #[command(after_help = "\
 Examples:
-  net-mesh daemon stop counter")]
+  aspen daemon stop counter")]
     Stop {
         /// Name of the daemon
         name: String,
@@ -126,7 +126,7 @@ Examples:
     /// Start a daemon that was stopped, where it left off
     #[command(after_help = "\
 Examples:
-  net-mesh daemon start counter")]
+  aspen daemon start counter")]
     Start {
         /// Name of the daemon
         name: String,
@@ -134,7 +134,7 @@ Examples:
     /// Remove a daemon that was stopped. Its input and output logs stay
     #[command(after_help = "\
 Examples:
-  net-mesh daemon rm counter")]
+  aspen daemon rm counter")]
     Rm {
         /// Name of the daemon
         name: String,

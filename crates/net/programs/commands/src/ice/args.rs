@@ -14,24 +14,24 @@ pub enum IceCommand {
     /// Stop all changes on all nodes: moves, repairs, and changes of daemons. What runs keeps running
     #[command(after_help = "\
 Examples:
-  net-mesh ice freeze --reason 'bad deploy' --preview         show what it would affect, and change nothing
-  net-mesh ice freeze --reason 'bad deploy' --ttl 10m
-  net-mesh ice freeze --reason 'bad deploy' --yes             do not ask")]
+  aspen admin freeze --reason 'bad deploy' --preview         show what it would affect, and change nothing
+  aspen admin freeze --reason 'bad deploy' --ttl 10m
+  aspen admin freeze --reason 'bad deploy' --yes             do not ask")]
     Freeze(FreezeOptions),
     /// End a freeze before its time
     #[command(after_help = "\
 Examples:
-  net-mesh ice thaw")]
+  aspen admin thaw")]
     Thaw(Consent),
     /// Empty the avoid lists of all nodes
     #[command(after_help = "\
 Examples:
-  net-mesh ice flush-avoid-lists")]
+  aspen admin flush-avoid-lists")]
     FlushAvoidLists(Consent),
     /// Take the replica of a log from a node for an hour, even if no other node can have it
     #[command(after_help = "\
 Examples:
-  net-mesh ice force-evict-replica clicks --from db-2")]
+  aspen admin force-evict-replica clicks --from db-2")]
     ForceEvictReplica {
         /// The log
         #[arg(value_parser = parse_word)]
@@ -46,28 +46,28 @@ Examples:
     /// Restart a daemon now: also if it hangs, or waits in a crash loop
     #[command(after_help = "\
 Examples:
-  net-mesh ice force-restart-daemon resize")]
+  aspen admin force-restart-daemon resize")]
     ForceRestartDaemon(OfDaemon),
     /// Finish the move of a daemon whose host does not hand it over
     #[command(after_help = "\
 Examples:
-  net-mesh ice force-cutover resize")]
+  aspen admin force-cutover resize")]
     ForceCutover(OfDaemon),
     /// Give up the move of a daemon
     #[command(after_help = "\
 Examples:
-  net-mesh ice kill-migration resize")]
+  aspen admin kill-migration resize")]
     KillMigration(OfDaemon),
     /// Show whether the mesh is frozen, and the commands that wait for a second operator
     #[command(after_help = "\
 Examples:
-  net-mesh ice ls")]
+  aspen admin status")]
     Status,
     /// Sign a command of another operator, which then takes effect
     #[command(after_help = "\
 Examples:
-  net-mesh ice ls                                      find its id, and read what you sign
-  net-mesh --identity bob ice sign 3fa2b1c0")]
+  aspen admin status                                      find its id, and read what you sign
+  aspen --identity bob admin sign 3fa2b1c0")]
     Sign {
         /// Id of the command, or its beginning
         id: String,
@@ -77,7 +77,7 @@ Examples:
     },
 }
 
-/// What `ice freeze` takes.
+/// What `admin freeze` takes.
 #[derive(Debug, Args)]
 pub struct FreezeOptions {
     /// Why. All nodes and the audit show it

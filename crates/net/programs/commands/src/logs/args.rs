@@ -14,34 +14,34 @@ pub enum LogCommand {
     /// Create a log
     #[command(after_help = "\
 Examples:
-  net-mesh log create sensors/temperature                 three nodes store it, or all if there are fewer
-  net-mesh log create sensors/temperature --replicas 3 --keep 7d
-  net-mesh log create audit --replicas 5 --min-in-sync 4
-  net-mesh log create metrics --keep-bytes 1GiB --sync 100ms")]
+  aspen log create sensors/temperature                 three nodes store it, or all if there are fewer
+  aspen log create sensors/temperature --replicas 3 --keep 7d
+  aspen log create audit --replicas 5 --min-in-sync 4
+  aspen log create metrics --keep-bytes 1GiB --sync 100ms")]
     Create(CreateLog),
     /// Append events, from arguments or from each line of stdin. Creates the log if it is missing
     #[command(after_help = "\
 Examples:
-  net-mesh log append sensors/temperature '{\"c\": 21.5}'
-  tail -f app.log | net-mesh log append logs/app          one event per line
-  net-mesh log append pictures --file door.jpg")]
+  aspen log append sensors/temperature '{\"c\": 21.5}'
+  tail -f app.log | aspen log append logs/app          one event per line
+  aspen log append pictures --file door.jpg")]
     Append(AppendLog),
     /// Print the events of a log, and new ones until Ctrl-C
     #[command(after_help = "\
 Examples:
-  net-mesh log tail sensors/temperature --from 0          all events, then new ones
-  net-mesh log tail sensors/temperature                   the last 10 events, then new ones
-  net-mesh log tail sensors/temperature --from 0 --end    all events that are there now
-  net-mesh log tail sensors/temperature --since 1h        the events of the last hour, then new ones
-  net-mesh --json log tail sensors/temperature --last 100 with sequence numbers and times")]
+  aspen log tail sensors/temperature --from 0          all events, then new ones
+  aspen log tail sensors/temperature                   the last 10 events, then new ones
+  aspen log tail sensors/temperature --from 0 --end    all events that are there now
+  aspen log tail sensors/temperature --since 1h        the events of the last hour, then new ones
+  aspen --json log tail sensors/temperature --last 100 with sequence numbers and times")]
     Tail(TailLog),
     /// List logs
     #[command(after_help = "\
 Examples:
-  net-mesh log ls
-  net-mesh log ls sensors/                                the logs whose names begin so
-  net-mesh log ls sys/                                    the logs of the mesh itself
-  net-mesh --json log ls | jq -r '.[].log'")]
+  aspen log ls
+  aspen log ls sensors/                                the logs whose names begin so
+  aspen log ls sys/                                    the logs of the mesh itself
+  aspen --json log ls | jq -r '.[].log'")]
     Ls {
         /// Beginning of the names [default: all logs]
         #[arg(default_value = "", hide_default_value = true)]
@@ -51,8 +51,8 @@ Examples:
     /// stores
     #[command(after_help = "\
 Examples:
-  net-mesh log status sensors/temperature
-  net-mesh log status                                     zone, bytes, damage and last scrub of each node")]
+  aspen log status sensors/temperature
+  aspen log status                                     zone, bytes, damage and last scrub of each node")]
     Status {
         /// Name of the log
         log: Option<String>,
@@ -61,8 +61,8 @@ Examples:
     /// a week, at a low pace
     #[command(after_help = "\
 Examples:
-  net-mesh log scrub                                      \"log status\" shows how far the nodes are
-  net-mesh log scrub --wait                               fails if a log stays damaged, and lists these logs")]
+  aspen log scrub                                      \"log status\" shows how far the nodes are
+  aspen log scrub --wait                               fails if a log stays damaged, and lists these logs")]
     Scrub {
         /// Wait for the end, and show the result. After Ctrl-C the nodes continue
         #[arg(long)]
@@ -71,7 +71,7 @@ Examples:
     /// Change the number of replicas of a log
     #[command(after_help = "\
 Examples:
-  net-mesh log set orders --replicas 5
+  aspen log set orders --replicas 5
 
 Returns once the log has them. After Ctrl-C the nodes continue.")]
     Set {
@@ -84,7 +84,7 @@ Returns once the log has them. After Ctrl-C the nodes continue.")]
     /// Move one replica of a log to another node
     #[command(after_help = "\
 Examples:
-  net-mesh log move orders --from db-1 --to db-4
+  aspen log move orders --from db-1 --to db-4
 
 Returns once the replica has moved. After Ctrl-C the nodes continue. The log then stays on its nodes
 unless one fails; \"log set\" lets the nodes choose again.")]
@@ -101,7 +101,7 @@ unless one fails; \"log set\" lets the nodes choose again.")]
     /// Drop old events
     #[command(after_help = "\
 Examples:
-  net-mesh log trim sensors/temperature --before 100000")]
+  aspen log trim sensors/temperature --before 100000")]
     Trim {
         /// Name of the log
         log: String,
@@ -112,15 +112,15 @@ Examples:
     /// Continue logs with the copies that are left, after most of their replicas were lost
     #[command(after_help = "\
 Examples:
-  net-mesh log recover --all                              every log that has lost its majority, and the list of logs
-  net-mesh log status orders                              which replicas are left, and how far each one is
-  net-mesh log recover orders --from 3d40b1d6             one log, with the copy of this node")]
+  aspen log recover --all                              every log that has lost its majority, and the list of logs
+  aspen log status orders                              which replicas are left, and how far each one is
+  aspen log recover orders --from 3d40b1d6             one log, with the copy of this node")]
     Recover(RecoverLog),
     /// Remove a log with all its events
     #[command(after_help = "\
 Examples:
-  net-mesh log rm sensors/temperature
-  net-mesh log rm sensors/temperature --yes               do not ask for confirmation")]
+  aspen log rm sensors/temperature
+  aspen log rm sensors/temperature --yes               do not ask for confirmation")]
     Rm {
         /// Name of the log
         log: String,

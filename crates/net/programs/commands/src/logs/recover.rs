@@ -143,8 +143,8 @@ async fn all(
     Err(Failure::new(
         exit,
         format!(
-            "{} logs were not recovered. Remove a log of which no copy is left with `net-mesh log rm`. If that is \
-             {NAMES_LOG}, run `net-mesh log init --force` first",
+            "{} logs were not recovered. Remove a log of which no copy is left with `aspen log rm`. If that is \
+             {NAMES_LOG}, run `aspen mesh init-logs --force` first",
             failures.len()
         ),
     ))

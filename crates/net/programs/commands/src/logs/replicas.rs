@@ -70,7 +70,7 @@ async fn wait(
         sleep(LOOK).await;
     }
     let message = format!(
-        "the replicas of {log} have not changed yet. The nodes keep trying; see why with: net-mesh log status {log}"
+        "the replicas of {log} have not changed yet. The nodes keep trying; see why with: aspen log status {log}"
     );
     Err(Failure::new(Exit::Timeout, message))
 }

@@ -10,10 +10,10 @@ use clap::Args;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  net-mesh pub sensors/temperature 21.5 21.6
-  net-mesh pub notes -- --help              events that begin with a hyphen go after --
-  tail -f app.log | net-mesh pub logs/app   one event per line
-  net-mesh pub pictures --file door.jpg")]
+  aspen channel pub sensors/temperature 21.5 21.6
+  aspen channel pub notes -- --help              events that begin with a hyphen go after --
+  tail -f app.log | aspen channel pub logs/app   one event per line
+  aspen channel pub pictures --file door.jpg")]
 pub struct Publish {
     /// Name of the channel, such as sensors/temperature
     pub channel: String,
@@ -35,11 +35,11 @@ pub struct Publish {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  net-mesh sub sensors/temperature
-  net-mesh --json sub sensors/                  all channels below it, with channel and publisher
-  net-mesh --json sub /                         all channels of the mesh
-  net-mesh sub jobs --group workers             each event goes to one member of the group
-  net-mesh sub sensors/temperature -c 1         one event")]
+  aspen channel sub sensors/temperature
+  aspen --json channel sub sensors/                  all channels below it, with channel and publisher
+  aspen --json channel sub /                         all channels of the mesh
+  aspen channel sub jobs --group workers             each event goes to one member of the group
+  aspen channel sub sensors/temperature -c 1         one event")]
 pub struct Subscribe {
     /// Channel name, such as sensors/temperature; sensors/ for all channels below it, / for all channels
     pub channel: String,

@@ -8,26 +8,26 @@ pub enum RpcCommand {
     /// List methods and the nodes that serve them
     #[command(after_help = "\
 Examples:
-  net-mesh rpc ls
-  net-mesh rpc ls infer --where 'gpu.memory_gb >= 40' --version 1.2
-  net-mesh rpc ls --field prompt")]
+  aspen rpc ls
+  aspen rpc ls infer --where 'gpu.memory_gb >= 40' --version 1.2
+  aspen rpc ls --field prompt")]
     Ls(Search),
     /// Print the shape, the version and the JSON schemas of a method
     #[command(after_help = "\
 Examples:
-  net-mesh rpc show greeter.hello")]
+  aspen rpc show greeter.hello")]
     Show(Target),
     /// Call a method and print the response
     #[command(after_help = "\
 Examples:
-  net-mesh rpc call greeter.hello '{\"name\": \"Ann\"}'
-  net-mesh rpc call greeter.hello '{\"name\": \"Ann\"}' --on 3d40
-  net-mesh rpc call infer --where 'gpu.memory_gb >= 40'")]
+  aspen rpc call greeter.hello '{\"name\": \"Ann\"}'
+  aspen rpc call greeter.hello '{\"name\": \"Ann\"}' --on 3d40
+  aspen rpc call infer --where 'gpu.memory_gb >= 40'")]
     Call(Call),
     /// Call a method that streams, and print each value of its response
     #[command(after_help = "\
 Examples:
-  net-mesh rpc stream greeter.countdown 3")]
+  aspen rpc stream greeter.countdown 3")]
     Stream(Call),
 }
 

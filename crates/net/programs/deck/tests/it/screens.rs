@@ -70,7 +70,7 @@ fn the_failures_are_the_faults_of_the_verdict() {
     let silent =
         Fault { nodes: vec![node(2)], ..Fault::new(Status::Unhealthy, "node", "does not answer") };
     let short = Fault::new(Status::Degraded, "logs", "1 log lacks copies")
-        .about("totals", "net-mesh log status");
+        .about("totals", "aspen log status");
     mesh.verdict = verdict(vec![short, silent]);
     let mut model = model(mesh);
     keys(&mut model, "4");
@@ -79,9 +79,9 @@ fn the_failures_are_the_faults_of_the_verdict() {
         shown[0],
         "unhealthy: 2 failures · 3 nodes, 1 away · 2 daemons: 1 running, 1 unknown"
     );
-    assert_eq!((&*shown[3], &*shown[4]), ("> db-3 does not answer", "    net-mesh node health"));
+    assert_eq!((&*shown[3], &*shown[4]), ("> db-3 does not answer", "    aspen mesh health"));
     assert_eq!(shown[5], "  logs 1 log lacks copies (totals)");
-    assert_eq!((&*shown[6], &*shown[7]), ("    net-mesh log status totals", ""));
+    assert_eq!((&*shown[6], &*shown[7]), ("    aspen log status totals", ""));
     keys(&mut model, ">");
     let shown = screen(&mut model, 80, 24);
     assert_eq!((&*shown[2], &*shown[3]), ("Node db-3", "State       silent 12 s"));
@@ -148,8 +148,7 @@ fn empty_lists_say_what_to_type() {
     assert!(shown[0].contains("3 nodes, 3 away") && shown[3] == "Cannot tell.", "{shown:#?}");
     mesh.verdict.nodes.clear();
     let mut model = model(mesh);
-    for (view, expected) in
-        [("2", "net-mesh daemon run"), ("3", "net-mesh log append"), ("4", "Nothing")]
+    for (view, expected) in [("2", "aspen daemon run"), ("3", "aspen log append"), ("4", "Nothing")]
     {
         keys(&mut model, view);
         assert!(screen(&mut model, 80, 24).concat().contains(expected));

@@ -20,7 +20,7 @@ pub(crate) enum DbCommand {
     /// Store a JSON value under a key of a collection
     #[command(after_help = "\
 Examples:
-  net-mesh db set users ann '{\"age\": 31}'")]
+  aspen mesh db set users ann '{\"age\": 31}'")]
     Set {
         /// Name of the collection; it is created if it is missing
         collection: String,
@@ -33,7 +33,7 @@ Examples:
     /// Print the value of a key
     #[command(after_help = "\
 Examples:
-  net-mesh db get users ann")]
+  aspen mesh db get users ann")]
     Get {
         /// Name of the collection
         collection: String,
@@ -43,8 +43,8 @@ Examples:
     /// List the collections, or the keys and values of one
     #[command(after_help = "\
 Examples:
-  net-mesh db ls
-  net-mesh db ls users")]
+  aspen mesh db ls
+  aspen mesh db ls users")]
     Ls {
         /// Name of the collection
         collection: Option<String>,
@@ -55,7 +55,7 @@ Examples:
     /// Remove a key with its value
     #[command(after_help = "\
 Examples:
-  net-mesh db rm users ann")]
+  aspen mesh db rm users ann")]
     Rm {
         /// Name of the collection
         collection: String,
@@ -65,7 +65,7 @@ Examples:
     /// Save all collections in a file
     #[command(after_help = "\
 Examples:
-  net-mesh db snapshot backup.ndb")]
+  aspen mesh db snapshot backup.ndb")]
     Snapshot {
         /// File to write; an older one is replaced
         file: PathBuf,
@@ -73,10 +73,10 @@ Examples:
     /// Load collections from a file, also in another mesh
     #[command(after_help = "\
 Examples:
-  net-mesh db restore backup.ndb
-  net-mesh db restore backup.ndb --force     replace what is there")]
+  aspen mesh db restore backup.ndb
+  aspen mesh db restore backup.ndb --force     replace what is there")]
     Restore {
-        /// File that `db snapshot` wrote
+        /// File that `mesh db snapshot` wrote
         file: PathBuf,
         /// Replace collections that have rows
         #[arg(long)]
@@ -85,7 +85,7 @@ Examples:
     /// Delete old changes that newer ones replaced
     #[command(after_help = "\
 Examples:
-  net-mesh db compact")]
+  aspen mesh db compact")]
     Compact,
 }
 
@@ -94,7 +94,7 @@ pub(crate) enum TaskCommand {
     /// Create a task
     #[command(after_help = "\
 Examples:
-  net-mesh db tasks create \"ship it\"")]
+  aspen mesh db tasks create \"ship it\"")]
     Create {
         /// What is to be done
         title: String,
@@ -102,8 +102,8 @@ Examples:
     /// List tasks
     #[command(after_help = "\
 Examples:
-  net-mesh db tasks ls
-  net-mesh db tasks ls --open --search ship")]
+  aspen mesh db tasks ls
+  aspen mesh db tasks ls --open --search ship")]
     Ls {
         /// Only tasks that are not done
         #[arg(long, conflicts_with = "done")]
@@ -121,7 +121,7 @@ Examples:
     /// Mark a task as done
     #[command(after_help = "\
 Examples:
-  net-mesh db tasks complete 1")]
+  aspen mesh db tasks complete 1")]
     Complete {
         /// Number of the task
         id: u64,
@@ -129,7 +129,7 @@ Examples:
     /// Change the title of a task
     #[command(after_help = "\
 Examples:
-  net-mesh db tasks rename 1 \"ship it today\"")]
+  aspen mesh db tasks rename 1 \"ship it today\"")]
     Rename {
         /// Number of the task
         id: u64,
@@ -139,7 +139,7 @@ Examples:
     /// Delete a task
     #[command(after_help = "\
 Examples:
-  net-mesh db tasks rm 1")]
+  aspen mesh db tasks rm 1")]
     Rm {
         /// Number of the task
         id: u64,
@@ -151,7 +151,7 @@ pub(crate) enum MemoryCommand {
     /// Store a memory
     #[command(after_help = "\
 Examples:
-  net-mesh db memories create \"the door code changed\" --tag office --tag door")]
+  aspen mesh db memories create \"the door code changed\" --tag office --tag door")]
     Create {
         /// The text
         content: String,
@@ -165,8 +165,8 @@ Examples:
     /// List memories
     #[command(after_help = "\
 Examples:
-  net-mesh db memories ls --tag office
-  net-mesh db memories ls --search code --pinned")]
+  aspen mesh db memories ls --tag office
+  aspen mesh db memories ls --search code --pinned")]
     Ls {
         /// Only memories with this tag; can be repeated
         #[arg(long, value_name = "TAG")]
@@ -184,7 +184,7 @@ Examples:
     /// Pin a memory
     #[command(after_help = "\
 Examples:
-  net-mesh db memories pin 1")]
+  aspen mesh db memories pin 1")]
     Pin {
         /// Number of the memory
         id: u64,
@@ -192,7 +192,7 @@ Examples:
     /// Unpin a memory
     #[command(after_help = "\
 Examples:
-  net-mesh db memories unpin 1")]
+  aspen mesh db memories unpin 1")]
     Unpin {
         /// Number of the memory
         id: u64,
@@ -200,7 +200,7 @@ Examples:
     /// Replace the tags of a memory
     #[command(after_help = "\
 Examples:
-  net-mesh db memories tag 1 office door")]
+  aspen mesh db memories tag 1 office door")]
     Tag {
         /// Number of the memory
         id: u64,
@@ -210,7 +210,7 @@ Examples:
     /// Delete a memory
     #[command(after_help = "\
 Examples:
-  net-mesh db memories rm 1")]
+  aspen mesh db memories rm 1")]
     Rm {
         /// Number of the memory
         id: u64,
@@ -222,8 +222,8 @@ pub(crate) enum ChainCommand {
     /// Append signed events to a log, which is created if it is missing
     #[command(after_help = "\
 Examples:
-  net-mesh chain append audit \"opened the vault\"
-  net-mesh --identity ann chain append audit \"approved\"")]
+  aspen mesh chain append audit \"opened the vault\"
+  aspen --identity ann mesh chain append audit \"approved\"")]
     Append {
         /// Name of the log
         log: String,
@@ -234,8 +234,8 @@ Examples:
     /// Print the signed events of a log with their authors
     #[command(after_help = "\
 Examples:
-  net-mesh chain show audit
-  net-mesh --json chain show audit | jq .event")]
+  aspen mesh chain show audit
+  aspen --json mesh chain show audit | jq .event")]
     Show {
         /// Name of the log
         log: String,
@@ -243,7 +243,7 @@ Examples:
     /// Check all signatures and the order of events; exits with 1 if something is wrong
     #[command(after_help = "\
 Examples:
-  net-mesh chain verify audit")]
+  aspen mesh chain verify audit")]
     Verify {
         /// Name of the log
         log: String,

@@ -7,8 +7,8 @@ use net_node::EntityId;
 
 const CONDITIONS: &str = "\
 Examples:
-  net-mesh cap find --where 'gpu.vram_gb >= 40 and not region:eu'
-  net-mesh cap find --where 'nrpc:embed or model.id ^= llama3'
+  aspen mesh cap find --where 'gpu.vram_gb >= 40 and not region:eu'
+  aspen mesh cap find --where 'nrpc:embed or model.id ^= llama3'
 
 Conditions:
   KEY                      the node has the tag
@@ -24,8 +24,8 @@ pub(crate) enum CapCommand {
     /// List nodes and their capabilities
     #[command(after_help = "\
 Examples:
-  net-mesh cap ls
-  net-mesh cap ls 3d40                   show all tags of one node")]
+  aspen mesh cap ls
+  aspen mesh cap ls 3d40                   show all tags of one node")]
     Ls {
         /// Node id or identity, or the first digits
         target: Option<String>,
@@ -40,10 +40,10 @@ Examples:
     /// Explain why nodes match a condition, or do not
     #[command(after_help = "\
 Examples:
-  net-mesh cap explain --where 'gpu.vram_gb >= 40 and region:eu'
-  net-mesh cap explain --where 'gpu.vram_gb >= 40' 3d40")]
+  aspen mesh cap explain --where 'gpu.vram_gb >= 40 and region:eu'
+  aspen mesh cap explain --where 'gpu.vram_gb >= 40' 3d40")]
     Explain {
-        /// Condition; see `cap find --help`
+        /// Condition; see `mesh cap find --help`
         #[arg(long = "where", value_name = "CONDITION")]
         only: String,
         /// Node id or identity, or the first digits
@@ -52,16 +52,16 @@ Examples:
     /// Show the hardware and software of this machine, and how each was detected
     #[command(after_help = "\
 Examples:
-  net-mesh cap detect
+  aspen mesh cap detect
 
-A node announces these to its mesh. To correct a value: net-mesh cap announce hardware.memory_gb=16
-To hide a value: net-mesh node start --withhold hardware.gpu, or withhold = [..] in config.toml")]
+A node announces these to its mesh. To correct a value: aspen mesh cap announce hardware.memory_gb=16
+To hide a value: aspen mesh start --withhold hardware.gpu, or withhold = [..] in config.toml")]
     Detect,
     /// Add tags to a node on this machine, or show its tags. They survive a restart
     #[command(after_help = "\
 Examples:
-  net-mesh cap announce region:eu rack:7
-  net-mesh cap announce --remove rack:7")]
+  aspen mesh cap announce region:eu rack:7
+  aspen mesh cap announce --remove rack:7")]
     Announce {
         /// Tags to add: WORD or KEY:VALUE
         #[arg(value_delimiter = ',')]
@@ -73,8 +73,8 @@ Examples:
     /// Add an identity to a group by signing a membership token. Services can admit groups. Needs no node
     #[command(after_help = "\
 Examples:
-  net-mesh --identity authority cap admit 3d40..660c --group ops --ttl 7days
-  net-mesh --identity ann rpc call printer.clear --member TOKEN
+  aspen --identity authority mesh cap admit 3d40..660c --group ops --ttl 7days
+  aspen --identity ann rpc call printer.clear --member TOKEN
 
 Prints the token for the member, and the full name of the group for services: AUTHORITY/NAME.")]
     Admit(Admit),
@@ -100,12 +100,12 @@ pub(crate) enum AggregatorCommand {
     /// List groups and their aggregators
     #[command(after_help = "\
 Examples:
-  net-mesh --node ID@HOST:4747 aggregator ls")]
+  aspen --node ID@HOST:4747 mesh aggregator ls")]
     Ls,
     /// Print the latest summary of a group
     #[command(after_help = "\
 Examples:
-  net-mesh --node ID@HOST:4747 aggregator show europe")]
+  aspen --node ID@HOST:4747 mesh aggregator show europe")]
     Show {
         /// Name of the group
         group: String,
@@ -113,7 +113,7 @@ Examples:
     /// Create a group. --identity must be an operator of the aggregators
     #[command(after_help = "\
 Examples:
-  net-mesh --identity ops --node ID@HOST:4747 aggregator create europe --template europe --replicas 2")]
+  aspen --identity ops --node ID@HOST:4747 mesh aggregator create europe --template europe --replicas 2")]
     Create {
         /// Name of the new group
         group: String,
@@ -127,7 +127,7 @@ Examples:
     /// Change the number of aggregators of a group
     #[command(after_help = "\
 Examples:
-  net-mesh --identity ops --node ID@HOST:4747 aggregator scale europe --replicas 3")]
+  aspen --identity ops --node ID@HOST:4747 mesh aggregator scale europe --replicas 3")]
     Scale {
         /// Name of the group
         group: String,
@@ -138,7 +138,7 @@ Examples:
     /// Delete a group
     #[command(after_help = "\
 Examples:
-  net-mesh --identity ops --node ID@HOST:4747 aggregator rm europe")]
+  aspen --identity ops --node ID@HOST:4747 mesh aggregator rm europe")]
     Rm {
         /// Name of the group
         group: String,

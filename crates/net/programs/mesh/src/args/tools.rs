@@ -9,8 +9,8 @@ pub(crate) enum ToolCommand {
     /// List tools
     #[command(after_help = "\
 Examples:
-  net-mesh tool ls
-  net-mesh --json tool ls --from 3d40    tools of one node, with their schemas")]
+  aspen mesh tool ls
+  aspen --json mesh tool ls --from 3d40    tools of one node, with their schemas")]
     Ls {
         /// Only the tools of this node; can be repeated
         #[arg(long, value_name = "NODE")]
@@ -19,14 +19,14 @@ Examples:
     /// Call a tool and print its result
     #[command(after_help = "\
 Examples:
-  net-mesh tool call web.search '{\"query\": \"mesh\"}'
-  net-mesh tool call video.cut --timeout 10m     cancel the call after 10 minutes")]
+  aspen mesh tool call web.search '{\"query\": \"mesh\"}'
+  aspen mesh tool call video.cut --timeout 10m     cancel the call after 10 minutes")]
     Call(CallTool),
-    /// Approve tools for `net-mesh mcp --approved`, or list the approved tools
+    /// Approve tools for `aspen mesh mcp --approved`, or list the approved tools
     #[command(after_help = "\
 Examples:
-  net-mesh tool approve web.search
-  net-mesh tool approve --remove web.search
+  aspen mesh tool approve web.search
+  aspen mesh tool approve --remove web.search
 
 An approval is for one tool of one node. It ends when the tool changes its description, arguments or version.")]
     Approve {
@@ -42,7 +42,7 @@ An approval is for one tool of one node. It ends when the tool changes its descr
     /// Print tools as they appear and disappear, until Ctrl-C
     #[command(after_help = "\
 Examples:
-  net-mesh tool watch")]
+  aspen mesh tool watch")]
     Watch {
         /// Only the tools of this node; can be repeated
         #[arg(long, value_name = "NODE")]
@@ -66,13 +66,13 @@ pub(crate) enum TypegenCommand {
     /// Generate a module with a type and a function for each tool
     #[command(after_help = "\
 Examples:
-  net-mesh typegen generate --language typescript --out src/tools
-  net-mesh typegen generate --language python --out tools --from-snapshot tools.json")]
+  aspen mesh typegen generate --language typescript --out src/tools
+  aspen mesh typegen generate --language python --out tools --from-snapshot tools.json")]
     Generate(Generate),
     /// Save the present tools to a file, to generate from it later
     #[command(after_help = "\
 Examples:
-  net-mesh typegen snapshot --out tools.json")]
+  aspen mesh typegen snapshot --out tools.json")]
     Snapshot {
         /// File to write
         #[arg(long, value_name = "FILE")]
@@ -84,7 +84,7 @@ Examples:
     /// Compare two snapshots; exits with 1 if they differ
     #[command(after_help = "\
 Examples:
-  net-mesh typegen diff monday.json today.json
+  aspen mesh typegen diff monday.json today.json
 
 Tools are matched by name, without the hash at the end.")]
     Diff {
@@ -143,7 +143,7 @@ pub(crate) struct Mcp {
     /// Only offer the tools of this node; can be repeated
     #[arg(long, value_name = "NODE")]
     pub(crate) from: Vec<String>,
-    /// Only offer approved tools; see `net-mesh tool approve`
+    /// Only offer approved tools; see `aspen mesh tool approve`
     #[arg(long)]
     pub(crate) approved: bool,
 }

@@ -19,8 +19,8 @@ use super::{Name, Segments, file_name, parse_name};
 use crate::BlobKey;
 use crate::key::Derived;
 
-const NO_KEY: &str = "they are encrypted, and this node has no key. Start net-mesh with --blob-key-file, or \
-                      aspen-node with --encrypt-blobs";
+const NO_KEY: &str = "they are encrypted, and this node has no key. Pass --blob-key-file to `aspen mesh start`, or \
+                      --encrypt-blobs to `aspen start`";
 const WRONG_KEY: &str = "the blobs of this node are encrypted with another key. Start the node with that key. If \
                          it is lost, move the folder of the blobs away, and wait for new copies";
 const TWO_KEYS: &str =

@@ -140,7 +140,7 @@ async fn a_mesh_counts_a_node_that_is_gone_until_it_is_forgotten() {
     let put = async || rig.blobs(0).put(Cursor::new([1]), &KeepOptions::named("n")).await;
     let refused = put().await.unwrap_err();
     assert!(matches!(refused, BlobError::TooFewReplicas { have: 1, need: 2, .. }), "{refused}");
-    assert!(refused.to_string().contains(&format!("blob forget {gone}")), "{refused}");
+    assert!(refused.to_string().contains(&format!("mesh forget {gone}")), "{refused}");
     assert_eq!(rig.blobs(0).list().await.unwrap().1, [gone]);
     rig.blobs(0).forget_node(gone).await.unwrap();
     put().await.unwrap();

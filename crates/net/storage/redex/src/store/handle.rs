@@ -84,7 +84,7 @@ pub(crate) struct View {
 pub(super) fn stranded(name: &str) -> String {
     format!(
         "the only replica of {name} is an old copy, and may lack acknowledged events. To continue without them, run: \
-         net-mesh log recover {name}"
+         aspen log recover {name}"
     )
 }
 

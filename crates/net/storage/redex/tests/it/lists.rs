@@ -36,8 +36,10 @@ async fn nodes_wait_for_a_list_until_a_person_begins_one() {
     mesh.start_near(0, &[]).await;
     mesh.start_near(1, &[0]).await;
     let refused = mesh.logs(1).create("x", Settings::default()).await.err().unwrap();
-    assert!(matches!(&refused, LogsError::Unreachable(text) if text.contains("net-mesh log init")));
-    until("the advice", async || (0..2).all(|at| mesh.has_fault(at, "net-mesh log init"))).await;
+    assert!(
+        matches!(&refused, LogsError::Unreachable(text) if text.contains("aspen mesh init-logs"))
+    );
+    until("the advice", async || (0..2).all(|at| mesh.has_fault(at, "aspen mesh init-logs"))).await;
     mesh.logs(0).init(false).await.unwrap();
     assert!(mesh.logs(1).init(false).await.is_err());
     write(&mesh, 1, "x", "a").await;
@@ -182,7 +184,7 @@ async fn logs_whose_files_were_deleted_do_not_begin_again() {
     mesh.stop(0).await;
     fs::remove_dir_all(logs.join("sys%2Fnames")).unwrap();
     mesh.start_member(0).await;
-    until("word of the list", async || mesh.has_fault(0, "log init --force")).await;
+    until("word of the list", async || mesh.has_fault(0, "mesh init-logs --force")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -158,7 +158,7 @@ async fn an_old_copy_of_the_only_replica_waits_for_a_recovery() {
     mesh.stop(at).await;
     copy_folder(&mesh.folder(9), &mesh.folder(at));
     mesh.start_member(at).await;
-    until("the advice", async || mesh.has_fault(at, "net-mesh log recover one")).await;
+    until("the advice", async || mesh.has_fault(at, "aspen log recover one")).await;
     let log = mesh.log(other, "one").await;
     assert!(log.append("other").await.unwrap_err().to_string().contains("log recover one"));
     mesh.logs(other).recover("one", holder).await.unwrap();

@@ -1,4 +1,4 @@
-//! `aspen-node dev`: a cluster of real, separate node processes on this machine.
+//! `aspen dev`: a cluster of real, separate node processes on this machine.
 //!
 //! The processes are this program, each with a data folder below one temporary folder that goes
 //! when the command ends. They end with it, however it ends.

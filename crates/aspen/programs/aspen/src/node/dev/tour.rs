@@ -1,4 +1,4 @@
-//! `aspen-node dev --tour`: what a cluster does, step by step, every printed line checked.
+//! `aspen dev --tour`: what a cluster does, step by step, every printed line checked.
 
 mod counting;
 mod failure;

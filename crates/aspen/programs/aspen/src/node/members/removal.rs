@@ -33,7 +33,7 @@ const START_TIME: Duration = Duration::from_secs(30);
 /// Time without progress after which a handover fails. A log has ten minutes for its move.
 const STALL_TIME: Duration = Duration::from_secs(660);
 
-const FORCE: &str = "`aspen-cli cluster remove NAME --force` lists the loss, and accepts it";
+const FORCE: &str = "`aspen cluster remove NAME --force` lists the loss, and accepts it";
 
 /// The checks of one proposal.
 pub(super) struct Removal {
@@ -230,7 +230,7 @@ impl Member {
             }
             if begun.elapsed() > SETTLE_TIME {
                 let advice =
-                    format!("wait until `aspen-cli cluster health` has no other fault. {FORCE}:");
+                    format!("wait until `aspen cluster health` has no other fault. {FORCE}:");
                 return Err(objection(&verdict, &advice));
             }
             sleep(10 * LOOK).await;
@@ -257,9 +257,7 @@ impl Member {
                     last = (now, Instant::now());
                     continue;
                 }
-                _ if last.1.elapsed() > STALL_TIME => {
-                    "nothing moves. See `aspen-cli deck`".to_owned()
-                }
+                _ if last.1.elapsed() > STALL_TIME => "nothing moves. See `aspen top`".to_owned(),
                 _ => {
                     sleep(LOOK).await;
                     continue;

@@ -158,17 +158,17 @@ pub(super) async fn start_node(
 pub(super) fn say_what_it_is_in(node: &ClusterNode, folder: &Path, is_new_cluster: bool) {
     if !node.is_initialized() {
         tracing::info!(
-            "waiting to be added: aspen-cli cluster add-learner --node-id {} --addr '{}'",
+            "waiting to be added: aspen cluster add-learner --node-id {} --addr '{}'",
             node.member_id(),
             addr_json(node)
         );
         tracing::info!(
-            "or, to make it a cluster of its own: aspen-cli --ticket '{}' cluster init",
+            "or, to make it a cluster of its own: aspen --ticket '{}' cluster init",
             TicketFile::new(folder).path().display()
         );
     } else if is_new_cluster && std::env::var_os("ASPEN_TICKET").is_some_and(|t| !t.is_empty()) {
         tracing::warn!(
-            "this node has begun a cluster of its own: ASPEN_TICKET is read by aspen-cli alone. To \
+            "this node has begun a cluster of its own: ASPEN_TICKET is read by aspen alone. To \
              join that cluster instead, start a node on an empty folder with --ticket \
              \"$ASPEN_TICKET\""
         );

@@ -119,7 +119,7 @@ pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError
     if !is_due(folder) {
         let folder = folder.display();
         return Ok(format!(
-            "The cluster exists already. Add machines with: aspen-cli cluster invite\nIf you have lost your \
+            "The cluster exists already. Add machines with: aspen cluster invite\nIf you have lost your \
              login, see \"Lost logins\" in the page on security. The node's key is {folder}/node_key.\n"
         ));
     }
@@ -128,8 +128,7 @@ pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError
     for _ in 0..2 {
         let invitation =
             client.send(CreateInvitation { ttl_seconds: INVITATION_LIFE.as_secs() }).await;
-        joins +=
-            &format!("  {sudo}aspen-node join {}\n\n", invitation.map_err(failed)?.text.expose());
+        joins += &format!("  {sudo}aspen join {}\n\n", invitation.map_err(failed)?.text.expose());
     }
     let login = login(&client).await.map_err(failed)?;
     client.shutdown().await;
@@ -137,6 +136,6 @@ pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError
     Ok(format!(
         "The cluster runs. It requires tokens, and its ports use TLS.\n\nAdd two machines, with one of these \
          commands on each. Each works once, within an hour:\n\n{joins}Log in as the administrator, here or on \
-         your laptop. Keep this text secret:\n\n  aspen-cli login {login}\n"
+         your laptop. Keep this text secret:\n\n  aspen login {login}\n"
     ))
 }

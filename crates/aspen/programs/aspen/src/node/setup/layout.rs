@@ -69,8 +69,7 @@ impl Layout {
 
     /// The settings that the node would have with a file.
     pub(super) fn settings(&self, file: &Path) -> Result<Settings, RunError> {
-        let line =
-            ["aspen-node".as_ref(), "--config".as_ref(), file, "--data-dir".as_ref(), &self.data];
+        let line = ["aspen".as_ref(), "--config".as_ref(), file, "--data-dir".as_ref(), &self.data];
         Ok(Settings::read(line.map(OsString::from).into())?)
     }
 

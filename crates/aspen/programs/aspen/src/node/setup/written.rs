@@ -105,8 +105,7 @@ pub(super) fn settings(
         }
         entries.extend(typed_value(flag, flags).map(|text| (name.to_owned(), text)));
     }
-    let header =
-        "# Settings of this node. Each key is a flag of aspen-node: see \"aspen-node --help\".\n";
+    let header = "# Settings of this node. Each key is a flag of `aspen start`: see \"aspen start --help\".\n";
     let old = std::fs::read_to_string(&layout.file).unwrap_or_else(|_| header.to_owned());
     add_defaults(&mut entries, &old, layout, flags.get_one("host").copied().or(detected))?;
     let text = merged(&without_restore(&old), &entries);

@@ -198,7 +198,7 @@ impl Observation<'_> {
 /// The same with the verdict, and what to do without a leader.
 pub(super) fn with_verdict(status: ClusterStatus, verdict: &Verdict) -> ClusterStatus {
     let is_stuck = status.cluster.is_some() && status.leader.is_none();
-    let advice = "If most voters are lost for good, continue with a remaining member: `aspen-node recover --help`";
+    let advice = "If most voters are lost for good, continue with a remaining member: `aspen cluster recover --help`";
     let reasons =
         verdict.lines().into_iter().take(MAX_REASONS).chain(is_stuck.then(|| advice.to_owned()));
     ClusterStatus { health: verdict.status.name().to_owned(), reasons: reasons.collect(), ..status }

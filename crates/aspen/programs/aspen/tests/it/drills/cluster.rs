@@ -207,7 +207,7 @@ impl Cluster {
         ran.text().trim().to_owned()
     }
 
-    /// Runs `aspen-cli` once, with all rights.
+    /// Runs `aspen` once, with all rights.
     pub(super) fn run(&self, words: &[&str]) -> Ran {
         let mut command = isolated(Path::new("sh"));
         command.arg("-c").arg(format!("{}\nexec \"$0\" \"$@\"", self.shells.clients));

@@ -82,7 +82,7 @@ fn members_leave_only_without_a_loss() {
     assert!(cluster.expect(1, "admin enter-maintenance --node 3").contains("(orders)"));
     assert!(cluster.expect(2, "cluster remove 3 --force").contains("would be lost\n  orders"));
 
-    cluster.admin("ice freeze --reason test --yes");
+    cluster.admin("admin freeze --reason test --yes");
     retry("the freeze on all nodes", || {
         let machines = cluster.wait_for_health("degraded")["faults"][0]["machines"].take();
         if machines.as_array().unwrap().len() == 3 { Ok(()) } else { Err(machines.to_string()) }
@@ -90,7 +90,7 @@ fn members_leave_only_without_a_loss() {
     for line in ["cluster remove 3", "log rm orders --yes", "log trim orders --before 1"] {
         assert!(cluster.expect(5, line).contains("frozen"), "{line}");
     }
-    cluster.admin("ice thaw");
+    cluster.admin("admin thaw");
     cluster.wait_everywhere("healthy");
 
     cluster.kill(3);

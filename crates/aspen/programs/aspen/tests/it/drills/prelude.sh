@@ -15,7 +15,7 @@ is_bulk() {
     if bulk | cmp -s - "$SCRATCH/read"; then echo "$SAMPLE"; else echo "$(wc -c <"$SCRATCH/read") other bytes"; fi
 }
 
-# curl with the exit codes of aspen-cli: 3 for "not found" and 5 for "permission denied".
+# curl with the exit codes of aspen: 3 for "not found" and 5 for "permission denied".
 http() {
     local status
     status=$(curl -q -sS --max-time 30 -o "$SCRATCH/body" -w '%{http_code}' "$@") || return 6

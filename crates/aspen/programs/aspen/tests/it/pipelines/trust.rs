@@ -56,8 +56,8 @@ fn only_protected_refs_get_secrets_and_each_ref_has_its_own_cache() {
     eve.prints(5, "secret 0 cache 2");
     eve.work.git(&["push", "--quiet", "-o", "patch=Mine", "origin", "HEAD:own"]);
     eve.prints(6, "secret 0 cache 2");
-    eve.json("patch approve 1 --repo team/app");
-    alice.json("patch approve 1 --repo team/app");
+    eve.json("repo patch approve 1 --repo team/app");
+    alice.json("repo patch approve 1 --repo team/app");
     eve.json("ci rerun team/app/6");
     eve.prints(7, "secret 0 cache 6");
     assert_eq!(eve.run("ci run team/app refs/patches/1/head").code, 3);
@@ -83,7 +83,7 @@ fn commands_need_their_capability_and_approved_patches_can_get_secrets() {
     file["stages"][0]["jobs"][0]["cache"]["shared"] = json!(true);
     bob.push(FILE, &file, &[]);
     let (run, logs) = bob.ended(1, "blocked");
-    assert!(has(&run["note"], "aspen-cli ci rerun team/app/1") && logs.is_empty(), "{run}");
+    assert!(has(&run["note"], "aspen ci rerun team/app/1") && logs.is_empty(), "{run}");
     assert_eq!([bob.run("ci rerun team/app/1").code, bob.run("ci run team/app").code], [5, 5]);
     assert_eq!(eve.run("job run -- true").code, 5);
     alice.json("repo set team/app --protect main --secrets approved");
@@ -94,25 +94,25 @@ fn commands_need_their_capability_and_approved_patches_can_get_secrets() {
     eve.branch_off("one");
     eve.push("a", 1, &["-o", "patch=One"]);
     eve.prints(3, "secret 0 cache 2");
-    eve.json("patch approve 1 --repo team/app");
+    eve.json("repo patch approve 1 --repo team/app");
     eve.json("ci rerun team/app/3");
     eve.prints(4, "secret 0 cache 3");
-    alice.json("patch approve 1 --repo team/app");
+    alice.json("repo patch approve 1 --repo team/app");
     alice.prints(5, "secret 7 cache 2");
     eve.push("a", 2, &[]);
     eve.prints(6, "secret 0 cache 4");
     eve.json("ci rerun team/app/5");
     eve.prints(7, "secret 0 cache 6");
-    alice.json("patch merge 1 --repo team/app");
+    alice.json("repo patch merge 1 --repo team/app");
     alice.prints(8, "secret 7 cache 2");
 
     // Opening a patch lends nothing to the person who pushed its branch. This head lacks the newest commit of
     // its base, so it can have files that the diff does not show.
     bob.work.git(&["switch", "--quiet", "-c", "two"]);
     bob.push("b", 2, &[]);
-    alice.json("patch create Two --branch two --repo team/app");
+    alice.json("repo patch create Two --branch two --repo team/app");
     assert_eq!(alice.ended(9, "blocked").0["actor"], "bob");
-    eve.json("patch approve 2 --repo team/app");
+    eve.json("repo patch approve 2 --repo team/app");
     eve.prints(10, "secret 0 cache 8");
     let tags = (2..6).map(|n| format!("HEAD:refs/tags/v{n}")).collect::<Vec<_>>();
     let pushed = bob.work.run(&["push", "origin", &tags[0], &tags[1], &tags[2], &tags[3]]);
@@ -165,9 +165,9 @@ fn a_branch_can_require_a_successful_run() {
     file["triggers"] = json!({ "refs": [], "patches": false });
     alice.push(FILE, &file, &[]);
     let refuses = |words: &str| {
-        let merge = alice.run("patch merge 1 --repo team/app");
+        let merge = alice.run("repo patch merge 1 --repo team/app");
         assert!(merge.code == 1 && merge.stderr.contains(words), "{}", merge.stderr);
-        assert!(has(&alice.json("patch show 1 --repo team/app")["obstacles"][0], words));
+        assert!(has(&alice.json("repo patch show 1 --repo team/app")["obstacles"][0], words));
     };
     alice.branch_off("one");
     alice.push("code", "bad", &["-o", "patch=One"]);
@@ -182,7 +182,7 @@ fn a_branch_can_require_a_successful_run() {
     refuses("ci run team/app --patch 1");
     alice.json("ci run team/app --patch 1");
     alice.prints(3, "good too");
-    assert_eq!(alice.json("patch merge 1 --repo team/app")["state"], "merged");
+    assert_eq!(alice.json("repo patch merge 1 --repo team/app")["state"], "merged");
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn a_required_run_uses_the_newest_pipeline_all_its_jobs_and_no_unreviewed_cache(
     alice.prints(3, "secret 0 cache 1");
 
     let refuses = |number: u64, words: &str| {
-        let merge = alice.run(&format!("patch merge {number} --repo team/app"));
+        let merge = alice.run(&format!("repo patch merge {number} --repo team/app"));
         assert!(merge.code == 1 && merge.stderr.contains(words), "{}", merge.stderr);
     };
     alice.branch_off("new");
@@ -221,7 +221,7 @@ fn a_required_run_uses_the_newest_pipeline_all_its_jobs_and_no_unreviewed_cache(
     refuses(2, "needy was skipped");
     alice.push(FILE, json!({ "stages": [{ "name": "check", "jobs": [test] }, release] }), &[]);
     alice.ended(6, "success");
-    alice.json("patch merge 2 --repo team/app");
+    alice.json("repo patch merge 2 --repo team/app");
     refuses(1, "changes of .aspen/ci.json");
 
     // Only an administrator goes back to an old commit of a protected branch.

@@ -27,7 +27,7 @@ impl Person {
     }
 
     fn diff(&self, number: &str) -> String {
-        self.cli(&["patch", "show", number, "--diff"])
+        self.cli(&["repo", "patch", "show", number, "--diff"])
     }
 }
 
@@ -44,10 +44,10 @@ fn the_diff_has_what_a_merge_with_two_merge_bases_brings_in() {
     let shown = bob.diff("1");
     assert!(shown.contains("+let_eve_in"), "{shown}");
     assert!(crate::pages::text(&node, "/patches/1").contains("let_eve_in"));
-    bob.cli(&["patch", "approve", "1"]);
-    alice.fails(&["patch", "merge", "1"], FAILED, "several merge bases");
+    bob.cli(&["repo", "patch", "approve", "1"]);
+    alice.fails(&["repo", "patch", "merge", "1"], FAILED, "several merge bases");
     alice.cli(&["repo", "set", "--approvals", "0"]);
-    alice.cli(&["patch", "merge", "1", "--squash"]);
+    alice.cli(&["repo", "patch", "merge", "1", "--squash"]);
     assert_eq!(bob.diff("1"), shown);
 }
 
@@ -70,18 +70,26 @@ fn another_merge_cannot_change_what_an_approved_patch_brings_in() {
     alice.open(&second, "two");
     for number in ["1", "2"] {
         assert!(!bob.diff(number).contains("let_eve_in"));
-        bob.cli(&["patch", "approve", number]);
+        bob.cli(&["repo", "patch", "approve", number]);
     }
-    alice.cli(&["patch", "merge", "1"]);
+    alice.cli(&["repo", "patch", "merge", "1"]);
     assert!(bob.diff("2").contains("+let_eve_in"));
-    alice.fails(&["patch", "merge", "2"], FAILED, "may differ from the diff that was reviewed");
+    alice.fails(
+        &["repo", "patch", "merge", "2"],
+        FAILED,
+        "may differ from the diff that was reviewed",
+    );
     // The same head does not count as a new one.
     alice.commit("NOTES", "more");
     for head in ["HEAD", &second] {
         alice.git(&["push", "--force", "origin", &format!("{head}:refs/heads/two")]);
     }
-    bob.cli(&["patch", "approve", "2", "--commit", &second]);
-    alice.fails(&["patch", "merge", "2"], FAILED, "may differ from the diff that was reviewed");
+    bob.cli(&["repo", "patch", "approve", "2", "--commit", &second]);
+    alice.fails(
+        &["repo", "patch", "merge", "2"],
+        FAILED,
+        "may differ from the diff that was reviewed",
+    );
 }
 
 #[test]
@@ -99,8 +107,8 @@ fn a_change_that_the_base_hid_does_not_come_back_after_a_revert() {
         alice.open(&alice.commit("admins", admins), branch);
     };
     let land = |number| {
-        bob.cli(&["patch", "approve", number]);
-        alice.cli(&["patch", "merge", number]);
+        bob.cli(&["repo", "patch", "approve", number]);
+        alice.cli(&["repo", "patch", "merge", number]);
     };
     // One patch repeats the change before the base has it, and one afterwards.
     propose("early", &old, "a\n1\n2\n3\neve\n");
@@ -110,12 +118,12 @@ fn a_change_that_the_base_hid_does_not_come_back_after_a_revert() {
     propose("late", &old, "a\n1\n2\n3\neve\n");
     for number in ["1", "4"] {
         assert!(!bob.diff(number).contains("+eve"));
-        bob.cli(&["patch", "approve", number]);
+        bob.cli(&["repo", "patch", "approve", number]);
     }
     propose("revert", "origin/main", "a\n1\n2\n3\n");
     land("5");
     for number in ["1", "4"] {
-        alice.fails(&["patch", "merge", number], FAILED, "the reviewed diff did not show");
+        alice.fails(&["repo", "patch", "merge", number], FAILED, "the reviewed diff did not show");
     }
     land("2");
 }
@@ -127,12 +135,12 @@ fn the_diff_hides_nothing_from_a_pager_and_names_its_commit() {
     alice.commit("binary", [0; 99]);
     let head = alice.commit("script", "evil\x08\x08\x08\x08good\n");
     alice.open(&head, "one");
-    let shown = alice.run_with(&["patch", "show", "1", "--diff"], b"");
+    let shown = alice.run_with(&["repo", "patch", "show", "1", "--diff"], b"");
     assert!(shown.text().contains(r"+evil\u{8}"), "{}", shown.text());
     for part in [&format!("approve 1 --commit {head} --base 'main'"), "binary is binary"] {
         assert!(shown.stderr.contains(part), "{}", shown.stderr);
     }
-    assert!(alice.cli(&["patch", "show", "1", "--diff", "--raw"]).contains("+evil\x08"));
+    assert!(alice.cli(&["repo", "patch", "show", "1", "--diff", "--raw"]).contains("+evil\x08"));
     assert!(
         alice
             .try_git(&["push", "origin", "HEAD:refs/heads/HEAD/x"])
@@ -192,16 +200,16 @@ fn an_approval_ends_with_its_token() {
     let (node, alice) = project(&folder, GUARDED);
     let bob = reviewer(&folder, &node);
     alice.propose("one", "main", ("one", "1\n"));
-    bob.cli(&["patch", "approve", "1"]);
+    bob.cli(&["repo", "patch", "approve", "1"]);
     alice.cli(&["token", "revoke", "bob"]);
     let token = alice.cli(&["repo", "token", "bob", "--repo", "team/"]);
-    alice.fails(&["patch", "merge", "1"], FAILED, "0 of the 1 approvals");
-    let listed = &alice.json(&["patch", "ls"])["patches"][0];
+    alice.fails(&["repo", "patch", "merge", "1"], FAILED, "0 of the 1 approvals");
+    let listed = &alice.json(&["repo", "patch", "ls"])["patches"][0];
     assert_eq!((&listed["approvals"], &listed["lapsed_approvals"]), (&json!([]), &json!(["bob"])));
-    assert!(alice.cli(&["patch", "show", "1"]).contains("bob (token revoked or expired)"));
+    assert!(alice.cli(&["repo", "patch", "show", "1"]).contains("bob (token revoked or expired)"));
     assert!(crate::pages::text(&node, "/patches/1").contains("No longer counted: bob"));
-    bob.cli(&["--token", &token, "patch", "approve", "1"]);
-    alice.cli(&["patch", "merge", "1"]);
+    bob.cli(&["--token", &token, "repo", "patch", "approve", "1"]);
+    alice.cli(&["repo", "patch", "merge", "1"]);
 }
 
 #[test]
@@ -209,11 +217,12 @@ fn a_merge_into_the_default_branch_closes_the_issues_that_it_fixes() {
     let folder = TempDir::new().unwrap();
     let (_node, alice) = project(&folder, &[]);
     for title in ["One", "Two"] {
-        alice.cli(&["issue", "create", title]);
+        alice.cli(&["repo", "issue", "create", title]);
     }
     alice.propose("low", "main", ("low", "1\n"));
     alice.propose("high", "low", ("high", "2\n"));
     alice.cli(&[
+        "repo",
         "patch",
         "set",
         "3",
@@ -222,12 +231,12 @@ fn a_merge_into_the_default_branch_closes_the_issues_that_it_fixes() {
         "--text",
         "Fixes #1, fixes #3, fixes #99.",
     ]);
-    alice.cli(&["patch", "set", "4", "--base", "low", "--text", "Fixes #2"]);
+    alice.cli(&["repo", "patch", "set", "4", "--base", "low", "--text", "Fixes #2"]);
     for number in ["4", "3"] {
-        alice.cli(&["patch", "merge", number]);
+        alice.cli(&["repo", "patch", "merge", number]);
     }
     assert_eq!(
-        ["1", "2"].map(|number| alice.json(&["issue", "show", number])["state"].clone()),
+        ["1", "2"].map(|number| alice.json(&["repo", "issue", "show", number])["state"].clone()),
         ["closed", "open"]
     );
     assert_eq!(alice.json(&["repo", "show"])["open_issue_count"], 1);
@@ -260,12 +269,12 @@ fn the_start_of_an_id_must_fit_only_one_head() {
     assert!(
         crate::pages::text(&node, "/patches/1").contains(&format!("approve 1 --commit {good}"))
     );
-    bob.cli(&["patch", "approve", "1", "--commit", &good[..7]]);
+    bob.cli(&["repo", "patch", "approve", "1", "--commit", &good[..7]]);
     alice.git(&["push", "--force", "origin", &format!("{evil}:refs/heads/fix")]);
     for verb in ["approve", "merge"] {
         bob.fails(&["patch", verb, "1", "--commit", &good[..7]], FAILED, "all 40 digits");
     }
-    bob.cli(&["patch", "approve", "1", "--commit", &evil]);
+    bob.cli(&["repo", "patch", "approve", "1", "--commit", &evil]);
 }
 
 #[test]
@@ -274,10 +283,10 @@ fn a_conflict_shows_before_the_merge() {
     let (node, alice) = project(&folder, &[]);
     alice.propose("one", "main", ("README", "one\n"));
     alice.propose("two", "main", ("README", "two\n"));
-    assert_eq!(alice.json(&["patch", "show", "2"])["obstacles"], json!([]));
-    alice.cli(&["patch", "merge", "1"]);
-    assert_eq!(alice.json(&["patch", "show", "2"])["conflicts"], json!(["README"]));
-    assert!(alice.cli(&["patch", "show", "2"]).contains("Conflicts: README"));
+    assert_eq!(alice.json(&["repo", "patch", "show", "2"])["obstacles"], json!([]));
+    alice.cli(&["repo", "patch", "merge", "1"]);
+    assert_eq!(alice.json(&["repo", "patch", "show", "2"])["conflicts"], json!(["README"]));
+    assert!(alice.cli(&["repo", "patch", "show", "2"]).contains("Conflicts: README"));
     assert!(crate::pages::text(&node, "/patches/2").contains("Conflicts: README"));
 }
 
@@ -286,18 +295,18 @@ fn a_patch_follows_its_base_and_a_new_base_ends_its_approvals() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, &[]);
     let bob = reviewer(&folder, &node);
-    let field = |number, name: &str| bob.json(&["patch", "show", number])[name].clone();
+    let field = |number, name: &str| bob.json(&["repo", "patch", "show", number])[name].clone();
     alice.propose("low", "main", ("low", "1\n"));
     let high = alice.propose("high", "low", ("high", "2\n"));
-    bob.fails(&["patch", "set", "2", "--base", "low"], DENIED, "only alice");
-    alice.fails(&["patch", "set", "2", "--base", "none"], NOT_FOUND, "no branch none");
-    alice.cli(&["patch", "set", "2", "--base", "low"]);
-    bob.cli(&["patch", "approve", "2", "--base", "low"]);
-    alice.cli(&["patch", "merge", "1", "--squash", "--delete-branch"]);
+    bob.fails(&["repo", "patch", "set", "2", "--base", "low"], DENIED, "only alice");
+    alice.fails(&["repo", "patch", "set", "2", "--base", "none"], NOT_FOUND, "no branch none");
+    alice.cli(&["repo", "patch", "set", "2", "--base", "low"]);
+    bob.cli(&["repo", "patch", "approve", "2", "--base", "low"]);
+    alice.cli(&["repo", "patch", "merge", "1", "--squash", "--delete-branch"]);
     assert_eq!((field("2", "base"), field("2", "approvals")), (json!("main"), json!([])));
     assert!(!bob.diff("2").contains("low"));
-    bob.fails(&["patch", "approve", "2", "--commit", &high], FAILED, "add --base");
-    bob.fails(&["patch", "approve", "2", "--base", "low"], FAILED, "is main now");
+    bob.fails(&["repo", "patch", "approve", "2", "--commit", &high], FAILED, "add --base");
+    bob.fails(&["repo", "patch", "approve", "2", "--base", "low"], FAILED, "is main now");
 
     alice.git(&["push", "origin", "main:other"]);
     alice.commit("high", "3\n");
@@ -318,17 +327,17 @@ fn edited_and_removed_texts_leave_the_store() {
     let folder = TempDir::new().unwrap();
     let (node, alice) = project(&folder, &[]);
     let bob = reviewer(&folder, &node);
-    bob.cli(&["issue", "create", "hunter2", "--text", "hunter2"]);
+    bob.cli(&["repo", "issue", "create", "hunter2", "--text", "hunter2"]);
     for (person, text) in [(&bob, "hunter2"), (&bob, "hunter2 again"), (&alice, "Oh")] {
-        person.cli(&["issue", "comment", "1", text]);
+        person.cli(&["repo", "issue", "comment", "1", text]);
     }
-    bob.fails(&["issue", "comment", "1", "--remove", "3"], DENIED, "only alice");
-    bob.fails(&["issue", "comment", "1", "--remove", "4"], NOT_FOUND, "no comment 4");
-    bob.cli(&["issue", "set", "1", "--title", "Login", "--text", "It fails."]);
-    bob.cli(&["issue", "comment", "1", "See the log.", "--edit", "1"]);
-    alice.cli(&["issue", "comment", "1", "--remove", "2"]);
-    bob.cli(&["issue", "close", "1"]);
-    let shown = bob.cli(&["issue", "show", "1"]);
+    bob.fails(&["repo", "issue", "comment", "1", "--remove", "3"], DENIED, "only alice");
+    bob.fails(&["repo", "issue", "comment", "1", "--remove", "4"], NOT_FOUND, "no comment 4");
+    bob.cli(&["repo", "issue", "set", "1", "--title", "Login", "--text", "It fails."]);
+    bob.cli(&["repo", "issue", "comment", "1", "See the log.", "--edit", "1"]);
+    alice.cli(&["repo", "issue", "comment", "1", "--remove", "2"]);
+    bob.cli(&["repo", "issue", "close", "1"]);
+    let shown = bob.cli(&["repo", "issue", "show", "1"]);
     for part in [
         "It fails.",
         "(comment 1, edited by bob)\n    See the log.",
@@ -337,7 +346,7 @@ fn edited_and_removed_texts_leave_the_store() {
     ] {
         assert!(shown.contains(part), "{shown}");
     }
-    let listed = &bob.json(&["issue", "ls", "--state", "closed"])["issues"][0];
+    let listed = &bob.json(&["repo", "issue", "ls", "--state", "closed"])["issues"][0];
     assert_eq!((&listed["title"], &listed["comment_count"]), (&json!("Login"), &json!(2)));
     let scan = aspen_api::kv::ScanKeys::newest("forge:".parse::<aspen_api::Prefix>().unwrap());
     let runtime = tokio::runtime::Runtime::new().unwrap();

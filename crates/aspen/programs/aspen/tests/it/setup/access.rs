@@ -93,8 +93,8 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
         assert_eq!(laptop.cli(&format!("--json {line}")).code, 0, "{line}");
     }
     for line in [
-        "ice freeze --reason test --yes",
-        "ice thaw",
+        "admin freeze --reason test --yes",
+        "admin thaw",
         "backup create backups --backup-key-file key",
     ] {
         let ran = laptop.cli(line);
@@ -143,11 +143,11 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     laptop.refuses(&["join", &invitation], "was revoked");
     // A new person with the name does not bring the old login back.
     node.json("user add alice --role admin");
-    assert!(laptop.cli("whoami").stderr.contains("revoked"));
+    assert!(laptop.cli("user whoami").stderr.contains("revoked"));
     assert_eq!(node.text(&format!("--token {billing} whoami"), "name"), "billing");
     node.json("token revoke billing");
     assert!(!opens_s3(&of_billing));
-    let audit = node.cli("audit --who alice");
+    let audit = node.cli("admin audit --who alice");
     for line in ["log in on", "add the program billing with read:billing/", "invite a node"] {
         assert!(audit.text().contains(line), "{line}: {}", audit.text());
     }
@@ -184,5 +184,7 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
         assert!(node.json("user rm alice")["ended"].to_string().contains("JWT"));
         assert_eq!((log_in(), &*doors.opened_by(token)), (400, ""), "{of_alice}");
     }
-    until("the audit", || node.cli("audit").text().contains(r#"login" as "probe""#).then_some(()));
+    until("the audit", || {
+        node.cli("admin audit").text().contains(r#"login" as "probe""#).then_some(())
+    });
 }

@@ -50,9 +50,9 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
     second.printed();
     laptop.json(&format!("login {}", first.text("user add alice --role admin", "login")));
     until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
-    laptop.json("ice freeze --reason test --ttl 1h --yes");
-    assert_eq!(first.json("ice ls")[0]["by"], "alice");
-    laptop.json("ice thaw");
+    laptop.json("admin freeze --reason test --ttl 1h --yes");
+    assert_eq!(first.json("admin status")[0]["by"], "alice");
+    laptop.json("admin thaw");
     until("the thaw", || (laptop.cli("cluster health").code == 0).then_some(()));
     laptop.json("log append events one two");
     let token = first.text("user add eve --role admin", "token");
@@ -78,7 +78,7 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
         let ran = laptop.cli(command);
         assert_eq!(ran.code, 0, "{command}: {}", ran.stderr);
     }
-    assert_eq!(first.json("ice ls")[0]["by"], "alice (operator bob)");
+    assert_eq!(first.json("admin status")[0]["by"], "alice (operator bob)");
     until("all lines", || {
         let lines = lines_of(&first, "alice");
         let has = |what| lines.iter().any(|line| line["what"].as_str().unwrap().contains(what));

@@ -54,7 +54,7 @@ fn a_service_outlasts_its_leader_and_ends_with_its_token() {
     let answers = |node: &Machine| (call(node, "shop.price").stdout == b"21\n").then_some(());
     until("the service", || answers(&node));
     assert_eq!(call(&node, "shop.refund").code, 5);
-    assert!(node.cli("programs").text().contains("serve:shop."));
+    assert!(node.cli("service programs").text().contains("serve:shop."));
     node.kill();
     node.spawn(&[]);
     until("the service in a new roster", || answers(&node));
@@ -148,7 +148,7 @@ fn conditions_schemas_and_reservations_stay_within_the_rights() {
     let mut holder = command.stdout(File::create(node.path("pid")).unwrap()).spawn().unwrap();
     let pid: u32 =
         until("the turn", || fs::read_to_string(node.path("pid")).ok()?.trim().parse().ok());
-    assert_eq!(node.json("reservations")[0]["resource"], "shop.gpu");
+    assert_eq!(node.json("mesh reservations")[0]["resource"], "shop.gpu");
     node.json("token revoke shop");
     assert_eq!(until("the end", || holder.try_wait().unwrap()).code(), Some(5));
     assert!(!fs::exists(format!("/proc/{pid}")).unwrap());

@@ -23,7 +23,7 @@ fn a_restored_cluster_never_runs_without_its_tokens() {
         let ran = Ran::finish(machine.node(words), b"");
         assert!(ran.code != 0 && ran.stderr.contains(advice), "{}", ran.stderr);
     };
-    assert_rejected(&new, &flags, "aspen-node init --restore");
+    assert_rejected(&new, &flags, "aspen init --restore");
     assert_rejected(&new, &init[..5], "--seal-key-file");
     let mut overridden = new.node(&init);
     overridden.env("ASPEN_RESTORE", "other");
@@ -34,7 +34,7 @@ fn a_restored_cluster_never_runs_without_its_tokens() {
     assert_rejected(&new, &[&init[..6], &["wrong.key"]].concat(), "cannot sign its TLS");
     new.init(&[&flags[..], &["--encrypt-blobs"]].concat());
     assert!(new.printed().contains("cluster release"));
-    assert_eq!(new.json("whoami")["requires_tokens"], true);
+    assert_eq!(new.json("user whoami")["requires_tokens"], true);
     assert!(new.json("secret get app/db").to_string().contains("s3cret"));
     assert_rejected(&new, &["init", "--restore", "other"], "has a cluster already");
     new.kill();

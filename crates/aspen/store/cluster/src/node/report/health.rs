@@ -69,12 +69,12 @@ fn disk_space_problem(
         (DiskSpace::Ample, true) if disk_space.is_majority_full => Some((
             writable,
             "the data disks of too many voters are almost full: writes that add data are refused. Delete keys \
-             with `aspen-cli kv delete PREFIX --prefix`, or enlarge the disks",
+             with `aspen kv delete PREFIX --prefix`, or enlarge the disks",
         )),
         (DiskSpace::Ample, _) => None,
         (DiskSpace::Scarce, true) => Some((
             writable,
-            "the data disk is almost full: writes that add data are refused. Delete keys with `aspen-cli kv \
+            "the data disk is almost full: writes that add data are refused. Delete keys with `aspen kv \
              delete PREFIX --prefix`, remove other files, or enlarge the disk",
         )),
         (DiskSpace::Scarce, false) => Some((
@@ -98,7 +98,7 @@ fn disk_space_problem(
 
 /// What to do with a member that cannot go on.
 fn replace(name: &str) -> String {
-    format!("Stop it, run `aspen-cli cluster expunge {name}`, and add a new node")
+    format!("Stop it, run `aspen cluster expunge {name}`, and add a new node")
 }
 
 /// The judgement, and what speaks against health, the worst first. `node` names a member by its number.
@@ -151,7 +151,7 @@ pub(super) fn judge(
                 None,
                 format!(
                     "{0} does not answer. Start it again. If it is lost for good, add a new node, and run \
-                     `aspen-cli cluster remove {0}`",
+                     `aspen cluster remove {0}`",
                     node(*id)
                 ),
             );

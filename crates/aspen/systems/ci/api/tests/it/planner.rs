@@ -62,7 +62,7 @@ fn stages_run_in_order_unless_they_name_others() {
     ]);
     let mut case = Case::new(stages, summary());
     assert_eq!(case.states(), "qqwwqww");
-    assert!(case.result().1.unwrap().ends_with("aspen-cli worker start --allow-shell"));
+    assert!(case.result().1.unwrap().ends_with("aspen job worker start --allow-shell"));
     assert_eq!(case.report("a", Running), "rqwwqww");
     assert_eq!(case.result(), (RunStatus::Running, None));
     assert_eq!(case.report("a", Success), "sqwwqww");

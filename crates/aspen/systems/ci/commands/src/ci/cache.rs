@@ -13,14 +13,10 @@ use serde_json::json;
 #[derive(Debug, Subcommand)]
 pub(super) enum CacheCommand {
     /// List the caches of a repository.
-    #[command(
-        after_help = "Examples:\n  aspen-cli ci cache ls\n  aspen-cli ci cache ls --repo team/app"
-    )]
+    #[command(after_help = "Examples:\n  aspen ci cache ls\n  aspen ci cache ls --repo team/app")]
     Ls,
     /// Remove caches. The next runs start without them.
-    #[command(
-        after_help = "Examples:\n  aspen-cli ci cache rm cargo\n  aspen-cli ci cache rm --all"
-    )]
+    #[command(after_help = "Examples:\n  aspen ci cache rm cargo\n  aspen ci cache rm --all")]
     Rm {
         /// The key of the cache in the pipeline. It is removed for all refs.
         #[arg(required_unless_present = "all")]
@@ -42,7 +38,7 @@ pub(super) async fn run(
     let removed = client.send(RemoveCaches { repo, key: key.clone() }).await?;
     match (key, removed.caches.is_empty()) {
         (Some(key), true) => Err(Failure::not_found(format!(
-            "no cache has the key {key:?}; list them with \"aspen-cli ci cache ls\""
+            "no cache has the key {key:?}; list them with \"aspen ci cache ls\""
         ))),
         (None, true) => Ok(list(&removed)),
         (_, false) => Ok(list(&removed).with_note("these caches are removed")),

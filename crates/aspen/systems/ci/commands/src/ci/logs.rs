@@ -78,7 +78,7 @@ impl Logs<'_> {
             printed = print => printed,
             () = output_closed() => Err(Halt::Closed),
             code = signals.next_code() => {
-                return Ok(ended_with(code).with_note(format!("this does not stop the run: aspen-cli ci show {id}")));
+                return Ok(ended_with(code).with_note(format!("this does not stop the run: aspen ci show {id}")));
             }
         };
         match printed {
@@ -157,7 +157,7 @@ impl Logs<'_> {
             } else if log.from > read.from {
                 say(&format!(
                     "[{} older bytes of the log of {job} are not kept: a log keeps 4 MiB, or less while the \
-                     room for jobs is almost full (aspen-node --job-storage-mib)]",
+                     room for jobs is almost full (aspen start --job-storage-mib)]",
                     log.from - read.from
                 ));
             }

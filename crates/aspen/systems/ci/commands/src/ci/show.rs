@@ -174,7 +174,7 @@ pub(super) fn started(run: &Run) -> Outcome {
     if matches!(run.summary.status, RunStatus::Failed | RunStatus::Blocked) {
         outcome.negative().with_note(sentence(run))
     } else {
-        outcome.with_note(format!("follow it with: aspen-cli ci logs {id} --follow"))
+        outcome.with_note(format!("follow it with: aspen ci logs {id} --follow"))
     }
 }
 

@@ -89,7 +89,7 @@ pub(super) async fn receive(
     let name: String = visit
         .query
         .optional("name")?
-        .ok_or_else(|| invalid("uploads need JavaScript. Use: aspen-cli blob put FILE"))?;
+        .ok_or_else(|| invalid("uploads need JavaScript. Use: aspen blob put FILE"))?;
     check_name(&visit, &name)?;
     let mut memory =
         transfer(client).upload(body.size_hint().exact()).await.map_err(unavailable)?;

@@ -30,9 +30,7 @@ pub(super) fn fits(item: &Item) -> bool {
 }
 
 fn needs_blob() -> ApiError {
-    invalid(
-        "the value is too large for a form, or needs a blob. Use: aspen-cli kv set KEY --file FILE",
-    )
+    invalid("the value is too large for a form, or needs a blob. Use: aspen kv set KEY --file FILE")
 }
 
 fn form(visit: &Visit, key: Markup, value: &[u8], current: Option<&Item>, back: &str) -> Markup {

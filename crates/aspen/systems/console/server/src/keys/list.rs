@@ -130,7 +130,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     with_command(page, "scan", first.as_bytes(), &[]).show(html! {
         (search("prefix", wanted.as_text().unwrap_or_default(), "Keys that start with", &[]))
         @if rows.is_empty() {
-            (empty("No keys here", "Keys hold settings and other small values. A slash in a key makes a folder.", &["aspen-cli kv set app/name Aspen"]))
+            (empty("No keys here", "Keys hold settings and other small values. A slash in a key makes a folder.", &["aspen kv set app/name Aspen"]))
         } @else {
             (table(&["Key", "Value", " Size", "Expires"], html! { @for (_, row) in rows.iter().take(PAGE_ROWS) { tr { (row) } } }))
         }

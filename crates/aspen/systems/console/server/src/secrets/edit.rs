@@ -76,7 +76,7 @@ pub(super) async fn change(visit: Visit, form: Form) -> PageResult {
         || fields.keys().any(|name| name.is_empty() || visible(name) != *name)
     {
         return Err(invalid(
-            "a form cannot hold so many fields, or their names. Use: aspen-cli secret patch",
+            "a form cannot hold so many fields, or their names. Use: aspen secret patch",
         )
         .into());
     }

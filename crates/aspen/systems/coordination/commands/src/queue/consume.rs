@@ -124,7 +124,7 @@ impl Dequeue {
             ([taken], None) => {
                 let name = shown_value(self.name.as_bytes());
                 let receipt = &taken.receipt;
-                let note = format!("when it is done: aspen-cli queue ack {name} {receipt}");
+                let note = format!("when it is done: aspen queue ack {name} {receipt}");
                 (Text::Raw(taken.item.payload.to_vec()), Some(note))
             }
             (items, _) => {

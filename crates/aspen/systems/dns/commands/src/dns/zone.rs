@@ -14,8 +14,8 @@ pub(crate) enum ZoneCommand {
     /// Create a zone. The cluster then answers for all names in it, also for those that do not exist.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns zone create example.com
-  aspen-cli dns zone create dev.example.com --ttl 1m --description 'test machines'")]
+  aspen dns zone create example.com
+  aspen dns zone create dev.example.com --ttl 1m --description 'test machines'")]
     Create {
         /// The name.
         name: Domain,
@@ -29,8 +29,8 @@ Examples:
     /// Change a zone.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns zone set example.com --disable
-  aspen-cli dns zone set example.com --enable --ttl 1h")]
+  aspen dns zone set example.com --disable
+  aspen dns zone set example.com --enable --ttl 1h")]
     Set {
         /// The name.
         name: Domain,
@@ -48,10 +48,10 @@ Examples:
         description: Option<String>,
     },
     /// List zones.
-    #[command(after_help = "Example:\n  aspen-cli dns zone ls")]
+    #[command(after_help = "Example:\n  aspen dns zone ls")]
     Ls,
     /// Show a zone.
-    #[command(after_help = "Example:\n  aspen-cli dns zone show example.com")]
+    #[command(after_help = "Example:\n  aspen dns zone show example.com")]
     Show {
         /// The name.
         name: Domain,
@@ -59,8 +59,8 @@ Examples:
     /// Delete a zone.
     #[command(after_help = "\
 Examples:
-  aspen-cli dns zone rm example.com              its records stay, and are still answered
-  aspen-cli dns zone rm example.com --records    deletes them too")]
+  aspen dns zone rm example.com              its records stay, and are still answered
+  aspen dns zone rm example.com --records    deletes them too")]
     Rm {
         /// The name.
         name: Domain,

@@ -10,8 +10,8 @@ pub(crate) enum DocCommand {
     /// Create a document, and print its URL for automerge-repo.
     #[command(after_help = "\
 Examples:
-  aspen-cli doc create notes
-  aspen-cli doc create team/plan '{\"tasks\": []}'")]
+  aspen doc create notes
+  aspen doc create team/plan '{\"tasks\": []}'")]
     Create {
         /// The document's name.
         name: String,
@@ -20,9 +20,7 @@ Examples:
         content: String,
     },
     /// Print a document or one of its values as JSON. A text is printed as it is.
-    #[command(
-        after_help = "Examples:\n  aspen-cli doc get notes\n  aspen-cli doc get notes tasks.0.title"
-    )]
+    #[command(after_help = "Examples:\n  aspen doc get notes\n  aspen doc get notes tasks.0.title")]
     Get {
         /// The document's name.
         name: String,
@@ -35,9 +33,9 @@ Examples:
     /// Set a value. Missing parents are created.
     #[command(after_help = "\
 Examples:
-  aspen-cli doc set notes title Plan
-  aspen-cli doc set notes tasks.- '{\"title\": \"Ship\"}' -m 'add a task'
-  aspen-cli doc set notes zip 10115 --text")]
+  aspen doc set notes title Plan
+  aspen doc set notes tasks.- '{\"title\": \"Ship\"}' -m 'add a task'
+  aspen doc set notes zip 10115 --text")]
     Set {
         /// The document's name.
         name: String,
@@ -54,7 +52,7 @@ Examples:
         message: Option<String>,
     },
     /// Remove a value. The history keeps it.
-    #[command(after_help = "Example:\n  aspen-cli doc unset notes tasks.0")]
+    #[command(after_help = "Example:\n  aspen doc unset notes tasks.0")]
     Unset {
         /// The document's name.
         name: String,
@@ -65,19 +63,19 @@ Examples:
         message: Option<String>,
     },
     /// List the documents that you may read.
-    #[command(after_help = "Example:\n  aspen-cli doc ls team/")]
+    #[command(after_help = "Example:\n  aspen doc ls team/")]
     Ls {
         /// Only names with this prefix.
         prefix: Option<String>,
     },
     /// Show a document's URL, size and version.
-    #[command(after_help = "Example:\n  aspen-cli doc show notes")]
+    #[command(after_help = "Example:\n  aspen doc show notes")]
     Show {
         /// The document's name.
         name: String,
     },
     /// List the changes of a document, the newest first.
-    #[command(after_help = "Example:\n  aspen-cli doc history notes")]
+    #[command(after_help = "Example:\n  aspen doc history notes")]
     History {
         /// The document's name.
         name: String,
@@ -86,7 +84,7 @@ Examples:
         limit: std::num::NonZeroUsize,
     },
     /// Print a value as one line of JSON, now and whenever it changes. An absent value is null.
-    #[command(after_help = "Example:\n  aspen-cli doc watch notes title")]
+    #[command(after_help = "Example:\n  aspen doc watch notes title")]
     Watch {
         /// The document's name.
         name: String,
@@ -96,7 +94,7 @@ Examples:
         json: bool,
     },
     /// Create a document with the content and the history of another one, and with a new URL.
-    #[command(after_help = "Example:\n  aspen-cli doc fork notes draft")]
+    #[command(after_help = "Example:\n  aspen doc fork notes draft")]
     Fork {
         /// The document to copy.
         source: String,
@@ -104,7 +102,7 @@ Examples:
         name: String,
     },
     /// Add all changes of another document to a document.
-    #[command(after_help = "Example:\n  aspen-cli doc merge notes --from draft")]
+    #[command(after_help = "Example:\n  aspen doc merge notes --from draft")]
     Merge {
         /// The document that gets the changes.
         name: String,
@@ -113,7 +111,7 @@ Examples:
         from: String,
     },
     /// Write a document with its history to a new Automerge file.
-    #[command(after_help = "Example:\n  aspen-cli doc export notes notes.automerge")]
+    #[command(after_help = "Example:\n  aspen doc export notes notes.automerge")]
     Export {
         /// The document's name.
         name: String,
@@ -123,7 +121,7 @@ Examples:
         json: bool,
     },
     /// Merge an Automerge file into a document. A missing document is created.
-    #[command(after_help = "Example:\n  aspen-cli doc import notes notes.automerge")]
+    #[command(after_help = "Example:\n  aspen doc import notes notes.automerge")]
     Import {
         /// The document's name.
         name: String,
@@ -134,7 +132,7 @@ Examples:
         url: Option<DocumentId>,
     },
     /// Remove a document with its history. Editors keep their copies, but cannot bring it back.
-    #[command(after_help = "Example:\n  aspen-cli doc rm notes")]
+    #[command(after_help = "Example:\n  aspen doc rm notes")]
     Rm {
         /// The document's name.
         name: String,

@@ -23,7 +23,7 @@ pub(super) fn source(it: &SourceStatus) -> Value {
 /// What an operator should know beyond the table.
 pub(super) fn notes(it: &SourceStatus) -> Vec<String> {
     let counts = [
-        (it.conflicts, "conflicts", "See: aspen-cli federation conflicts"),
+        (it.conflicts, "conflicts", "See: aspen federation conflicts"),
         (it.skipped, "skipped changes", "The leader's log names keys that cannot be copied"),
         (it.split, "split transactions", "They were too large for one step"),
     ];
@@ -94,7 +94,7 @@ pub(super) fn status(all: &FederationStatus) -> Outcome {
     }
     let notes: Vec<_> = all.sources.iter().flat_map(notes).collect();
     let none =
-        "this cluster follows no other, and shares nothing. Begin with: aspen-cli federation share";
+        "this cluster follows no other, and shares nothing. Begin with: aspen federation share";
     let parts = [
         all.sources.first().map(|_| text(&sources)),
         shares.first().map(|_| text(&followers)),
@@ -138,7 +138,7 @@ pub(super) fn conflicts(ConflictList { conflicts, is_truncated }: &ConflictList)
         .map(|it| json!({ "source": it.source, "what": it.what, "why": it.why }))
         .collect();
     let more = if *is_truncated {
-        "\nThere are more. See: aspen-cli table rows federation_keys"
+        "\nThere are more. See: aspen sql table rows federation_keys"
     } else {
         ""
     };

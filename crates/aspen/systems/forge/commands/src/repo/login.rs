@@ -137,7 +137,7 @@ async fn obtain(
     }
     if !token.claims().capabilities.iter().any(|one| one.is_in(&[Scope::Repos])) {
         return Err(Failure::usage(
-            "the token allows nothing in repositories. Ask an administrator for a token of \"aspen-cli repo token\"",
+            "the token allows nothing in repositories. Ask an administrator for a token of \"aspen repo token\"",
         ));
     }
     let holder = client.send(WhoAmI {}).await?.holder;
@@ -163,7 +163,7 @@ fn helper(file: &TokenFile) -> Result<String, Failure> {
 fn remote_helper() -> String {
     let own = std::env::current_exe().ok();
     let folder = own.as_deref().and_then(|own| own.parent()?.to_str()).unwrap_or("/usr/bin");
-    format!("!PATH='{}':\"$PATH\" aspen-cli repo remote-helper", folder.replace('\'', r"'\''"))
+    format!("!PATH='{}':\"$PATH\" aspen repo remote-helper", folder.replace('\'', r"'\''"))
 }
 
 fn remove_helper(key: &str) -> Result<(), Failure> {

@@ -60,9 +60,8 @@ fn shown(headers: &HeaderMap) -> Option<(String, Hash)> {
 }
 
 pub(super) fn missing(repo: &RepoName) -> ApiError {
-    let text = format!(
-        "the address has no valid password. Get one with \"aspen-cli repo pijul-url {repo}\""
-    );
+    let text =
+        format!("the address has no valid password. Get one with \"aspen repo pijul-url {repo}\"");
     ApiError::new(ErrorCode::Unauthorized, text)
 }
 

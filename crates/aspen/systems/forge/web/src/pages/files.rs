@@ -41,7 +41,7 @@ pub(crate) fn empty(visit: &Visit) -> Page {
             }
             p { "Push from a folder with a git repository:" }
             (commands(&[
-                "aspen-cli repo login".to_owned(),
+                "aspen repo login".to_owned(),
                 format!("git remote add origin {}", visit.clone_url()),
                 format!("git push -u origin HEAD:{}", shell_word(branch)),
             ]))

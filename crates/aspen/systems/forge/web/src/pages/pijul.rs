@@ -9,7 +9,7 @@ use crate::visit::Visit;
 
 /// The command that clones each channel.
 pub(crate) fn channels(visit: &Visit) -> Page {
-    let url = format!("$(aspen-cli repo pijul-url {})", visit.repo.name);
+    let url = format!("$(aspen repo pijul-url {})", visit.repo.name);
     let clone = |channel: &Branch| match channel.as_str() {
         "main" => format!("pijul clone {url}"),
         name => format!("pijul clone --channel {0} {url}/{0}", shell_word(name)),

@@ -33,8 +33,8 @@ pub(crate) async fn list(
                     h2 { "No repositories yet" }
                     p { "This page lists the repositories that you may read. To create one:" }
                     (commands(&[
-                        format!("aspen-cli repo create {example}"),
-                        "aspen-cli repo login".to_owned(),
+                        format!("aspen repo create {example}"),
+                        "aspen repo login".to_owned(),
                         format!("git push {origin}/git/{example}.git main"),
                     ]))
                 }

@@ -95,9 +95,9 @@ pub(super) fn details(
         )
     });
     let jobs = if status.deliveries.is_some_and(|counts| counts.failed > 0) {
-        format!("aspen-cli job ls --type {} --status failed", hook.job_type())
+        format!("aspen job ls --type {} --status failed", hook.job_type())
     } else {
-        format!("aspen-cli job ls --tag {}", hook.name.tag())
+        format!("aspen job ls --tag {}", hook.name.tag())
     };
     let fields = [
         ("name", Some(hook.name.to_string())),

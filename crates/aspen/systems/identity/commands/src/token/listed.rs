@@ -31,8 +31,8 @@ pub(crate) fn issued(
     (json["token"], json["login"]) =
         (token.expose().into(), login.as_ref().map(|it| it.expose()).into());
     let (text, advice) = match login {
-        Some(login) if is_login => (login, format!("{name} saves it with: aspen-cli login LOGIN")),
-        Some(_) => (token, "Programs also need the output of: aspen-cli cluster ticket".to_owned()),
+        Some(login) if is_login => (login, format!("{name} saves it with: aspen login LOGIN")),
+        Some(_) => (token, "Programs also need the output of: aspen cluster ticket".to_owned()),
         None => (token, format!("But {NOT_REQUIRED}")),
     };
     let rights = rights(&listed.capabilities).join(" ");

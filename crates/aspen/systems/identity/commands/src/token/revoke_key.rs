@@ -17,8 +17,8 @@ use super::date;
 /// An administrator's token can do more than create credentials.
 const AFTER_A_THEFT: &str = "\
 if the key was stolen: the thief could read all secrets and S3 keys, issue certificates, and change data, policies \
-and roles. A revocation does not undo that. Also remove what you do not know from `operator ls`, `ice ls`, \
-`daemon ls`, `job ls`, `job schedule ls`, `hook ls`, `plugin ls` and `plugin-keys ls`: see docs/cluster.md";
+and roles. A revocation does not undo that. Also remove what you do not know from `admin operator ls`, `admin status`, \
+`daemon ls`, `job ls`, `job schedule ls`, `hook ls`, `plugin ls` and `plugin key ls`: see docs/cluster.md";
 
 #[derive(Debug, Args)]
 #[group(skip)]

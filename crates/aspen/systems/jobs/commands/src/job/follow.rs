@@ -38,7 +38,7 @@ pub(super) async fn lacks_worker(client: &Client, job_type: &JobType) -> Option<
     let JobStats { types, workers, .. } = client.send(GetJobStats {}).await.ok()?;
     if types.iter().any(|of| of.job_type == *job_type && of.rules.is_paused) {
         return Some(format!(
-            "the job waits, because its type is paused. Resume it: aspen-cli job resume {job_type}"
+            "the job waits, because its type is paused. Resume it: aspen job resume {job_type}"
         ));
     }
     let name = job_type.as_str();
@@ -52,7 +52,7 @@ pub(super) async fn lacks_worker(client: &Client, job_type: &JobType) -> Option<
         None => format!("--type {name} -- COMMAND"),
     };
     Some(format!(
-        "the job waits, because no worker takes this type. Start one: aspen-cli worker start {flags}"
+        "the job waits, because no worker takes this type. Start one: aspen job worker start {flags}"
     ))
 }
 
@@ -133,7 +133,7 @@ impl Follow<'_> {
 
     /// The outcome if the user stops waiting.
     fn left(&self, code: u8) -> Outcome {
-        ended_with(code).with_note(format!("the job continues: aspen-cli job show {}", self.id))
+        ended_with(code).with_note(format!("the job continues: aspen job show {}", self.id))
     }
 
     /// Writes the log up to its present end, or until the job is finished. Returns the job, or nothing if no
@@ -222,7 +222,7 @@ fn ended(details: &JobDetails, failed: Exit) -> Outcome {
         let id = &job.id;
         let error = job.error.as_deref().unwrap_or_default();
         let note = format!(
-            "the job {id} {}: {error}\nto try again: aspen-cli job retry {id}",
+            "the job {id} {}: {error}\nto try again: aspen job retry {id}",
             job.status.phrase()
         );
         return Outcome { text: Text::Nothing, exit: failed, ..outcome }.with_note(note);

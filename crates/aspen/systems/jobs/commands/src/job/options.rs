@@ -127,7 +127,7 @@ impl CommandOptions {
             Some(hash) => Ok(Some(hash.to_string())),
             None if starts_late => Err(Failure::usage(
                 "the cluster keeps the image of a path for one day only. Store a tar archive of it with \
-                 `aspen-cli blob put`, and pass its hash to --image",
+                 `aspen blob put`, and pass its hash to --image",
             )),
             None => Ok(Some(aspen_worker::store_image(client, path).await?)),
         }

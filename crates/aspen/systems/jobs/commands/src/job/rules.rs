@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  aspen-cli job limit mail --running 10 --rate 100/min
-  aspen-cli job limit mail --per-key --running 2      # for jobs with the same --limit-key
-  aspen-cli job limit mail                            # show the limits
-  aspen-cli job limit mail --none
+  aspen job limit mail --running 10 --rate 100/min
+  aspen job limit mail --per-key --running 2      # for jobs with the same --limit-key
+  aspen job limit mail                            # show the limits
+  aspen job limit mail --none
 
 A command changes only what it names. Only an administrator limits shell and wasm jobs.")]
 pub(crate) struct LimitArguments {

@@ -29,12 +29,12 @@ const UPCOMING: usize = 3;
 #[command(group = ArgGroup::new("when").required(true).args(["cron", "every", "at"]))]
 #[command(after_help = "\
 Examples:
-  aspen-cli job schedule nightly --cron '0 3 * * *' --timezone Europe/Berlin --file backup.sh
-  aspen-cli job schedule sync --every 10m --type sync --data '{\"full\": false}'
-  aspen-cli job schedule launch --at 2030-03-01T08:00 -- ./announce.sh
-  aspen-cli job schedule ls
+  aspen job schedule nightly --cron '0 3 * * *' --timezone Europe/Berlin --file backup.sh
+  aspen job schedule sync --every 10m --type sync --data '{\"full\": false}'
+  aspen job schedule launch --at 2030-03-01T08:00 -- ./announce.sh
+  aspen job schedule ls
 
-Setting a schedule again replaces it. Its jobs: aspen-cli job ls --tag schedule=NAME")]
+Setting a schedule again replaces it. Its jobs: aspen job ls --tag schedule=NAME")]
 pub(crate) struct ScheduleArguments {
     #[command(subcommand)]
     verb: Option<Verb>,
@@ -71,22 +71,22 @@ pub(crate) struct ScheduleArguments {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// List schedules.
-    #[command(after_help = "Example:\n  aspen-cli job schedule ls")]
+    #[command(after_help = "Example:\n  aspen job schedule ls")]
     Ls,
     /// Show a schedule with its next runs.
-    #[command(after_help = "Example:\n  aspen-cli job schedule show nightly")]
+    #[command(after_help = "Example:\n  aspen job schedule show nightly")]
     Show(Named),
     /// Submit the job of a schedule now, as an extra run.
-    #[command(after_help = "Example:\n  aspen-cli job schedule run nightly")]
+    #[command(after_help = "Example:\n  aspen job schedule run nightly")]
     Run(Named),
     /// Start no runs until the schedule is resumed.
-    #[command(after_help = "Example:\n  aspen-cli job schedule pause nightly")]
+    #[command(after_help = "Example:\n  aspen job schedule pause nightly")]
     Pause(Named),
     /// Continue with the next run. The runs of the pause are not made up for.
-    #[command(after_help = "Example:\n  aspen-cli job schedule resume nightly")]
+    #[command(after_help = "Example:\n  aspen job schedule resume nightly")]
     Resume(Named),
     /// Remove a schedule. Its jobs stay.
-    #[command(after_help = "Example:\n  aspen-cli job schedule rm nightly")]
+    #[command(after_help = "Example:\n  aspen job schedule rm nightly")]
     Rm(Named),
 }
 

@@ -160,8 +160,8 @@ pub(super) fn details(JobDetails { job, data, result, .. }: &JobDetails) -> Outc
         ("worker", job.worker.clone()),
         ("after", joined(&job.after)),
     ];
-    let log = (job.log_bytes > 0)
-        .then(|| format!("{}: aspen-cli job logs {}", size(job.log_bytes), job.id));
+    let log =
+        (job.log_bytes > 0).then(|| format!("{}: aspen job logs {}", size(job.log_bytes), job.id));
     let values = [("log", log), ("data", value(data)), ("result", value(result))];
     Outcome::new(json, facts(own.into_iter().chain(option_facts(&job.options)).chain(values)))
 }

@@ -1,4 +1,4 @@
-//! The flags of `worker start` for the sandbox and the limits of jobs.
+//! The flags of `job worker start` for the sandbox and the limits of jobs.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `worker start`: takes jobs, and runs a command for each.
+//! `job worker start`: takes jobs, and runs a command for each.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -33,11 +33,11 @@ const LEAVE: Duration = Duration::from_secs(10);
 #[command(group = ArgGroup::new("work").required(true).multiple(true).args(["allow_shell", "types"]))]
 #[command(after_help = "\
 Examples:
-  aspen-cli worker start --allow-shell --slots 4
-  aspen-cli worker start --allow-shell --allow-network --work-dir /srv/jobs --mount /opt/rust
-  aspen-cli worker start --allow-shell --sandbox vm --kernel /boot/vmlinuz-$(uname -r)
-  aspen-cli worker start --allow-shell --pool db --sandbox none --user postgres
-  aspen-cli worker start --type resize -- ./resize.sh
+  aspen job worker start --allow-shell --slots 4
+  aspen job worker start --allow-shell --allow-network --work-dir /srv/jobs --mount /opt/rust
+  aspen job worker start --allow-shell --sandbox vm --kernel /boot/vmlinuz-$(uname -r)
+  aspen job worker start --allow-shell --pool db --sandbox none --user postgres
+  aspen job worker start --type resize -- ./resize.sh
 
 Commands that others send run in a sandbox. They see their own folder and the machine's programs, and have no network.
 

@@ -1,4 +1,4 @@
-//! `worker start` on other systems than Linux, which lack the calls that limit and end a job's processes.
+//! `job worker start` on other systems than Linux, which lack the calls that limit and end a job's processes.
 
 use aspen_client::Client;
 use aspen_command::{Failure, Outcome, TokenSource};

@@ -11,7 +11,7 @@ use super::storage::Expiring;
 use crate::Shares;
 use crate::limits::{DEFAULT_JOB_STORAGE_BYTES, MAX_OPEN_JOB_BYTES, MAX_OPEN_JOBS_OF_TYPE};
 
-const ADVICE: &str = "Start workers, or cancel jobs: aspen-cli job status";
+const ADVICE: &str = "Start workers, or cancel jobs: aspen job status";
 
 /// What each team uses of the job table.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl JobTable {
         ];
         let (_, what) = limits.into_iter().find(|(is_crowded, _)| *is_crowded)?;
         Some(format!(
-            "90 % of the limit on {what} is used, so submits may fail; see aspen-cli job status"
+            "90 % of the limit on {what} is used, so submits may fail; see aspen job status"
         ))
     }
 }

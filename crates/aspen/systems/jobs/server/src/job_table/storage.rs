@@ -31,7 +31,7 @@ use crate::limits::{
 use crate::rows::{self, Row, Stored};
 
 const ADVICE: &str = "Finished jobs count until they are removed, and their archives and large results for \
-                      a day: aspen-cli job rm --status completed (or failed, or cancelled). Or ask for a larger \
+                      a day: aspen job rm --status completed (or failed, or cancelled). Or ask for a larger \
                       disk, a higher --job-storage-mib or a shorter --job-retention";
 /// About what the store needs for the keys of a job's rows, or of an answer.
 const KEY_BYTES: usize = 128;

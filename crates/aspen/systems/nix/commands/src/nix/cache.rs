@@ -20,25 +20,23 @@ pub(crate) enum CacheCommand {
     /// Create a cache with its own signing key, and print the two lines for nix.conf.
     #[command(after_help = "\
 Examples:
-  aspen-cli nix cache create team >> ~/.config/nix/nix.conf
-  aspen-cli nix cache create releases --public --max-size 100GB")]
+  aspen nix cache create team >> ~/.config/nix/nix.conf
+  aspen nix cache create releases --public --max-size 100GB")]
     Create(CacheOptions),
     /// List the caches.
-    #[command(after_help = "Example:\n  aspen-cli nix cache ls")]
+    #[command(after_help = "Example:\n  aspen nix cache ls")]
     Ls,
     /// Show a cache's size, settings and lines for nix.conf.
-    #[command(after_help = "Example:\n  aspen-cli nix cache show team")]
+    #[command(after_help = "Example:\n  aspen nix cache show team")]
     Show {
         /// The cache's name.
         cache: String,
     },
     /// Change a cache's settings.
-    #[command(
-        after_help = "Example:\n  aspen-cli nix cache set team --max-age 30d --max-size none"
-    )]
+    #[command(after_help = "Example:\n  aspen nix cache set team --max-age 30d --max-size none")]
     Set(CacheOptions),
     /// Remove the paths beyond a cache's limits now. The cluster does so every 15 minutes.
-    #[command(after_help = "Example:\n  aspen-cli nix cache gc team --dry-run")]
+    #[command(after_help = "Example:\n  aspen nix cache gc team --dry-run")]
     Gc {
         /// The cache's name.
         cache: String,
@@ -47,7 +45,7 @@ Examples:
         dry_run: bool,
     },
     /// Replace a cache's signing key, and print the new lines for nix.conf.
-    #[command(after_help = "Example:\n  aspen-cli nix cache rotate team")]
+    #[command(after_help = "Example:\n  aspen nix cache rotate team")]
     Rotate {
         /// The cache's name.
         cache: String,
@@ -56,7 +54,7 @@ Examples:
         yes: bool,
     },
     /// Remove a cache, its paths and its signing key.
-    #[command(after_help = "Example:\n  aspen-cli nix cache rm team --yes")]
+    #[command(after_help = "Example:\n  aspen nix cache rm team --yes")]
     Rm {
         /// The cache's name.
         cache: String,

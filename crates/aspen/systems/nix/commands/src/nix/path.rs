@@ -12,7 +12,7 @@ use serde_json::json;
 pub(crate) enum PathCommand {
     /// List the paths of a cache.
     #[command(
-        after_help = "Examples:\n  aspen-cli nix path ls team\n  aspen-cli nix path ls team --pinned"
+        after_help = "Examples:\n  aspen nix path ls team\n  aspen nix path ls team --pinned"
     )]
     Ls {
         /// The cache's name.
@@ -22,13 +22,13 @@ pub(crate) enum PathCommand {
         pinned: bool,
     },
     /// Keep a path and its dependencies, whatever the cache's limits are.
-    #[command(after_help = "Example:\n  aspen-cli nix path pin team ./result")]
+    #[command(after_help = "Example:\n  aspen nix path pin team ./result")]
     Pin(Target),
     /// Let the cache's limits apply to a path again.
-    #[command(after_help = "Example:\n  aspen-cli nix path unpin team ./result")]
+    #[command(after_help = "Example:\n  aspen nix path unpin team ./result")]
     Unpin(Target),
     /// Remove a path. Its dependencies stay.
-    #[command(after_help = "Example:\n  aspen-cli nix path rm team ./result")]
+    #[command(after_help = "Example:\n  aspen nix path rm team ./result")]
     Rm {
         #[command(flatten)]
         target: Target,

@@ -269,7 +269,7 @@ pub(super) async fn run(client: &Client, install: Install) -> Result<Outcome, Fa
         let authors = client.send(ListAuthors {}).await?.authors;
         if !authors.iter().any(|author| author.key == *key) {
             let text = format!(
-                "the cluster does not trust {key}, who has signed the plugin; add the key with \"aspen-cli \
+                "the cluster does not trust {key}, who has signed the plugin; add the key with \"aspen \
                  plugin-keys add\""
             );
             return Err(untrusted("SIGNER_UNTRUSTED", text));
@@ -322,7 +322,7 @@ fn told(version: &InstalledManifest, installed: &PluginInstalled) -> Outcome {
     } else {
         let text = format!(
             "{name} {number} asks for more than was granted: {}\nThe present version keeps running. To accept: \
-                 aspen-cli plugin approve {name}",
+                 aspen plugin approve {name}",
             asked.join(", ")
         );
         Outcome::new(json, text).negative()

@@ -90,7 +90,7 @@ fn find<'p>(plugins: &'p [Listed], name: &str) -> Result<&'p Listed, Failure> {
     found.ok_or_else(|| Failure {
         exit: Exit::NotFound,
         code: "PLUGIN_NOT_FOUND",
-        message: format!("no plugin is called {name}; see \"aspen-cli plugin ls\""),
+        message: format!("no plugin is called {name}; see \"aspen plugin ls\""),
     })
 }
 

@@ -10,7 +10,7 @@ use crate::{HostError, functions};
 pub struct FederationSource {
     /// Its name here.
     pub name: String,
-    /// Its state as `aspen-cli federation status` prints it, such as `current` or `failing`.
+    /// Its state as `aspen federation status` prints it, such as `current` or `failing`.
     pub state: String,
     /// The source with the lower number wins a key.
     pub priority: u32,

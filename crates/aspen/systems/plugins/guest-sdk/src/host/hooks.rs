@@ -1,4 +1,4 @@
-//! The hooks that `aspen-cli hook add` creates.
+//! The hooks that `aspen hook add` creates.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -58,7 +58,7 @@ pub fn get_hook_metrics(name: &str) -> Result<Vec<HookMetrics>, HostError> {
     json(functions::hook_metrics(name.as_bytes()))
 }
 
-/// Starts the hook with this name, or all hooks that watch this type of events, like `aspen-cli hook trigger`.
+/// Starts the hook with this name, or all hooks that watch this type of events, like `aspen hook trigger`.
 /// The payload has at most 64 KiB. Needs `hooks`, and `hook:NAME` in the manifest's `services`.
 pub fn trigger_hook(name: &str, payload: &Value) -> Result<HookTriggerResult, HostError> {
     json(functions::hook_trigger(name.as_bytes(), &serde_json::to_vec(payload)?))

@@ -43,7 +43,7 @@ impl Catalog {
         if !reserved.is_empty() && !self.is_trusted(installed) {
             let text = format!(
                 "PREFIX_RESERVED: keys under {} belong to services of the cluster; use another prefix, or have an \
-                 author sign the plugin whom the cluster trusts (aspen-cli plugin-keys)",
+                 author sign the plugin whom the cluster trusts (aspen plugin key)",
                 reserved.join(", ")
             );
             return refuse(ErrorCode::Forbidden, text);

@@ -117,7 +117,7 @@ impl System {
     /// Revokes a token. It is no error if the token is gone already.
     async fn revoke(&self, which: TokenSelector<'_>) -> Result<Outcome, Failure> {
         if is_capability(which) {
-            return Err(invalid("revoke a capability token with aspen-cli token revoke"));
+            return Err(invalid("revoke a capability token with aspen token revoke"));
         }
         // Also a token that has ended by this clock: the clocks of other members may be behind.
         if let Some(known) = which.read(&self.rows.begin()).await? {

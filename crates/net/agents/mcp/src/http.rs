@@ -37,7 +37,7 @@ use tokio::time::timeout;
 
 use crate::McpServer;
 use crate::limits::{
-    MAX_MCP_BATCH, MAX_MCP_CONNECTIONS, MAX_MCP_REQUEST_BYTES, MAX_MCP_SESSIONS, MCP_DRAIN,
+    MAX_MCP_BATCH, MAX_MCP_CONNECTIONS, MAX_MCP_REQUEST_BYTES, MAX_MCP_SESSIONS, MCP_DRAIN_TIMEOUT,
     MCP_JSON_WAIT, MCP_RESUME_TIME, MCP_SESSION_IDLE,
 };
 use crate::service::Client;
@@ -113,7 +113,7 @@ impl HttpDoor {
     /// Serves until `stop` is done, and then for up to a second, in which answers may end.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         stop.await;
-        self.doors.close(MCP_DRAIN).await;
+        self.doors.close(MCP_DRAIN_TIMEOUT).await;
     }
 }
 

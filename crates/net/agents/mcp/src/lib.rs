@@ -10,13 +10,13 @@
 //! - Only protocol messages are written to the client's stream.
 //! - The process exits soon after the client.
 
+mod background_calls;
 mod call;
 mod counts;
 mod http;
 pub mod limits;
 mod lines;
 mod service;
-mod started;
 mod stdio;
 mod tool_list;
 
@@ -26,10 +26,10 @@ use std::sync::Arc;
 use net_tools::ToolHost;
 use tokio::sync::{OnceCell, Semaphore};
 
+use crate::background_calls::Started;
 use crate::counts::Counts;
 pub use crate::http::{HttpDoor, HttpOptions};
 use crate::limits::MAX_MCP_CALLS;
-use crate::started::Started;
 use crate::tool_list::ToolList;
 
 /// A host of tools as clients of the protocol see it. Clones serve the same host.

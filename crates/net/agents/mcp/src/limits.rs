@@ -20,7 +20,7 @@ pub const MAX_MCP_STARTED: usize = 64;
 /// Time for such a call to end.
 pub const MCP_STARTED_TIME: Duration = Duration::from_secs(6 * 3_600);
 /// Time for which its answer is kept.
-pub const MCP_KEPT: Duration = Duration::from_secs(30 * 60);
+pub const MCP_RESULT_TTL: Duration = Duration::from_secs(30 * 60);
 /// Time in which a call that is started may end at once.
 pub const MCP_START_WAIT: Duration = Duration::from_secs(1);
 /// Time for which a request for its answer waits; the least that clients allow for a call is 30 s.
@@ -39,7 +39,7 @@ pub const MCP_CHANGES_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two checks whether a client is there that is told of them.
 pub const MCP_GONE_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which calls may finish after the input of a server has ended. Clients kill a server after 2 s.
-pub const MCP_DRAIN: Duration = Duration::from_secs(1);
+pub const MCP_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two checks whether the process that started a server is there.
 pub const MCP_PARENT_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for which an answer over HTTP may be plain JSON. After it, a stream of events begins, which shows the

@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 use tokio::time::{interval, sleep};
 
 use crate::McpServer;
-use crate::limits::{MCP_DRAIN, MCP_PARENT_INTERVAL};
+use crate::limits::{MCP_DRAIN_TIMEOUT, MCP_PARENT_INTERVAL};
 use crate::lines::Lines;
 use crate::service::Client;
 
@@ -63,7 +63,7 @@ impl McpServer {
         };
         tokio::select! {
             () = serving => {}
-            () = async { client.notified().await; sleep(MCP_DRAIN).await } => {}
+            () = async { client.notified().await; sleep(MCP_DRAIN_TIMEOUT).await } => {}
             () = parent_gone(parent) => {}
         }
         Ok(())
@@ -227,8 +227,8 @@ fn copy(mut from: PipeReader, mut to: File) {
     let mut left_out = 0;
     while let Ok(length @ 1..) = from.read(&mut buffer) {
         // A reader that was too slow once gets no more time.
-        let patience = if left_out == 0 { Duration::from_millis(100) } else { Duration::ZERO };
-        if !is_writable(&to, patience) {
+        let max_wait = if left_out == 0 { Duration::from_millis(100) } else { Duration::ZERO };
+        if !is_writable(&to, max_wait) {
             left_out += length;
             continue;
         }
@@ -245,9 +245,9 @@ fn copy(mut from: PipeReader, mut to: File) {
     }
 }
 
-fn is_writable(file: &File, patience: Duration) -> bool {
+fn is_writable(file: &File, max_wait: Duration) -> bool {
     let file = file.as_fd();
     let mut files = [PollFd::new(&file, PollFlags::OUT)];
-    let patience = Timespec::try_from(patience).ok();
-    matches!(poll(&mut files, patience.as_ref()), Ok(1..))
+    let max_wait = Timespec::try_from(max_wait).ok();
+    matches!(poll(&mut files, max_wait.as_ref()), Ok(1..))
 }

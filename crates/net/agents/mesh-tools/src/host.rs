@@ -162,7 +162,7 @@ async fn scan_mesh(
     let offers: Predicate = subject.exists();
     let mut known: BTreeMap<NodeId, Offered> = BTreeMap::new();
     let mut failures: BTreeMap<NodeId, Failures> = BTreeMap::new();
-    let first_patience = patience.unwrap_or(MESH_TOOLS_PATIENCE);
+    let first_wait = patience.unwrap_or(MESH_TOOLS_PATIENCE);
     let mut asking = FuturesUnordered::new();
     loop {
         let begun = Instant::now();
@@ -184,7 +184,7 @@ async fn scan_mesh(
         // Nodes that never answer must not block the others.
         new.sort_by_key(|(id, _)| failures.get(id).map(|failures| failures.count));
         let mut new = new.into_iter();
-        let patience = if is_first { first_patience } else { MESH_TOOLS_INTERVAL };
+        let patience = if is_first { first_wait } else { MESH_TOOLS_INTERVAL };
         loop {
             while asking.len() < MAX_MESH_TOOLS_ASKED
                 && known.values().map(|offered| offered.bytes).sum::<usize>() + MAX_NODE_TOOLS_BYTES

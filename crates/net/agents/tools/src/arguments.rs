@@ -27,7 +27,7 @@ pub struct Mismatch {
 pub fn check_arguments(tool: &ToolDescriptor, arguments: &Value) -> Result<(), Mismatch> {
     let root = tool.input_schema();
     let mut check = Check { root, path: Vec::new(), steps: MAX_TOOL_CHECK_STEPS, depth: 0 };
-    check.value(root, arguments).map_err(|problem| Mismatch { path: check.place(), problem })
+    check.value(root, arguments).map_err(|problem| Mismatch { path: check.location(), problem })
 }
 
 enum Step<'a> {
@@ -45,16 +45,16 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    fn place(&self) -> String {
-        let mut place = String::new();
+    fn location(&self) -> String {
+        let mut location = String::new();
         for step in &self.path {
             match step {
-                Step::Field(name) if place.is_empty() => place.push_str(name),
-                Step::Field(name) => place.extend([".", name]),
-                Step::Item(at) => place.push_str(&format!("[{at}]")),
+                Step::Field(name) if location.is_empty() => location.push_str(name),
+                Step::Field(name) => location.extend([".", name]),
+                Step::Item(at) => location.push_str(&format!("[{at}]")),
             }
         }
-        if place.is_empty() { "arguments".to_owned() } else { place }
+        if location.is_empty() { "arguments".to_owned() } else { location }
     }
 
     /// On an error, the path is that of the value that does not fit.

@@ -8,7 +8,7 @@ use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use net_types::Progress;
 
 /// Time between two checks of the progress.
-const LOOK: Duration = Duration::from_millis(200);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Does work that may take long, and shows how far it is. The line disappears at the end.
 pub async fn watch<T>(is_hidden: bool, progress: &Progress, work: impl Future<Output = T>) -> T {
@@ -22,7 +22,7 @@ pub async fn watch<T>(is_hidden: bool, progress: &Progress, work: impl Future<Ou
     let done = loop {
         tokio::select! {
             done = &mut work => break done,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(REFRESH_INTERVAL) => {}
         }
         let at = |bytes: &AtomicU64| bytes.load(Ordering::Relaxed);
         let total = at(&progress.total);

@@ -6,13 +6,13 @@ use std::time::Duration;
 use net_types::{Backoff, Instant};
 
 /// The first wait, which doubles with each crash, and the longest.
-const WAITS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// So many crashes within this time are a crash loop.
-const LOOP: (usize, Duration) = (5, Duration::from_secs(60));
+const CRASH_LOOP_THRESHOLD: (usize, Duration) = (5, Duration::from_secs(60));
 /// Time for which a program in a crash loop is not restarted.
-const REST: Duration = Duration::from_secs(300);
+const CRASH_LOOP_DELAY: Duration = Duration::from_secs(300);
 /// After a run of this time, the first wait counts again.
-const STABLE: Duration = Duration::from_secs(60);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(60);
 
 /// The delay before a crashed program restarts.
 #[derive(Debug, Default)]
@@ -27,16 +27,16 @@ impl RestartDelay {
     /// The program has crashed. Returns the wait until its next start, and whether it is in a crash loop.
     pub(crate) fn crashed(&mut self, now: Instant) -> (Duration, bool) {
         let last = self.crashes.back().copied();
-        let is_stable = last.is_none_or(|last| now.since(last) > STABLE + self.wait);
+        let is_stable = last.is_none_or(|last| now.since(last) > BACKOFF_RESET_AFTER + self.wait);
         self.repeats = if is_stable { 0 } else { self.repeats.saturating_add(1) };
-        self.wait = Backoff::new(WAITS).after(self.repeats).pause();
+        self.wait = Backoff::new(BACKOFF_RANGE).after(self.repeats).pause();
         self.crashes.push_back(now);
-        while self.crashes.front().is_some_and(|first| now.since(*first) > LOOP.1) {
+        while self.crashes.front().is_some_and(|first| now.since(*first) > CRASH_LOOP_THRESHOLD.1) {
             self.crashes.pop_front();
         }
-        if self.crashes.len() >= LOOP.0 {
+        if self.crashes.len() >= CRASH_LOOP_THRESHOLD.0 {
             self.crashes.clear();
-            return (REST, true);
+            return (CRASH_LOOP_DELAY, true);
         }
         (self.wait, false)
     }

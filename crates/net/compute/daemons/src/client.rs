@@ -15,7 +15,7 @@ use crate::protocol::{
 use crate::{Ancestor, NewFork, Placement, journal, letter};
 
 /// Time for an answer. Elections of logs are part of it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The daemons of the mesh, as a node knows them. Cheap to clone.
 #[derive(Clone)]
@@ -64,7 +64,8 @@ impl Daemons {
         // The node compiles a new program before it answers.
         let has_program =
             matches!(wish, OrderKind::Create(_) | OrderKind::Fork(_) | OrderKind::Update { .. });
-        let time = if has_program { PATIENCE + 2 * WASM_COMPILE_TIME } else { PATIENCE };
+        let time =
+            if has_program { REQUEST_TIMEOUT + 2 * WASM_COMPILE_TIME } else { REQUEST_TIMEOUT };
         let order = Order { daemon: daemon.to_owned().into(), wish };
         self.ask((self.gate.node(), "wish"), &order, time).await
     }
@@ -148,13 +149,13 @@ impl Daemons {
     /// The ancestors of a daemon, its parent first; empty unless it is a fork.
     #[net_task::boxed]
     pub async fn lineage(&self, name: &str) -> Result<Vec<Ancestor>, DaemonsError> {
-        self.ask((self.gate.node(), "lineage"), &name.to_owned(), PATIENCE).await
+        self.ask((self.gate.node(), "lineage"), &name.to_owned(), REQUEST_TIMEOUT).await
     }
 
     /// Why a daemon runs where it does, and the score of each node.
     #[net_task::boxed]
     pub async fn why(&self, name: &str) -> Result<Placement, DaemonsError> {
-        self.ask((self.gate.node(), "why"), &name.to_owned(), PATIENCE).await
+        self.ask((self.gate.node(), "why"), &name.to_owned(), REQUEST_TIMEOUT).await
     }
 
     /// Changes the number of replicas that share the events of a daemon, and of the standbys of each if it is
@@ -173,25 +174,25 @@ impl Daemons {
     /// stay.
     #[net_task::boxed]
     pub async fn remove(&self, name: &str) -> Result<(), DaemonsError> {
-        self.ask((self.gate.node(), "remove"), &name.to_owned(), PATIENCE).await
+        self.ask((self.gate.node(), "remove"), &name.to_owned(), REQUEST_TIMEOUT).await
     }
 
     /// How a daemon is.
     #[net_task::boxed]
     pub async fn show(&self, name: &str) -> Result<DaemonInfo, DaemonsError> {
-        self.ask((self.gate.node(), "show"), &name.to_owned(), PATIENCE).await
+        self.ask((self.gate.node(), "show"), &name.to_owned(), REQUEST_TIMEOUT).await
     }
 
     /// All daemons, by name.
     #[net_task::boxed]
     pub async fn list(&self) -> Result<Vec<DaemonInfo>, DaemonsError> {
-        self.ask((self.gate.node(), "list"), &(), PATIENCE).await
+        self.ask((self.gate.node(), "list"), &(), REQUEST_TIMEOUT).await
     }
 
     /// Fails with [`DaemonsError::Needed`] if a node would decline its drain now.
     #[net_task::boxed]
     pub async fn check_drain(&self, node: NodeId) -> Result<(), DaemonsError> {
-        self.ask::<_, Vec<String>>((node, "drain"), &Drain::Check, PATIENCE).await.map(drop)
+        self.ask::<_, Vec<String>>((node, "drain"), &Drain::Check, REQUEST_TIMEOUT).await.map(drop)
     }
 
     /// Moves all daemons of a node to others, and has it take no more. Returns the names of those that no other
@@ -204,13 +205,14 @@ impl Daemons {
         is_forced: bool,
     ) -> Result<Vec<String>, DaemonsError> {
         let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        self.ask((node, "drain"), &Drain::Begin { time_ms, is_forced }, time + PATIENCE).await
+        self.ask((node, "drain"), &Drain::Begin { time_ms, is_forced }, time + REQUEST_TIMEOUT)
+            .await
     }
 
     /// Has a node take daemons again.
     #[net_task::boxed]
     pub async fn resume(&self, node: NodeId) -> Result<(), DaemonsError> {
-        self.ask::<_, Vec<String>>((node, "drain"), &Drain::End, PATIENCE).await.map(drop)
+        self.ask::<_, Vec<String>>((node, "drain"), &Drain::End, REQUEST_TIMEOUT).await.map(drop)
     }
 }
 

@@ -16,24 +16,24 @@ use tokio::time::Instant;
 use crate::chain::Chain;
 use crate::history::History;
 use crate::journal::{self, open_history};
-use crate::need::{Assignee, Need, need};
 use crate::operator;
 use crate::placement::candidates;
+use crate::plan::{Assignee, Need, need};
 use crate::protocol::{Assign, Assignment, DaemonInfo};
 use crate::record::{DaemonCommand, Spec};
 use crate::replicas;
-use crate::show::info;
+use crate::status::info;
 use crate::supervisor::{Mesh, Seen};
 use crate::world::{Fault, Follow, Journal};
 
 /// Time until a node is asked again that does nothing for the daemon, and until a host is looked for again.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The longest pause between two searches for a host.
-const PAUSE: Duration = Duration::from_secs(5);
+const MAX_SEARCH_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The longest time without a look.
-const IDLE: Duration = Duration::from_secs(3_600);
-const NO_PLACE: &str = "no other node can run it";
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
+const NO_ELIGIBLE_NODE: &str = "no other node can run it";
 
 /// The answer of a node, and the number of the call.
 type NodeReply = (u64, u64, Result<Assignment, Fault>);
@@ -88,7 +88,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
         self.mesh.reconciler().current_conditions().await;
         let mut conditions = self.mesh.reconciler().watch_conditions();
         loop {
-            let again = self.tend().await?;
+            let again = self.reconcile().await?;
             // What is kept for a host is not needed here.
             self.history.steps.clear();
             self.history.last.outputs.clear();
@@ -100,7 +100,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
                     }
                     self.next = self.next.max(at + 1);
                 },
-                Some(heard) = self.calls.next() => self.hear(heard),
+                Some(heard) = self.calls.next() => self.on_reply(heard),
                 _ = conditions.changed() => {}
                 () = tokio::time::sleep_until(again) => {}
             }
@@ -108,10 +108,10 @@ impl<'a, M: Mesh> Controller<'a, M> {
     }
 
     /// Does what the daemon needs now. Returns when to look again at the latest.
-    async fn tend(&mut self) -> Result<Instant, Fault> {
+    async fn reconcile(&mut self) -> Result<Instant, Fault> {
         let now = Instant::now();
-        let mut again = now + IDLE;
-        if let Some(at) = self.replicas.tend(self.mesh, self.name, &self.history) {
+        let mut again = now + MAX_CHECK_INTERVAL;
+        if let Some(at) = self.replicas.reconcile(self.mesh, self.name, &self.history) {
             again = again.min(at);
         }
         let Some(spec) = self.history.spec.clone().filter(|spec| spec.is_running) else {
@@ -135,7 +135,8 @@ impl<'a, M: Mesh> Controller<'a, M> {
         if now >= self.search_at {
             self.fault = self.meet(need, &spec).await?.err();
             self.searches = if self.fault.is_none() { 0 } else { self.searches + 1 };
-            let pause = Backoff::new((RETRY, PAUSE)).after(self.searches).pause();
+            let pause =
+                Backoff::new((RETRY_DELAY, MAX_SEARCH_BACKOFF)).after(self.searches).pause();
             self.search_at = Instant::now() + pause;
         }
         Ok(again.min(self.search_at))
@@ -148,7 +149,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
             host.become_host();
         }
         let is_broken = |(node, nearby): &(&u64, &mut Assignee)| {
-            Some(**node) != host && nearby.has_broken_its_word(now)
+            Some(**node) != host && nearby.is_takeover_overdue(now)
         };
         let broken = self.nodes.extract_if(.., |node, nearby| is_broken(&(node, nearby)));
         broken.for_each(|(node, _)| self.mesh.avoid(node, "it did not start a daemon"));
@@ -165,26 +166,26 @@ impl<'a, M: Mesh> Controller<'a, M> {
                 self.mesh.avoid(target, "it did not take a daemon over");
                 operator::ask(self.mesh, self.name, DaemonCommand::Stay {}).await.map(Ok)
             }
-            Need::Away { host } => match self.places(spec, Some(host)).await.first() {
+            Need::Away { host } => match self.eligible_nodes(spec, Some(host)).await.first() {
                 Some(node) => {
                     operator::ask(self.mesh, self.name, DaemonCommand::move_to(*node, &reason))
                         .await
                         .map(Ok)
                 }
-                None => Ok(Err(NO_PLACE.to_owned())),
+                None => Ok(Err(NO_ELIGIBLE_NODE.to_owned())),
             },
             Need::Host { lost } => {
                 // A node that answers has only refused this daemon.
                 if let Some(node) = lost.filter(|node| !self.mesh.hears(*node)) {
                     self.mesh.avoid(node, "it fell silent while it ran a daemon");
                 }
-                let places = self.places(spec, lost).await;
-                Ok(self.ask(places, Some(self.history.incarnation)).await)
+                let eligible_nodes = self.eligible_nodes(spec, lost).await;
+                Ok(self.ask(eligible_nodes, Some(self.history.incarnation)).await)
             }
             Need::Standby => {
-                let mut places = self.places(spec, None).await;
-                places.retain(|node| !self.nodes.contains_key(node));
-                Ok(self.ask(places, None).await)
+                let mut eligible_nodes = self.eligible_nodes(spec, None).await;
+                eligible_nodes.retain(|node| !self.nodes.contains_key(node));
+                Ok(self.ask(eligible_nodes, None).await)
             }
         };
         let ended = match &done {
@@ -197,23 +198,23 @@ impl<'a, M: Mesh> Controller<'a, M> {
 
     /// Nodes other than `but` that can run the daemon, the best first: one that has the state ready, if there
     /// is one.
-    async fn places(&mut self, spec: &Spec, but: Option<u64>) -> Vec<u64> {
-        let mut places = candidates(self.mesh, self.name, spec, but).await;
-        places.sort_by_key(|node| !self.nodes.get(node).is_some_and(Assignee::is_ready));
+    async fn eligible_nodes(&mut self, spec: &Spec, but: Option<u64>) -> Vec<u64> {
+        let mut eligible_nodes = candidates(self.mesh, self.name, spec, but).await;
+        eligible_nodes.sort_by_key(|node| !self.nodes.get(node).is_some_and(Assignee::is_ready));
         if self.history.host.is_none() {
             // A pin outlasts a stop, and a move outlasts a host that has let go.
             let pinned = spec.last_move.as_ref().filter(|change| change.is_pinned);
             let chosen = spec.target.or(pinned.map(|change| change.to));
-            places.sort_by_key(|node| Some(*node) != chosen || !self.mesh.hears(*node));
+            eligible_nodes.sort_by_key(|node| Some(*node) != chosen || !self.mesh.hears(*node));
         }
-        places
+        eligible_nodes
     }
 
     /// Has the first of these nodes that can look after the daemon do so: as its host if the incarnation of a
     /// host is `gone`, else beside it. Returns why none can.
-    async fn ask(&mut self, places: Vec<u64>, gone: Option<u64>) -> Result<(), String> {
-        let mut fault = NO_PLACE.to_owned();
-        for node in places {
+    async fn ask(&mut self, eligible_nodes: Vec<u64>, gone: Option<u64>) -> Result<(), String> {
+        let mut fault = NO_ELIGIBLE_NODE.to_owned();
+        for node in eligible_nodes {
             let is_standby = gone.is_none();
             let attend =
                 Assign { daemon: self.name.to_owned(), gone, is_standby, ..Assign::default() };
@@ -226,7 +227,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
                         Duration::ZERO,
                     );
                     if let Some(nearby) = self.nodes.get_mut(&node) {
-                        nearby.hear(doing);
+                        nearby.on_reply(doing);
                         if !is_standby {
                             nearby.promise(Instant::now());
                         }
@@ -255,7 +256,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
         nearby.call = number;
     }
 
-    fn hear(&mut self, (node, call, answer): NodeReply) {
+    fn on_reply(&mut self, (node, call, answer): NodeReply) {
         let Some(nearby) = self.nodes.get_mut(&node).filter(|nearby| nearby.call == call) else {
             return;
         };
@@ -264,12 +265,12 @@ impl<'a, M: Mesh> Controller<'a, M> {
             Ok(doing) => {
                 // A faulty node may answer at once.
                 let is_same = nearby.doing.as_ref() == Some(&doing);
-                nearby.hear(doing.clone());
-                (Some(doing), if is_same { RETRY } else { Duration::ZERO })
+                nearby.on_reply(doing.clone());
+                (Some(doing), if is_same { RETRY_DELAY } else { Duration::ZERO })
             }
             Err(fault) => {
                 nearby.miss(fault.to_string(), !self.mesh.hears(node), Instant::now());
-                (None, RETRY)
+                (None, RETRY_DELAY)
             }
         };
         self.call(node, Assign { is_standby, known, ..Assign::default() }, delay);

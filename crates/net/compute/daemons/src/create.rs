@@ -17,8 +17,8 @@ use crate::replicas::check_names;
 use crate::world::{Fault, World};
 
 /// Time for a node that has just started to hear what the others have, and between two checks.
-const SETTLE: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(100);
+const DISCOVERY_WAIT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Refuses what is no program.
 pub(crate) async fn check(world: &NodeWorld, caller: NodeId, program: &str) -> DaemonsResult<()> {
@@ -113,12 +113,12 @@ pub(crate) fn spec(new: NewDaemon, team: String) -> DaemonsResult<Spec> {
 async fn check_requirements(world: &NodeWorld, spec: &Spec) -> DaemonsResult<()> {
     let begun = Instant::now();
     while !spec.requires.is_empty()
-        && let Some(reason) = world.why_none(spec)
+        && let Some(reason) = world.why_none_eligible(spec)
     {
-        if begun.elapsed() > SETTLE {
+        if begun.elapsed() > DISCOVERY_WAIT {
             return Err(DaemonsError::Invalid(reason));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ use crate::operator;
 use crate::orders::find;
 use crate::protocol::{DaemonsError, DaemonsResult, NewDaemon, NewFork};
 use crate::record::{ForkProof, Record, Saved, Spec};
-use crate::show::info;
+use crate::status::info;
 use crate::world::{Fault, Journal, World};
 
 const DOMAIN: &[u8] = b"net-daemon-fork-v1";
@@ -91,12 +91,14 @@ pub(crate) async fn create(
     if !spec.output.is_empty() {
         check_output(world, &spec.output).await?;
     }
-    let mut nodes = world.able(&spec.program, &spec.requires);
-    let others = world.able(&shown.program, "");
+    let mut nodes = world.eligible(&spec.program, &spec.requires);
+    let others = world.eligible(&shown.program, "");
     nodes.retain(|node| others.contains(node) && !world.node.is_silent(*node));
     let node = nodes.iter().max_by_key(|node| history.host == Some(node.0)).ok_or_else(|| {
         DaemonsError::Invalid(
-            world.why_none(&spec).unwrap_or_else(|| "no node runs both programs".to_owned()),
+            world
+                .why_none_eligible(&spec)
+                .unwrap_or_else(|| "no node runs both programs".to_owned()),
         )
     })?;
     let request = Branch { parent, name: name.to_owned(), spec: spec.to_bytes().into() };

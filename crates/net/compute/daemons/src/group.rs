@@ -9,9 +9,9 @@
 use std::ops::Range;
 
 use crate::history::History;
-use crate::key;
+use crate::partition_key;
 use crate::program::Input;
-use crate::record::{DaemonCommand, Group, MAX_SHARES, Share};
+use crate::record::{DaemonCommand, Group, MAX_PARTITIONINGS, Partitioning};
 
 /// Replicas of a group.
 pub(crate) const MAX_REPLICAS: u32 = 255;
@@ -34,8 +34,8 @@ impl Default for Group {
     }
 }
 
-fn at(places: &[u64], input: usize) -> u64 {
-    places.get(input).copied().unwrap_or(0)
+fn at(positions: &[u64], input: usize) -> u64 {
+    positions.get(input).copied().unwrap_or(0)
 }
 
 /// The name of a replica.
@@ -77,7 +77,9 @@ impl Group {
                 }
                 // One that has ended has passed the last position that it knew.
                 let passed = self.shares.last().map(|last| last.from.clone()).unwrap_or_default();
-                let is_needed = |share: &Share| share.from >= passed && share.count > self.index;
+                let is_needed = |partitioning: &Partitioning| {
+                    partitioning.from >= passed && partitioning.count > self.index
+                };
                 self.is_over &= !shares.iter().any(is_needed);
                 (self.shares, self.applied) = (shares, change);
                 (self.held, self.held_at) = (None, Vec::new());
@@ -96,14 +98,15 @@ impl Group {
     }
 
     /// Whether the number of replicas has changed after events were read.
-    pub(crate) fn has_places(&self) -> bool {
-        self.shares.iter().flat_map(|share| &share.from).any(|place| *place > 0)
+    pub(crate) fn has_positions(&self) -> bool {
+        self.shares.iter().flat_map(|partitioning| &partitioning.from).any(|position| *position > 0)
     }
 
     /// How many replicas share an event.
     fn count_at(&self, input: usize, sequence: u64) -> u32 {
-        let share = self.shares.iter().rev().find(|share| at(&share.from, input) <= sequence);
-        share.map_or(1, |share| share.count.max(1))
+        let partitioning =
+            self.shares.iter().rev().find(|partitioning| at(&partitioning.from, input) <= sequence);
+        partitioning.map_or(1, |partitioning| partitioning.count.max(1))
     }
 
     /// Whether this replica gets an event without a key.
@@ -115,7 +118,7 @@ impl Group {
     pub(crate) fn gets_by(&self, field: &str, event: &Input) -> bool {
         let input = event.input as usize;
         let sequence = event.sequence;
-        match key::replica(field, &event.data, self.count_at(input, sequence)) {
+        match partition_key::replica(field, &event.data, self.count_at(input, sequence)) {
             Some(index) => index == self.index,
             None => self.gets(input, sequence),
         }
@@ -123,36 +126,46 @@ impl Group {
 
     /// Whether this replica may get any event of a range, whatever their keys are.
     pub(crate) fn may_get_any(&self, input: usize, events: &Range<u64>) -> bool {
-        let places = self.shares.iter().map(|share| at(&share.from, input)).chain([events.start]);
-        places
-            .filter(|place| events.contains(place))
-            .any(|place| self.count_at(input, place) > self.index)
+        let positions = self
+            .shares
+            .iter()
+            .map(|partitioning| at(&partitioning.from, input))
+            .chain([events.start]);
+        positions
+            .filter(|position| events.contains(position))
+            .any(|position| self.count_at(input, position) > self.index)
     }
 
     /// Whether this replica gets any event of a range.
     pub(crate) fn gets_any(&self, input: usize, events: &Range<u64>) -> bool {
         // From each of these positions on, the replicas get the events round robin.
-        let places = self.shares.iter().map(|share| at(&share.from, input));
-        let places = places.chain([events.start]).filter(|place| events.contains(place));
-        let mut turns = places.flat_map(|place| (place..events.end).take(MAX_REPLICAS as usize));
+        let positions = self.shares.iter().map(|partitioning| at(&partitioning.from, input));
+        let positions =
+            positions.chain([events.start]).filter(|position| events.contains(position));
+        let mut turns =
+            positions.flat_map(|position| (position..events.end).take(MAX_REPLICAS as usize));
         turns.any(|sequence| self.gets(input, sequence))
     }
 
     /// The first event at a position or after it that this replica may get.
-    pub(crate) fn next_from(&self, input: usize, place: u64) -> u64 {
-        let takes_part = |share: &Share| share.count > self.index;
-        let present = self.shares.iter().rposition(|share| at(&share.from, input) <= place);
+    pub(crate) fn next_from(&self, input: usize, position: u64) -> u64 {
+        let takes_part = |partitioning: &Partitioning| partitioning.count > self.index;
+        let present =
+            self.shares.iter().rposition(|partitioning| at(&partitioning.from, input) <= position);
         if present.map_or(self.index == 0, |present| takes_part(&self.shares[present])) {
-            return place;
+            return position;
         }
         let mut later = self.shares.iter().skip(present.map_or(0, |present| present + 1));
-        later.find(|share| takes_part(share)).map_or(place, |share| at(&share.from, input))
+        later
+            .find(|partitioning| takes_part(partitioning))
+            .map_or(position, |partitioning| at(&partitioning.from, input))
     }
 
     /// Whether this replica has read so far that it gets no more events.
     pub(crate) fn has_passed_all(&self, read: &[u64]) -> bool {
-        let is_passed =
-            |share: &Share| (0..read.len()).all(|input| at(&share.from, input) <= read[input]);
+        let is_passed = |partitioning: &Partitioning| {
+            (0..read.len()).all(|input| at(&partitioning.from, input) <= read[input])
+        };
         self.shares.last().is_some_and(|last| last.count <= self.index && is_passed(last))
     }
 }
@@ -176,29 +189,31 @@ impl From<History> for Part {
 
 /// The partitionings after a `change` to `count` replicas, of replicas that are held: what they know already,
 /// and a new partitioning from the furthest position on. `None` if that would be too many partitionings.
-pub(crate) fn share(parts: &[Part], count: u32, change: u64) -> Option<Vec<Share>> {
+pub(crate) fn partitioning(parts: &[Part], count: u32, change: u64) -> Option<Vec<Partitioning>> {
     let known = || parts.iter().flat_map(|part| part.group.shares.clone());
     // A replica that has ended may have been further than all others are now.
     let held_at = parts.iter().map(|part| part.group.held_at.clone());
-    let places: Vec<Vec<u64>> = held_at.chain(known().map(|share| share.from)).collect();
-    let inputs = places.iter().map(Vec::len).max().unwrap_or(0);
-    let furthest = |input| places.iter().map(|place| at(place, input)).max().unwrap_or(0);
+    let positions: Vec<Vec<u64>> =
+        held_at.chain(known().map(|partitioning| partitioning.from)).collect();
+    let inputs = positions.iter().map(Vec::len).max().unwrap_or(0);
+    let furthest = |input| positions.iter().map(|position| at(position, input)).max().unwrap_or(0);
     let from: Vec<u64> = (0..inputs).map(furthest).collect();
     // Another node may have begun this, and told some replicas.
-    let is_begun = known().any(|share| share.change == change);
-    let new = (!is_begun).then_some(Share { from, count, change });
-    let mut shares: Vec<Share> = known().chain(new).collect();
+    let is_begun = known().any(|partitioning| partitioning.change == change);
+    let new = (!is_begun).then_some(Partitioning { from, count, change });
+    let mut shares: Vec<Partitioning> = known().chain(new).collect();
     shares.sort_by(|one, other| (&one.from, other.change).cmp(&(&other.from, one.change)));
     shares.dedup_by(|later, kept| later.from == kept.from);
     // No replica reads events again from before these positions.
-    let has_passed = |part: &Part, share: &Share| {
-        let mut places = share.from.iter().enumerate();
-        places.all(|(input, from)| *from <= at(&part.saved, input))
+    let has_passed = |part: &Part, partitioning: &Partitioning| {
+        let mut positions = partitioning.from.iter().enumerate();
+        positions.all(|(input, from)| *from <= at(&part.saved, input))
     };
-    let is_passed = |share: &Share| parts.iter().all(|part| has_passed(part, share));
-    let passed = shares.iter().skip(1).take_while(|share| is_passed(share)).count();
+    let is_passed =
+        |partitioning: &Partitioning| parts.iter().all(|part| has_passed(part, partitioning));
+    let passed = shares.iter().skip(1).take_while(|partitioning| is_passed(partitioning)).count();
     shares.drain(..passed);
-    (shares.len() <= MAX_SHARES).then_some(shares)
+    (shares.len() <= MAX_PARTITIONINGS).then_some(shares)
 }
 
 #[cfg(test)]
@@ -206,9 +221,12 @@ mod tests {
     use super::*;
 
     fn group(index: u32, shares: &[(u64, u32)]) -> Group {
-        let share =
-            |(from, count): &(u64, u32)| Share { from: vec![*from], count: *count, change: *from };
-        let shares = shares.iter().map(share);
+        let partitioning = |(from, count): &(u64, u32)| Partitioning {
+            from: vec![*from],
+            count: *count,
+            change: *from,
+        };
+        let shares = shares.iter().map(partitioning);
         Group { index, shares: shares.collect(), ..Group::default() }
     }
 
@@ -236,8 +254,8 @@ mod tests {
             Part { group, saved: vec![saved] }
         };
         let counts = |parts: &[Part], count, change| -> Vec<(u64, u32)> {
-            let shares = share(parts, count, change).unwrap();
-            shares.iter().map(|share| (share.from[0], share.count)).collect()
+            let shares = partitioning(parts, count, change).unwrap();
+            shares.iter().map(|partitioning| (partitioning.from[0], partitioning.count)).collect()
         };
         let parts = [held(0, 30, 9, &[(10, 2)]), held(1, 34, 20, &[(10, 2)]), held(2, 0, 0, &[])];
         assert_eq!(counts(&parts, 3, 34), [(10, 2), (34, 3)]);

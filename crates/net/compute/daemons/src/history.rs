@@ -65,9 +65,9 @@ impl History {
     pub(crate) fn apply(&mut self, at: u64, record: Record) -> bool {
         match record {
             Record::Wanted { spec } => self.spec = Some(spec),
-            Record::Asked { ask } => return self.obey(at, ask),
+            Record::Asked { ask } => return self.apply_command(at, ask),
             Record::AskedIf { ask, expected } => {
-                return self.meets(&expected) && self.obey(at, ask);
+                return self.meets(&expected) && self.apply_command(at, ask);
             }
             Record::Claimed { host, incarnation } => {
                 if incarnation != self.incarnation + 1 {
@@ -144,7 +144,7 @@ impl History {
         }
     }
 
-    fn obey(&mut self, at: u64, ask: DaemonCommand) -> bool {
+    fn apply_command(&mut self, at: u64, ask: DaemonCommand) -> bool {
         let Some(spec) = &mut self.spec else { return false };
         match ask {
             DaemonCommand::Start {} => {
@@ -163,9 +163,9 @@ impl History {
             }
             DaemonCommand::Skip { skip } => {
                 // A node that repeats the steps must give the program each event that it once had.
-                let mut places = self.inputs.iter().zip(&self.read);
+                let mut positions = self.inputs.iter().zip(&self.read);
                 let is_handled =
-                    places.any(|(log, next)| *log == skip.log && *next > skip.sequence);
+                    positions.any(|(log, next)| *log == skip.log && *next > skip.sequence);
                 if is_handled || spec.skips.contains(&skip) {
                     return false;
                 }

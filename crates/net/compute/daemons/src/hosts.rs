@@ -13,12 +13,12 @@ use tokio::time::{Instant as Clock, timeout};
 use crate::backoff::RestartDelay;
 use crate::host::{Host, HostFault, Local, Signal};
 use crate::operator::{abandon, read_history};
-use crate::placement::Vitals;
+use crate::placement::AvoidList;
 use crate::protocol::Assignment;
 use crate::world::{Fault, World};
 
 /// Time between two checks of daemons that leave.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time for which a node keeps the state of a daemon ready after it was asked to.
 const STANDBY_TIME: Duration = Duration::from_secs(180);
 /// The longest wait for a change of what a node does for a daemon.
@@ -26,7 +26,7 @@ const CHANGE_TIME: Duration = Duration::from_secs(60);
 /// The phase of a daemon that the node does nothing more for.
 const ENDED: &str = "ended";
 /// Time until a daemon is tried again that could not start for reasons outside of it.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Starts and restarts the daemons of this node.
 pub(crate) struct Hosts<W: World> {
@@ -34,7 +34,7 @@ pub(crate) struct Hosts<W: World> {
     slots: Mutex<BTreeMap<String, Slot>>,
     /// Whether the node takes no more daemons.
     is_closed: AtomicBool,
-    pub(crate) vitals: Mutex<Vitals>,
+    pub(crate) vitals: Mutex<AvoidList>,
 }
 
 struct Slot {
@@ -54,7 +54,7 @@ impl<W: World> Hosts<W> {
         Self {
             world,
             slots: Mutex::default(),
-            vitals: Mutex::new(Vitals::new(Clock::now())),
+            vitals: Mutex::new(AvoidList::new(Clock::now())),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -69,11 +69,11 @@ impl<W: World> Hosts<W> {
             return None;
         }
         let slot = slots.entry(name.to_owned()).or_insert_with(|| {
-            let (tell, hear) = watch::channel(Signal::default());
+            let (append_lines, hear) = watch::channel(Signal::default());
             let local = Local { phase: "starting", ..Local::default() };
             let local = Arc::new(watch::Sender::new(local));
-            let tended = tend(self.world.clone(), name.to_owned(), hear, local.clone());
-            Slot { signal: tell, local, task: net_task::spawn(tended) }
+            let tended = run_daemon(self.world.clone(), name.to_owned(), hear, local.clone());
+            Slot { signal: append_lines, local, task: net_task::spawn(tended) }
         });
         if gone.is_some() {
             slot.signal
@@ -122,7 +122,7 @@ impl<W: World> Hosts<W> {
         let Some(slot) = slots.get_mut(name) else { return };
         slot.signal.send_modify(|signal| signal.restarts += 1);
         if is_forced {
-            let tended = tend(
+            let tended = run_daemon(
                 self.world.clone(),
                 name.to_owned(),
                 slot.signal.subscribe(),
@@ -140,7 +140,7 @@ impl<W: World> Hosts<W> {
             slot.signal.send_modify(|signal| signal.leaves = true);
         });
         while !self.list().is_empty() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -167,7 +167,7 @@ impl<W: World> Hosts<W> {
 }
 
 /// Looks after one daemon until it ends here.
-async fn tend<W: World>(
+async fn run_daemon<W: World>(
     world: W,
     name: String,
     signal: watch::Receiver<Signal>,
@@ -187,20 +187,20 @@ async fn keep<W: World>(
     let mut backoff = RestartDelay::default();
     let started = Clock::now();
     loop {
-        let (trouble, host) =
+        let (read_error, host) =
             match Host::open(world.clone(), name, signal.clone(), local.clone()).await {
-                Err(trouble) => (trouble, None),
+                Err(read_error) => (read_error, None),
                 Ok(mut host) => match host.run().await {
                     Ok(_) => return,
-                    Err(trouble) => (trouble, Some(host)),
+                    Err(read_error) => (read_error, Some(host)),
                 },
             };
-        let has_crashed = matches!(trouble, HostFault::Crash(_));
-        let (reason, wait, phase) = match trouble {
+        let has_crashed = matches!(read_error, HostFault::Crash(_));
+        let (reason, wait, phase) = match read_error {
             // The daemon was removed.
             HostFault::Fault(Fault::Missing) => return,
             HostFault::Astray => {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             HostFault::Crash(reason) => {
@@ -209,24 +209,24 @@ async fn keep<W: World>(
                 local.send_modify(|local| local.has_crashed = true);
                 (reason, wait, if is_loop { "crash loop" } else { "waiting" })
             }
-            HostFault::Fault(Fault::Final(reason)) => (reason, 10 * RETRY, "failed"),
-            HostFault::Fault(fault) => (fault.to_string(), RETRY, "waiting"),
+            HostFault::Fault(Fault::Final(reason)) => (reason, 10 * RETRY_DELAY, "failed"),
+            HostFault::Fault(fault) => (fault.to_string(), RETRY_DELAY, "waiting"),
         };
         tracing::warn!(target: "net::daemons", daemon = %name, %reason, "a daemon has stopped");
         let text = format!("stopped, next start in {} s: {reason}", wait.as_secs());
         if let Some(mut host) = host {
             // If even that fails, the reason is still shown.
-            let _ = timeout(RETRY, host.tell(vec![text])).await;
+            let _ = timeout(RETRY_DELAY, host.append_lines(vec![text])).await;
         }
         local.send_modify(|local| (local.phase, local.reason) = (phase, Some(reason)));
-        if !rest(&world, name, signal.clone(), wait, has_crashed).await {
+        if !wait_for_restart(&world, name, signal.clone(), wait, has_crashed).await {
             return;
         }
     }
 }
 
 /// Waits, unless an operator wants something else of the daemon. Returns false if it is to end here.
-async fn rest<W: World>(
+async fn wait_for_restart<W: World>(
     world: &W,
     name: &str,
     mut signal: watch::Receiver<Signal>,
@@ -237,7 +237,7 @@ async fn rest<W: World>(
     let gone = signal.borrow().gone;
     let before = read_history(world, name).await.ok().and_then(|history| history.spec);
     while Clock::now() < until {
-        let time = RETRY.min(until.saturating_duration_since(Clock::now()));
+        let time = RETRY_DELAY.min(until.saturating_duration_since(Clock::now()));
         let leaves = signal.wait_for(|signal| signal.leaves);
         let is_leaving = timeout(time, leaves).await.is_ok();
         let history = read_history(world, name).await.ok();

@@ -22,10 +22,10 @@ use crate::record::Skip;
 use crate::world::{Fault, Follow, Journal, World};
 
 /// Events that are handled together, and about how many bytes of them.
-const STEP: (usize, usize) = (8_192, 1 << 20);
+const STEP_SIZE: (usize, usize) = (8_192, 1 << 20);
 
 /// Time for events that a log is to have. Those that it has dropped never come.
-const READ: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why events cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,7 +213,7 @@ impl<L: Journal> Inputs<L> {
     }
 
     /// Why an input cannot be read, if that is so. Each call asks the logs, and the next one has the answers.
-    pub(crate) fn trouble(&mut self) -> Option<String> {
+    pub(crate) fn read_error(&mut self) -> Option<String> {
         self.all.iter_mut().fold(None, |first, reader| {
             let fault = reader.probe.check(&reader.log, reader.next, reader.ready.is_empty());
             first.or(fault.map(|fault| fault.of(&title(&reader.name)).to_string()))
@@ -249,8 +249,8 @@ impl<L: Journal> Inputs<L> {
         for (input, reader) in (0..).zip(&mut self.all) {
             let mut count = 0;
             let mut bytes = 0;
-            while count < (STEP.0 / inputs).max(1)
-                && bytes < STEP.1 / inputs
+            while count < (STEP_SIZE.0 / inputs).max(1)
+                && bytes < STEP_SIZE.1 / inputs
                 && let Some(event) = reader.pop(input)
             {
                 (count, bytes) = (count + 1, bytes + event.data.len());
@@ -277,7 +277,7 @@ impl<L: Journal> Inputs<L> {
                     events.push(event);
                 } else if let Some(gap) = reader.pass_gap(at, until) {
                     gaps.push(gap);
-                } else if let Ok(filled) = timeout(READ, reader.fill()).await {
+                } else if let Ok(filled) = timeout(READ_TIMEOUT, reader.fill()).await {
                     filled?;
                 } else if let Some(cause) = reader.why_silent(until).await? {
                     gaps.push(reader.pass(at, until, cause));

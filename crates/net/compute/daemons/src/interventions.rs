@@ -12,13 +12,13 @@ use crate::orders::{check_freeze, find};
 use crate::placement::Nodes;
 use crate::protocol::{Assign, DaemonInfo, DaemonsError, DaemonsResult};
 use crate::record::DaemonCommand;
-use crate::show::{list, show};
+use crate::status::{list, show};
 use crate::supervisor::Mesh;
 use crate::world::World;
 
 /// Time until a daemon runs again, and between two checks of it.
 const START_TIME: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The commands of operators about daemons. Those that are forced also work during a freeze.
 pub struct Interventions(pub(crate) NodeWorld);
@@ -54,7 +54,7 @@ impl Interventions {
     async fn started(&self, name: &str, incarnation: u64) -> DaemonsResult<()> {
         let end = Instant::now() + START_TIME;
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             let daemon = show(&self.0, name).await?;
             let is_new = daemon.incarnation > incarnation;
             if is_new && daemon.works() {

@@ -9,7 +9,7 @@ use crate::record::Record;
 use crate::world::{Fault, Follow, Journal};
 
 /// Events at the end of a history that are read first. More follow if they do not have a state.
-const FIRST_LOOK: u64 = 256;
+const FIRST_READ_EVENTS: u64 = 256;
 
 /// The log with the history of a daemon.
 pub(crate) fn name(daemon: &str) -> String {
@@ -22,7 +22,7 @@ pub(crate) async fn open_history<L: Journal>(
     seed: [u8; 32],
 ) -> Result<(History, Chain, u64), Fault> {
     let end = log.end().await?;
-    let mut read_history = FIRST_LOOK;
+    let mut read_history = FIRST_READ_EVENTS;
     let mut from = end.saturating_sub(read_history);
     loop {
         // Where older events end. A recovery leaves millions of unused numbers before `from`.

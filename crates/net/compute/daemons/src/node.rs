@@ -29,7 +29,7 @@ const HISTORY_BYTES: u64 = 1 << 30;
 /// Time for a node to say that it looks after a daemon.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Time until a log is read again that could not be.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Start of the names of programs that are types of the node's own program.
 pub(crate) const NATIVE: &str = "native:";
 
@@ -177,7 +177,7 @@ impl Follow for Reader {
             };
             self.tail = (self.open)(&self.log, self.next);
             match fault {
-                Fault::Passing(_) => tokio::time::sleep(RETRY).await,
+                Fault::Passing(_) => tokio::time::sleep(RETRY_DELAY).await,
                 fault => return Err(fault),
             }
         }

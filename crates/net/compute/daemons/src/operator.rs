@@ -8,7 +8,7 @@ use crate::letter;
 use crate::record::{DaemonCommand, Record, Spec};
 use crate::world::{Fault, Journal, World};
 
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Attempts while a log has no leader.
 const ATTEMPTS: usize = 100;
 
@@ -40,7 +40,7 @@ pub(crate) async fn create<W: World>(
             Err(fault @ (Fault::Moved(_) | Fault::Passing(_))) => last = Some(fault),
             Err(fault) => return Err(fault),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     Err(last.unwrap_or_else(|| Fault::Passing("the log takes no daemon".to_owned())))
 }

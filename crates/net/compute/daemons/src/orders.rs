@@ -17,13 +17,13 @@ use crate::operator::{self, read_history};
 use crate::protocol::{DaemonsError, DaemonsResult, Order, OrderKind};
 use crate::record::{DaemonCommand, Move, Precondition, Record, Spec};
 use crate::replicas::check_names;
-use crate::show::{crash, doing, show};
+use crate::status::{crash, doing, show};
 use crate::world::{Fault, World};
 use crate::{forks, journal};
 
 /// Time for a daemon to end that was stopped, before it is removed, and between two checks of it.
 const STOP_TIME: Duration = Duration::from_secs(10);
-const STOP_LOOK: Duration = Duration::from_millis(50);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) async fn exists(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     match world.logs.open(&journal::name(daemon)).await {
@@ -279,7 +279,7 @@ async fn wait_for_end(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
             let message = format!("the daemon {daemon:?} runs; stop it first");
             return Err(DaemonsError::Invalid(message));
         }
-        tokio::time::sleep(STOP_LOOK).await;
+        tokio::time::sleep(STOP_POLL_INTERVAL).await;
     }
 }
 

@@ -15,7 +15,7 @@ use crate::supervisor::Mesh;
 use crate::world::Fault;
 
 /// Time for a node to say that it does something else for a daemon; it answers after a minute anyway.
-const ATTEND_TIME: Duration = Duration::from_secs(70);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(70);
 
 impl Nodes for NodeWorld {
     fn runners(&self) -> Vec<(u64, Location)> {
@@ -27,7 +27,7 @@ impl Nodes for NodeWorld {
     }
 
     fn able_nodes(&self, program: &str, requires: &str) -> BTreeSet<u64> {
-        self.able(program, requires).into_iter().map(|node| node.0).collect()
+        self.eligible(program, requires).into_iter().map(|node| node.0).collect()
     }
 
     async fn holders(&self, log: &str) -> Vec<u64> {
@@ -75,7 +75,7 @@ impl Mesh for NodeWorld {
     ) -> impl Future<Output = Result<Assignment, Fault>> + Send + 'static {
         let world = self.clone();
         async move {
-            let client = world.node.client(CONTROL).at(NodeId(node)).deadline(ATTEND_TIME);
+            let client = world.node.client(CONTROL).at(NodeId(node)).deadline(LONG_POLL_TIMEOUT);
             let answer = client.call::<_, DaemonsResult<Assignment>>("attend", &attend);
             match world.node.while_alive(NodeId(node), answer).await {
                 Some(Ok(answer)) => Ok(answer?),

@@ -23,14 +23,14 @@ impl Input {
 }
 
 /// Says which events a program gets in one call, with the names of its inputs.
-pub(crate) fn place_of(events: &[Input], names: &[String]) -> String {
-    let place = |event: &Input| {
+pub(crate) fn position_of(events: &[Input], names: &[String]) -> String {
+    let position = |event: &Input| {
         let name = names.get(event.input as usize).map_or("", String::as_str);
         format!("event {} of {name}", event.sequence)
     };
     match events {
-        [event] => place(event),
-        [first, .., last] => format!("between {} and {}", place(first), place(last)),
+        [event] => position(event),
+        [first, .., last] => format!("between {} and {}", position(first), position(last)),
         [] => String::new(),
     }
 }
@@ -56,26 +56,26 @@ pub(crate) trait Program: Send + 'static {
 /// How many events a program gets in one call: as many as it handles in a short time. Its limits of time and of
 /// memory are for one call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct CallSizer {
     events: usize,
     /// Events that it gets one by one first.
     singles: usize,
 }
 
 /// The most events of a call, the time from which on there are fewer, and the bytes of their outputs.
-const CALL: (usize, Duration, usize) = (8_192, Duration::from_millis(50), 1 << 20);
+const CALL_LIMITS: (usize, Duration, usize) = (8_192, Duration::from_millis(50), 1 << 20);
 
-impl Default for Pace {
+impl Default for CallSizer {
     fn default() -> Self {
         Self { events: 1, singles: 0 }
     }
 }
 
-impl Pace {
+impl CallSizer {
     /// For a program that has crashed: it gets the events of the next step one by one, so that the event is
     /// known at which it crashes again.
     pub(crate) fn careful() -> Self {
-        Self { events: 1, singles: CALL.0 }
+        Self { events: 1, singles: CALL_LIMITS.0 }
     }
 
     /// Has a program handle events. If it crashes, some of them are the reason.
@@ -92,14 +92,14 @@ impl Pace {
             let done = results.len();
             let new = program.process(now).map_err(|crash| (crash, done..done + now.len()))?;
             let bytes: usize = new.iter().flatten().flatten().map(Bytes::len).sum();
-            let is_slow = begun.elapsed() > CALL.1 || bytes > CALL.2;
+            let is_slow = begun.elapsed() > CALL_LIMITS.1 || bytes > CALL_LIMITS.2;
             self.singles = self.singles.saturating_sub(now.len());
             self.events = if self.singles > 0 {
                 1
             } else if is_slow {
                 (self.events / 2).max(1)
             } else {
-                (self.events * 2).min(CALL.0)
+                (self.events * 2).min(CALL_LIMITS.0)
             };
             results.extend(new);
             rest = later;

@@ -13,7 +13,7 @@ pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
 /// Outputs in one record.
 const MAX_OUTPUTS: usize = 65_536;
 /// Positions from which on other numbers of replicas share the events.
-pub(crate) const MAX_SHARES: usize = 32;
+pub(crate) const MAX_PARTITIONINGS: usize = 32;
 /// Bytes of an output, and of a state that is in the log itself.
 const MAX_BYTES: usize = 8 << 20;
 
@@ -112,7 +112,7 @@ record! {
     }
 
     /// How many replicas share the events from a position on.
-    pub struct Share {
+    pub struct Partitioning {
         /// For each input, the sequence number of the first event.
         pub from: Vec<u64> [MAX_INPUTS],
         /// Replicas; the event with the sequence number n goes to the replica n mod `count`.
@@ -140,7 +140,7 @@ record! {
         /// Whether the replica has handled its last event and stopped.
         pub is_over: bool,
         /// Who gets which events, in order. Before the first position, the first replica gets all.
-        pub shares: Vec<Share> [MAX_SHARES],
+        pub shares: Vec<Partitioning> [MAX_PARTITIONINGS],
     }
 
     /// An output.
@@ -201,7 +201,7 @@ choice! {
             /// The change for which the replica is held.
             change: u64,
             /// See [`Group::shares`].
-            shares: Vec<Share> [MAX_SHARES],
+            shares: Vec<Partitioning> [MAX_PARTITIONINGS],
         } = 7,
         /// To move to another node.
         Move {

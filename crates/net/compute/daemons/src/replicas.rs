@@ -16,7 +16,7 @@ use net_reconcile::ActionGuard;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::group::{MAX_REPLICAS, Part, replica, share};
+use crate::group::{MAX_REPLICAS, Part, partitioning, replica};
 use crate::history::History;
 use crate::operator::{self, ask, read_history};
 use crate::record::{DaemonCommand, Group, Record, Spec};
@@ -24,12 +24,12 @@ use crate::supervisor::Mesh;
 use crate::world::Fault;
 
 /// Replicas that are visited at the same time.
-const AT_ONCE: usize = 16;
+const PARALLEL_REPLICAS: usize = 16;
 /// Time for a step of one replica, and between two attempts.
-const STEP: Duration = Duration::from_secs(20);
-const RETRY: Duration = Duration::from_secs(1);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time between two checks of replicas that are to stop.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What the other replicas were told last.
 type SentConfig = (Spec, u32, u32, u64);
@@ -58,7 +58,7 @@ pub(crate) struct State {
 impl State {
     /// Has the other replicas do what the first one does, without waiting for that. Returns when to look again,
     /// if that is needed.
-    pub(crate) fn tend<M: Mesh>(
+    pub(crate) fn reconcile<M: Mesh>(
         &mut self,
         mesh: &M,
         name: &str,
@@ -67,7 +67,7 @@ impl State {
         let now = Instant::now();
         if let Some(attempt) = &self.attempt {
             if !attempt.work.is_finished() {
-                return Some(now + LOOK);
+                return Some(now + POLL_INTERVAL);
             }
             self.finish(now);
         }
@@ -92,7 +92,7 @@ impl State {
         let group = history.group.clone();
         let work = net_task::spawn(async move { align(&mesh, &name, &spec, &group).await });
         self.attempt = Some(Attempt { told, work, begun });
-        Some(now + LOOK)
+        Some(now + POLL_INTERVAL)
     }
 
     /// Takes note of how the last attempt ended.
@@ -100,7 +100,7 @@ impl State {
         let Some(mut attempt) = self.attempt.take() else { return };
         let ended = (&mut attempt.work).now_or_never().and_then(Result::ok);
         let done = ended.unwrap_or_else(|| Err(Fault::Passing("it was interrupted".to_owned())));
-        self.retry_at = done.is_err().then_some(now + RETRY);
+        self.retry_at = done.is_err().then_some(now + RETRY_DELAY);
         if done.is_ok() {
             self.told = Some(attempt.told.clone());
         }
@@ -120,14 +120,14 @@ async fn find<M: Mesh>(mesh: &M, name: &str) -> Result<Option<History>, Fault> {
 /// Gives a step of one replica its time. A change as a whole takes as long as the group needs.
 async fn step<T>(replica: &str, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
     let late = |_| Err(Fault::Passing(format!("the replica {replica} is not ready")));
-    timeout(STEP, work).await.unwrap_or_else(late)
+    timeout(STEP_TIMEOUT, work).await.unwrap_or_else(late)
 }
 
 async fn align<M: Mesh>(mesh: &M, name: &str, spec: &Spec, group: &Group) -> Result<(), Fault> {
     let mut others = Vec::new();
     // An attempt that was interrupted may have left gaps, but only among the last indexes that it visited.
-    for first in (1..MAX_REPLICAS).step_by(AT_ONCE) {
-        let visits = (first..MAX_REPLICAS).take(AT_ONCE).map(|index| async move {
+    for first in (1..MAX_REPLICAS).step_by(PARALLEL_REPLICAS) {
+        let visits = (first..MAX_REPLICAS).take(PARALLEL_REPLICAS).map(|index| async move {
             let replica = replica(name, index);
             let exists = step(&replica, visit(mesh, &replica, (spec, group, index))).await?;
             Ok::<_, Fault>(exists.then_some(replica))
@@ -175,7 +175,7 @@ pub(crate) async fn check_names<M: Mesh>(mesh: &M, name: &str, replicas: u32) ->
             Some(_) | None => Ok(()),
         }
     };
-    iter(1..replicas).map(check).buffer_unordered(AT_ONCE).try_collect().await
+    iter(1..replicas).map(check).buffer_unordered(PARALLEL_REPLICAS).try_collect().await
 }
 
 fn taken(name: &str) -> Fault {
@@ -231,7 +231,7 @@ async fn hold<M: Mesh>(mesh: &M, name: &str, change: u64) -> Result<Part, Fault>
         if found.held > Some(change) {
             return Err(Fault::Passing("there is a later change".to_owned()));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -244,7 +244,7 @@ async fn change<M: Mesh>(
 ) -> Result<(), Fault> {
     let change = group.change;
     let mut parts = vec![step(name, hold(mesh, name, change)).await?];
-    for some in others.chunks(AT_ONCE) {
+    for some in others.chunks(PARALLEL_REPLICAS) {
         parts.extend(
             try_join_all(some.iter().map(|other| step(other, hold(mesh, other, change)))).await?,
         );
@@ -255,7 +255,7 @@ async fn change<M: Mesh>(
     let text =
         "the number of replicas changed too often. Their hosts have to save their states first";
     let too_many = || Fault::Passing(text.to_owned());
-    let shares = share(&parts, group.replicas, change).ok_or_else(too_many)?;
+    let shares = partitioning(&parts, group.replicas, change).ok_or_else(too_many)?;
     step(name, ask(mesh, name, DaemonCommand::Share { change, shares })).await?;
     // Another node may have been quicker, or there is a later change.
     let first = Part::from(step(name, read_history(mesh, name)).await?);
@@ -263,12 +263,13 @@ async fn change<M: Mesh>(
         return Err(Fault::Passing("there is a later change".to_owned()));
     }
     parts.push(first);
-    let shares = share(&parts, group.replicas, change).ok_or_else(too_many)?;
-    for (some, parts) in others.chunks(AT_ONCE).zip(parts[1..].chunks(AT_ONCE)) {
+    let shares = partitioning(&parts, group.replicas, change).ok_or_else(too_many)?;
+    for (some, parts) in others.chunks(PARALLEL_REPLICAS).zip(parts[1..].chunks(PARALLEL_REPLICAS))
+    {
         let told = some.iter().zip(parts).map(|(other, part)| {
-            let share = (part.group.applied < change)
+            let partitioning = (part.group.applied < change)
                 .then(|| DaemonCommand::Share { change, shares: shares.clone() });
-            step(other, release(mesh, other, share))
+            step(other, release(mesh, other, partitioning))
         });
         try_join_all(told).await?;
     }
@@ -276,9 +277,13 @@ async fn change<M: Mesh>(
 }
 
 /// Lets a replica continue, with new partitionings unless it has them.
-async fn release<M: Mesh>(mesh: &M, name: &str, share: Option<DaemonCommand>) -> Result<(), Fault> {
-    if let Some(share) = share {
-        ask(mesh, name, share).await?;
+async fn release<M: Mesh>(
+    mesh: &M,
+    name: &str,
+    partitioning: Option<DaemonCommand>,
+) -> Result<(), Fault> {
+    if let Some(partitioning) = partitioning {
+        ask(mesh, name, partitioning).await?;
     }
     let found = read_history(mesh, name).await?;
     if !found.is_wanted() && !found.group.is_over && !found.needs_person() {

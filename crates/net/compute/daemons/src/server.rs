@@ -16,10 +16,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::access::{of_daemon, of_hosts, of_order};
 use crate::client::Daemons;
+use crate::drain::{drain, remaining};
 use crate::forks::{branch, lineage};
 use crate::host::Local;
 use crate::hosts::Hosts;
-use crate::leave::{drain, remaining};
 use crate::node::{Factory, NodeWorld, native};
 use crate::orders::{check_freeze, exists, find, grant, remove, words};
 use crate::placement::{Avoided, Balancer, explain, report};
@@ -27,12 +27,12 @@ use crate::protocol::{
     Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Drain, HOSTS,
     Order, PING, Progress, SEEN, TAKES,
 };
-use crate::show::{list, show};
+use crate::status::{list, show};
 use crate::supervisor::{Seen, Supervisor};
 use crate::{Admission, Intent, Interventions};
 
 /// Time for daemons to leave a node that stops.
-pub(crate) const LEAVE: Duration = Duration::from_secs(5);
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs daemons on this node, until it is stopped.
 #[must_use = "the node runs daemons until this is dropped"]
@@ -112,7 +112,7 @@ impl DaemonHost {
     /// What all daemons of the mesh depend on. Fails if that cannot be told for one of them.
     #[net_task::boxed]
     pub async fn dependences(&self) -> Result<Vec<crate::Dependence>, String> {
-        crate::dependence::all(&self.world).await
+        crate::dependencies::all(&self.world).await
     }
 
     /// The daemons that this node runs, each with what it does for them.
@@ -144,7 +144,7 @@ impl DaemonHost {
         // Only what answers others about their daemons stays until the end.
         lock(&self.served).truncate(1);
         if let Some(hosts) = self.world.hosts.get() {
-            let _ = timeout(LEAVE, hosts.leave()).await;
+            let _ = timeout(SHUTDOWN_TIMEOUT, hosts.leave()).await;
             hosts.clear();
         }
         lock(&self.tasks).take();
@@ -314,8 +314,11 @@ async fn check_stop(world: &NodeWorld) -> DaemonsResult<()> {
 /// Refuses a drain without a cordon, which is the operator's signature. The node may be about to read it.
 async fn check_cordon(world: &NodeWorld) -> DaemonsResult<()> {
     let mut conditions = world.reconciler.watch_conditions();
-    let cordoned =
-        timeout(2 * LEAVE, conditions.wait_for(|it| !it.takes_work(world.node.node_id()))).await;
+    let cordoned = timeout(
+        2 * SHUTDOWN_TIMEOUT,
+        conditions.wait_for(|it| !it.takes_work(world.node.node_id())),
+    )
+    .await;
     cordoned
         .map(drop)
         .map_err(|_| DaemonsError::Denied("only a cordoned node is drained".to_owned()))

@@ -21,7 +21,7 @@ use crate::protocol::{Assign, Assignment, DaemonInfo};
 use crate::world::Fault;
 
 /// Time until a history is read again that could not be.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// What a supervisor needs of the nodes.
 pub(crate) trait Mesh: Nodes {
@@ -102,6 +102,6 @@ async fn controller<M: Mesh>(mesh: M, name: String, seen: Seen) {
         if let Err(fault) = done {
             tracing::debug!(target: "net::daemons", daemon = %name, %fault, "a history cannot be read");
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

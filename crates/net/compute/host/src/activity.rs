@@ -8,9 +8,9 @@
 //! - A reply has a size limit, and says how many rows it omits.
 //! - Values are MessagePack with field names. Nodes ignore unknown fields, and use defaults for missing fields.
 
+mod cached;
 mod gather;
 pub mod limits;
-mod recent;
 mod usage;
 
 use std::path::PathBuf;

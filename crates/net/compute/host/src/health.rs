@@ -283,11 +283,14 @@ impl Monitor {
     }
 
     fn silence(&self, node: NodeId, names: &Names) -> Fault {
-        let is_resting = self.0.reconciler.conditions().is_in_maintenance(node);
-        let text =
-            if is_resting { "is in maintenance, and does not answer" } else { "does not answer" };
+        let is_in_maintenance = self.0.reconciler.conditions().is_in_maintenance(node);
+        let text = if is_in_maintenance {
+            "is in maintenance, and does not answer"
+        } else {
+            "does not answer"
+        };
         let (advice, command) = match &self.0.options.members {
-            _ if is_resting => ("Start it after the repair", String::new()),
+            _ if is_in_maintenance => ("Start it after the repair", String::new()),
             Some(_) => (
                 "Start it again. If it is lost for good, add a new node, and remove it",
                 format!("cluster remove {}", names.of(node)),

@@ -12,12 +12,12 @@
 //! Invariant: a part stops before the parts that it uses.
 
 pub mod activity;
+mod drain_status;
 mod failure;
 pub mod health;
 pub mod machine;
 mod orders;
 pub mod questions;
-mod remains;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -133,7 +133,7 @@ impl Host {
         let logs = logs?;
         let monitor = Arc::default();
         let file = folder.join("conditions");
-        let objections = remains::objections(mesh.node_id(), &monitor);
+        let objections = drain_status::objections(mesh.node_id(), &monitor);
         let supervisor = Arc::default();
         let executor = orders::executor(logs.logs().clone(), Arc::clone(&supervisor));
         let operators =
@@ -183,8 +183,13 @@ impl Host {
     pub fn run(&mut self, mesh: &MeshNode) -> Result<(), HostError> {
         let daemons = self.run_daemons(mesh, BTreeMap::new())?;
         if let Some(operators) = &mut *lock(&self.operators) {
-            let objections = remains::objections(mesh.node_id(), &self.monitor);
-            operators.report(remains::of(&self.logs, &daemons, self.remains.take(), objections));
+            let objections = drain_status::objections(mesh.node_id(), &self.monitor);
+            operators.report(drain_status::of(
+                &self.logs,
+                &daemons,
+                self.remains.take(),
+                objections,
+            ));
         }
         self.running = Some(daemons);
         Ok(())

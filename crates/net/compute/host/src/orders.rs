@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 /// Time after which replicas are reported that are still on their node, and between two checks of them.
 const EVICTION_TIME: Duration = Duration::from_secs(600);
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 type Failures = Vec<(String, String)>;
 
@@ -82,7 +82,7 @@ async fn evict(logs: &Logs, node: NodeId, names: &str, is_forced: bool) -> Failu
                 failures.push((format!("log {name}"), "its replica has not moved yet".to_owned()));
                 break;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     failures

@@ -13,7 +13,7 @@ use net_types::{NodeId, UnixMillis};
 use net_wire::record;
 use net_wire::schema::Wire;
 
-use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_NODES_APART, MAX_OPERATORS};
+use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_OPERATORS, MAX_OUT_OF_SERVICE_NODES};
 
 record! {
     /// The commands that are in force after some events of the log. Times are Unix milliseconds.
@@ -26,9 +26,9 @@ record! {
         /// The freeze.
         pub freeze: Option<ActiveFreeze>,
         /// Nodes that are cordoned.
-        pub cordons: Vec<NodeId> [MAX_NODES_APART],
+        pub cordons: Vec<NodeId> [MAX_OUT_OF_SERVICE_NODES],
         /// Nodes in maintenance.
-        pub maintenances: Vec<ActiveMaintenance> [MAX_NODES_APART],
+        pub maintenances: Vec<ActiveMaintenance> [MAX_OUT_OF_SERVICE_NODES],
         /// Operators whose keys are reported as lost.
         pub lost: Vec<LostKey> [MAX_OPERATORS],
     }

@@ -19,13 +19,13 @@ use crate::state::Admin;
 use crate::verdict::{Applied, Verdict};
 
 /// Time between two checks for a log that does not exist.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// One log, which a mesh has only after its first entry.
 struct Source {
     logs: Logs,
     name: &'static str,
-    patience: Duration,
+    max_wait: Duration,
     log: Option<Log>,
     /// The events that the log had when it was opened, and the first one of them that is not taken yet.
     old: Option<Tail>,
@@ -36,11 +36,11 @@ struct Source {
 }
 
 async fn within<T>(
-    patience: Duration,
+    max_wait: Duration,
     work: impl Future<Output = Result<T, LogsError>>,
 ) -> Result<T, LogsError> {
-    let late = |_| Err(LogsError::Timeout(format!("waited for {patience:?}")));
-    timeout(patience, work).await.unwrap_or_else(late)
+    let late = |_| Err(LogsError::Timeout(format!("waited for {max_wait:?}")));
+    timeout(max_wait, work).await.unwrap_or_else(late)
 }
 
 async fn find(logs: &Logs, name: &str) -> Result<Option<Log>, LogsError> {
@@ -51,20 +51,20 @@ async fn find(logs: &Logs, name: &str) -> Result<Option<Log>, LogsError> {
 }
 
 impl Source {
-    async fn open(logs: &Logs, name: &'static str, patience: Duration) -> Result<Self, LogsError> {
-        let opened = within(patience, async {
+    async fn open(logs: &Logs, name: &'static str, max_wait: Duration) -> Result<Self, LogsError> {
+        let opened = within(max_wait, async {
             let Some(log) = find(logs, name).await? else { return Ok(None) };
             Ok(Some((log.read(Position::Start).await?, log)))
         });
         let (old, log) = opened.await?.unzip();
         let logs = logs.clone();
-        Ok(Self { logs, name, patience, log, old, ahead: None, tail: None, next: 0 })
+        Ok(Self { logs, name, max_wait, log, old, ahead: None, tail: None, next: 0 })
     }
 
     /// The next one of the old events. It stays the next one until it is taken.
     async fn peek(&mut self) -> Result<Option<&Event>, LogsError> {
         if let (None, Some(old)) = (&self.ahead, &mut self.old) {
-            self.ahead = within(self.patience, async { old.next().await.transpose() }).await?;
+            self.ahead = within(self.max_wait, async { old.next().await.transpose() }).await?;
             self.next = self.ahead.as_ref().map_or(self.next, |event| event.seq + 1);
         }
         Ok(self.ahead.as_ref())
@@ -88,7 +88,7 @@ impl Source {
             // The look comes first, since a caller may cancel each pause.
             self.log = find(&self.logs, self.name).await?;
             if self.log.is_none() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -108,8 +108,8 @@ pub struct Notes(Source);
 impl Notes {
     /// Opens the log.
     #[net_task::boxed]
-    pub async fn open(logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
-        Source::open(logs, NOTES_LOG, patience).await.map(Self)
+    pub async fn open(logs: &Logs, max_wait: Duration) -> Result<Self, LogsError> {
+        Source::open(logs, NOTES_LOG, max_wait).await.map(Self)
     }
 }
 
@@ -121,10 +121,10 @@ pub struct AdminLog {
 }
 
 impl AdminLog {
-    /// Opens the log, and reads nothing yet. The mesh has `patience` for each answer.
+    /// Opens the log, and reads nothing yet. The mesh has `max_wait` for each answer.
     #[net_task::boxed]
-    pub async fn open(mesh: MeshKey, logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
-        let source = Source::open(logs, ADMIN_LOG, patience).await?;
+    pub async fn open(mesh: MeshKey, logs: &Logs, max_wait: Duration) -> Result<Self, LogsError> {
+        let source = Source::open(logs, ADMIN_LOG, max_wait).await?;
         Ok(Self { mesh, source, admin: Admin::new(mesh) })
     }
 
@@ -194,13 +194,13 @@ impl AdminLog {
             .map_err(|error| LogsError::Settings(format!("invalid command: {error}")))?;
         let now = wall_clock();
         let nonce = OsRng.next_u64();
-        let patience = self.source.patience;
+        let max_wait = self.source.max_wait;
         let entry = Statement { at_ms: now.0, nonce, node: node.0, command }.sign(self.mesh, keys);
         let id = entry.id(self.mesh);
         let entry = entry.to_bytes();
-        let tried = self.admin.try_out(&entry, now);
+        let tried = self.admin.dry_run(&entry, now);
         if let Some(refused) = tried.filter(|it| matches!(it.verdict, Verdict::Refused(_))) {
-            let noted = within(patience, async {
+            let noted = within(max_wait, async {
                 let notes = self.source.logs.open_or_create(NOTES_LOG, Settings::default()).await?;
                 notes.append(entry).await
             });
@@ -218,6 +218,6 @@ impl AdminLog {
                 }
             }
         };
-        within(patience, applied).await
+        within(max_wait, applied).await
     }
 }

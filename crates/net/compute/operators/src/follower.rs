@@ -19,14 +19,14 @@ use tokio::time::{sleep, timeout};
 use crate::active::ActiveCommands;
 use crate::limits::{COMMAND_FRESHNESS, START_READ_TIME};
 use crate::record::MeshKey;
-use crate::shared::PAUSES;
+use crate::shared::BACKOFF_RANGE;
 use crate::state::Admin;
 use crate::{Applied, EntryId, Order};
 
 /// Time between two questions for the list of logs, while the node starts.
 const LIST_RETRY: Duration = Duration::from_millis(100);
 /// Longest wait for a time of the wall clock, which people may set.
-const CLOCK_LOOK: Duration = Duration::from_secs(60);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The wait while nothing changes by itself.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
@@ -49,7 +49,7 @@ pub(crate) struct Follower {
 
 /// The sequence number after the last event, once the log has a leader.
 async fn end_of(log: &Log) -> u64 {
-    let mut backoff = net_types::Backoff::new(PAUSES);
+    let mut backoff = net_types::Backoff::new(BACKOFF_RANGE);
     loop {
         if let Ok(end) = log.end().await {
             return end;
@@ -155,7 +155,7 @@ impl Follower {
                     Some(Err(LogsError::Lost { .. })) => return,
                     failed => {
                         tracing::debug!(target: "net::operators", ?failed, "cannot follow the admin log");
-                        sleep(PAUSES.0).await;
+                        sleep(BACKOFF_RANGE.0).await;
                         events = log.follow(next);
                     }
                 },
@@ -192,6 +192,6 @@ impl Follower {
         self.reconciler.set_conditions(conditions);
         self.due.send_if_modified(|known| std::mem::replace(known, due) != due);
         let pause = next.map(|next| Duration::from_millis(next.0.saturating_sub(now.0)));
-        pause.map_or(FOREVER, |pause| pause.min(CLOCK_LOOK))
+        pause.map_or(FOREVER, |pause| pause.min(CLOCK_CHECK_INTERVAL))
     }
 }

@@ -10,7 +10,7 @@ pub const MAX_OPERATOR_NAME_BYTES: usize = 64;
 pub const MAX_HOLDER_BYTES: usize = 256;
 /// Nodes that are cordoned at once, and nodes in maintenance. With what cannot move away from them, 100 MB of
 /// memory on every node in the worst case, and 1 MB usually.
-pub const MAX_NODES_APART: usize = 1_024;
+pub const MAX_OUT_OF_SERVICE_NODES: usize = 1_024;
 /// Bytes of a reason, a note or a name in an entry.
 pub const MAX_ADMIN_TEXT_BYTES: usize = 1_000;
 /// Daemons and logs that a node names when it cannot give them away.

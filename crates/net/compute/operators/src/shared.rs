@@ -32,9 +32,10 @@ use crate::record::{Command, Entry, MeshKey, Remaining, Statement};
 use crate::{EntryId, Executor, Order};
 
 /// First wait until something is tried again, and the longest.
-pub(crate) const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+pub(crate) const BACKOFF_RANGE: (Duration, Duration) =
+    (Duration::from_secs(1), Duration::from_secs(60));
 /// Time between two checks of what a node in maintenance still has.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time in which a report is read again.
 const READ_TIME: Duration = Duration::from_secs(30);
 /// Time for each answer while a merge waits for the admin log. The merge's own calls end after five seconds.
@@ -63,7 +64,7 @@ impl Drop for Operators {
 }
 
 /// A statement of this node, and the name of the client that it has acted for.
-type Said = (Statement, Option<String>);
+type PendingStatement = (Statement, Option<String>);
 
 /// What the tasks share.
 #[derive(Clone)]
@@ -76,8 +77,8 @@ struct SharedState {
     /// When this node was asked about its maintenance, until it has answered.
     asked: watch::Sender<Option<UnixMillis>>,
     /// What this node says for the log of notes and for the admin log, in order.
-    notes: mpsc::Sender<Said>,
-    reports: mpsc::Sender<Said>,
+    notes: mpsc::Sender<PendingStatement>,
+    reports: mpsc::Sender<PendingStatement>,
     /// When it said the last thing.
     last_ms: Arc<Mutex<u64>>,
 }
@@ -204,9 +205,9 @@ impl SharedState {
     }
 
     /// Appends what this node says, in order. Tries again until the log takes it.
-    async fn write(self, log: &str, mut notes: mpsc::Receiver<Said>) {
+    async fn write(self, log: &str, mut notes: mpsc::Receiver<PendingStatement>) {
         while let Some(said) = notes.recv().await {
-            let mut backoff = net_types::Backoff::new(PAUSES);
+            let mut backoff = net_types::Backoff::new(BACKOFF_RANGE);
             while let Err(error) = self.append(log, &said).await {
                 tracing::debug!(target: "net::operators", log, %error, "a log takes no notes yet");
                 tokio::time::sleep(backoff.pause()).await;
@@ -214,7 +215,11 @@ impl SharedState {
         }
     }
 
-    async fn append(&self, log: &str, (statement, holder): &Said) -> Result<(), LogsError> {
+    async fn append(
+        &self,
+        log: &str,
+        (statement, holder): &PendingStatement,
+    ) -> Result<(), LogsError> {
         let log = self.logs.open_or_create(log, Settings::default()).await?;
         let sign = |domain, message: &[u8]| self.node.sign(domain, message);
         let entry = statement.seal(MeshKey::of(&self.node), self.node.entity_id(), sign);
@@ -272,7 +277,7 @@ impl SharedState {
             let Some(until) = *due.borrow() else { continue };
             let remaining = remains().await;
             if remaining.iter().any(|(what, _)| what != STOPPING) && wall_clock() < until {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             let remaining = remaining.iter().take(MAX_REMAINING);

@@ -31,8 +31,8 @@ pub use self::maintenance::Maintenance;
 use self::maintenance::Request;
 use crate::active::{ActiveCommands, ActiveFreeze, ActiveMaintenance, LostKey};
 use crate::limits::{
-    LOST_KEY_TIME, MAX_FREEZE, MAX_MAINTENANCE, MAX_NODES_APART, MAX_OPERATOR_NAME_BYTES,
-    MAX_OPERATORS, MAX_RECENT_COMMANDS, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
+    LOST_KEY_TIME, MAX_FREEZE, MAX_MAINTENANCE, MAX_OPERATOR_NAME_BYTES, MAX_OPERATORS,
+    MAX_OUT_OF_SERVICE_NODES, MAX_RECENT_COMMANDS, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
 };
 use crate::record::{Command, Entry, EntryId, MeshKey, Statement};
 use crate::verdict::{Applied, Author, Refusal, Verdict};
@@ -161,7 +161,7 @@ impl Admin {
     ///
     /// This also refuses a first operator who does not sign with their own key. That guards against a typing
     /// error. It is no rule of the log, whose older entries must keep their meaning.
-    pub(crate) fn try_out(&self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
+    pub(crate) fn dry_run(&self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
         let mut trial = self.at(now);
         let is_first = trial.operators.is_empty();
         let mut applied = trial.apply(event, now)?;
@@ -177,7 +177,7 @@ impl Admin {
         if let (_, Statement { command: Command::Note { .. }, .. }) = Entry::read(event).ok()? {
             return self.take(event, now);
         }
-        let mut applied = self.try_out(event, now)?;
+        let mut applied = self.dry_run(event, now)?;
         if !matches!(applied.verdict, Verdict::Refused(_)) {
             applied.verdict = Verdict::Refused(Refusal::NotInLog);
         }
@@ -371,7 +371,7 @@ impl Admin {
                 Err(Refusal::NotLost(name.clone()))
             }
             Command::Cordon { node }
-                if self.cordons.len() >= MAX_NODES_APART && !is_cordoned(node) =>
+                if self.cordons.len() >= MAX_OUT_OF_SERVICE_NODES && !is_cordoned(node) =>
             {
                 Err(Refusal::Full("cordoned nodes"))
             }
@@ -385,7 +385,7 @@ impl Admin {
             }
             Command::EnterMaintenance { node, for_ms, .. }
             | Command::ForceMaintenance { node, for_ms, .. } => {
-                self.check_room(NodeId(*node))?;
+                self.check_maintenance_limit(NodeId(*node))?;
                 check_time(*for_ms, MAX_MAINTENANCE)
             }
             Command::Order { order } if self.freeze.is_some() && !order.passes_freeze() => {

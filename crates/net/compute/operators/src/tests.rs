@@ -324,7 +324,7 @@ fn the_first_operator_proves_to_have_the_key() {
     let mut world = World::with(&[]);
     let add = Command::AddOperator { name: "1".to_owned(), key: keys(1).entity_id() };
     let [by_other, by_owner] = [5, 1].map(|person| world.entry(person, add.clone()));
-    let tried = |entry| world.admin.try_out(entry, UnixMillis(START)).unwrap();
+    let tried = |entry| world.admin.dry_run(entry, UnixMillis(START)).unwrap();
     assert_eq!(refused(&tried(&by_other)), Refusal::NoProof);
     assert!(done(&tried(&by_owner)));
 }

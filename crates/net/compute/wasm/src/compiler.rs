@@ -24,8 +24,8 @@ use rustix::process::Signal;
 
 use crate::engine::Code;
 use crate::limits::{
-    WASM_CODE_BYTES, WASM_CODE_FACTOR, WASM_COMPILE_MEMORY_FACTOR, WASM_COMPILE_PATIENCE,
-    WASM_COMPILE_TIME_PER_MIB, WASM_TICK,
+    WASM_CODE_BYTES, WASM_CODE_FACTOR, WASM_COMPILE_MEMORY_FACTOR, WASM_COMPILE_TIME_PER_MIB,
+    WASM_COMPILE_WALL_TIME_FACTOR, WASM_TICK,
 };
 use crate::{CompilerOptions, WasmError};
 
@@ -164,7 +164,7 @@ impl Process {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<(ExitStatus, Vec<u8>), WasmError> {
         let begun = Instant::now();
-        let patience = self.allowed.time.saturating_mul(WASM_COMPILE_PATIENCE);
+        let max_wait = self.allowed.time.saturating_mul(WASM_COMPILE_WALL_TIME_FACTOR);
         loop {
             match answer.recv_timeout(WASM_TICK) {
                 // The output ends with the process.
@@ -188,7 +188,7 @@ impl Process {
             if used.time > self.allowed.time {
                 return Err(self.allowed.out_of_time());
             }
-            if begun.elapsed() > patience {
+            if begun.elapsed() > max_wait {
                 return Err(trouble("the compiler gets too little processor time"));
             }
         }

@@ -34,7 +34,7 @@ pub const WASM_COMPILE_TIME: Duration = Duration::from_secs(60);
 /// Further processor time for each MiB of a module. Usual modules need a fifth of it.
 pub const WASM_COMPILE_TIME_PER_MIB: Duration = Duration::from_secs(10);
 /// A compiler that runs for so many times its processor time ends, and the machine is to blame.
-pub const WASM_COMPILE_PATIENCE: u32 = 10;
+pub const WASM_COMPILE_WALL_TIME_FACTOR: u32 = 10;
 /// Memory to compile a small module, unless the engine has another limit.
 pub const WASM_COMPILE_MEMORY_BYTES: u64 = 512 << 20;
 /// Further bytes of memory for each byte of a module: 2.1 GiB in all for the largest one.

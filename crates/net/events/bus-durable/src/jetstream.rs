@@ -28,8 +28,8 @@ use net_bus::{Ack, Adapter, AdapterError, AdapterFuture, Batch, Page, Position, 
 use net_types::lock;
 use tokio::sync::Notify;
 
+use crate::acknowledged::{Acknowledged, Stream};
 use crate::frame;
-use crate::known::{Known, Stream};
 use crate::limits::{BUS_JETSTREAM_FRAME_BYTES, BUS_JETSTREAM_READS, BUS_PAGE_BYTES};
 
 /// Where the events go, and how they are kept.
@@ -68,7 +68,7 @@ impl JetStreamOptions {
 /// Stores events in NATS JetStream. One bus at a time writes under a name.
 pub struct JetStreamAdapter {
     options: JetStreamOptions,
-    known: Known,
+    known: Acknowledged,
     context: Mutex<Option<Context>>,
     /// Shards whose last batch was answered whole: their streams end where `known` says.
     sure: Mutex<BTreeSet<u16>>,
@@ -80,7 +80,7 @@ pub struct JetStreamAdapter {
 impl JetStreamAdapter {
     /// Nothing connects before the bus starts.
     pub fn new(options: JetStreamOptions) -> Self {
-        let known = Known::new(options.known.clone());
+        let known = Acknowledged::new(options.known.clone());
         let is_file = AtomicBool::new(true);
         Self {
             options,

@@ -17,9 +17,9 @@
 //! one bus writes; a stream that was there and is gone, or has less than it acknowledged, stops the shard with
 //! [`net_bus::AdapterError::LostData`] until a person decides; every call has a deadline.
 
+mod acknowledged;
 mod frame;
 mod jetstream;
-mod known;
 pub mod limits;
 mod redis_streams;
 

@@ -22,7 +22,7 @@ use redis::aio::MultiplexedConnection;
 use redis::streams::StreamInfoStreamReply;
 use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, ServerErrorKind};
 
-use crate::known::{Known, Stream};
+use crate::acknowledged::{Acknowledged, Stream};
 use crate::limits::BUS_PAGE_BYTES;
 
 /// Entries of the first read of a page; the size of the next follows theirs.
@@ -52,7 +52,7 @@ impl RedisOptions {
 /// Stores events in Redis Streams. One bus at a time writes under a name.
 pub struct RedisAdapter {
     options: RedisOptions,
-    known: Known,
+    known: Acknowledged,
     link: Mutex<Link>,
     /// Whether Redis syncs its log before it answers.
     is_synced: AtomicBool,
@@ -69,7 +69,7 @@ struct Link {
 impl RedisAdapter {
     /// Nothing connects before the bus starts.
     pub fn new(options: RedisOptions) -> Self {
-        let known = Known::new(options.known.clone());
+        let known = Acknowledged::new(options.known.clone());
         Self { options, known, link: Mutex::default(), is_synced: AtomicBool::new(false) }
     }
 

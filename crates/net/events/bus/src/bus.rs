@@ -151,10 +151,11 @@ impl Bus {
     pub async fn flush(&self, limit: Duration) -> FlushReport {
         let deadline = Instant::now() + limit;
         let mut report = FlushReport::default();
-        let flushes: Vec<Waiting<'_>> =
-            (0..self.shared.slots.len()).map(|place| Waiting::new(&self.shared, place)).collect();
+        let flushes: Vec<Waiting<'_>> = (0..self.shared.slots.len())
+            .map(|slot_index| Waiting::new(&self.shared, slot_index))
+            .collect();
         for waiting in &flushes {
-            if let Some(slot) = self.shared.slots.get(waiting.place) {
+            if let Some(slot) = self.shared.slots.get(waiting.slot_index) {
                 let until = waiting.flush.until;
                 let settled = slot.until(|ring| ring.pending_before(until) == 0);
                 let _ = timeout_at(deadline, settled).await;
@@ -206,7 +207,7 @@ impl Bus {
         let deadline = Instant::now() + shared.config.shutdown_timeout;
         let before = shared.counts().dropped;
         let is_first = shared.close();
-        (0..shared.slots.len()).for_each(|place| shared.drain(place));
+        (0..shared.slots.len()).for_each(|slot_index| shared.drain(slot_index));
         for slot in &shared.slots {
             let stopped = slot.until(|ring| ring.state == ShardState::Stopped);
             let _ = timeout_at(deadline, stopped).await;
@@ -224,7 +225,8 @@ impl Bus {
 
     fn give_up(&self) {
         let control = lock(&self.shared.control);
-        (0..self.shared.slots.len()).for_each(|place| self.shared.give_up(place, &control));
+        (0..self.shared.slots.len())
+            .for_each(|slot_index| self.shared.give_up(slot_index, &control));
     }
 
     /// Adds a shard now.
@@ -237,12 +239,12 @@ impl Bus {
     /// Takes the last shard away now: it stores what it has, and drops what takes longer than the time for a
     /// shutdown.
     pub async fn manual_scale_down(&self) -> Result<(), ScaleError> {
-        let place = {
+        let slot_index = {
             let mut control = lock(&self.shared.control);
             control.scaler.changed(self.shared.now());
             self.shared.drain_last()?
         };
-        self.shared.stopped(place).await;
+        self.shared.stopped(slot_index).await;
         Ok(())
     }
 
@@ -298,22 +300,22 @@ fn check_size(payload: &[u8]) -> Result<(), IngestError> {
 /// A flush of one shard, which ends with the value.
 struct Waiting<'a> {
     shared: &'a Shared,
-    place: usize,
+    slot_index: usize,
     flush: Flush,
 }
 
 impl<'a> Waiting<'a> {
-    fn new(shared: &'a Shared, place: usize) -> Self {
-        let slot = &shared.slots[place];
+    fn new(shared: &'a Shared, slot_index: usize) -> Self {
+        let slot = &shared.slots[slot_index];
         let flush = lock(&slot.ring).begin_flush();
         slot.wake.notify_one();
-        Self { shared, place, flush }
+        Self { shared, slot_index, flush }
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        lock(&self.shared.slots[self.place].ring).end_flush(self.flush);
+        lock(&self.shared.slots[self.slot_index].ring).end_flush(self.flush);
     }
 }
 
@@ -336,8 +338,8 @@ async fn scale(shared: std::sync::Weak<Shared>) {
                 None => None,
             }
         };
-        if let Some(place) = drained {
-            shared.stopped(place).await;
+        if let Some(slot_index) = drained {
+            shared.stopped(slot_index).await;
         }
     }
 }

@@ -36,6 +36,7 @@
 
 mod adapter;
 mod batch;
+mod batch_size;
 mod bus;
 mod config;
 mod consume;
@@ -43,7 +44,6 @@ mod cursor;
 mod filter;
 pub mod limits;
 mod memory;
-mod pace;
 mod ring;
 mod scale;
 mod shared;

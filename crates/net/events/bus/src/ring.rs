@@ -10,8 +10,8 @@
 use net_types::Instant;
 
 use crate::batch::Collected;
+use crate::batch_size::BatchSizer;
 use crate::config::{BackpressureMode, BusConfig};
-use crate::pace::Pace;
 
 /// Why an event was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,7 +123,7 @@ pub(crate) struct Ring {
     /// The worker that may take events, none when it was given up.
     pub(crate) worker: Option<u64>,
     waiting: Collected,
-    pub(crate) pace: Pace,
+    pub(crate) pace: BatchSizer,
     /// Position of the oldest waiting event.
     position: u64,
     /// Positions that the worker has in hand.
@@ -147,7 +147,7 @@ impl Ring {
             state: ShardState::Stopped,
             worker: None,
             waiting: Collected::default(),
-            pace: Pace::new(config.batch),
+            pace: BatchSizer::new(config.batch),
             position: 0,
             in_hand: 0..0,
             flushes: Vec::new(),
@@ -167,7 +167,7 @@ impl Ring {
     /// Takes an event of at most `max_bytes`.
     pub(crate) fn push(&mut self, payload: &[u8], now: Instant) -> Result<(), IngestError> {
         if !self.fits(payload.len()) || matches!(self.mode, BackpressureMode::Sample { .. }) {
-            self.make_room(payload.len())?;
+            self.free_space(payload.len())?;
         }
         // Strictly later than the event before, also within one tick of the clock.
         self.last_at = now.max(Instant::from_nanos(self.last_at.as_nanos() + 1));
@@ -176,7 +176,7 @@ impl Ring {
         Ok(())
     }
 
-    fn make_room(&mut self, bytes: usize) -> Result<(), IngestError> {
+    fn free_space(&mut self, bytes: usize) -> Result<(), IngestError> {
         let lose = match self.mode {
             BackpressureMode::FailProducer => {
                 self.counts.refused += 1;

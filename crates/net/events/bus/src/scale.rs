@@ -20,19 +20,19 @@ pub(crate) struct Scaler {
     least: usize,
     most: usize,
     /// No change before this time.
-    rest_until: Instant,
+    cooldown_until: Instant,
 }
 
 impl Scaler {
     /// Between `least` and `most` shards.
     pub(crate) fn new(least: u16, most: u16) -> Self {
-        Self { least: least.into(), most: most.into(), rest_until: Instant::ZERO }
+        Self { least: least.into(), most: most.into(), cooldown_until: Instant::ZERO }
     }
 
     /// Judges the load of all active shards over the last window. More are wanted where one was half full or
     /// producers had to wait for each other in an eighth of their calls; fewer where all were nearly empty.
     pub(crate) fn judge(&mut self, loads: &[Load], now: Instant) -> Option<Change> {
-        if now < self.rest_until {
+        if now < self.cooldown_until {
             return None;
         }
         let is_loaded = |load: &Load| {
@@ -46,13 +46,13 @@ impl Scaler {
         } else {
             return None;
         };
-        self.rest_until = now + BUS_SCALING_COOLDOWN;
+        self.cooldown_until = now + BUS_SCALING_COOLDOWN;
         Some(change)
     }
 
     /// The number was changed by hand: the first window after it says nothing.
     pub(crate) fn changed(&mut self, now: Instant) {
-        self.rest_until = self.rest_until.max(now + 2 * BUS_SCALING_WINDOW);
+        self.cooldown_until = self.cooldown_until.max(now + 2 * BUS_SCALING_WINDOW);
     }
 }
 

@@ -111,8 +111,8 @@ impl Shared {
         for _ in 0..2 {
             let active = self.active.load(Ordering::Acquire);
             // Multiply and shift: an even part of the hashes for each shard, without a division.
-            let place = ((u128::from(hash) * active as u128) >> 64) as usize;
-            let Some(slot) = self.slots.get(place).filter(|_| active > 0) else {
+            let slot_index = ((u128::from(hash) * active as u128) >> 64) as usize;
+            let Some(slot) = self.slots.get(slot_index).filter(|_| active > 0) else {
                 return Err(IngestError::NotConnected);
             };
             let now = self.now();
@@ -153,8 +153,8 @@ impl Shared {
 
     /// Starts the worker of one more shard.
     pub(crate) fn activate(self: &Arc<Self>, control: &mut Control) -> Result<(), ScaleError> {
-        let place = self.active.load(Ordering::Acquire);
-        let slot = self.slots.get(place).ok_or(ScaleError::Bound)?;
+        let slot_index = self.active.load(Ordering::Acquire);
+        let slot = self.slots.get(slot_index).ok_or(ScaleError::Bound)?;
         if control.is_shut {
             return Err(ScaleError::Shut);
         }
@@ -166,33 +166,34 @@ impl Shared {
         ring.state = ShardState::Active;
         ring.worker = Some(nonce);
         drop(ring);
-        let worker = Worker { shared: self.clone(), place: place as u16, nonce };
+        let worker = Worker { shared: self.clone(), slot_index: slot_index as u16, nonce };
         let worker = self.runtime.spawn(worker.run()).abort_handle();
-        control.workers.truncate(place);
+        control.workers.truncate(slot_index);
         control.workers.push(worker);
-        self.active.store(place + 1, Ordering::Release);
-        self.held.fetch_max(place as u16 + 1, Ordering::AcqRel);
+        self.active.store(slot_index + 1, Ordering::Release);
+        self.held.fetch_max(slot_index as u16 + 1, Ordering::AcqRel);
         Ok(())
     }
 
-    /// Waits until the shard at `place` has stored its last event, or gives it up after the time for that.
-    pub(crate) async fn stopped(&self, place: usize) {
-        let Some(slot) = self.slots.get(place) else { return };
+    /// Waits until the shard at `slot_index` has stored its last event, or gives it up after the time for that.
+    pub(crate) async fn stopped(&self, slot_index: usize) {
+        let Some(slot) = self.slots.get(slot_index) else { return };
         let stopped = slot.until(|ring| ring.state != ShardState::Draining);
         if timeout(self.config.shutdown_timeout, stopped).await.is_err() {
-            self.give_up(place, &lock(&self.control));
+            self.give_up(slot_index, &lock(&self.control));
         }
     }
 
     /// Lets the last shard take no more events and store those that it has. Returns its slot.
     pub(crate) fn drain_last(&self) -> Result<usize, ScaleError> {
-        let place = self.active.load(Ordering::Acquire).checked_sub(1).ok_or(ScaleError::Shut)?;
-        if place == 0 {
+        let slot_index =
+            self.active.load(Ordering::Acquire).checked_sub(1).ok_or(ScaleError::Shut)?;
+        if slot_index == 0 {
             return Err(ScaleError::Bound);
         }
-        self.active.store(place, Ordering::Release);
-        self.drain(place);
-        Ok(place)
+        self.active.store(slot_index, Ordering::Release);
+        self.drain(slot_index);
+        Ok(slot_index)
     }
 
     /// Leaves no shard to producers, for good. False if that was so.
@@ -202,8 +203,8 @@ impl Shared {
         !std::mem::replace(&mut control.is_shut, true)
     }
 
-    pub(crate) fn drain(&self, place: usize) {
-        let Some(slot) = self.slots.get(place) else { return };
+    pub(crate) fn drain(&self, slot_index: usize) {
+        let Some(slot) = self.slots.get(slot_index) else { return };
         let mut ring = lock(&slot.ring);
         if ring.state == ShardState::Active {
             ring.state = ShardState::Draining;
@@ -213,11 +214,11 @@ impl Shared {
     }
 
     /// Ends the worker of a shard; what it has not stored is dropped and counted.
-    pub(crate) fn give_up(&self, place: usize, control: &Control) {
-        let Some(slot) = self.slots.get(place) else { return };
+    pub(crate) fn give_up(&self, slot_index: usize, control: &Control) {
+        let Some(slot) = self.slots.get(slot_index) else { return };
         lock(&slot.ring).abandon();
         slot.settled.notify_waiters();
-        if let Some(worker) = control.workers.get(place) {
+        if let Some(worker) = control.workers.get(slot_index) {
             worker.abort();
         }
     }

@@ -19,7 +19,7 @@ use crate::shared::{Shared, Slot};
 /// The worker of one shard. However it ends, begun or not, nothing stays uncounted.
 pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) place: u16,
+    pub(crate) slot_index: u16,
     /// Tells it from workers of the same shard before it: one that was given up may still run for a moment,
     /// and its last batch may still arrive and must not pass for a later one.
     pub(crate) nonce: u64,
@@ -36,7 +36,7 @@ impl Drop for Worker {
 
 impl Worker {
     fn slot(&self) -> &Slot {
-        &self.shared.slots[usize::from(self.place)]
+        &self.shared.slots[usize::from(self.slot_index)]
     }
 
     /// The shard's ring, unless this worker was given up.
@@ -64,7 +64,7 @@ impl Worker {
     /// `next` is the sequence of the next batch, none until the adapter has said where the shard continues.
     async fn store_all(&self, next: &mut Option<u64>, collected: Collected) {
         let shared = &self.shared;
-        let shard = self.place;
+        let shard = self.slot_index;
         for events in collected.into_batches(shared.config.batch.max_size) {
             let mut batch = Batch { shard, nonce: self.nonce, first: 0, events };
             let stored = store(shared, &mut batch, next).await;

@@ -5,7 +5,7 @@ use core::time::Duration;
 /// Names of machines that are remembered after their nodes have gone; about 50 bytes each.
 pub const MAX_KNOWN_NAMES: usize = 4_096;
 /// Lines of a daemon that are kept, the newest; 4 KiB each at most.
-pub const MAX_SAID_LINES: usize = 1_000;
+pub const MAX_DAEMON_LINES: usize = 1_000;
 /// Characters of a line. Only `net-mesh daemon logs` has the rest.
 pub const MAX_LINE_CHARS: usize = 1_000;
 /// Characters of a filter.
@@ -19,7 +19,7 @@ pub const FRAME_INTERVAL: Duration = Duration::from_millis(250);
 /// Keys that wait to be handled.
 pub const MAX_WAITING_KEYS: usize = 64;
 /// Answers that wait to be shown.
-pub const MAX_WAITING_NEWS: usize = 64;
+pub const MAX_WAITING_REPLIES: usize = 64;
 /// Rows of a list that a program supplies.
 pub const MAX_LIST_ROWS: usize = 1_000;
 /// Time for such a list. After it, the screen marks its rows as old.

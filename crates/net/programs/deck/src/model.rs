@@ -12,7 +12,7 @@ use net_redex::Report;
 
 use crate::dialog::Dialog;
 use crate::failures::{Failure, failures};
-use crate::limits::{MAX_LINE_CHARS, MAX_SAID_LINES};
+use crate::limits::{MAX_DAEMON_LINES, MAX_LINE_CHARS};
 use crate::list::{List, Query, Sort};
 use crate::mesh::Mesh;
 use crate::rates::Rates;
@@ -171,7 +171,7 @@ impl Model {
             Detail::Log(log) => (page.log, page.fault) = (Some(log), None),
             Detail::Fault(fault) => page.fault = Some(clean(&fault)),
             Detail::Said(at_ms, text) => {
-                if page.said.len() == MAX_SAID_LINES {
+                if page.said.len() == MAX_DAEMON_LINES {
                     page.said.pop_front();
                 }
                 let text: String = text.chars().take(MAX_LINE_CHARS).collect();

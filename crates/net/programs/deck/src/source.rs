@@ -10,7 +10,7 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::limits::{
-    ASK_INTERVAL, DETAIL_INTERVAL, LIST_PAUSE_FACTOR, LIST_TIME, MAX_WAITING_NEWS,
+    ASK_INTERVAL, DETAIL_INTERVAL, LIST_PAUSE_FACTOR, LIST_TIME, MAX_WAITING_REPLIES,
 };
 use crate::{Detail, Id, List, Model, Query, Request};
 
@@ -55,7 +55,7 @@ impl<'s, K: Clone + PartialEq, T> Feed<'s, K, T> {
     ) {
         if subject != self.subject {
             *self = subject.clone().map_or_else(Self::default, |of| {
-                let (tell, answers) = channel(MAX_WAITING_NEWS);
+                let (tell, answers) = channel(MAX_WAITING_REPLIES);
                 Self { subject, work: Box::pin(start(of, tell)), answers }
             });
         }

@@ -30,7 +30,7 @@ use crate::model::Model;
 use crate::views::{Theme, draw};
 
 /// Time between two checks whether keys are still wanted.
-const KEY_LOOK: Duration = Duration::from_millis(100);
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a signal to stop all threads.
 const STOP_TIME: Duration = Duration::from_millis(50);
 
@@ -122,7 +122,7 @@ impl Keys {
         let ends = is_over.clone();
         let listen = move || {
             while !ends.load(Ordering::Relaxed) {
-                let event = match poll(KEY_LOOK) {
+                let event = match poll(KEY_POLL_INTERVAL) {
                     Ok(false) => continue,
                     Ok(true) => read(),
                     Err(error) => Err(error),

@@ -1,7 +1,7 @@
 //! Connects an SDK program to the other nodes on this machine.
 //!
 //! Invariants:
-//! - A node that starts later, or restarts on another port, is found within [`LOOK_INTERVAL`].
+//! - A node that starts later, or restarts on another port, is found within [`SCAN_INTERVAL`].
 //! - If no such node is left, this program becomes the machine's entry point, so that others still find the
 //!   mesh.
 
@@ -17,13 +17,13 @@ use tokio::time::Instant;
 use crate::{Error, ErrorKind};
 
 /// Name under which a program is found as the node of this machine.
-const DOOR: &str = "program";
+const RUN_FILE_NAME: &str = "program";
 /// Time between two checks of which nodes run.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// The same while this node is new: programs that start together find each other before they publish.
-const FIRST_LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const FIRST_SCAN_INTERVAL: Duration = Duration::from_millis(20);
 /// Time for which it is.
-const FIRST_LOOKS_TIME: Duration = Duration::from_secs(3);
+const FAST_SCAN_PERIOD: Duration = Duration::from_secs(3);
 /// Time for the first session.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(10);
 
@@ -58,13 +58,13 @@ impl Neighbours {
                 return Ok(());
             }
             if Instant::now() >= end {
-                let places: Vec<_> =
+                let addresses: Vec<_> =
                     self.known.values().map(|(addr, _)| addr.to_string()).collect();
-                let message = format!("the node at {} does not answer", places.join(" and "));
+                let message = format!("the node at {} does not answer", addresses.join(" and "));
                 return Err(Error::new(ErrorKind::Unavailable, message)
                     .with_hint("Check that it runs, and that it uses the same mesh secret"));
             }
-            tokio::time::sleep(FIRST_LOOK_INTERVAL).await;
+            tokio::time::sleep(FIRST_SCAN_INTERVAL).await;
         }
     }
 
@@ -72,8 +72,8 @@ impl Neighbours {
     pub(crate) async fn follow(mut self) {
         let begun = Instant::now();
         loop {
-            let is_new = begun.elapsed() < FIRST_LOOKS_TIME;
-            tokio::time::sleep(if is_new { FIRST_LOOK_INTERVAL } else { LOOK_INTERVAL }).await;
+            let is_new = begun.elapsed() < FAST_SCAN_PERIOD;
+            tokio::time::sleep(if is_new { FIRST_SCAN_INTERVAL } else { SCAN_INTERVAL }).await;
             if let Err(error) = self.scan() {
                 tracing::warn!(%error, "other programs do not find this node");
             }
@@ -106,7 +106,7 @@ impl Neighbours {
             }
         }
         if running.is_empty() && self.door.is_none() {
-            self.door = self.machine.claim_run_file(DOOR)?;
+            self.door = self.machine.claim_run_file(RUN_FILE_NAME)?;
             if let Some(door) = &mut self.door {
                 door.tell(own, self.mesh.local_addr())?;
             }

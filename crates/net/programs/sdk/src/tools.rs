@@ -19,7 +19,7 @@ use crate::serving::{Serving, json_of};
 use crate::{Error, ErrorKind, Function, Items, Json, Node};
 
 /// Time between two checks for a tool: nodes tell theirs in answers, which no offer announces.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const SCAN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A function as a tool.
 fn tool(parts: ToolParts, function: Arc<dyn Function>) -> Tool {
@@ -107,7 +107,7 @@ impl Node {
                     return Err(Error::new(ErrorKind::NotFound, message)
                         .with_hint("Start the program that offers it, or check the name"));
                 }
-                (None, _) => tokio::time::sleep(LOOK_INTERVAL).await,
+                (None, _) => tokio::time::sleep(SCAN_INTERVAL).await,
             }
         }
     }

@@ -28,9 +28,9 @@ const VALUE_BYTES: usize = 160;
 /// Bytes of a key of tags: it has a tree of values, whose first node has space for eleven.
 const KEY_BYTES: usize = 800;
 /// How often a set must fit into what is left, so that few large ones do not keep out many small ones.
-const SPARE_ROOM: usize = 256;
+const HEADROOM_FACTOR: usize = 256;
 /// Time to look at a set that is not in the cache, in units of a step through an index.
-const LOOK_STEPS: usize = 16;
+const LOOKUP_STEPS: usize = 16;
 
 /// A value by its order: numbers first, by size, then texts.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,7 +84,7 @@ impl KeyEntries {
 /// The capability sets of the nodes of a mesh.
 #[derive(Debug)]
 pub struct CapabilityIndex {
-    places: BTreeMap<NodeId, u16>,
+    slot_of: BTreeMap<NodeId, u16>,
     /// By slot; a free slot has an empty set.
     nodes: Vec<(NodeId, Arc<CapabilitySet>)>,
     free: Vec<u16>,
@@ -106,7 +106,7 @@ impl CapabilityIndex {
     /// An empty one that holds about so many bytes at most, the sets in it included.
     pub fn new(max_bytes: usize) -> Self {
         Self {
-            places: BTreeMap::new(),
+            slot_of: BTreeMap::new(),
             nodes: Vec::new(),
             free: Vec::new(),
             taken: Bits::default(),
@@ -120,12 +120,12 @@ impl CapabilityIndex {
 
     /// Nodes in it.
     pub fn len(&self) -> usize {
-        self.places.len()
+        self.slot_of.len()
     }
 
     /// Whether it has none.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.slot_of.is_empty()
     }
 
     /// Bytes of memory that it holds, about, with the sets.
@@ -140,7 +140,7 @@ impl CapabilityIndex {
 
     /// The set of a node.
     pub fn get(&self, node: NodeId) -> Option<&Arc<CapabilitySet>> {
-        Some(&self.nodes[usize::from(*self.places.get(&node)?)].1)
+        Some(&self.nodes[usize::from(*self.slot_of.get(&node)?)].1)
     }
 
     /// Sets what a node can do. False if the index is full; the node is then there without a tag, or not at
@@ -148,37 +148,37 @@ impl CapabilityIndex {
     pub fn put(&mut self, node: NodeId, set: Arc<CapabilitySet>) -> bool {
         let rows = set.tags().len() + set.metadata().len();
         let most = 2 * set.memory_bytes() + rows * (ROW_BYTES + KEY_BYTES + VALUE_BYTES);
-        let place = self.places.get(&node).copied();
-        let is_full = place.is_none() && self.places.len() >= MAX_INDEXED_NODES;
-        if is_full || most * SPARE_ROOM > self.max_bytes.saturating_sub(self.bytes) {
+        let place = self.slot_of.get(&node).copied();
+        let is_full = place.is_none() && self.slot_of.len() >= MAX_INDEXED_NODES;
+        if is_full || most * HEADROOM_FACTOR > self.max_bytes.saturating_sub(self.bytes) {
             self.refused += 1;
             if let Some(place) = place {
                 self.change(place, Arc::default());
             }
             return false;
         }
-        let place = place.unwrap_or_else(|| self.take_place(node));
+        let place = place.unwrap_or_else(|| self.take_slot(node));
         self.change(place, set);
         true
     }
 
     /// Forgets a node. False if it was not there.
     pub fn remove(&mut self, node: NodeId) -> bool {
-        let Some(place) = self.places.remove(&node) else { return false };
+        let Some(place) = self.slot_of.remove(&node) else { return false };
         self.change(place, Arc::default());
         self.taken.remove(place);
         self.free.push(place);
         true
     }
 
-    fn take_place(&mut self, node: NodeId) -> u16 {
+    fn take_slot(&mut self, node: NodeId) -> u16 {
         let place = self.free.pop().unwrap_or_else(|| {
             self.nodes.push((node, Arc::default()));
             self.bytes += self.nodes[0].1.memory_bytes();
             (self.nodes.len() - 1) as u16
         });
         self.nodes[usize::from(place)].0 = node;
-        self.places.insert(node, place);
+        self.slot_of.insert(node, place);
         self.taken.insert(place);
         place
     }
@@ -317,8 +317,8 @@ impl CapabilityIndex {
 
     /// Leaves the nodes whose sets pass.
     fn retain_matching(&self, found: &mut Bits, passes: impl Fn(&CapabilitySet) -> bool) {
-        let places: Vec<_> = found.iter().collect();
-        for place in places.into_iter().filter(|place| !passes(self.set(*place))) {
+        let slot_of: Vec<_> = found.iter().collect();
+        for place in slot_of.into_iter().filter(|place| !passes(self.set(*place))) {
             found.remove(place);
         }
     }
@@ -335,7 +335,7 @@ impl CapabilityIndex {
             if count == 0 {
                 break;
             }
-            if count * LOOK_STEPS < steps {
+            if count * LOOKUP_STEPS < steps {
                 self.retain_matching(&mut found, |set| predicate.matches(set));
             } else {
                 found.keep(&self.select(predicate));
@@ -402,13 +402,13 @@ impl CapabilityIndex {
             }
             Predicate::Item(OneItem { of, .. }) => {
                 let Estimate { matches, steps } = self.estimate(of);
-                Estimate { matches, steps: steps + matches * LOOK_STEPS }
+                Estimate { matches, steps: steps + matches * LOOKUP_STEPS }
             }
         }
     }
 
     fn estimate_clause(&self, clause: &Clause) -> Estimate {
-        let looked = |count: usize| Estimate { matches: count, steps: count * LOOK_STEPS };
+        let looked = |count: usize| Estimate { matches: count, steps: count * LOOKUP_STEPS };
         if clause.source == Source::Metadata {
             return looked(self.metadata.get(&*clause.key.text).map_or(0, Slots::len));
         }

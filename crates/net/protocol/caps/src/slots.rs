@@ -3,7 +3,7 @@
 //! Invariant: a set contains a slot at most once.
 
 /// Number of slots above which a set becomes a bitmap. Below half of it, the set becomes a list again.
-const FEW: usize = 512;
+const BITMAP_THRESHOLD: usize = 512;
 
 /// Slots in an index.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Slots {
             Self::Few(slots) => {
                 let Err(at) = slots.binary_search(&slot) else { return false };
                 slots.insert(at, slot);
-                if slots.len() > FEW {
+                if slots.len() > BITMAP_THRESHOLD {
                     let mut bits = Bits::default();
                     slots.iter().for_each(|slot| _ = bits.insert(*slot));
                     *self = Self::Many { count: slots.len(), bits };
@@ -58,7 +58,7 @@ impl Slots {
             Self::Many { bits, count } => {
                 let was_there = bits.remove(slot);
                 *count -= usize::from(was_there);
-                if *count < FEW / 2 {
+                if *count < BITMAP_THRESHOLD / 2 {
                     *self = Self::Few(bits.iter().collect());
                 }
                 was_there

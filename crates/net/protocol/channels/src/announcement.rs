@@ -14,7 +14,7 @@ use net_wire::{DecodeError, Reader};
 use crate::limits::MAX_ANNOUNCED_CHANNELS;
 
 /// Fraction of the other channels that a filter has by mistake.
-const MISTAKES: f64 = 0.01;
+const FALSE_POSITIVE_RATE: f64 = 0.01;
 
 /// The channels of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Announcement {
                 .collect();
         }
         let sum = hashes.iter().fold(0u64, |sum, hash| sum.wrapping_add(hash.0));
-        let mut filter = BloomFilter::new(hashes.len(), MISTAKES);
+        let mut filter = BloomFilter::new(hashes.len(), FALSE_POSITIVE_RATE);
         hashes.iter().for_each(|hash| filter.insert(&hash.0.to_le_bytes()));
         let mut out = vec![1];
         out.extend_from_slice(&sum.to_le_bytes());

@@ -19,7 +19,7 @@ use net_types::{ChannelHash, Instant};
 use net_wire::limits::{HEADER_BYTES, MAX_PAYLOAD_BYTES};
 
 use crate::frame::{Chain, FrameBuilder};
-use crate::limits::{CHANNEL_ABSENCE, MAX_CHANNEL_QUEUE_BYTES};
+use crate::limits::{CHANNEL_OFFLINE_RETENTION, MAX_CHANNEL_QUEUE_BYTES};
 use crate::links::{OWN_SESSION, StreamKey};
 use crate::missed::Missed;
 use crate::queue::{Queue, Queued};
@@ -202,7 +202,8 @@ impl Channel {
     /// Events that some subscriber has yet to acknowledge, where `left` tells the bytes that are unacknowledged
     /// on a stream. Events for subscribers that were cut off are among them, missed ones are not.
     pub(crate) fn unacknowledged(&self, left: impl Fn(StreamKey) -> usize) -> u64 {
-        let left = |place: StreamKey| if place.0 == OWN_SESSION { 0 } else { left(place) };
+        let left =
+            |stream_key: StreamKey| if stream_key.0 == OWN_SESSION { 0 } else { left(stream_key) };
         let pending = self
             .readers
             .iter()
@@ -232,7 +233,7 @@ impl Channel {
         left: impl Fn(StreamKey) -> usize,
     ) {
         for reader in &mut self.readers {
-            if !reader.members.iter().any(|member| is_gone(&member.place)) {
+            if !reader.members.iter().any(|member| is_gone(&member.stream_key)) {
                 continue;
             }
             let waits = may_return && (reader.is_group() || reader.is_remote_subscriber());
@@ -298,7 +299,7 @@ impl Channel {
         self.keeps_sent &= has_any || !self.is_left;
         self.is_left = !has_any;
         let is_over = |reader: &mut Reader| {
-            reader.offline_since.is_some_and(|since| now.since(since) >= CHANNEL_ABSENCE)
+            reader.offline_since.is_some_and(|since| now.since(since) >= CHANNEL_OFFLINE_RETENTION)
         };
         let gone: Vec<Reader> = self.readers.extract_if(.., is_over).collect();
         gone.iter().for_each(|reader| self.give_up(reader));
@@ -400,14 +401,14 @@ impl Channel {
     fn finish(&self, work: &mut Work<'_, '_>, reader: &mut Reader) {
         let is_reliable = self.config.delivery.is_reliable;
         reader.members.retain(|member| {
-            let (session, stream) = member.place;
-            work.links.finish(work.cx, member.place);
+            let (session, stream) = member.stream_key;
+            work.links.finish(work.cx, member.stream_key);
             // A subscriber that is cut off before it acknowledges may return for the rest.
             let is_waiting = is_reliable && work.cx.unacknowledged_bytes(session, stream) > 0;
             if is_waiting {
                 work.counts.blocked += 1
             } else {
-                work.ended.push(member.place)
+                work.ended.push(member.stream_key)
             }
             is_waiting
         });
@@ -421,20 +422,20 @@ impl Channel {
             let holds = work.guard.holds(now, &mut member.pass);
             if !holds {
                 work.counts.revoked += 1;
-                let (session, stream) = member.place;
+                let (session, stream) = member.stream_key;
                 let reason = Reason::Revoked;
                 let refused = Membership::Refused { id: member.id, stream, reason };
                 work.links.tell(work.cx, session, refused);
                 // Either of the two may come first.
-                work.links.reset(work.cx, member.place, ResetReason::Refused);
-                work.ended.push(member.place);
-                gone.push(member.place);
+                work.links.reset(work.cx, member.stream_key, ResetReason::Refused);
+                work.ended.push(member.stream_key);
+                gone.push(member.stream_key);
             }
         }
         if gone.is_empty() {
             return 0;
         }
-        let lost = reader.remove(|place| gone.contains(place));
+        let lost = reader.remove(|stream_key| gone.contains(stream_key));
         // Another member of the group may come.
         let waits = reader.is_group() && reader.members.is_empty();
         reader.offline_since = waits.then_some(now);

@@ -21,7 +21,7 @@ mod announcement;
 mod channel;
 mod config;
 mod counts;
-mod early;
+mod early_streams;
 mod feed;
 mod frame;
 mod guard;

@@ -24,7 +24,7 @@ pub const MAX_CHANNEL_QUEUES_BYTES: usize = 256 << 20;
 /// Subscribers without credit that a node tries again in each of its turns, 200 ns each.
 pub const FREE_CHANNEL_RETRIES: u32 = 64;
 /// Time between two tries for each of them, if there are more: a fiftieth of a core.
-pub const CHANNEL_RETRY_SHARE: Duration = Duration::from_micros(10);
+pub const CHANNEL_RETRY_SPACING: Duration = Duration::from_micros(10);
 /// Bytes of events that a node keeps after they were sent, for subscribers whose session ends.
 pub const MAX_CHANNEL_HISTORIES_BYTES: usize = 64 << 20;
 /// Least time for which a channel keeps events that every subscriber has read, if there is space: twice the
@@ -32,7 +32,7 @@ pub const MAX_CHANNEL_HISTORIES_BYTES: usize = 64 << 20;
 pub const CHANNEL_HISTORY: Duration = Duration::from_secs(30);
 /// Time for which a channel keeps events for a subscriber that was cut off, if there is space: an outage of
 /// minutes, and the [`CHANNEL_RETRY_MAX`] until the subscriber notices that it is over.
-pub const CHANNEL_ABSENCE: Duration = Duration::from_secs(600);
+pub const CHANNEL_OFFLINE_RETENTION: Duration = Duration::from_secs(600);
 /// Time between two channels of a session that continue with events that were sent before, beyond one for each
 /// channel that it may have: each costs up to [`CHANNEL_HANDOVER_BYTES`] at once.
 pub const CHANNEL_RESUME_INTERVAL: Duration = Duration::from_millis(100);
@@ -94,7 +94,7 @@ const _: () = assert!(MAX_CHANNEL_EVENT_BYTES < MAX_CHANNEL_QUEUE_BYTES);
 const _: () =
     assert!(CHANNEL_WINDOW_BYTES as usize + CHANNEL_HANDOVER_BYTES < MAX_CHANNEL_QUEUE_BYTES);
 const _: () = assert!(CHANNEL_HISTORY.as_secs() >= 2 * SESSION_TIMEOUT.as_secs());
-const _: () = assert!(CHANNEL_ABSENCE.as_secs() >= 2 * CHANNEL_RETRY_MAX.as_secs());
+const _: () = assert!(CHANNEL_OFFLINE_RETENTION.as_secs() >= 2 * CHANNEL_RETRY_MAX.as_secs());
 const _: () = assert!(ANNOUNCE_INTERVAL.as_millis() > MEMBERSHIP_INTERVAL.as_millis());
 
 /// Members of groups whose tokens were checked, at about 250 bytes each: their next calls cost no signature

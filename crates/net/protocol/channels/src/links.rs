@@ -215,11 +215,11 @@ impl Links {
 
     /// The longest message that a stream takes in one packet, if it takes one now.
     #[inline]
-    pub(crate) fn room(&self, cx: &Cx<'_>, place: StreamKey) -> Option<usize> {
-        let room = self.waiting(cx, place)?;
-        let is_own = place.0 == OWN_SESSION;
+    pub(crate) fn space(&self, cx: &Cx<'_>, stream_key: StreamKey) -> Option<usize> {
+        let space = self.waiting(cx, stream_key)?;
+        let is_own = stream_key.0 == OWN_SESSION;
         let limit = if is_own { CHANNEL_WINDOW_BYTES as usize } else { CHANNEL_HANDOVER_BYTES };
-        (room.queued_bytes < limit).then_some(room.packet_bytes)
+        (space.queued_bytes < limit).then_some(space.packet_bytes)
     }
 
     /// What waits on a stream.
@@ -236,8 +236,8 @@ impl Links {
 
     /// Sends a frame or a note; false if there is no space, or no stream.
     #[inline]
-    pub(crate) fn send(&mut self, cx: &mut Cx<'_>, place: StreamKey, bytes: Bytes) -> bool {
-        let (session, stream) = place;
+    pub(crate) fn send(&mut self, cx: &mut Cx<'_>, stream_key: StreamKey, bytes: Bytes) -> bool {
+        let (session, stream) = stream_key;
         if session != OWN_SESSION {
             return cx.send(session, stream, bytes).is_ok();
         }
@@ -256,8 +256,8 @@ impl Links {
     }
 
     /// Ends a stream at once.
-    pub(crate) fn reset(&mut self, cx: &mut Cx<'_>, place: StreamKey, reason: ResetReason) {
-        let (session, stream) = place;
+    pub(crate) fn reset(&mut self, cx: &mut Cx<'_>, stream_key: StreamKey, reason: ResetReason) {
+        let (session, stream) = stream_key;
         if session == OWN_SESSION {
             self.unread.remove(&stream);
             return self.events.push_back(OwnEvent::Reset(stream, reason));

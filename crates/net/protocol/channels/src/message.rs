@@ -81,7 +81,7 @@ impl Reason {
     }
 
     /// Whether asking again later may help.
-    pub(crate) fn is_passing(self) -> bool {
+    pub(crate) fn is_transient(self) -> bool {
         matches!(
             self,
             Self::RateLimited

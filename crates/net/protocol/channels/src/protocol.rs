@@ -350,9 +350,9 @@ impl<R: Reader> Channels<R> {
     }
 
     /// A stream of events ended by force, at either end.
-    fn on_reset(&mut self, cx: &mut Cx<'_>, place: StreamKey, reason: ResetReason) {
+    fn on_reset(&mut self, cx: &mut Cx<'_>, stream_key: StreamKey, reason: ResetReason) {
         let (publishing, mut work) = self.publishing(cx);
-        publishing.end(&mut work, place, true);
+        publishing.end(&mut work, stream_key, true);
         let reason = match reason {
             ResetReason::Refused => Reason::Revoked,
             ResetReason::TooMany => Reason::TooManyChannels,
@@ -361,7 +361,7 @@ impl<R: Reader> Channels<R> {
             }
         };
         let (subscribing, mut reach) = self.subscribing(cx);
-        subscribing.on_end(&mut reach, place, Some(reason));
+        subscribing.on_end(&mut reach, stream_key, Some(reason));
     }
 
     fn on_up(&mut self, cx: &mut Cx<'_>, node: NodeId, session: SessionId) {
@@ -385,8 +385,8 @@ impl<R: Reader> Protocol for Channels<R> {
     fn on_message(&mut self, cx: &mut Cx<'_>, stream: StreamRef, message: Message) {
         if !is_membership(stream.id) {
             let (subscribing, mut reach) = self.subscribing(cx);
-            let place = (stream.session, stream.id);
-            return subscribing.on_data(&mut reach, place, message.bytes, message.credit);
+            let stream_key = (stream.session, stream.id);
+            return subscribing.on_data(&mut reach, stream_key, message.bytes, message.credit);
         }
         cx.consume(stream.session, stream.id, message.credit);
         let is_in_pace = self.links.is_in_pace(cx, stream.session);
@@ -409,7 +409,7 @@ impl<R: Reader> Protocol for Channels<R> {
     }
 
     fn on_stream(&mut self, cx: &mut Cx<'_>, stream: StreamRef, event: StreamEvent) {
-        let place = (stream.session, stream.id);
+        let stream_key = (stream.session, stream.id);
         if is_membership(stream.id) {
             if event == StreamEvent::Writable {
                 self.links.tell_waiting(cx, stream.session);
@@ -419,10 +419,12 @@ impl<R: Reader> Protocol for Channels<R> {
         match event {
             StreamEvent::Finished => {
                 let (subscribing, mut reach) = self.subscribing(cx);
-                subscribing.on_end(&mut reach, place, None);
+                subscribing.on_end(&mut reach, stream_key, None);
             }
-            StreamEvent::Reset { reason, .. } => self.on_reset(cx, place, reason),
-            StreamEvent::Opened { mode } => self.subscribing.on_opened(place, mode.is_reliable),
+            StreamEvent::Reset { reason, .. } => self.on_reset(cx, stream_key, reason),
+            StreamEvent::Opened { mode } => {
+                self.subscribing.on_opened(stream_key, mode.is_reliable)
+            }
             // What waits is offered again each turn.
             StreamEvent::Flushed | StreamEvent::Writable => {}
         }

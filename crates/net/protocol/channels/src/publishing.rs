@@ -13,7 +13,7 @@ use net_types::{ChannelHash, EntityId, IdMap, Instant, SessionId, StreamId, Subn
 
 use crate::channel::Channel;
 use crate::limits::{
-    ANNOUNCE_INTERVAL, CHANNEL_HISTORY, CHANNEL_RETRY_SHARE, FREE_CHANNEL_RETRIES,
+    ANNOUNCE_INTERVAL, CHANNEL_HISTORY, CHANNEL_RETRY_SPACING, FREE_CHANNEL_RETRIES,
     MAX_CHANNEL_HISTORIES_BYTES, MAX_CHANNEL_QUEUE_BYTES, MAX_CHANNEL_QUEUES_BYTES,
     MAX_CHANNELS_PER_NODE,
 };
@@ -225,15 +225,16 @@ impl Publishing {
         {
             self.standing.remove(&(peer.entity, id));
         }
-        let mut places = self.served.streams(session, id);
-        places.retain(|place| is_all || place.1 == stream);
-        for place in places {
-            let channel = self.served.get(place).and_then(|s| self.channels.get_mut(&s.channel));
+        let mut stream_keys = self.served.streams(session, id);
+        stream_keys.retain(|stream_key| is_all || stream_key.1 == stream);
+        for stream_key in stream_keys {
+            let channel =
+                self.served.get(stream_key).and_then(|s| self.channels.get_mut(&s.channel));
             if let Some(channel) = channel {
                 channel.confirm(work);
             }
-            work.links.reset(work.cx, place, ResetReason::Closed);
-            self.end(work, place, false);
+            work.links.reset(work.cx, stream_key, ResetReason::Closed);
+            self.end(work, stream_key, false);
         }
         if let Some(entity) = work.links.peer(session).map(|peer| peer.entity).filter(|_| is_all) {
             self.forget_offline(entity, id);
@@ -254,9 +255,9 @@ impl Publishing {
     }
 
     /// A stream has ended; its subscriber `may_return`.
-    pub(crate) fn end(&mut self, work: &mut Work<'_, '_>, place: StreamKey, may_return: bool) {
-        if let Some(subscriber) = self.served.remove(place) {
-            self.leave(work, &subscriber, |other| *other == place, may_return);
+    pub(crate) fn end(&mut self, work: &mut Work<'_, '_>, stream_key: StreamKey, may_return: bool) {
+        if let Some(subscriber) = self.served.remove(stream_key) {
+            self.leave(work, &subscriber, |other| *other == stream_key, may_return);
         }
     }
 
@@ -293,7 +294,7 @@ impl Publishing {
         let ended: Vec<(EntityId, u64)> = ended.map(|(key, _)| *key).collect();
         ended.iter().for_each(|key| drop(self.standing.remove(key)));
         for subscriber in self.served.remove_session(session) {
-            self.leave(work, &subscriber, |place| place.0 == session, true);
+            self.leave(work, &subscriber, |stream_key| stream_key.0 == session, true);
         }
     }
 
@@ -355,7 +356,7 @@ impl Publishing {
             self.retire();
             // Those that never read would else cost the node each of its turns.
             let blocked = u32::try_from(work.counts.blocked - blocked).unwrap_or(u32::MAX);
-            let pause = CHANNEL_RETRY_SHARE.saturating_mul(blocked);
+            let pause = CHANNEL_RETRY_SPACING.saturating_mul(blocked);
             self.retry_at = (blocked > FREE_CHANNEL_RETRIES).then(|| now + pause);
         }
         if retries {
@@ -403,8 +404,8 @@ impl Publishing {
         if self.has_kept() && now >= self.age_at {
             self.age_at = now + CHANNEL_HISTORY;
             self.served.age(now);
-            let room = |place| work.links.waiting(work.cx, place);
-            let unread = |place| room(place).map_or(0, |room| room.untaken_bytes);
+            let space = |stream_key| work.links.waiting(work.cx, stream_key);
+            let unread = |stream_key| space(stream_key).map_or(0, |space| space.untaken_bytes);
             self.each_keeping(|channel| channel.age(now, unread));
         }
     }
@@ -427,8 +428,8 @@ impl Publishing {
 
     /// Forgets streams whose channels have forgotten them.
     fn forget(&mut self, ended: &mut Vec<StreamKey>) {
-        for place in ended.drain(..) {
-            self.served.remove(place);
+        for stream_key in ended.drain(..) {
+            self.served.remove(stream_key);
         }
     }
 

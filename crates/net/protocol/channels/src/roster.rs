@@ -16,7 +16,7 @@ use crate::work::Work;
 
 /// One subscription on one channel.
 pub(crate) struct Member {
-    pub(crate) place: StreamKey,
+    pub(crate) stream_key: StreamKey,
     /// The subscriber's number of the subscription.
     pub(crate) id: u64,
     pub(crate) pass: Pass,
@@ -65,7 +65,7 @@ impl Reader {
 
     /// Whether it is a subscriber of another node that gets all events.
     pub(crate) fn is_remote_subscriber(&self) -> bool {
-        !self.is_group() && self.members.iter().all(|member| member.place.0 != OWN_SESSION)
+        !self.is_group() && self.members.iter().all(|member| member.stream_key.0 != OWN_SESSION)
     }
 
     /// Whether there is something for it.
@@ -85,8 +85,8 @@ impl Reader {
     pub(crate) fn confirm(&mut self, work: &mut Work<'_, '_>) {
         let is_group = self.is_group();
         for member in self.members.iter_mut().filter(|member| !member.handed.is_empty()) {
-            let room = work.links.waiting(work.cx, member.place);
-            room.iter().for_each(|room| member.handed.confirm(room.untaken_bytes));
+            let space = work.links.waiting(work.cx, member.stream_key);
+            space.iter().for_each(|space| member.handed.confirm(space.untaken_bytes));
             work.counts.blocked += u64::from(is_group && !member.handed.is_empty());
         }
     }
@@ -97,13 +97,13 @@ impl Reader {
         &self,
         left: impl Fn(StreamKey) -> usize,
     ) -> impl Iterator<Item = Range<u64>> {
-        self.members.iter().flat_map(move |member| member.handed.newest(left(member.place)))
+        self.members.iter().flat_map(move |member| member.handed.newest(left(member.stream_key)))
     }
 
     /// Removes members; what they have not read is for the others. Returns how many events are lost.
     pub(crate) fn remove(&mut self, is_gone: impl Fn(&StreamKey) -> bool) -> u64 {
         let is_group = self.is_group();
-        let gone = self.members.extract_if(.., |member| is_gone(&member.place));
+        let gone = self.members.extract_if(.., |member| is_gone(&member.stream_key));
         let unread = gone.map(|member| member.handed).filter(|_| is_group);
         let lost = unread.map(|handed| self.returned.append(handed)).sum();
         self.lost += lost;
@@ -144,10 +144,10 @@ impl Reader {
 
     /// The numbers of the members with credit, the one whose turn it is first; the turn is then that of the one
     /// behind `take` of them.
-    pub(crate) fn take_turns<T>(
+    pub(crate) fn next_members<T>(
         &mut self,
         take: usize,
-        room: impl Fn(&Member) -> Option<T>,
+        space: impl Fn(&Member) -> Option<T>,
     ) -> Vec<(usize, T)> {
         let count = self.members.len();
         let mut ready = Vec::new();
@@ -155,7 +155,7 @@ impl Reader {
             if ready.len() == take {
                 break;
             }
-            if let Some(found) = room(&self.members[at]) {
+            if let Some(found) = space(&self.members[at]) {
                 ready.push((at, found));
             }
         }

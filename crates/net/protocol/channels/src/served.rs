@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use net_types::{ChannelHash, EntityId, Instant, SessionId, StreamId};
 
-use crate::limits::{CHANNEL_ABSENCE, MAX_CHANNELS_PER_NODE};
+use crate::limits::{CHANNEL_OFFLINE_RETENTION, MAX_CHANNELS_PER_NODE};
 use crate::links::StreamKey;
 
 /// A subscription of one channel, while that has one publisher.
@@ -22,7 +22,7 @@ pub(crate) struct Subscriber {
 #[derive(Default)]
 pub(crate) struct Served {
     streams: BTreeMap<SessionId, BTreeMap<StreamId, Subscriber>>,
-    places: BTreeMap<Subscriber, StreamKey>,
+    stream_keys: BTreeMap<Subscriber, StreamKey>,
     /// Those that were cut off, and when: their channels may wait for them.
     offline: BTreeMap<Subscriber, Instant>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Served {
 impl Served {
     /// How many there are.
     pub(crate) fn len(&self) -> usize {
-        self.places.len()
+        self.stream_keys.len()
     }
 
     /// How many a session has.
@@ -38,8 +38,8 @@ impl Served {
         self.streams.get(&session).map_or(0, BTreeMap::len)
     }
 
-    pub(crate) fn place(&self, subscriber: &Subscriber) -> Option<StreamKey> {
-        self.places.get(subscriber).copied()
+    pub(crate) fn stream_key(&self, subscriber: &Subscriber) -> Option<StreamKey> {
+        self.stream_keys.get(subscriber).copied()
     }
 
     pub(crate) fn get(&self, (session, stream): StreamKey) -> Option<Subscriber> {
@@ -49,7 +49,7 @@ impl Served {
     /// Adds a subscription that has no stream.
     pub(crate) fn add(&mut self, (session, stream): StreamKey, subscriber: Subscriber) {
         self.streams.entry(session).or_default().insert(stream, subscriber);
-        self.places.insert(subscriber, (session, stream));
+        self.stream_keys.insert(subscriber, (session, stream));
         self.offline.remove(&subscriber);
     }
 
@@ -69,7 +69,7 @@ impl Served {
 
     /// Forgets those for which no channel waits any more.
     pub(crate) fn age(&mut self, now: Instant) {
-        self.offline.retain(|_, since| now.since(*since) < CHANNEL_ABSENCE);
+        self.offline.retain(|_, since| now.since(*since) < CHANNEL_OFFLINE_RETENTION);
     }
 
     pub(crate) fn remove(&mut self, (session, stream): StreamKey) -> Option<Subscriber> {
@@ -78,7 +78,7 @@ impl Served {
         if streams.is_empty() {
             self.streams.remove(&session);
         }
-        self.places.remove(&subscriber);
+        self.stream_keys.remove(&subscriber);
         Some(subscriber)
     }
 
@@ -94,7 +94,7 @@ impl Served {
         let streams = self.streams.remove(&session).unwrap_or_default();
         let removed: Vec<Subscriber> = streams.into_values().collect();
         for subscriber in &removed {
-            self.places.remove(subscriber);
+            self.stream_keys.remove(subscriber);
         }
         removed
     }
@@ -103,9 +103,9 @@ impl Served {
         let all = self.streams.iter().flat_map(|(session, streams)| {
             streams.iter().map(|(stream, subscriber)| (*subscriber, (*session, *stream)))
         });
-        assert!(all.collect::<BTreeMap<_, _>>() == self.places);
+        assert!(all.collect::<BTreeMap<_, _>>() == self.stream_keys);
         assert!(self.streams.values().all(|streams| !streams.is_empty()));
-        assert_eq!(self.places.len(), self.streams.values().map(BTreeMap::len).sum::<usize>());
+        assert_eq!(self.stream_keys.len(), self.streams.values().map(BTreeMap::len).sum::<usize>());
     }
 
     pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionId> {

@@ -14,12 +14,12 @@ use net_mesh_core::{DropReason, Verb};
 use net_types::limits::MAX_PEER_STREAMS;
 use net_types::{Backoff, ChannelHash, EntityId, Instant, NodeId, SessionId, StreamId};
 
-use crate::early::EarlyStreams;
+use crate::early_streams::EarlyStreams;
 use crate::feed::{Accepted, Feed};
 use crate::guard::Pass;
 use crate::limits::{
-    CHANNEL_ABSENCE, CHANNEL_RETRY, CHANNEL_RETRY_MAX, MAX_ANNOUNCING_NODES, MAX_CHANNELS_PER_NODE,
-    MAX_CHANNELS_PER_PEER, MAX_GROUP_NAME_BYTES,
+    CHANNEL_OFFLINE_RETENTION, CHANNEL_RETRY, CHANNEL_RETRY_MAX, MAX_ANNOUNCING_NODES,
+    MAX_CHANNELS_PER_NODE, MAX_CHANNELS_PER_PEER, MAX_GROUP_NAME_BYTES,
 };
 use crate::links::{Links, OWN_SESSION, StreamKey};
 use crate::seen::Seen;
@@ -182,8 +182,8 @@ impl<R: Reader> Subscribing<R> {
         let left = subscription.left_at.range(of_publisher(publisher));
         let left = left.map(|((_, channel), lost)| (*channel, lost.epoch, &lost.seen));
         let feeds = subscription.feeds.range(of_publisher(publisher));
-        let feeds = feeds.filter_map(|((_, channel), place)| {
-            self.feeds.get(place).map(|feed| (*channel, feed.epoch, &feed.seen))
+        let feeds = feeds.filter_map(|((_, channel), stream_key)| {
+            self.feeds.get(stream_key).map(|feed| (*channel, feed.epoch, &feed.seen))
         });
         let mark =
             |(channel, epoch, seen): (_, _, &Seen)| (channel, Mark { epoch, next: seen.floor() });
@@ -236,7 +236,7 @@ impl<R: Reader> Subscribing<R> {
         let is_missing = |state: &State| match state {
             State::Asked(at) | State::Joined(at) => Some(*at) != session,
             State::Away | State::Partial(_) => true,
-            State::Refused(reason) => reason.is_passing() || *reason == Reason::UnknownChannel,
+            State::Refused(reason) => reason.is_transient() || *reason == Reason::UnknownChannel,
         };
         let wanted =
             self.subscriptions.iter().filter(|(_, s)| s.nodes.get(&node).is_some_and(is_missing));
@@ -266,18 +266,18 @@ impl<R: Reader> Subscribing<R> {
     /// A session is over.
     pub(crate) fn on_down(&mut self, reach: &mut Reach<'_, '_>, node: NodeId, session: SessionId) {
         let of_session = (session, StreamId(0))..=(session, StreamId(u64::MAX));
-        let places: Vec<StreamKey> =
-            self.feeds.range(of_session).map(|(place, _)| *place).collect();
-        for place in places {
-            if let Some(feed) = self.feeds.get_mut(&place) {
+        let stream_keys: Vec<StreamKey> =
+            self.feeds.range(of_session).map(|(stream_key, _)| *stream_key).collect();
+        for stream_key in stream_keys {
+            if let Some(feed) = self.feeds.get_mut(&stream_key) {
                 feed.reopened = None;
             }
-            self.leave(reach, place, Some(Reason::Interrupted));
+            self.leave(reach, stream_key, Some(Reason::Interrupted));
         }
         self.early.forget(session);
         ending::forget_ended(&mut self.ended, reach, node, session);
         let now = reach.cx.now();
-        self.ended.retain(|_, at| now.since(*at) < CHANNEL_ABSENCE);
+        self.ended.retain(|_, at| now.since(*at) < CHANNEL_OFFLINE_RETENTION);
         let is_over = |state: &State| match state {
             State::Asked(at) | State::Joined(at) | State::Partial(at) => *at == session,
             State::Away | State::Refused(_) => false,
@@ -344,7 +344,7 @@ impl<R: Reader> Subscribing<R> {
         session: SessionId,
         accepted: Accepted,
     ) {
-        let place = (session, accepted.stream);
+        let stream_key = (session, accepted.stream);
         let Some((node, publisher)) = reach.links.peer(session).map(|p| (p.node, p.entity)) else {
             return;
         };
@@ -352,8 +352,8 @@ impl<R: Reader> Subscribing<R> {
         let (name, pass) = match judged {
             Ok(judged) => judged,
             Err(reason) => {
-                if self.early.remove(place).is_some_and(|early| early.end.is_some()) {
-                    self.on_end(reach, place, None);
+                if self.early.remove(stream_key).is_some_and(|early| early.end.is_some()) {
+                    self.on_end(reach, stream_key, None);
                 }
                 let message = Membership::Unsubscribe { id: accepted.id, stream: accepted.stream };
                 let why = reason.unwrap_or(Reason::Malformed);
@@ -364,7 +364,7 @@ impl<R: Reader> Subscribing<R> {
                 return;
             }
         };
-        if self.feeds.contains_key(&place) {
+        if self.feeds.contains_key(&stream_key) {
             return reach.cx.count_dropped(DropReason::Malformed);
         }
         let source = Source { publisher, channel: name };
@@ -381,7 +381,7 @@ impl<R: Reader> Subscribing<R> {
         }
         let Some(subscription) = self.subscriptions.get_mut(&accepted.id) else { return };
         subscription.nodes.insert(node, State::Joined(session));
-        subscription.feeds.insert(key, place);
+        subscription.feeds.insert(key, stream_key);
         subscription.reader.take(Delivery::Joined(source.clone()));
         let is_group = !subscription.options.group.is_empty();
         let Accepted { id, epoch, next, is_reliable, .. } = accepted;
@@ -404,13 +404,13 @@ impl<R: Reader> Subscribing<R> {
         };
         feed.lose(reach, missing);
         feed.say_lost(&mut subscription.reader, true);
-        self.feeds.insert(place, feed);
-        if let Some(early) = self.early.remove(place) {
+        self.feeds.insert(stream_key, feed);
+        if let Some(early) = self.early.remove(stream_key) {
             for (bytes, credit) in early.frames {
-                self.on_data(reach, place, bytes, credit);
+                self.on_data(reach, stream_key, bytes, credit);
             }
             if let Some(reason) = early.end {
-                self.on_end(reach, place, reason);
+                self.on_end(reach, stream_key, reason);
             }
         }
     }
@@ -468,10 +468,10 @@ impl<R: Reader> Subscribing<R> {
         // Only a node that may publish all of these channels can make the subscription fail.
         let right = reach.cx.check_right(entity, Verb::Publish, subscription.pattern.as_str());
         let reason =
-            if right.is_ok() || reason.is_passing() { reason } else { Reason::UnknownChannel };
+            if right.is_ok() || reason.is_transient() { reason } else { Reason::UnknownChannel };
         let has_feeds = subscription.has_feeds(entity);
         match subscription.nodes.get_mut(&node) {
-            Some(state) if has_feeds && reason.is_passing() => *state = State::Partial(session),
+            Some(state) if has_feeds && reason.is_transient() => *state = State::Partial(session),
             Some(state @ State::Asked(_)) if has_feeds => *state = State::Joined(session),
             Some(state @ State::Asked(_)) => {
                 *state = State::Refused(reason);
@@ -483,15 +483,15 @@ impl<R: Reader> Subscribing<R> {
             }
             _ => {}
         }
-        if reason.is_passing() {
+        if reason.is_transient() {
             self.retry(reach, node);
         }
     }
 
     /// A peer opened a stream, for events of a channel whose name is on its way or known.
-    pub(crate) fn on_opened(&mut self, place: StreamKey, is_reliable: bool) {
-        if !self.feeds.contains_key(&place) {
-            self.early.open(place, is_reliable);
+    pub(crate) fn on_opened(&mut self, stream_key: StreamKey, is_reliable: bool) {
+        if !self.feeds.contains_key(&stream_key) {
+            self.early.open(stream_key, is_reliable);
         }
     }
 
@@ -500,18 +500,18 @@ impl<R: Reader> Subscribing<R> {
     pub(crate) fn on_data(
         &mut self,
         reach: &mut Reach<'_, '_>,
-        place: StreamKey,
+        stream_key: StreamKey,
         bytes: Bytes,
         credit: u32,
     ) {
-        let Some(feed) = self.feeds.get_mut(&place) else {
-            return self.early.push(place, bytes, credit);
+        let Some(feed) = self.feeds.get_mut(&stream_key) else {
+            return self.early.push(stream_key, bytes, credit);
         };
         if !reach.guard.holds(reach.cx.now(), &mut feed.pass) {
-            return self.revoke(reach, place);
+            return self.revoke(reach, stream_key);
         }
         let Some(subscription) = self.subscriptions.get_mut(&feed.id) else { return };
-        let (session, stream) = place;
+        let (session, stream) = stream_key;
         let credit = Credit { session, stream, bytes: credit };
         if !feed.take(reach, &mut subscription.reader, bytes, credit) {
             reach.links.consume(reach.cx, credit);
@@ -540,10 +540,10 @@ impl<R: Reader> Subscribing<R> {
     }
 
     pub(crate) fn check_invariants(&self, links: &Links) {
-        for (place, feed) in &self.feeds {
-            assert!(links.peer(place.0).is_some(), "a feed of a session that is over");
+        for (stream_key, feed) in &self.feeds {
+            assert!(links.peer(stream_key.0).is_some(), "a feed of a session that is over");
             let subscription = self.subscriptions.get(&feed.id);
-            assert!(subscription.is_some_and(|s| s.feeds.get(&feed.key()) == Some(place)));
+            assert!(subscription.is_some_and(|s| s.feeds.get(&feed.key()) == Some(stream_key)));
         }
         let feeds = self.subscriptions.values().map(|s| s.feeds.len()).sum::<usize>();
         assert_eq!(feeds, self.feeds.len());

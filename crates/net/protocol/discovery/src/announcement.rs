@@ -85,7 +85,7 @@ impl Signed {
     }
 
     /// Whether the node takes back that it is there.
-    pub(crate) fn is_farewell(&self) -> bool {
+    pub(crate) fn is_goodbye(&self) -> bool {
         self.topic == Topic::PRESENCE && self.bytes.len() == HEAD_BYTES
     }
 

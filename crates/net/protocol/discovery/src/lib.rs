@@ -17,11 +17,12 @@
 
 mod announcement;
 mod beacon;
-mod crowd;
-mod former;
+mod eviction;
+mod gossip;
+mod hole_punch;
 pub mod limits;
 mod links;
-mod meeting;
+mod lost_neighbours;
 mod message;
 mod neighbours;
 mod nodes;
@@ -29,9 +30,8 @@ mod own;
 mod partitions;
 mod presence;
 mod protocol;
+mod reputation;
 mod routing;
-mod standing;
-mod waves;
 
 pub use announcement::Signed;
 pub use beacon::{BEACON_BYTES, Beacon};
@@ -39,4 +39,4 @@ pub use message::Message;
 pub use nodes::Known;
 pub use presence::Presence;
 pub use protocol::{Discovery, DiscoveryCounts};
-pub use standing::{Fault, NeighbourStatus};
+pub use reputation::{Fault, NeighbourStatus};

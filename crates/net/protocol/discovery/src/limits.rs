@@ -9,15 +9,15 @@ pub const MAX_COPIES: usize = 16;
 /// goes all the time causes no more. Meanwhile the next hops that are left serve.
 pub const REROUTE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a full table of nodes is shared out again, which takes about a tenth of a second.
-pub const CROWD_INTERVAL: Duration = Duration::from_secs(10);
+pub const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Bytes of all that one node announces beside its presence, signatures included.
 pub const MAX_ANNOUNCED_BYTES: usize = 16 << 10;
 /// Bytes of all that nodes announce beside their presences. Nodes can be invented by all who know the mesh
-/// secret: beyond this, each has [`SURE_ANNOUNCED_BYTES`].
+/// secret: beyond this, each has [`GUARANTEED_ANNOUNCED_BYTES`].
 pub const MAX_ANNOUNCED_TOTAL_BYTES: usize = 256 << 20;
 /// Bytes that there is always space for, at 128 MiB for [`MAX_ROUTES`](net_mesh_core::limits::MAX_ROUTES)
 /// nodes.
-pub const SURE_ANNOUNCED_BYTES: usize = 2 << 10;
+pub const GUARANTEED_ANNOUNCED_BYTES: usize = 2 << 10;
 /// Topics that one node announces something about.
 pub const MAX_TOPICS_PER_NODE: usize = 16;
 /// Neighbours that a node names in its presence, nearest first; 10 bytes each.
@@ -25,7 +25,7 @@ pub const MAX_NAMED_NEIGHBOURS: usize = 12;
 /// Addresses that a node gives of itself.
 pub const MAX_OWN_ADDRS: usize = 4;
 /// Neighbours that announcements are passed to, nearest first. The others get them from theirs.
-pub const MAX_TOLD_NEIGHBOURS: usize = 32;
+pub const MAX_GOSSIP_NEIGHBOURS: usize = 32;
 /// Neighbours below which a node looks for more. Random graphs of this degree stay connected when a fifth of
 /// their nodes vanish, and a thousand nodes are four hops apart.
 pub const MIN_NEIGHBOURS: usize = 6;
@@ -34,10 +34,10 @@ pub const NEIGHBOUR_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time before a node is dialled again that did not become a neighbour.
 pub const NEIGHBOUR_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// Time after a session through relays came up until both ends try to reach each other without them again;
-/// each failure doubles it, up to [`MEET_MAX_INTERVAL`].
-pub const MEET_INTERVAL: Duration = Duration::from_secs(5);
-/// The bound up to which [`MEET_INTERVAL`] doubles.
-pub const MEET_MAX_INTERVAL: Duration = Duration::from_secs(300);
+/// each failure doubles it, up to [`HOLE_PUNCH_MAX_INTERVAL`].
+pub const HOLE_PUNCH_INTERVAL: Duration = Duration::from_secs(5);
+/// The bound up to which [`HOLE_PUNCH_INTERVAL`] doubles.
+pub const HOLE_PUNCH_MAX_INTERVAL: Duration = Duration::from_secs(300);
 /// Time between two checks of a session through relays for a quicker one, at four small packets each way.
 pub const RACE_INTERVAL: Duration = Duration::from_secs(5);
 /// The same after the session changed its relay: it does not swing between two that its own traffic fills.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use net_mesh_core::{Cx, StreamRef};
 use net_types::{Instant, NodeId, SessionId, StreamId, TokenBucket};
 
-use crate::limits::{MEET_INTERVAL, MEET_MAX_INTERVAL, RACE_INTERVAL, RACE_PAUSE};
+use crate::limits::{HOLE_PUNCH_INTERVAL, HOLE_PUNCH_MAX_INTERVAL, RACE_INTERVAL, RACE_PAUSE};
 
 /// What a neighbour is owed.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ impl Links {
             checks: Default::default(),
             is_initiator,
             meet_at: now,
-            meet_interval: MEET_INTERVAL,
+            meet_interval: HOLE_PUNCH_INTERVAL,
             race_at: now + RACE_INTERVAL,
         };
         let is_new = !self.of_sessions.contains_key(&stream.session);
@@ -143,13 +143,13 @@ impl Links {
     }
 
     /// Sessions in use that go through relays and whose ends are to try without now.
-    pub(crate) fn take_due_to_meet(&mut self, cx: &Cx<'_>) -> Vec<SessionId> {
+    pub(crate) fn take_due_to_hole_punch(&mut self, cx: &Cx<'_>) -> Vec<SessionId> {
         let mut due = Vec::new();
         for (session, link) in &mut self.of_sessions {
             let is_used = cx.live_session(link.peer) == Some(*session);
             if link.addr.is_none() && link.is_initiator && is_used && link.meet_at <= cx.now() {
                 link.meet_at = cx.now() + link.meet_interval;
-                link.meet_interval = (link.meet_interval * 2).min(MEET_MAX_INTERVAL);
+                link.meet_interval = (link.meet_interval * 2).min(HOLE_PUNCH_MAX_INTERVAL);
                 due.push(*session);
             }
         }

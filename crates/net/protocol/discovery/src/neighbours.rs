@@ -14,6 +14,7 @@ use net_mesh_core::Cx;
 use net_types::{NodeId, SessionId};
 use net_wire::Topic;
 
+use crate::gossip::{NO_ROUTE, gossip_message, gossip_message_by};
 use crate::limits::{
     FORMER_DIAL_INTERVAL, MAX_NAMED_ANNOUNCEMENTS, MIN_NEIGHBOURS, NEIGHBOUR_DIAL_INTERVAL,
     NEIGHBOUR_RETRY_AFTER, PRESENCE_MIN_INTERVAL,
@@ -21,15 +22,14 @@ use crate::limits::{
 use crate::links::PendingUpdates;
 use crate::message::BUCKETS;
 use crate::nodes::{Known, Nodes, digest};
-use crate::waves::{NO_WAY, wave, wave_by};
 use crate::{Discovery, Message};
 
 /// Time that a neighbour has for what it was asked for.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Neighbours asked for ways to nodes that have none.
-const ASKED_FOR_WAYS: usize = 4;
+const ROUTE_QUERY_NEIGHBOURS: usize = 4;
 /// Nodes looked at for one that may become a neighbour.
-const LOOKED_AT: usize = 32;
+const NEIGHBOUR_SAMPLE_SIZE: usize = 32;
 
 /// The buckets to ask for whose digests are others, or that have nodes without a way, the first from `start`
 /// on; and what is known of them. A presence that is told again brings a way.
@@ -67,7 +67,7 @@ impl Discovery {
         let Some(link) = self.links.get(session).cloned() else { return };
         let seen = link.addr.map(|addr| Bytes::from(Message::Seen(addr).encode()));
         let own = self.nodes.get(cx.node_id());
-        let presence = own.and_then(|own| wave(own, Topic::PRESENCE, true));
+        let presence = own.and_then(|own| gossip_message(own, Topic::PRESENCE, true));
         let digests = Bytes::from(Message::Digests(Box::new(*self.nodes.digests())).encode());
         for message in seen.into_iter().chain(presence).chain([digests]) {
             self.send(cx, session, &link, message);
@@ -92,7 +92,7 @@ impl Discovery {
     /// Some nodes have no way any more: the nearest neighbours are asked whether they have one. Their presence
     /// may not come again for minutes.
     pub(crate) fn ask_for_ways(&mut self) {
-        for (session, _) in self.links.nearest().into_iter().take(ASKED_FOR_WAYS) {
+        for (session, _) in self.links.nearest().into_iter().take(ROUTE_QUERY_NEIGHBOURS) {
             if !self.waiting.iter().any(|(other, _)| *other == session) {
                 self.waiting.push_back((session, Box::new(*self.nodes.digests())));
             }
@@ -162,8 +162,8 @@ impl Discovery {
                 let leads_back = node.next_hops.first() == Some(&link.peer);
                 let way = leads_back.then(|| self.way_without(cx, id, node, link.peer));
                 let waves = lacked.filter_map(|(topic, _)| match way {
-                    Some(way) => wave_by(node, *topic, way.unwrap_or(NO_WAY)),
-                    None => wave(node, *topic, id == own),
+                    Some(way) => gossip_message_by(node, *topic, way.unwrap_or(NO_ROUTE)),
+                    None => gossip_message(node, *topic, id == own),
                 });
                 (id, waves.collect::<Vec<Bytes>>())
             };
@@ -220,8 +220,9 @@ impl Discovery {
         let is_fit = |node: &(NodeId, &Known)| is_fit(node) && cx.live_session(node.0).is_none();
         // Alternately one at random, and of some the one with the fewest neighbours: the first nodes of a mesh
         // are not to have them all, nor those that only say that they have none.
-        let looked_at = if start.0 & 1 == 0 { 1 } else { LOOKED_AT };
-        let fit = self.nodes.from(start).take(8 * LOOKED_AT).filter(is_fit).take(looked_at);
+        let looked_at = if start.0 & 1 == 0 { 1 } else { NEIGHBOUR_SAMPLE_SIZE };
+        let fit =
+            self.nodes.from(start).take(8 * NEIGHBOUR_SAMPLE_SIZE).filter(is_fit).take(looked_at);
         let found = fit.min_by_key(|(_, node)| node.presence.neighbours.len()).map(|(id, _)| id);
         if let Some(id) = found {
             if let Some(node) = self.nodes.get_mut(id) {

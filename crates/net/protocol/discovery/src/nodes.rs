@@ -17,8 +17,8 @@ use net_types::{EntityId, Instant, NodeId, TokenBucket, mix};
 use net_wire::Topic;
 
 use crate::limits::{
-    MAX_ANNOUNCED_BYTES, MAX_ANNOUNCED_TOTAL_BYTES, MAX_COPIES, MAX_TOPICS_PER_NODE,
-    SURE_ANNOUNCED_BYTES,
+    GUARANTEED_ANNOUNCED_BYTES, MAX_ANNOUNCED_BYTES, MAX_ANNOUNCED_TOTAL_BYTES, MAX_COPIES,
+    MAX_TOPICS_PER_NODE,
 };
 use crate::links::has_changed;
 use crate::message::BUCKETS;
@@ -117,13 +117,13 @@ pub(crate) enum Age {
 
 /// The tombstone of a departed node.
 #[derive(Debug)]
-struct Former {
+struct Tombstone {
     /// The newest generation that was heard.
     generation: u64,
     /// When it no longer matters.
     until: Instant,
     /// For the node itself, should it come back with an earlier clock.
-    farewell: Option<Signed>,
+    goodbye: Option<Signed>,
 }
 
 /// The table of known nodes, including this node.
@@ -133,7 +133,7 @@ pub(crate) struct Nodes {
     digests: [u64; BUCKETS],
     /// Bytes of all announcements beside presences.
     bytes: usize,
-    forgotten: BTreeMap<NodeId, Former>,
+    forgotten: BTreeMap<NodeId, Tombstone>,
 }
 
 impl Default for Nodes {
@@ -211,7 +211,7 @@ impl Nodes {
         let id = signed.entity.node_id();
         let Some(node) = self.nodes.get(&id) else {
             let is_old =
-                |former: &Former| former.until > now && signed.generation <= former.generation;
+                |former: &Tombstone| former.until > now && signed.generation <= former.generation;
             return if self.forgotten.get(&id).is_some_and(is_old) { Age::Old } else { Age::New };
         };
         if node.entity != signed.entity {
@@ -228,7 +228,7 @@ impl Nodes {
     }
 
     /// Whether there is space for an announcement: a node comes with its presence.
-    pub(crate) fn has_room_for(&self, signed: &Signed) -> bool {
+    pub(crate) fn has_space_for(&self, signed: &Signed) -> bool {
         match self.nodes.get(&signed.entity.node_id()) {
             Some(_) if signed.topic == Topic::PRESENCE => true,
             Some(node) => {
@@ -238,7 +238,7 @@ impl Nodes {
                 let len = signed.as_bytes().len();
                 let after = bytes_of(others.clone()) + len;
                 let is_full = self.bytes - before + after > MAX_ANNOUNCED_TOTAL_BYTES;
-                let share = if is_full { SURE_ANNOUNCED_BYTES } else { MAX_ANNOUNCED_BYTES };
+                let share = if is_full { GUARANTEED_ANNOUNCED_BYTES } else { MAX_ANNOUNCED_BYTES };
                 // The presence and this one come to them.
                 others.count() + 2 <= MAX_TOPICS_PER_NODE && after <= share
             }
@@ -275,21 +275,21 @@ impl Nodes {
     }
 
     /// Forgets a node that is no longer heard of, or that announces that it leaves.
-    pub(crate) fn remove(&mut self, now: Instant, id: NodeId, farewell: Option<Signed>) {
+    pub(crate) fn remove(&mut self, now: Instant, id: NodeId, goodbye: Option<Signed>) {
         let Some(node) = self.nodes.remove(&id) else { return };
         node.announcements.values().for_each(|s| self.digests[bucket_of(id)] ^= digest(s));
         self.bytes -= bytes_of(node.announcements.values());
         let lifetime = node.announcements.get(&Topic::PRESENCE).map(|s| s.lifetime);
         let until = now + lifetime.unwrap_or(Duration::ZERO) + MAX_CLOCK_SKEW * 2;
-        let generation = farewell.as_ref().map_or(node.generation(), |signed| signed.generation);
+        let generation = goodbye.as_ref().map_or(node.generation(), |signed| signed.generation);
         if self.forgotten.len() < MAX_ROUTES {
-            self.forgotten.insert(id, Former { generation, until, farewell });
+            self.forgotten.insert(id, Tombstone { generation, until, goodbye });
         }
     }
 
     /// What a node said when it left.
-    pub(crate) fn farewell(&self, id: NodeId) -> Option<&Signed> {
-        self.forgotten.get(&id)?.farewell.as_ref()
+    pub(crate) fn goodbye(&self, id: NodeId) -> Option<&Signed> {
+        self.forgotten.get(&id)?.goodbye.as_ref()
     }
 
     /// Asserts the bounds.
@@ -342,15 +342,15 @@ mod tests {
             Signed::decode(&bytes).unwrap()
         };
         nodes.keep(now, signed(0, MAX_ANNOUNCEMENT_BYTES));
-        assert!(nodes.has_room_for(&signed(1, MAX_ANNOUNCEMENT_BYTES)));
+        assert!(nodes.has_space_for(&signed(1, MAX_ANNOUNCEMENT_BYTES)));
         nodes.keep(now, signed(1, MAX_ANNOUNCEMENT_BYTES));
-        assert!(!nodes.has_room_for(&signed(2, MAX_ANNOUNCEMENT_BYTES)));
-        assert!([0, 1].iter().all(|topic| nodes.has_room_for(&signed(*topic, 1_000))));
+        assert!(!nodes.has_space_for(&signed(2, MAX_ANNOUNCEMENT_BYTES)));
+        assert!([0, 1].iter().all(|topic| nodes.has_space_for(&signed(*topic, 1_000))));
         nodes.check_invariants();
         // In a full table each node has a small quota.
         nodes.bytes = MAX_ANNOUNCED_TOTAL_BYTES + MAX_ANNOUNCED_BYTES;
-        assert!(!nodes.has_room_for(&signed(1, MAX_ANNOUNCEMENT_BYTES)));
-        assert!(nodes.has_room_for(&signed(1, SURE_ANNOUNCED_BYTES - 108)));
-        assert!(!nodes.has_room_for(&signed(1, SURE_ANNOUNCED_BYTES)));
+        assert!(!nodes.has_space_for(&signed(1, MAX_ANNOUNCEMENT_BYTES)));
+        assert!(nodes.has_space_for(&signed(1, GUARANTEED_ANNOUNCED_BYTES - 108)));
+        assert!(!nodes.has_space_for(&signed(1, GUARANTEED_ANNOUNCED_BYTES)));
     }
 }

@@ -22,12 +22,12 @@ use crate::limits::{
 };
 
 /// Time in which several newer generations of this node mean that another one has its key.
-const DOUBLE_MEMORY: Duration = Duration::from_secs(600);
+const DUPLICATE_KEY_WINDOW: Duration = Duration::from_secs(600);
 /// Time for the first neighbours to say where they see this node.
 const FIRST_PRESENCE_AFTER: Duration = Duration::from_millis(200);
 /// Time after the start in which the node's protocols say again what they have to say. Only then it takes back
 /// what it said before it started.
-const TAKES_BACK_AFTER: Duration = MAX_OFFER_WAIT.saturating_add(Duration::from_secs(5));
+const WITHDRAW_AFTER: Duration = MAX_OFFER_WAIT.saturating_add(Duration::from_secs(5));
 /// Neighbours from which on one alone is not believed where it sees this node.
 const ENOUGH_WITNESSES: usize = 3;
 
@@ -98,23 +98,23 @@ impl Own {
     pub(crate) fn recall(&mut self, now: Instant, generation: u64) {
         if generation > self.generation {
             self.generation = generation;
-            self.met_double(now);
+            self.note_duplicate_key(now);
         }
     }
 
     /// Whether what the node said in an earlier life, and did not say again, is to be taken back.
     pub(crate) fn takes_back(&self, now: Instant) -> bool {
-        self.first_at.is_some_and(|at| now.since(at) >= TAKES_BACK_AFTER)
+        self.first_at.is_some_and(|at| now.since(at) >= WITHDRAW_AFTER)
     }
 
     /// Another node seems to have this one's key. Once may be a restart.
-    pub(crate) fn met_double(&mut self, now: Instant) {
+    pub(crate) fn note_duplicate_key(&mut self, now: Instant) {
         self.recalled = [Some(now), self.recalled[0], self.recalled[1]];
     }
 
     /// Whether another node seems to run with this one's key: it says something newer again and again.
     pub(crate) fn has_double(&self, now: Instant) -> bool {
-        self.recalled.iter().all(|at| at.is_some_and(|at| now.since(at) < DOUBLE_MEMORY))
+        self.recalled.iter().all(|at| at.is_some_and(|at| now.since(at) < DUPLICATE_KEY_WINDOW))
     }
 
     /// A neighbour, which is at `from`, sees this node at an address; true if the node is reachable elsewhere
@@ -177,7 +177,7 @@ impl Own {
     }
 
     /// Something changed that others should hear soon, though not more often than they bear.
-    pub(crate) fn hurry(&mut self, now: Instant, nodes: usize) {
+    pub(crate) fn announce_soon(&mut self, now: Instant, nodes: usize) {
         let earliest = match &self.last {
             Some((at, last)) if !last.neighbours.is_empty() => now.max(*at + shortest(nodes)),
             // None has heard of the node yet.
@@ -295,7 +295,7 @@ mod tests {
         assert_eq!(intervals, [5, 10, 20, 40, 80, 120, 120]);
         let lifetime = own.announced(now, near(1), 10, u64::MAX);
         assert!(now + lifetime > own.next_at.unwrap() + PRESENCE_MAX_INTERVAL);
-        own.hurry(now + Duration::from_secs(1), 10);
+        own.announce_soon(now + Duration::from_secs(1), 10);
         assert_eq!(own.next_at, Some(now + PRESENCE_MIN_INTERVAL));
         own.announced(now, near(2), 10, 0);
         assert_eq!(own.next_at, Some(now + PRESENCE_MIN_INTERVAL));

@@ -7,7 +7,7 @@
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
 
-use net_mesh_core::limits::{MAX_NEXT_HOPS, SLEPT_AFTER};
+use net_mesh_core::limits::{MAX_NEXT_HOPS, SUSPEND_THRESHOLD};
 use net_mesh_core::{
     Class, Cx, Message as Arrived, PeerEvent, Protocol, ResetReason, Route, StreamConfig,
     StreamEvent, StreamMode, StreamRef, Subprotocol, Topic,
@@ -15,18 +15,18 @@ use net_mesh_core::{
 use net_types::{Instant, NodeId, PeerAddr, SessionId, TokenBucket, is_claimable};
 use net_wire::DecodeError;
 
-use crate::former::Former;
 use crate::limits::{
     DISCOVERY_WINDOW_BYTES, MAX_COPIES, NEIGHBOUR_DIAL_INTERVAL, QUESTION_BURST, QUESTION_INTERVAL,
     REROUTE_INTERVAL,
 };
 use crate::links::Links;
+use crate::lost_neighbours::LostNeighbours;
 use crate::message::BUCKETS;
 use crate::nodes::{Known, Nodes};
 use crate::own::Own;
 use crate::partitions::Partitions;
+use crate::reputation::{Fault, NeighbourStatus};
 use crate::routing::{RouteCandidate, RouteScorer};
-use crate::standing::{Fault, NeighbourStatus};
 use crate::{Message, Signed};
 
 /// What became of announcements.
@@ -69,11 +69,11 @@ pub struct Discovery {
     reroute_at: Option<Instant>,
     /// The earliest time for that.
     may_reroute_at: Instant,
-    pub(crate) former: Former,
+    pub(crate) former: LostNeighbours,
     /// When one of them is dialled next.
     pub(crate) dial_former_at: Instant,
     /// When links, ages and the number of neighbours are looked at next.
-    pub(crate) tend_at: Option<Instant>,
+    pub(crate) maintain_at: Option<Instant>,
     /// Until when a neighbour may answer what it was asked, before another one is.
     pub(crate) asked_until: Instant,
     /// Digests of those that are asked next, one for a link.
@@ -83,7 +83,7 @@ pub struct Discovery {
     pub(crate) counts: DiscoveryCounts,
     pub(crate) partitions: Partitions,
     /// When a full table is shared out again at the earliest.
-    pub(crate) may_make_room_at: Instant,
+    pub(crate) next_eviction_at: Instant,
     /// Whether the node announced that it leaves.
     pub(crate) has_left: bool,
 }
@@ -102,7 +102,7 @@ impl Discovery {
     /// Sets the address at which a gateway passes packets on to this node; the others are told soon.
     pub fn set_mapped(&mut self, cx: &Cx<'_>, addr: Option<SocketAddr>) {
         if core::mem::replace(&mut self.own.mapped, addr) != addr && self.own.has_moved() {
-            self.own.hurry(cx.now(), self.nodes.len());
+            self.own.announce_soon(cx.now(), self.nodes.len());
         }
     }
 
@@ -207,7 +207,7 @@ impl Discovery {
             self.note_fault(cx.now(), relay, Fault::Swallowed);
         }
         if is_changed {
-            self.own.hurry(cx.now(), self.nodes.len());
+            self.own.announce_soon(cx.now(), self.nodes.len());
         }
         if self.links.take_changes() || is_changed {
             self.reroute_at.get_or_insert(self.may_reroute_at.max(cx.now()));
@@ -226,7 +226,7 @@ impl Discovery {
         }
         // Its first way may be one of several that the peer has yet to prove.
         let soon = cx.now() + NEIGHBOUR_DIAL_INTERVAL;
-        self.tend_at = Some(self.tend_at.map_or(soon, |at| at.min(soon)));
+        self.maintain_at = Some(self.maintain_at.map_or(soon, |at| at.min(soon)));
         self.scan_neighbours(cx);
     }
 
@@ -248,7 +248,7 @@ impl Discovery {
     }
 
     /// Forgets what is no longer heard of, and looks for more neighbours where there are few.
-    fn tend(&mut self, cx: &mut Cx<'_>) {
+    fn maintain(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
         self.scan_neighbours(cx);
         for node in self.nodes.expire(now, cx.node_id()) {
@@ -265,7 +265,7 @@ impl Discovery {
             let due = self.links.take_due_to_race(cx, is_beaten);
             due.into_iter().for_each(|session| cx.race(session));
         }
-        self.tend_at = Some(now + if is_meeting { NEIGHBOUR_DIAL_INTERVAL } else { wait });
+        self.maintain_at = Some(now + if is_meeting { NEIGHBOUR_DIAL_INTERVAL } else { wait });
     }
 }
 
@@ -294,7 +294,7 @@ impl Protocol for Discovery {
             Ok(Message::Seen(addr)) => {
                 let way = cx.way(session).filter(|way| !way.is_routed);
                 if self.own.saw(peer, way.map(|way| way.addr), addr) {
-                    self.own.hurry(cx.now(), self.nodes.len());
+                    self.own.announce_soon(cx.now(), self.nodes.len());
                 }
             }
             Ok(Message::Meet { is_answer, addrs }) => self.on_meet(cx, session, is_answer, &addrs),
@@ -332,7 +332,7 @@ impl Protocol for Discovery {
                 }
             }
             PeerEvent::Down { session, .. } => self.remove_link(cx, *session),
-            PeerEvent::Displaced { .. } => self.own.met_double(cx.now()),
+            PeerEvent::Displaced { .. } => self.own.note_duplicate_key(cx.now()),
             PeerEvent::Announced { peer, topic, body, .. } if *peer == cx.node_id() => {
                 self.say(cx, *topic, body);
             }
@@ -351,13 +351,13 @@ impl Protocol for Discovery {
             return None;
         }
         let ask_at = (!self.waiting.is_empty()).then_some(self.asked_until);
-        let due = [self.tell_at, self.reroute_at, self.tend_at, self.own.next_at, ask_at];
+        let due = [self.tell_at, self.reroute_at, self.maintain_at, self.own.next_at, ask_at];
         due.into_iter().flatten().min()
     }
 
     fn on_timeout(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
-        if self.next_timeout().is_some_and(|due| now.since(due) >= SLEPT_AFTER) {
+        if self.next_timeout().is_some_and(|due| now.since(due) >= SUSPEND_THRESHOLD) {
             self.partitions.was_late(now);
         }
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
@@ -375,8 +375,8 @@ impl Protocol for Discovery {
         if is_due(self.tell_at) {
             self.tell(cx);
         }
-        if is_due(self.tend_at) {
-            self.tend(cx);
+        if is_due(self.maintain_at) {
+            self.maintain(cx);
         }
         self.ask(cx);
     }

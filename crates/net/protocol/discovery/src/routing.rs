@@ -14,7 +14,7 @@ use net_types::{Instant, NodeId};
 
 use crate::links::Links;
 use crate::nodes::{Known, Nodes};
-use crate::standing::NeighbourStatus;
+use crate::reputation::NeighbourStatus;
 
 /// What each hop costs beside its time, so that of two equal ways the shorter one is taken.
 const HOP_US: u32 = 100;

@@ -427,7 +427,7 @@ impl Endpoint {
         if self.live_entity(peer).is_some_and(|live| live != entity) {
             return self.end_dial(peer, DialError::NodeIdCollision);
         }
-        if !self.has_room_for(entity, params.id) {
+        if !self.has_slot_for(entity, params.id) {
             return self.end_dial(peer, DialError::Overloaded);
         }
         let slot = self.insert(now, Session::established(now, params), None, secret);

@@ -1,6 +1,6 @@
 //! The list of draining sessions, which are checked round robin for unfinished work.
 //!
-//! Invariant: one pass checks at most [`PER_TURN`] sessions, however many are draining. Every session is
+//! Invariant: one pass checks at most [`CHECKS_PER_PASS`] sessions, however many are draining. Every session is
 //! checked regularly.
 
 use core::ops::Bound::{Excluded, Unbounded};
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use net_types::SessionId;
 
 /// Sessions asked in one turn. A few drain at a time, unless the whole mesh reconnects.
-const PER_TURN: usize = 8;
+const CHECKS_PER_PASS: usize = 8;
 
 /// Draining sessions.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl Draining {
 
     /// Calls `ask` with the next sessions.
     pub(crate) fn ask(&mut self, mut ask: impl FnMut(SessionId)) {
-        for _ in 0..self.sessions.len().min(PER_TURN) {
+        for _ in 0..self.sessions.len().min(CHECKS_PER_PASS) {
             let after = self.last.map_or(Unbounded, Excluded);
             let next = self.sessions.range((after, Unbounded)).next();
             self.last = next.or(self.sessions.first()).copied();
@@ -63,7 +63,7 @@ mod tests {
         for _ in 0..13 {
             let before = asked.len();
             draining.ask(|id| asked.push(id));
-            assert_eq!(asked.len() - before, PER_TURN);
+            assert_eq!(asked.len() - before, CHECKS_PER_PASS);
         }
         assert_eq!(asked[..100], draining.iter().collect::<Vec<_>>());
         assert_eq!(asked[100..], asked[..4]);

@@ -22,10 +22,10 @@ use net_types::{EntityId, Instant, NodeId, PeerAddr, SessionId, StreamId, Subnet
 use net_wire::limits::{HEADER_BYTES, MAX_PEER_RELAYS, ROUTING_HEADER_BYTES};
 use net_wire::{Header, HeaderError, Hello, Kind, ROUTING_TAG, ResetReason, RoutingHeader};
 
-use crate::contacts::Contacts;
+use crate::dial_pacer::Contacts;
 use crate::handshakes::Handshakes;
 use crate::limits::{
-    MAX_DRAINING_PER_PEER, MAX_PROVISIONAL_PER_PEER, MAX_SESSION_EVENTS, SLEPT_AFTER,
+    MAX_DRAINING_PER_PEER, MAX_PROVISIONAL_PER_PEER, MAX_SESSION_EVENTS, SUSPEND_THRESHOLD,
 };
 use crate::loop_filter::LoopFilter;
 use crate::neighbours::Neighbours;
@@ -377,7 +377,7 @@ impl Endpoint {
     /// Does what is due.
     pub fn handle_timeout(&mut self, now: Instant) {
         let late = self.timers.next().map_or(Duration::ZERO, |due| now.since(due));
-        if late >= SLEPT_AFTER {
+        if late >= SUSPEND_THRESHOLD {
             self.on_wake(now, late);
         }
         // Collected first: a session that is due again at once waits for its poll.

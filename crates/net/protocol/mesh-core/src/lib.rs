@@ -17,8 +17,8 @@
 //! - An unauthenticated packet changes only bounded counters.
 
 mod config;
-mod contacts;
 mod dial;
+mod dial_pacer;
 mod draining;
 mod endpoint;
 mod event;

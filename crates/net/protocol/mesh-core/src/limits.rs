@@ -49,7 +49,7 @@ const _: () = assert!(
 );
 
 /// Lateness of a timer from which on a node was stopped, and not its peers silent.
-pub const SLEPT_AFTER: Duration = Duration::from_secs(1);
+pub const SUSPEND_THRESHOLD: Duration = Duration::from_secs(1);
 /// Bytes that all sessions of a node hold together: messages to send, to be acknowledged, to be read, and
 /// incomplete messages. Beyond the limit, the session with the most bytes is closed, and sessions with peers of
 /// the address book last.
@@ -76,7 +76,7 @@ pub const DIALLED_ADDR_MEMORY: Duration =
 /// Dials that wait for the rate limit; about 200 bytes each.
 pub const MAX_WAITING_DIALS: usize = 8_192;
 /// Time after which a dial that waits is given up: five thousand peers that do not answer have had theirs.
-pub const DIAL_PATIENCE: Duration = Duration::from_secs(600);
+pub const DIAL_QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Neighbours that are kept as next hops of one destination, so that the loss of one needs no search.
 pub const MAX_NEXT_HOPS: usize = 4;

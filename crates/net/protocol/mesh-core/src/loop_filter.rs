@@ -38,10 +38,10 @@ impl LoopFilter {
         // Other relays know the numbers of the packets to come, but not their tags.
         let tag = packet.last_chunk().map_or(0, |tag| u64::from_le_bytes(*tag));
         let hash = self.hash(source, session, counter, tag);
-        let place = &mut self.marks[hash as usize % RELAYED_MEMORY];
+        let slot = &mut self.marks[hash as usize % RELAYED_MEMORY];
         // Never 0, which stands for an empty slot.
         let mark = (hash >> 32) as u32 | 1;
-        core::mem::replace(place, mark) != mark
+        core::mem::replace(slot, mark) != mark
     }
 
     #[inline]

@@ -46,7 +46,7 @@ pub(crate) struct Neighbour {
 /// The directly reachable nodes, by id and by address.
 pub(crate) struct Neighbours {
     by_id: SeededMap<NodeId, Neighbour>,
-    by_place: SeededMap<AddrKey, usize>,
+    by_addr: SeededMap<AddrKey, usize>,
 }
 
 impl Neighbours {
@@ -54,7 +54,7 @@ impl Neighbours {
         let state = seeded(seed);
         Self {
             by_id: SeededMap::with_hasher(state.clone()),
-            by_place: SeededMap::with_hasher(state),
+            by_addr: SeededMap::with_hasher(state),
         }
     }
 
@@ -67,7 +67,7 @@ impl Neighbours {
     /// The session of the neighbour at this address.
     #[inline]
     pub(crate) fn at(&self, addr: SocketAddr) -> Option<usize> {
-        self.by_place.get(&place(addr)).copied()
+        self.by_addr.get(&place(addr)).copied()
     }
 
     fn forget(&mut self, node: NodeId, slot: usize, addr: SocketAddr) {
@@ -75,13 +75,13 @@ impl Neighbours {
             self.by_id.remove(&node);
         }
         if self.at(addr) == Some(slot) {
-            self.by_place.remove(&place(addr));
+            self.by_addr.remove(&place(addr));
         }
     }
 
     fn learn(&mut self, node: NodeId, slot: usize, addr: SocketAddr) {
         self.by_id.insert(node, Neighbour { slot, addr });
-        self.by_place.insert(place(addr), slot);
+        self.by_addr.insert(place(addr), slot);
     }
 }
 
@@ -109,7 +109,7 @@ impl Endpoint {
     /// Asserts the module's invariants.
     pub(crate) fn check_neighbours(&self) {
         let noted = self.sessions.iter().filter(|(_, entry)| entry.neighbour_at.is_some()).count();
-        assert!(self.neighbours.by_id.len() <= noted && self.neighbours.by_place.len() <= noted);
+        assert!(self.neighbours.by_id.len() <= noted && self.neighbours.by_addr.len() <= noted);
         for (id, known) in &self.neighbours.by_id {
             let entry = self.sessions.get(known.slot).filter(|entry| entry.peer == *id);
             let is_noted = entry.is_some_and(|entry| entry.neighbour_at == Some(known.addr));

@@ -39,7 +39,7 @@ struct CachedResponse {
 }
 
 impl CachedResponse {
-    fn has_room_for(&self, path: Path) -> bool {
+    fn has_slot_for(&self, path: Path) -> bool {
         self.paths.len() < MAX_PEER_ADDRS || self.paths.contains(&path)
     }
 }
@@ -126,7 +126,7 @@ impl Endpoint {
         };
         let is_known = match self.handshakes.answered.answers.get(&ephemeral) {
             None => false,
-            Some(answer) if answer.response.is_some() && answer.has_room_for(path) => true,
+            Some(answer) if answer.response.is_some() && answer.has_slot_for(path) => true,
             Some(_) => return self.counters.dropped(DropReason::HandshakeReplay),
         };
         let source = origin.source();
@@ -229,7 +229,7 @@ impl Endpoint {
         let Ok((established, message)) = responder.finish(&payload) else {
             return self.counters.dropped(DropReason::HandshakeNoise);
         };
-        if !self.has_room_for(entity, established.session_id) {
+        if !self.has_slot_for(entity, established.session_id) {
             return self.counters.dropped(DropReason::HandshakeOverload);
         }
         let mut reply = Header::new(Kind::HandshakeResponse, header.session_id, 0);
@@ -294,7 +294,7 @@ impl Endpoint {
     }
 
     /// Whether another session with this peer fits, and its id and address are free.
-    pub(crate) fn has_room_for(&self, entity: EntityId, id: SessionId) -> bool {
+    pub(crate) fn has_slot_for(&self, entity: EntityId, id: SessionId) -> bool {
         // Two identities must not share an address; the first one keeps it.
         let collides = self.live_entity(entity.node_id()).is_some_and(|live| live != entity);
         !collides && self.sessions.find(id).is_none() && self.sessions.len() < MAX_SESSIONS

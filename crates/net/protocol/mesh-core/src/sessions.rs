@@ -270,16 +270,16 @@ impl Endpoint {
     /// When to look again whether a peer from which something is expected is there; `None` if it is silent. One
     /// that is idle is asked, so that its end shows within six heartbeats.
     pub fn expect(&mut self, now: Instant, peer: NodeId) -> Option<Instant> {
-        let patience = self.config.heartbeat_interval * MISSED_HEARTBEATS;
+        let max_wait = self.config.heartbeat_interval * MISSED_HEARTBEATS;
         let Some(slot) = self.peers.get(&peer).and_then(|peer| peer.live) else {
             // What waits for a session has its own time.
-            return Some(now + patience);
+            return Some(now + max_wait);
         };
         if self.sessions.get(slot).is_some_and(|entry| entry.session.is_unheard(now)) {
             self.with_session(now, slot, |session, ctx| session.ask(ctx));
         }
         let silent_at = self.sessions.get(slot)?.session.silent_at();
-        (now < silent_at).then(|| silent_at.min(now + patience))
+        (now < silent_at).then(|| silent_at.min(now + max_wait))
     }
 
     /// Dials the peer of a live session that went silent.

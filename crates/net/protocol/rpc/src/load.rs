@@ -36,7 +36,7 @@ pub(crate) enum Stage {
 }
 
 impl Load {
-    pub(crate) fn place(self, limit: usize) -> SlotAvailability {
+    pub(crate) fn availability(self, limit: usize) -> SlotAvailability {
         match self {
             Self { begun, .. } if begun < limit => SlotAvailability::Free,
             Self { fresh: 0, .. } => SlotAvailability::None,

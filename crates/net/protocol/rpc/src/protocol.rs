@@ -33,11 +33,11 @@ use crate::{
     Admission, Calls, Incoming, Outgoing, Request, RpcError, RpcFailure, RpcReply, ServiceName,
     Services, Shape, classify, rpc_stream,
 };
-use answers::{answer_room, choked, not_sent, own_result, sendable, wrong_shape};
+use answers::{answer_space, backlog_refusal, not_sent, own_result, sendable, wrong_shape};
 pub use counts::CallCounts;
 
 /// Space for the parts of a frame around a body and headers.
-const FRAME_ROOM: usize = 64;
+const FRAME_OVERHEAD_BYTES: usize = 64;
 
 /// Stands for the session with this node itself; no session has this id.
 const OWN_SESSION: SessionId = SessionId(0);
@@ -238,7 +238,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let sent = if session == OWN_SESSION {
             self.call_own(cx, to, request.to_own(Shape::Unary, 0))
         } else {
-            let len = FRAME_ROOM + request.headers.len() + request.body.len();
+            let len = FRAME_OVERHEAD_BYTES + request.headers.len() + request.body.len();
             let info = on_arrival(cx, session, request.info);
             self.send(cx, to, len, |writer, out| {
                 writer.request(&info, &request.headers, request.body, out);
@@ -302,7 +302,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         }
         let to = ReplyTo { session, call, class, has_stream: false };
         // A cancel that does not fit is left out: the server's budget ends the work.
-        let _ = self.send(cx, to, FRAME_ROOM, |writer, out| writer.cancel(0, out));
+        let _ = self.send(cx, to, FRAME_OVERHEAD_BYTES, |writer, out| writer.cancel(0, out));
     }
 
     /// A caller gave its call up: stops its handler.
@@ -387,7 +387,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             return self.reply(cx, to, Err(RpcFailure::stopping()));
         }
         if self.replies.is_choked(to.session) {
-            return self.reply(cx, to, Err(choked()));
+            return self.reply(cx, to, Err(backlog_refusal()));
         }
         let Some(session) = self.sessions.get(&to.session) else { return };
         let entity = session.entity;
@@ -449,7 +449,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let Some(stream) = self.stream_of(to) else { return };
         let writer = FrameWriter { origin: self.origin, call_id: to.call };
         let answer = sendable(answer);
-        let len = answer_room(&answer);
+        let len = answer_space(&answer);
         let write = |out: &mut Vec<u8>| match &answer {
             Ok(body) => writer.response(&[], body, out),
             Err(f) => writer.error(f.status, f.kind, &f.detail, &f.body, out),

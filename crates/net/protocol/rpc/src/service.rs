@@ -25,7 +25,7 @@ use crate::limits::{
     MAX_SERVICES, MAX_WORKING_BYTES,
 };
 use crate::load::{Load, SlotAvailability, Stage};
-use crate::pace::Pace;
+use crate::min_latency::MinLatency;
 
 /// The word for a refusal because no call of the service is answered within the time that the caller has.
 pub const TOO_SLOW: &str = "too_slow";
@@ -77,7 +77,7 @@ struct Service<H> {
     name: ServiceName,
     handler: H,
     load: Load,
-    pace: Pace,
+    pace: MinLatency,
 }
 
 /// What stops a handler.
@@ -102,7 +102,7 @@ impl OpenCall {
 }
 
 /// Calls that the table of a caller keeps capacity for while it has none.
-const KEPT_ROOM: usize = 256;
+const KEPT_CAPACITY: usize = 256;
 
 /// The calls of one session that are not answered yet.
 struct Caller {
@@ -142,10 +142,11 @@ impl Caller {
 }
 
 /// Whether a further call gets a slot at its caller and at its service.
-fn place(caller: Load, service: Option<Load>) -> SlotAvailability {
+fn availability(caller: Load, service: Option<Load>) -> SlotAvailability {
     let left = FREE_PLACES_PER_CALL * caller.begun;
-    let of_service = service.map(|s| s.place(MAX_IN_FLIGHT_PER_SERVICE.saturating_sub(left)));
-    caller.place(MAX_IN_FLIGHT_PER_CALLER).max(of_service.unwrap_or(SlotAvailability::Free))
+    let of_service =
+        service.map(|s| s.availability(MAX_IN_FLIGHT_PER_SERVICE.saturating_sub(left)));
+    caller.availability(MAX_IN_FLIGHT_PER_CALLER).max(of_service.unwrap_or(SlotAvailability::Free))
 }
 
 /// The services of a node, each with a handler `H`, and the calls that are not answered yet.
@@ -180,8 +181,8 @@ fn full(detail: String) -> RpcFailure {
 
 /// The refusal of a call that gets no slot: the limit is the caller's, for all services together, or the
 /// service's.
-fn no_place(caller: Load, service: &str) -> RpcFailure {
-    if caller.place(MAX_IN_FLIGHT_PER_CALLER) == SlotAvailability::None {
+fn no_slot(caller: Load, service: &str) -> RpcFailure {
+    if caller.availability(MAX_IN_FLIGHT_PER_CALLER) == SlotAvailability::None {
         return full(format!(
             "the node already works on {MAX_IN_FLIGHT_PER_CALLER} calls of this caller, the most for one caller; \
              wait until some have ended"
@@ -205,7 +206,7 @@ impl<H: Clone> Services<H> {
             return false;
         }
         let hash = name.hash;
-        let service = Service { name, handler, load: Load::default(), pace: Pace::default() };
+        let service = Service { name, handler, load: Load::default(), pace: MinLatency::default() };
         self.by_hash.insert(hash, service);
         true
     }
@@ -243,9 +244,9 @@ impl<H: Clone> Services<H> {
                 return Admission::Ignore;
             }
         };
-        let place = place(caller.load, Some(entry.load));
-        if place == SlotAvailability::None {
-            return Admission::Refuse(no_place(caller.load, entry.name.as_str()));
+        let availability = availability(caller.load, Some(entry.load));
+        if availability == SlotAvailability::None {
+            return Admission::Refuse(no_slot(caller.load, entry.name.as_str()));
         }
         if count >= MAX_OPEN_PER_CALLER {
             let detail = format!("{MAX_OPEN_PER_CALLER} calls of this caller wait at the node");
@@ -267,7 +268,7 @@ impl<H: Clone> Services<H> {
             let detail = format!("{} takes {least:?} at least", entry.name.as_str());
             return Admission::Refuse(RpcFailure::new(Status::TIMEOUT, TOO_SLOW, detail));
         }
-        let is_free = place == SlotAvailability::Free;
+        let is_free = availability == SlotAvailability::Free;
         let stage = if is_free { Stage::Fresh } else { Stage::Waiting };
         slot.insert(OpenCall { service, stage, bytes, since: None, stop: None });
         caller.bytes += bytes;
@@ -289,7 +290,7 @@ impl<H: Clone> Services<H> {
         };
         // A service that was removed meanwhile still answers.
         let mut entry = self.by_hash.get_mut(&open.service);
-        match place(caller.load, entry.as_ref().map(|e| e.load)) {
+        match availability(caller.load, entry.as_ref().map(|e| e.load)) {
             SlotAvailability::Free => {
                 open.stage = Stage::Fresh;
                 caller.load.begin();
@@ -301,7 +302,7 @@ impl<H: Clone> Services<H> {
             SlotAvailability::Soon => Admission::Wait(()),
             SlotAvailability::None => {
                 let name = entry.as_ref().map_or("the service", |entry| entry.name.as_str());
-                let failure = no_place(caller.load, name);
+                let failure = no_slot(caller.load, name);
                 self.take(session, call, false);
                 Admission::Refuse(failure)
             }
@@ -387,8 +388,8 @@ impl<H: Clone> Services<H> {
                 }
             }
         }
-        if caller.open.is_empty() && caller.open.capacity() > 2 * KEPT_ROOM {
-            caller.open.shrink_to(KEPT_ROOM);
+        if caller.open.is_empty() && caller.open.capacity() > 2 * KEPT_CAPACITY {
+            caller.open.shrink_to(KEPT_CAPACITY);
         }
         Some(open)
     }

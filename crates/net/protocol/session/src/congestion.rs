@@ -22,7 +22,7 @@ pub(crate) use delivery::{AckedPackets, Rate, Stamp};
 /// What may leave at once: drivers wake up late by a millisecond or two, and make up for it. On long paths it
 /// is more, as a part of the round trip: they are late by ten where processors are busy.
 const BURST_TIME: Duration = Duration::from_millis(2);
-const BURST_SHARE: u32 = 8;
+const BURST_DIVISOR: u32 = 8;
 /// Round trip up to which the burst is a whole window, so that there is nothing to spread.
 const UNPACED_RTT: Duration = Duration::from_micros(2_500);
 
@@ -104,7 +104,7 @@ impl<C: Controller> Congestion<C> {
             return Instant::ZERO;
         }
         let burst = self.time_of(INITIAL_CWND_PACKETS as usize * packet_bytes, packet_bytes);
-        let late = BURST_TIME.max(self.controller.least_rtt() / BURST_SHARE);
+        let late = BURST_TIME.max(self.controller.least_rtt() / BURST_DIVISOR);
         self.pace.ready_at(burst.max(late), 2)
     }
 
@@ -134,7 +134,7 @@ impl<C: Controller> Congestion<C> {
     }
 
     /// Packets arrived, and `in_flight` bytes are left.
-    pub(crate) fn on_landed(
+    pub(crate) fn on_acked(
         &mut self,
         now: Instant,
         landed: &AckedPackets,
@@ -145,7 +145,7 @@ impl<C: Controller> Congestion<C> {
             return;
         }
         let least_rtt = self.controller.least_rtt();
-        let (rate, is_round) = self.delivery.on_landed(now, landed, least_rtt);
+        let (rate, is_round) = self.delivery.on_acked(now, landed, least_rtt);
         self.loss.sent_bytes += landed.bytes;
         let bytes = landed.bytes;
         let rtt = rtt.filter(|_| self.delivery.is_present(&landed.newest));

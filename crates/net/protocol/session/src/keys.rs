@@ -161,7 +161,7 @@ impl Opener {
     }
 
     /// Whether so many tags were wrong that the next may be right by chance.
-    pub(crate) fn is_worn_out(&self) -> bool {
+    pub(crate) fn has_too_many_forgeries(&self) -> bool {
         self.forged >= MAX_FORGED_PACKETS
     }
 
@@ -290,9 +290,9 @@ mod tests {
         let mut forged = seal(&mut sealer, Instant::ZERO);
         forged[70] ^= 1;
         opener.forged = MAX_FORGED_PACKETS - 1;
-        assert!(!opener.is_worn_out());
+        assert!(!opener.has_too_many_forgeries());
         assert_eq!(open(&mut opener, Instant::ZERO, &forged), Err(DropReason::Authentication));
-        assert!(opener.is_worn_out());
+        assert!(opener.has_too_many_forgeries());
     }
 
     #[test]

@@ -25,9 +25,9 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats that a peer misses before other ways to it are tried.
 pub const MISSED_HEARTBEATS: u32 = 3;
 /// Time without use after which a session that may rest sends heartbeats more rarely.
-pub const REST_AFTER: Duration = Duration::from_secs(60);
+pub const IDLE_AFTER: Duration = Duration::from_secs(60);
 /// Time between the heartbeats of an idle session: NATs forget a mapping after 30 s.
-pub const REST_INTERVAL: Duration = Duration::from_secs(25);
+pub const IDLE_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
 /// Time of nothing but larger jumps after which the session makes a new handshake.
 pub const COUNTER_JUMP_GIVE_UP: Duration = Duration::from_secs(3);
 /// Packets under one key before it is ratcheted: 2^35 divided by the blocks of the longest packet, above

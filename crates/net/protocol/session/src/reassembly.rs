@@ -163,7 +163,7 @@ impl Partial {
         }
         let end = usize::from(index) * self.fragment_bytes + fragment.len();
         if self.fragment_bytes > 0 && end <= self.buffer.capacity() {
-            self.place(index, fragment);
+            self.write_fragment(index, fragment);
             self.note_placed(index);
         } else {
             self.stash_bytes += fragment.len();
@@ -173,7 +173,7 @@ impl Partial {
 
     fn append(&mut self, fragment: &[u8]) {
         self.grow(fragment.len());
-        self.place(self.next, fragment);
+        self.write_fragment(self.next, fragment);
         self.next += 1;
     }
 
@@ -185,7 +185,7 @@ impl Partial {
     }
 
     /// Writes a fragment to its offset, for which there is capacity.
-    fn place(&mut self, index: u16, fragment: &[u8]) {
+    fn write_fragment(&mut self, index: u16, fragment: &[u8]) {
         let start = usize::from(index) * self.fragment_bytes;
         if self.buffer.len() < start {
             self.buffer.resize(start, 0);
@@ -217,7 +217,7 @@ impl Partial {
             }
             let fragment = stashed.remove();
             self.stash_bytes -= fragment.len();
-            self.place(index, &fragment);
+            self.write_fragment(index, &fragment);
             self.note_placed(index);
         }
     }

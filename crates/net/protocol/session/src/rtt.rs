@@ -77,7 +77,7 @@ impl Rtt {
 
     /// How long a reported gap may stay before it is reported again or, on an unreliable stream,
     /// given up: there it only waits for packets that were overtaken.
-    pub(crate) fn gap_patience(&self, is_reliable: bool) -> Duration {
+    pub(crate) fn reorder_delay(&self, is_reliable: bool) -> Duration {
         if is_reliable { self.timeout() } else { self.smoothed / 2 }
     }
 

@@ -86,7 +86,7 @@ pub(crate) struct SendStream {
 
 /// Whether a packet with so many messages takes one more: a packet counts no more than a quarter of the
 /// window for them, or a stream of short messages would wait for each packet's acknowledgement.
-fn has_room_for_another(messages: u16, window_bytes: u32) -> bool {
+fn can_pack_another(messages: u16, window_bytes: u32) -> bool {
     messages < u16::MAX && window_cost(0, messages) < window_bytes as usize / 4
 }
 
@@ -177,7 +177,7 @@ impl SendStream {
     }
 
     /// Whether a stream that refused a message has enough buffer space to report it.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.queue.len() <= MAX_STREAM_QUEUE_PACKETS / 2
     }
 
@@ -189,16 +189,16 @@ impl SendStream {
         payload_cap: usize,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), QueueError> {
-        let room = payload_cap - RIDER_BYTES;
-        if EVENT_PREFIX + len > room {
+        let space = payload_cap - RIDER_BYTES;
+        if EVENT_PREFIX + len > space {
             self.check(len)?;
             let mut message = Vec::with_capacity(len);
             write(&mut message);
             return self.queue_bytes(Bytes::from(message), payload_cap);
         }
         if let Some(Queued::Packed { payload, events }) = self.queue.back_mut()
-            && payload.len() + EVENT_PREFIX + len <= room
-            && has_room_for_another(*events, self.window_bytes)
+            && payload.len() + EVENT_PREFIX + len <= space
+            && can_pack_another(*events, self.window_bytes)
             && self.fin == Fin::Open
         {
             let before = payload.len();
@@ -208,7 +208,7 @@ impl SendStream {
             return Ok(());
         }
         self.check(len)?;
-        let mut payload = Vec::with_capacity((EVENT_PREFIX + len).max(256).min(room));
+        let mut payload = Vec::with_capacity((EVENT_PREFIX + len).max(256).min(space));
         push_event_with(&mut payload, write);
         self.queued_bytes += payload.len();
         self.queue.push_back(Queued::Packed { payload, events: 1 });

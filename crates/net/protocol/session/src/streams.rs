@@ -315,9 +315,9 @@ impl Streams {
         push: impl FnOnce(&mut SendStream) -> Result<(), QueueError>,
     ) -> Result<(), SendError> {
         let slot = self.find(id).ok_or(SendError::StreamClosed)?;
-        let has_queue_room = self.has_queue_room(len);
+        let has_queue_space = self.has_queue_space(len);
         let stream = self.get_mut(slot).ok_or(SendError::StreamClosed)?;
-        if !has_queue_room {
+        if !has_queue_space {
             stream.send.refused = Some(len);
             self.is_queue_refused = true;
             return Err(SendError::Backpressure);
@@ -418,7 +418,7 @@ impl Streams {
 
     /// A stream that the peer opened, unless it has too many.
     fn accept(&mut self, id: StreamId, config: StreamConfig) -> Option<usize> {
-        if !self.has_room_for(config.window_bytes) || !self.ended.see(id) {
+        if !self.has_space_for(config.window_bytes) || !self.ended.see(id) {
             return None;
         }
         let slot = self.insert(id, config, false)?;
@@ -428,7 +428,7 @@ impl Streams {
     }
 
     /// Whether the peer may open another stream with this window.
-    fn has_room_for(&self, window_bytes: u32) -> bool {
+    fn has_space_for(&self, window_bytes: u32) -> bool {
         self.from_peer < MAX_PEER_STREAMS
             && self.has_slot()
             && self.peer_window_bytes + self.sums.grown_bytes + window_bytes as usize
@@ -515,7 +515,7 @@ impl Streams {
 
     /// Reports buffer space to the streams that were refused because the session's queue was full.
     fn tell_writable(&mut self, ctx: &mut Context<'_>) {
-        if !self.is_queue_refused || !self.has_queue_room(QUEUE_STEP_BYTES) {
+        if !self.is_queue_refused || !self.has_queue_space(QUEUE_STEP_BYTES) {
             return;
         }
         self.is_queue_refused = false;
@@ -525,9 +525,9 @@ impl Streams {
     }
 
     fn tell_stream_writable(&mut self, ctx: &mut Context<'_>, slot: usize) {
-        let Some(stream) = self.get(slot).filter(|s| s.send.has_room()) else { return };
+        let Some(stream) = self.get(slot).filter(|s| s.send.has_space()) else { return };
         let Some(len) = stream.send.refused else { return };
-        if !self.has_queue_room(len.max(QUEUE_STEP_BYTES)) {
+        if !self.has_queue_space(len.max(QUEUE_STEP_BYTES)) {
             // Other streams are to make the space, and this one may have nothing more to send.
             self.is_queue_refused = true;
         } else if let Some(stream) = self.get_mut(slot) {
@@ -537,7 +537,7 @@ impl Streams {
     }
 
     /// Whether the session takes a message of `len` bytes. A single message of any length fits.
-    fn has_queue_room(&self, len: usize) -> bool {
+    fn has_queue_space(&self, len: usize) -> bool {
         let queued = self.sums.queued_bytes;
         queued == 0 || queued + len <= MAX_SESSION_QUEUE_BYTES
     }

@@ -11,7 +11,7 @@ use net_sql_wire::{Cell, ErrorKind, PageWriter, QueryResult, Step, StepResult};
 use net_types::lock;
 use tokio::time::{Instant, timeout};
 
-use crate::limits::{LOG_PATIENCE, STEP_TIME};
+use crate::limits::{LOG_READ_TIMEOUT, STEP_TIME};
 use crate::{Cursor, query_error};
 
 pub(crate) struct EventCursor {
@@ -92,7 +92,7 @@ impl Cursor for EventCursor {
             self.tail.next_batch().await.transpose().map_err(query_error)
         };
         let silent = |_| ErrorKind::Unavailable.error("no replica that has them answers");
-        let events = timeout(LOG_PATIENCE, read).await.map_err(silent)??;
+        let events = timeout(LOG_READ_TIMEOUT, read).await.map_err(silent)??;
         let shared = self.progress.clone();
         let mut progress = lock(&shared);
         let has_more = match events {

@@ -16,7 +16,7 @@ pub const MAX_CURSORS: usize = 64;
 /// Calls of one engine that wait for a permit.
 pub const MAX_WAITING_CALLS: usize = 256;
 /// Time for which an engine may compute without a look at its timers.
-pub const MAX_ENGINE_SILENCE: Duration = Duration::from_secs(30);
+pub const ENGINE_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same after a request to cancel.
 pub const CANCEL_TIME: Duration = Duration::from_secs(2);
 /// Time between two checks of an engine, and of its caller's token.
@@ -24,4 +24,4 @@ pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a step reads no further events, so that waiting steps get an engine.
 pub const STEP_TIME: Duration = Duration::from_secs(2);
 /// Time in which a log must confirm its end, or give its next events. It covers an election.
-pub const LOG_PATIENCE: Duration = Duration::from_secs(6);
+pub const LOG_READ_TIMEOUT: Duration = Duration::from_secs(6);

@@ -12,7 +12,7 @@ use net_sql_wire::{ErrorKind, Output, Query, QueryError, QueryResult, Step, Tabl
 use tokio::sync::{Notify, mpsc};
 
 use crate::engine::on_query_threads;
-use crate::limits::{LOG_PATIENCE, MAX_ENGINES, MAX_PAGES, MAX_STEP_ENGINES, MAX_STEP_RESULTS};
+use crate::limits::{LOG_READ_TIMEOUT, MAX_ENGINES, MAX_PAGES, MAX_STEP_ENGINES, MAX_STEP_RESULTS};
 use crate::session::Session;
 use crate::slots::{Slot, Slots};
 use crate::{Catalog, Credentials, tables};
@@ -51,7 +51,7 @@ impl Queries {
                 .map(Arc::new);
         Self {
             node: node.clone(),
-            logs: logs.clone().with_timeout(LOG_PATIENCE),
+            logs: logs.clone().with_timeout(LOG_READ_TIMEOUT),
             catalog,
             steps,
             pages,

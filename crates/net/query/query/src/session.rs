@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::engine::Engine;
 use crate::limits::{
-    CANCEL_TIME, CHECK_INTERVAL, MAX_CURSORS, MAX_ENGINE_SILENCE, MAX_WAITING_CALLS,
+    CANCEL_TIME, CHECK_INTERVAL, ENGINE_IDLE_TIMEOUT, MAX_CURSORS, MAX_WAITING_CALLS,
 };
 use crate::slots::{Slot, Team};
 use crate::{Credentials, Cursor, Queries, View, tables};
@@ -159,7 +159,7 @@ impl Session {
                 .is_ok()
         };
         let pings = async {
-            while answers(ToEngine::Ping, MAX_ENGINE_SILENCE).await {
+            while answers(ToEngine::Ping, ENGINE_IDLE_TIMEOUT).await {
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -170,7 +170,7 @@ impl Session {
             }
         };
         ErrorKind::Interrupted.error(tokio::select! {
-            () = pings => format!("one operation of the query took longer than {MAX_ENGINE_SILENCE:?}. Simplify it"),
+            () = pings => format!("one operation of the query took longer than {ENGINE_IDLE_TIMEOUT:?}. Simplify it"),
             () = cancels => "the query was cancelled".to_owned(),
         })
     }

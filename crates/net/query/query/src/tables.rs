@@ -11,7 +11,7 @@ use net_operators::{AdminLog, MeshKey, Notes};
 use net_sql_wire::ColumnType::{self, Flag, Integer, Text, Time};
 use net_sql_wire::{Cell, Notice, PageWriter, QueryResult, TableSchema};
 
-use crate::limits::LOG_PATIENCE;
+use crate::limits::LOG_READ_TIMEOUT;
 use crate::{Cursor, Queries, Resource, View, query_error};
 
 #[derive(Clone, Copy)]
@@ -214,8 +214,8 @@ impl MeshCursor {
     async fn audit(&self, page: &mut PageWriter<'_>) -> Result<(), net_redex::LogsError> {
         let Queries { node, logs, .. } = &self.queries;
         let (mut log, mut notes) = tokio::try_join!(
-            AdminLog::open(MeshKey::of(node), logs, LOG_PATIENCE),
-            Notes::open(logs, LOG_PATIENCE)
+            AdminLog::open(MeshKey::of(node), logs, LOG_READ_TIMEOUT),
+            Notes::open(logs, LOG_READ_TIMEOUT)
         )?;
         let add = |entry| {
             let Deed { at_ms, by, what, effect } = Deed::with_reason(&entry, &PlainIds);

@@ -9,7 +9,7 @@ use cudarc::driver::{CudaContext, DriverError};
 
 /// Answers that say nothing against a device: other programs have it or its memory, or it is one of several
 /// that are cut into parts, of which CUDA shows the first alone.
-const HARMLESS: [Code; 3] = [
+const HARMLESS_ERRORS: [Code; 3] = [
     Code::CUDA_ERROR_DEVICE_UNAVAILABLE,
     Code::CUDA_ERROR_INVALID_DEVICE,
     Code::CUDA_ERROR_OUT_OF_MEMORY,
@@ -30,7 +30,9 @@ fn fault(number: u32) -> Option<String> {
     match catch_unwind(|| keeps_data(number)) {
         Ok(Ok(true)) => None,
         Ok(Ok(false)) => Some("it does not keep what it is given".to_owned()),
-        Ok(Err(DriverError(code))) => (!HARMLESS.contains(&code)).then(|| format!("{code:?}")),
+        Ok(Err(DriverError(code))) => {
+            (!HARMLESS_ERRORS.contains(&code)).then(|| format!("{code:?}"))
+        }
         Err(_) => Some("the driver has no library of CUDA that can be loaded".to_owned()),
     }
 }

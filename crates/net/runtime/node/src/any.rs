@@ -24,7 +24,7 @@ use net_rpc::{
 use net_types::{ChannelHash, Instant, NodeId, lock};
 use rand_core::{OsRng, RngCore};
 
-use crate::gates::{MEMBER_HEADER, denied};
+use crate::access::{MEMBER_HEADER, denied};
 use crate::limits::PROVIDER_WATCH_INTERVAL;
 use crate::shared::Shared;
 use crate::state::Core;

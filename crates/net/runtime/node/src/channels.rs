@@ -104,12 +104,12 @@ impl Publisher {
     /// up with the others. If all subscribers are cut off, waits until one returns, a new one comes, or ten
     /// minutes are over.
     pub async fn ready(&self) {
-        let has_room = |core: &mut Core| {
+        let has_space = |core: &mut Core| {
             let backlog = core.mesh.get(core.channels).backlog(self.channel);
             (core.is_closed || backlog <= MAX_CHANNEL_QUEUE_BYTES / 4).then_some(())
         };
-        if has_room(&mut self.shared.lock()).is_none() {
-            Watch::new(&self.shared).until(has_room).await;
+        if has_space(&mut self.shared.lock()).is_none() {
+            Watch::new(&self.shared).until(has_space).await;
         }
     }
 

@@ -17,7 +17,7 @@ use net_types::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::gates::denied;
+use crate::access::denied;
 use crate::limits::{MAX_DESCRIPTION_BYTES, MAX_VERSION_BYTES};
 use crate::shared::Shared;
 use crate::state::Handler;

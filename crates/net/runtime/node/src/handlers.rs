@@ -18,13 +18,13 @@ use net_rpc::{Arrived, HandlerFuture, ReplyTo, RpcContext, RpcFailure, Status};
 use net_types::Instant;
 use tokio::task::AbortHandle;
 
+use crate::access::denied;
 use crate::conditions;
-use crate::gates::denied;
 use crate::shared::Shared;
 use crate::state::{Core, Handler};
 
 /// Handlers that run between two checks of the clock, which takes as long as a short one.
-const HANDLERS_PER_LOOK: usize = 4;
+const HANDLERS_PER_CLOCK_READ: usize = 4;
 
 type ReplyResult = Result<Bytes, RpcFailure>;
 type ReplyFuture = Pin<Box<dyn Future<Output = ReplyResult> + Send>>;
@@ -52,12 +52,12 @@ impl Handlers {
         }
         if self.arrived.iter().any(|call| call.handler.callers.is_some() || core.is_closed_to(call))
         {
-            self.refuse_strangers(core, now);
+            self.refuse_unauthorized(core, now);
         }
     }
 
     /// Refuses the calls of services whose callers are others.
-    fn refuse_strangers(&mut self, core: &mut Core, now: Instant) {
+    fn refuse_unauthorized(&mut self, core: &mut Core, now: Instant) {
         for arrived in core::mem::take(&mut self.arrived) {
             let caller = arrived.entity;
             let headers = &arrived.request.headers;
@@ -82,7 +82,7 @@ impl Handlers {
     /// those that are not done.
     pub(crate) fn run(&mut self, shared: &Arc<Shared>, has_time: impl Fn() -> bool) {
         let mut count = 0;
-        while (count % HANDLERS_PER_LOOK != 0 || has_time())
+        while (count % HANDLERS_PER_CLOCK_READ != 0 || has_time())
             && let Some(arrived) = self.arrived.pop_front()
         {
             count += 1;

@@ -16,7 +16,9 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
 use crate::MeshNode;
-use crate::limits::{LAN_CALL_INTERVAL, LAN_CALL_MAX_INTERVAL, LAN_DIAL_INTERVAL, MAX_LAN_NODES};
+use crate::limits::{
+    LAN_BEACON_INTERVAL, LAN_BEACON_MAX_INTERVAL, LAN_DIAL_INTERVAL, MAX_LAN_NODES,
+};
 use crate::names::learn;
 use crate::state::Lan;
 
@@ -26,7 +28,7 @@ const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 77, 66), 4
 /// Calls and listens until the node ends.
 pub(crate) async fn run(node: MeshNode) {
     let mut networks = node.shared.networks.subscribe();
-    let mut backoff = Backoff::new((LAN_CALL_INTERVAL, LAN_CALL_MAX_INTERVAL));
+    let mut backoff = Backoff::new((LAN_BEACON_INTERVAL, LAN_BEACON_MAX_INTERVAL));
     while !node.is_ending() {
         let addrs = networks.borrow_and_update().clone();
         tokio::select! {

@@ -9,6 +9,7 @@
 //! Invariants: of the mesh's crates only this one reads clocks, sockets and the system's random
 //! source.
 
+mod access;
 mod any;
 mod budget;
 mod call;
@@ -23,7 +24,6 @@ mod discovery;
 mod driver;
 #[cfg(test)]
 mod faults;
-mod gates;
 mod handlers;
 mod host_name;
 mod inbox;
@@ -35,7 +35,7 @@ mod networks;
 mod node;
 mod offers;
 mod partitions;
-mod reach;
+mod reachability;
 mod relayed;
 mod serve;
 mod shared;
@@ -49,6 +49,7 @@ mod wall_clock;
 mod watch;
 
 // It fixes the features of mio, as net-features does for other packages: core crates must not link mio.
+pub use access::MEMBER_HEADER;
 pub use any::AnyOptions;
 pub use budget::{Budget, Charge, Enforcement};
 pub use channels::{Publisher, Subscription};
@@ -57,7 +58,6 @@ pub use conditions::{NO_MATCH, parse_condition};
 pub use config::{BindError, ConnectError, MeshConfig};
 pub use descriptions::{Description, MethodSummary};
 pub use discovery::{LocalCalls, MeshMember, Suspicion};
-pub use gates::MEMBER_HEADER;
 pub use host_name::host_name;
 use mio as _;
 pub use net_placement::{Location, sort_by_rank};

@@ -46,9 +46,9 @@ pub const KEEP_SESSION_RETRY_MAX: Duration = Duration::from_secs(60);
 pub const NETWORKS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two multicast calls of a node on its local network, at first and after the machine's addresses
 /// changed; each doubles it.
-pub const LAN_CALL_INTERVAL: Duration = Duration::from_secs(2);
+pub const LAN_BEACON_INTERVAL: Duration = Duration::from_secs(2);
 /// The same at last.
-pub const LAN_CALL_MAX_INTERVAL: Duration = Duration::from_secs(60);
+pub const LAN_BEACON_MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// Time between two dials of a node that was heard on the local network and has no session.
 pub const LAN_DIAL_INTERVAL: Duration = Duration::from_secs(60);
 /// Nodes of the local network that are dialled in that time.

@@ -17,7 +17,7 @@ use crate::shared::Shared;
 impl MeshNode {
     /// Keeps the address of a peer as `host:port`, where the host may be a name. It is looked up now and with
     /// each dial. A dial does not wait for that: it begins with the addresses that are known.
-    pub fn add_peer_at(&self, entity: EntityId, place: String) {
+    pub fn add_peer_at(&self, entity: EntityId, host_port: String) {
         let (ask, asked) = mpsc::channel(1);
         let (answered, answers) = watch::channel(0);
         let now = self.shared.now();
@@ -28,7 +28,7 @@ impl MeshNode {
         let dials = core.dials;
         core.mesh.with(now, dials, |dials, _| dials.follow(entity.node_id(), ask, answers));
         drop(core);
-        tokio::spawn(follow(self.shared.clone(), entity, place, asked, answered));
+        tokio::spawn(follow(self.shared.clone(), entity, host_port, asked, answered));
     }
 
     /// Waits for the first address of a peer that has only a name.
@@ -49,23 +49,23 @@ impl MeshNode {
 async fn follow(
     shared: Arc<Shared>,
     entity: EntityId,
-    place: String,
+    host_port: String,
     mut asked: mpsc::Receiver<()>,
     answered: watch::Sender<u64>,
 ) {
     let mut last = Vec::new();
     loop {
-        match look_up(place.clone()).await {
+        match look_up(host_port.clone()).await {
             Ok(found) => {
                 if found != last {
                     let addrs = &found;
-                    tracing::info!(target: "net::node", %entity, place, ?addrs, "peer found");
+                    tracing::info!(target: "net::node", %entity, host_port, ?addrs, "peer found");
                 }
                 learn(&shared, entity, &found);
                 last = found;
             }
             Err(error) => {
-                tracing::warn!(target: "net::node", %entity, place, %error, "peer not found");
+                tracing::warn!(target: "net::node", %entity, host_port, %error, "peer not found");
             }
         }
         answered.send_modify(|count| *count += 1);
@@ -77,11 +77,11 @@ async fn follow(
 
 /// Asks the system on a thread of its own: a resolver that hangs takes none from the runtime, and does not
 /// hold up the runtime's end.
-async fn look_up(place: String) -> io::Result<Vec<SocketAddr>> {
+async fn look_up(host_port: String) -> io::Result<Vec<SocketAddr>> {
     let (tell, found) = oneshot::channel();
     let ask = move || {
         // A node that has ended needs no answer.
-        let _ = tell.send(place.to_socket_addrs().map(Vec::from_iter));
+        let _ = tell.send(host_port.to_socket_addrs().map(Vec::from_iter));
     };
     std::thread::Builder::new().name("resolver".to_owned()).spawn(ask)?;
     found.await.unwrap_or_else(|_| Err(io::Error::other("the resolver failed")))

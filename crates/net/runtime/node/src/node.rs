@@ -27,7 +27,8 @@ use crate::shared::Shared;
 use crate::socket::MeshSocket;
 use crate::state::Core;
 use crate::{
-    BindError, ConnectError, MeshConfig, PeerStatus, channel_names, lan, networks, reach, serve,
+    BindError, ConnectError, MeshConfig, PeerStatus, channel_names, lan, networks, reachability,
+    serve,
 };
 
 /// One node of the mesh: an identity, a UDP port, sessions to peers. Cheap to clone. Dropping
@@ -63,7 +64,7 @@ impl MeshNode {
         let mut core = Core::new(endpoint, rng, config.protocols, discovery);
         core.guest_services = config.guest_services;
         let shared = Arc::new(Shared::new(core, socket.local_addr()));
-        let reach = config.discovers.then(|| reach::service(&shared)).flatten();
+        let reach = config.discovers.then(|| reachability::service(&shared)).flatten();
         let channels = channel_names::service(&shared);
         let descriptions = crate::descriptions::service(&shared);
         for (name, handler) in

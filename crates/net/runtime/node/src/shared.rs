@@ -61,9 +61,9 @@ impl Shared {
     }
 
     pub(crate) fn to_tokio(&self, at: Instant) -> tokio::time::Instant {
-        self.origin + at.since(Instant::ZERO).min(FAR)
+        self.origin + at.since(Instant::ZERO).min(MAX_TIMER)
     }
 }
 
 /// The farthest alarm, which every system's clock can express: thirty years.
-const FAR: std::time::Duration = std::time::Duration::from_secs(30 * 365 * 86_400);
+const MAX_TIMER: std::time::Duration = std::time::Duration::from_secs(30 * 365 * 86_400);

@@ -13,7 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 /// Time in which further signals belong to the first: `timeout` and closing terminals send two.
-const SAME_REQUEST: Duration = Duration::from_millis(100);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// Says when the process is asked to end. Once this is dropped, the next signal ends the process at once.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ fn follow(runtime: &Runtime, mut signals: Vec<(SignalKind, Signal)>, tell: &watc
     loop {
         let kind = next();
         match begun {
-            Some(begun) if begun.elapsed() < SAME_REQUEST => {}
+            Some(begun) if begun.elapsed() < SIGNAL_DEBOUNCE => {}
             None if tell.send(true).is_ok() => begun = Some(Instant::now()),
             // Without a receiver, the process is ending already. Shells report the end by a signal with this
             // exit code.

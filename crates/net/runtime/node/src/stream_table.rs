@@ -78,7 +78,7 @@ impl Unread {
 
     /// Whether there is space for a message of a stream that is not reliable. A single message of any length
     /// fits.
-    fn has_room(&self, cost: usize) -> bool {
+    fn has_space(&self, cost: usize) -> bool {
         let own = self.own();
         let all = self.all.load(Ordering::Relaxed);
         (own == 0 || own + cost <= MAX_UNREAD_UNRELIABLE_BYTES)
@@ -288,7 +288,7 @@ impl Protocol for StreamTable {
         let entry = self.get(stream.session, stream.id).filter(|entry| !entry.is_released);
         let Some(entry) = entry else { return };
         let cost = MESSAGE_OVERHEAD_BYTES + message.bytes.len();
-        if !entry.is_reliable && !entry.unread.has_room(cost) {
+        if !entry.is_reliable && !entry.unread.has_space(cost) {
             return cx.count_dropped(DropReason::QueueFull);
         }
         entry.unread.add(cost);

@@ -108,7 +108,7 @@ pub struct Gateways {
     /// The node's port.
     pub port: NonZeroU16,
     /// Time for the first answer; later tries wait longer.
-    pub patience: Duration,
+    pub max_wait: Duration,
 }
 
 impl Gateways {
@@ -152,7 +152,7 @@ impl Gateways {
     }
 
     fn timeouts(&self) -> TimeoutConfig {
-        let initial_timeout = self.patience;
+        let initial_timeout = self.max_wait;
         TimeoutConfig { initial_timeout, max_retries: 2, max_retry_timeout: None }
     }
 
@@ -212,15 +212,15 @@ impl Gateways {
             Ok((Lease::Igd(gateway), mapping))
         };
         // A search, and a few requests.
-        on_thread(self.patience * 40, work).await?
+        on_thread(self.max_wait * 40, work).await?
     }
 
     fn search(&self) -> Result<Box<igd_next::Gateway>, GatewayError> {
         let mut options = SearchOptions::default();
         options.bind_addr = SocketAddr::new(self.network.own.into(), 0);
         options.broadcast_address = self.network.search.into();
-        options.timeout = Some(self.patience * 20);
-        options.single_search_timeout = Some(self.patience * 10);
+        options.timeout = Some(self.max_wait * 20);
+        options.single_search_timeout = Some(self.max_wait * 10);
         if self.network.own.is_loopback() {
             options.allowed_gateway_ips.push(self.network.own.into());
         }
@@ -262,7 +262,7 @@ impl Gateways {
             Protocol::Upnp => {
                 let this = *self;
                 let find = move || this.search().ok().filter(|gateway| this.has(gateway, mapping));
-                on_thread(self.patience * 40, find).await.ok().flatten().map(Lease::Igd)
+                on_thread(self.max_wait * 40, find).await.ok().flatten().map(Lease::Igd)
             }
         };
         if let Some(lease) = lease {
@@ -298,7 +298,7 @@ impl Gateways {
             (Lease::Igd(gateway), ..) => {
                 let outside_port = mapping.outside.port();
                 let work = move || gateway.remove_port(UDP, outside_port);
-                on_thread(self.patience * 12, work).await.and_then(|r| r.map_err(refused))
+                on_thread(self.max_wait * 12, work).await.and_then(|r| r.map_err(refused))
             }
             _ => Ok(()),
         };

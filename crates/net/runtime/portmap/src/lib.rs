@@ -30,7 +30,7 @@ pub use mapper::{Faults, Mapping, PortMapper, Proof, Step};
 use record::{Record, RecordFile};
 
 /// Time for a gateway's first answer (RFC 6886, 3.1).
-const PATIENCE: Duration = Duration::from_millis(250);
+const FIRST_REPLY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A node's port on its gateway, from [`PortMap::keep`] until [`PortMap::end`].
 pub struct PortMap {
@@ -186,7 +186,7 @@ impl Work {
 
     async fn map(&mut self, network: Network, outside_port: u16) {
         let Some(port) = NonZeroU16::new(self.node.local_addr().port()) else { return };
-        let gateways = Gateways { network, port, patience: PATIENCE };
+        let gateways = Gateways { network, port, max_wait: FIRST_REPLY_TIMEOUT };
         let known = self.lease.as_ref().map(|(_, lease, _)| lease.clone());
         let answer = gateways.map(known, outside_port).await;
         let mapping = answer.as_ref().ok().map(|(_, mapping)| *mapping);
@@ -226,7 +226,9 @@ impl Work {
             return;
         };
         if let Some(port) = NonZeroU16::new(record.port) {
-            Gateways { network, port, patience: PATIENCE }.remove_recorded(&record).await;
+            Gateways { network, port, max_wait: FIRST_REPLY_TIMEOUT }
+                .remove_recorded(&record)
+                .await;
         }
         self.file.remove().await;
     }

@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn a_mapping_that_leads_nowhere_is_replaced_once_and_then_no_longer_told() {
-        for is_mended_by_another in [true, false] {
+        for is_fixed_by_another in [true, false] {
             let mut mapper = PortMapper::new(PORT);
             let since = core::cell::Cell::new(minutes(0));
             let given = core::cell::Cell::new(0);
@@ -298,15 +298,15 @@ mod tests {
             };
             let proof = |now: Instant| {
                 let is_new = now < since.get() + Duration::from_secs(300);
-                let works = is_new && (given.get() == 1 || is_mended_by_another);
+                let works = is_new && (given.get() == 1 || is_fixed_by_another);
                 if works { Proof::Reached } else { Proof::Missed }
             };
             let done = run(&mut mapper, (minutes(0), minutes(12)), map, proof);
             let removed = done.iter().find(|(_, step)| *step == Step::Remove).unwrap();
             assert_eq!(removed.0, minutes(11));
             let done = run(&mut mapper, (minutes(12), minutes(16)), map, proof);
-            assert_eq!(mapper.advertised_addr().is_some(), is_mended_by_another, "{done:?}");
-            assert_eq!(mapper.faults().dead, 1 + u64::from(!is_mended_by_another));
+            assert_eq!(mapper.advertised_addr().is_some(), is_fixed_by_another, "{done:?}");
+            assert_eq!(mapper.faults().dead, 1 + u64::from(!is_fixed_by_another));
         }
     }
 

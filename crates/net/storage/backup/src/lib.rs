@@ -25,7 +25,7 @@ pub mod limits;
 mod lock;
 mod manifest;
 mod prune;
-mod reach;
+mod reachability;
 mod rebuild;
 mod records;
 mod restore;

@@ -20,9 +20,9 @@ use crate::{Archive, BackupError, Result};
 
 const LOCKS: &str = "locks";
 /// Time between two signs of life.
-const BEAT: Duration = Duration::from_secs(60);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time between two checks of the lock of a removal.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the two files of a lock say.
 #[derive(Clone, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ impl Lock {
         let beat = format!("{name}.beat");
         let beat = net_task::spawn(async move {
             loop {
-                sleep(BEAT).await;
+                sleep(HEARTBEAT_INTERVAL).await;
                 // If the lock is broken for that, its holder finds out.
                 let _ = holder.write(&own, &beat).await;
             }
@@ -149,7 +149,7 @@ impl Archive {
             if !std::mem::replace(&mut is_told, true) {
                 tracing::warn!(target: "net::backup", "waiting until old backups are removed from {self}");
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(lock)
     }

@@ -14,12 +14,12 @@ use net_blobs::BlobHash;
 use crate::index::{Address, Index, Pack};
 use crate::limits::PARALLEL_PIECES;
 use crate::lock::Lock;
-use crate::reach::Reach;
+use crate::reachability::Reachability;
 use crate::writer::Writer;
 use crate::{Archive, BackupError, Manifest, Result};
 
 /// A pack is written again once more than one part in so many is unused.
-const UNUSED_SHARE: u64 = 5;
+const UNUSED_DIVISOR: u64 = 5;
 
 /// The result of [`Archive::prune`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +104,7 @@ impl Archive {
 
     async fn needed(&self, index: &Index) -> Result<HashSet<BlobHash>> {
         let none = HashSet::new();
-        let reach = Reach::new(index, &none);
+        let reach = Reachability::new(index, &none);
         for (id, manifest) in self.list().await? {
             if !matches!(manifest, Some(manifest) if reach.is_whole(&manifest).await?) {
                 return Err(BackupError::Damaged(format!(
@@ -134,7 +134,7 @@ impl Archive {
                 // These come first: they free space for the copies below.
                 self.delete_pack(lock, pack).await?;
                 freed += pack.bytes.unwrap_or(0);
-            } else if !pack.is_whole() || unused * UNUSED_SHARE > pack.expected_bytes() {
+            } else if !pack.is_whole() || unused * UNUSED_DIVISOR > pack.expected_bytes() {
                 sparse.push(pack);
                 moved.extend(used);
             }

@@ -17,12 +17,12 @@ use crate::index::Index;
 use crate::limits::{PARALLEL_BLOBS, PARALLEL_LOGS, PARALLEL_PIECES};
 use crate::lock::Lock;
 use crate::manifest::{LogChunk, SavedBlob, SavedLog, decode};
-use crate::reach::Reach;
+use crate::reachability::Reachability;
 use crate::records::split_records;
 use crate::{Archive, BackupError, Manifest, RecordReader, Result};
 
 /// Bytes and events of one append, unless a single entry has more.
-const APPEND: (usize, u64) = (1 << 20, 16_384);
+const APPEND_SIZE: (usize, u64) = (1 << 20, 16_384);
 
 /// A backup that is open for reading. Its chunks stay meanwhile.
 pub struct Restore {
@@ -57,7 +57,7 @@ impl Restore {
     /// Fails if the archive lacks a chunk of the backup. Returns the bytes of its chunks. Reads no data.
     pub(crate) async fn check(&self) -> Result<u64> {
         let none = HashSet::new();
-        let reach = Reach::new(&self.index, &none);
+        let reach = Reachability::new(&self.index, &none);
         if !reach.is_whole(&self.manifest).await? {
             return Err(BackupError::Damaged(format!(
                 "parts of the backup {} are missing",
@@ -304,7 +304,7 @@ fn batches(mut entries: &[Entry]) -> Vec<&[Entry]> {
         let mut events = 0;
         let fits = |entry: &&Entry| {
             (bytes, events) = (bytes + entry.bytes().len(), events + entry.end() - entry.first());
-            bytes <= APPEND.0 && events <= APPEND.1
+            bytes <= APPEND_SIZE.0 && events <= APPEND_SIZE.1
         };
         let (batch, rest) = entries.split_at(entries.iter().take_while(fits).count().max(1));
         batches.push(batch);

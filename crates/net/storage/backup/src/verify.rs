@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::archive::{CONFIG, MANIFESTS};
 use crate::index::{Address, Index};
 use crate::lock::Lock;
-use crate::reach::Reach;
+use crate::reachability::Reachability;
 use crate::{Archive, BackupError, Result};
 
 /// Packs that are in memory at once.
@@ -95,7 +95,7 @@ impl Archive {
             .map(|number| check_pack(index.clone(), number, progress));
         let checks: Vec<_> = checks.buffered(PARALLEL_PACKS).try_collect().await?;
         let damaged = checks.iter().flat_map(|(damaged, _)| damaged).copied().collect();
-        let reach = Reach::new(&index, &damaged);
+        let reach = Reachability::new(&index, &damaged);
         let mut verified = Verified { bytes, ..Verified::default() };
         for (id, manifest) in backups {
             let is_whole = matches!(&manifest, Some(manifest) if reach.is_whole(manifest).await?);

@@ -37,9 +37,9 @@ const PIECE_BYTES: (usize, usize) = (256 << 10, 1 << 20);
 /// Pieces on the way at once.
 pub(crate) const PARALLEL: usize = 4;
 /// Time that the node has for an answer, which may have to try several others.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two attempts to reach the node.
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// How a blob is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub struct Stored {
 pub struct Blobs {
     node: MeshNode,
     gate: NodeId,
-    patience: Duration,
+    max_wait: Duration,
     progress: Arc<Progress>,
     is_for_system: bool,
     pub(crate) team: Option<String>,
@@ -113,7 +113,7 @@ impl Blobs {
         Self {
             node: node.clone(),
             gate,
-            patience: PATIENCE,
+            max_wait: REQUEST_TIMEOUT,
             progress: Arc::default(),
             is_for_system: false,
             team: None,
@@ -143,8 +143,8 @@ impl Blobs {
     }
 
     /// Waits for so long until a node has a piece, instead of a minute.
-    pub fn with_timeout(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub fn with_timeout(self, max_wait: Duration) -> Self {
+        Self { max_wait, ..self }
     }
 
     /// The same blobs for a system of a cluster, which keeps them by its reserved name. Nodes refuse such a
@@ -180,7 +180,7 @@ impl Blobs {
         method: &str,
         request: &Q,
     ) -> BlobResult<A> {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.max_wait;
         loop {
             let client = self.node.client(BLOBS).at(self.gate);
             let client = client.deadline(until.saturating_duration_since(Instant::now()));
@@ -196,8 +196,8 @@ impl Blobs {
             };
             match answer {
                 Ok(answer) => return answer,
-                Err(error) if error.is_passing() && Instant::now() + PAUSE < until => {
-                    tokio::time::sleep(PAUSE).await;
+                Err(error) if error.is_transient() && Instant::now() + RETRY_DELAY < until => {
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -343,7 +343,7 @@ impl Blobs {
         let client = self.node.client(BLOBS).at(self.gate);
         let mut steps = client.server_stream::<_, BlobResult<Step>>("keep", &keep).await?;
         loop {
-            let step = timeout(self.patience, steps.next()).await.ok().flatten();
+            let step = timeout(self.max_wait, steps.next()).await.ok().flatten();
             match step.ok_or_else(|| self.silent())??? {
                 Step::Copied(bytes) => {
                     self.progress.copied.fetch_add(bytes, Ordering::Relaxed);

@@ -28,7 +28,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::task::Cooler;
+pub(crate) use self::task::ColdTierTask;
 use crate::limits::{MAX_BLOB_NAME_BYTES, MAX_PIECE_BYTES};
 use crate::peers::Peers;
 use crate::protocol::BlobResult;
@@ -208,9 +208,13 @@ impl Peers {
     }
 
     /// Checks that this node can write to a server. Returns the location with its `space`.
-    pub(crate) async fn open_place(&self, place: ColdPlace) -> BlobResult<ColdPlace> {
-        let known =
-            self.store.policies().cold_places().find(|it| it.location == place.location).cloned();
+    pub(crate) async fn open_location(&self, place: ColdPlace) -> BlobResult<ColdPlace> {
+        let known = self
+            .store
+            .policies()
+            .cold_locations()
+            .find(|it| it.location == place.location)
+            .cloned();
         let space = known.map_or_else(|| HEXLOWER.encode(&random::<8>()), |known| known.space);
         let place = ColdPlace { space, ..place };
         let probe = random::<32>();

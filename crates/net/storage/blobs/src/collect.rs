@@ -13,7 +13,7 @@ use net_types::lock_for_disk;
 use crate::pieces::Swept;
 use crate::protocol::{BlobResult, Collect, Collected};
 use crate::record::Record;
-use crate::segments::Thoroughness;
+use crate::segments::CompactionLevel;
 use crate::store::{RELEASED_MS, Store};
 use crate::{BlobError, BlobHash, Pressure};
 
@@ -24,7 +24,7 @@ impl Store {
         if !collect.is_dry {
             self.cache.expire(now_ms.saturating_sub(collect.age_ms));
         }
-        self.checked(self.segments.make_room())?;
+        self.checked(self.segments.release_reserve())?;
         let recording = self.turn.write().unwrap_or_else(PoisonError::into_inner);
         self.pieces.set_collecting(true);
         drop(recording);
@@ -33,9 +33,10 @@ impl Store {
         self.report_bytes();
         if !collect.is_dry && swept.is_ok() {
             let usage = self.usage()?;
-            let is_tight = usage.needs_room() || usage.pressure > Pressure::Low;
-            let thoroughness = if is_tight { Thoroughness::Tight } else { Thoroughness::Usual };
-            self.checked(self.segments.sync().and_then(|()| self.segments.tend(thoroughness)))?;
+            let is_tight = usage.needs_space() || usage.pressure > Pressure::Low;
+            let thoroughness =
+                if is_tight { CompactionLevel::Tight } else { CompactionLevel::Usual };
+            self.checked(self.segments.sync().and_then(|()| self.segments.maintain(thoroughness)))?;
         }
         swept
     }

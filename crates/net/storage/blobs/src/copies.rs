@@ -29,7 +29,7 @@ const SAFE_COPIES: usize = 2;
 /// Pieces that are copied at once.
 const PARALLEL: usize = 4;
 /// Looks at a blob that finds ever more missing pieces, before the copy is given up.
-const MAX_LOOKS: usize = 1_024;
+const MAX_PASSES: usize = 1_024;
 /// A small piece counts as so many bytes for the pace of a move, since it costs a sync.
 const LEAST_PACED_BYTES: u64 = 64 << 10;
 
@@ -85,7 +85,7 @@ impl Peers {
         is_paced: bool,
     ) -> BlobResult<()> {
         let mut before = Vec::new();
-        for _ in 0..MAX_LOOKS {
+        for _ in 0..MAX_PASSES {
             let to_keep = record.clone();
             let Kept::Missing(missing) = self.store.run(move |store| store.keep(&to_keep)).await?
             else {

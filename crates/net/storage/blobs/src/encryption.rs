@@ -14,7 +14,7 @@ use crate::store::Store;
 /// Time after the start in which calls wait for the key. A member of a cluster usually has it by then.
 const KEY_TIME: Duration = Duration::from_secs(5);
 /// Time until the next attempt after an error.
-const RETRY: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Time between two passes. A plain segment outlasts a pass if it has pieces that cannot be read.
 const BETWEEN_PASSES: Duration = Duration::from_secs(600);
 
@@ -70,7 +70,7 @@ impl Task for Encrypt {
             }
             Err(error) => {
                 tracing::warn!(target: "net::blobs", %error, "cannot encrypt older blobs; retrying");
-                RETRY
+                RETRY_DELAY
             }
         }
     }

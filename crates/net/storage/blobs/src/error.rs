@@ -83,7 +83,7 @@ pub enum BlobError {
 
 impl BlobError {
     /// Whether the same question may have an answer a moment later.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(self, Self::Unreachable(_))
     }
 }

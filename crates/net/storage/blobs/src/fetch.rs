@@ -16,13 +16,13 @@ use tokio::time::{Instant, timeout};
 
 use crate::erasure::is_shard;
 use crate::layout::{Holder, margin};
-use crate::peers::{ANSWER_TIME, ASKED, Peers};
+use crate::peers::{ANSWER_TIME, PARALLEL_REQUESTS, Peers};
 use crate::protocol::{BlobResult, Get, Holding};
 use crate::store::unix_ms;
 use crate::{BlobError, BlobHash, Erasure, Shard};
 
 /// Time that others have for an answer once the blob can be read.
-const OTHERS_TIME: Duration = Duration::from_millis(50);
+const STRAGGLER_WAIT: Duration = Duration::from_millis(50);
 /// Time that a node has for a piece.
 const PIECE_TIME: Duration = Duration::from_secs(20);
 /// Time for which the holders of a blob are remembered.
@@ -30,7 +30,7 @@ const KNOWN_TIME: Duration = Duration::from_secs(30);
 /// Blobs whose holders are remembered.
 const MAX_KNOWN: usize = 1_024;
 /// A holder is as near as the nearest one if its round trip is at most twice as long, and so much more.
-const NEAR: Duration = Duration::from_millis(1);
+const RTT_TOLERANCE: Duration = Duration::from_millis(1);
 
 /// A holder, and the round trip to it.
 type Source = (Holder, Duration);
@@ -41,7 +41,7 @@ pub(crate) type Known = BTreeMap<BlobHash, (Instant, Vec<Source>)>;
 /// The holders in the order in which they are asked for a piece. Equally near ones are asked round robin.
 fn in_turn(sources: &[Source], piece: BlobHash) -> Vec<Holder> {
     let nearest = sources.first().map_or(Duration::ZERO, |(_, distance)| *distance);
-    let near = sources.partition_point(|(_, distance)| *distance <= 2 * nearest + NEAR);
+    let near = sources.partition_point(|(_, distance)| *distance <= 2 * nearest + RTT_TOLERANCE);
     let mut holders: Vec<Holder> = sources.iter().map(|(holder, _)| *holder).collect();
     holders[..near].rotate_left(usize::from(piece.0[0]) % near.max(1));
     // Data shards need no decoding.
@@ -159,13 +159,14 @@ impl Peers {
         let ask = |node| async move {
             (node, self.ask::<_, Option<Holding>>(node, "locate", &blob, ANSWER_TIME).await)
         };
-        let mut answers = std::pin::pin!(iter(self.nodes()).map(ask).buffer_unordered(ASKED));
+        let mut answers =
+            std::pin::pin!(iter(self.nodes()).map(ask).buffer_unordered(PARALLEL_REQUESTS));
         loop {
             let next = if waits_for_all || margin(&found).is_none() {
                 answers.next().await
             } else {
                 // No reader waits for a silent node if others have the blob.
-                timeout(OTHERS_TIME, answers.next()).await.unwrap_or_default()
+                timeout(STRAGGLER_WAIT, answers.next()).await.unwrap_or_default()
             };
             match next {
                 // The caller has looked for a whole piece on this node.

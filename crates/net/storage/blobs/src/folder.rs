@@ -18,7 +18,7 @@ use net_wire::schema::Wire;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
 
 use crate::blobs::{Blobs, KeepOptions};
-use crate::clear::{keep_listed, remove};
+use crate::cleanup::{keep_listed, remove};
 use crate::files::{Sink, beside, cannot, claim, refuse_existing, settle};
 use crate::limits::{MAX_FOLDER_DEPTH, MAX_FOLDER_ENTRIES, MAX_FOLDER_LIST_BYTES};
 use crate::list::{Entry, EntryKind, List};
@@ -44,27 +44,27 @@ fn scan(root: &Path) -> BlobResult<List> {
     let mut entries = Vec::new();
     let mut rest = vec![String::new()];
     while let Some(path) = rest.pop() {
-        let place = root.join(&path);
-        let fail = |error: io::Error| cannot("read", &place, &error);
+        let location = root.join(&path);
+        let fail = |error: io::Error| cannot("read", &location, &error);
         // The folder itself may be named by a link.
-        let found = if path.is_empty() { place.metadata() } else { place.symlink_metadata() };
+        let found = if path.is_empty() { location.metadata() } else { location.symlink_metadata() };
         let found = found.map_err(fail)?;
         let mut kind = EntryKind::File;
         let mut target = String::new();
         let mode = found.permissions().mode();
         if found.is_symlink() {
             kind = EntryKind::Link;
-            target = text(fs::read_link(&place).map_err(fail)?)?;
+            target = text(fs::read_link(&location).map_err(fail)?)?;
         } else if found.is_dir() || path.is_empty() {
             kind = EntryKind::Folder;
             if path.split('/').count() > MAX_FOLDER_DEPTH {
                 return Err(BlobError::Invalid(format!(
                     "{} is in too many folders",
-                    place.display()
+                    location.display()
                 )));
             }
             let names =
-                fs::read_dir(&place).map_err(fail)?.map(|entry| text(entry?.file_name().into()));
+                fs::read_dir(&location).map_err(fail)?.map(|entry| text(entry?.file_name().into()));
             let mut names: Vec<String> = names.collect::<BlobResult<_>>()?;
             names.sort_unstable_by(|one, other| other.cmp(one));
             let slash = if path.is_empty() { "" } else { "/" };
@@ -72,7 +72,7 @@ fn scan(root: &Path) -> BlobResult<List> {
         } else if !found.is_file() {
             return Err(BlobError::Invalid(format!(
                 "{} is not a file, a folder or a link",
-                place.display()
+                location.display()
             )));
         }
         let bytes = if kind == EntryKind::File { found.len() } else { 0 };
@@ -182,8 +182,8 @@ fn open(path: &Path) -> io::Result<File> {
 impl Sink for Files {
     fn written(&mut self, at: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = vec![0; len];
-        let read =
-            self.parts(at, len, |file, place, part| file.read_exact_at(&mut bytes[part], place));
+        let read = self
+            .parts(at, len, |file, location, part| file.read_exact_at(&mut bytes[part], location));
         match read {
             Ok(()) => Ok(Some(bytes)),
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
@@ -192,7 +192,9 @@ impl Sink for Files {
     }
 
     fn write(&mut self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        self.parts(at, bytes.len(), |file, place, part| file.write_all_at(&bytes[part], place))
+        self.parts(at, bytes.len(), |file, location, part| {
+            file.write_all_at(&bytes[part], location)
+        })
     }
 }
 

@@ -13,9 +13,9 @@ use crate::layout::check_fit;
 use crate::limits::MAX_BLOB_REPLICAS;
 use crate::peers::Peers;
 use crate::protocol::{BlobResult, Get, Keep, Listed, NodeResults, PAGE, Release, SetPolicy};
+use crate::quotas::Charge;
 use crate::record::{Name, Record};
 use crate::roster::absence;
-use crate::shares::Charge;
 use crate::store::unix_ms;
 use crate::tree::{Node, NodeKind};
 use crate::{Access, BlobError, BlobHash, BlobInfo, Catalog, Policy, Shard, Tier, Usage};
@@ -73,7 +73,7 @@ async fn keep_once(
     }
     // A name takes space too.
     if let Some(charge) = team.clone().map(Charge::copy) {
-        peers.store.run(move |store| store.check_share(&charge)).await?;
+        peers.store.run(move |store| store.check_quota(&charge)).await?;
     }
     let get = Get { blob, piece: blob, is_routed: true, shard: None };
     let root = peers.get(get).await?.ok_or(BlobError::NotFound(blob))?;
@@ -224,7 +224,7 @@ pub(crate) async fn set_policy(peers: &Peers, request: SetPolicy) -> BlobResult<
     policy.as_ref().map_or(Ok(()), Policy::check)?;
     match policy.as_mut().map(|policy| &mut policy.tier) {
         Some(Tier::Shards(code)) if !is_eventual => check_fit(*code, &peers.topology())?,
-        Some(Tier::Cold(place)) => *place = peers.open_place(place.clone()).await?,
+        Some(Tier::Cold(place)) => *place = peers.open_location(place.clone()).await?,
         Some(Tier::Shards(_)) | None => {}
     }
     let set = move |all: &mut crate::policy::Policies| all.set(&prefix, policy, unix_ms());

@@ -13,9 +13,9 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 use crate::totals::Totals;
 
 /// Looks in which copies are missing before others are made. A node that starts again is not replaced.
-pub(crate) const PATIENCE: u32 = 3;
+pub(crate) const CHECKS_BEFORE_REPAIR: u32 = 3;
 /// Looks after which a group is tried again that could not be repaired, unless it changes earlier.
-const RETRY_LOOKS: u32 = 15;
+const CHECKS_BEFORE_RETRY: u32 = 15;
 
 /// One number for a list of numbers.
 pub(crate) fn fingerprint(numbers: impl IntoIterator<Item = u64>) -> u64 {
@@ -127,8 +127,10 @@ impl Groups {
                     || known.verdict.wake_ms.is_some_and(|wake_ms| wake_ms <= now_ms);
                 match known.verdict.finding {
                     Finding::Settled => (has_changed, false),
-                    Finding::Failed => (has_changed || known.looks >= RETRY_LOOKS, !has_changed),
-                    Finding::Pending => (true, known.looks + 1 >= PATIENCE),
+                    Finding::Failed => {
+                        (has_changed || known.looks >= CHECKS_BEFORE_RETRY, !has_changed)
+                    }
+                    Finding::Pending => (true, known.looks + 1 >= CHECKS_BEFORE_REPAIR),
                 }
             });
             due.extend(is_due.then_some(Due { group, fingerprint, is_overdue }));
@@ -192,7 +194,7 @@ mod tests {
         look(groups, 5, &[8], Finding::Failed);
         let skipped =
             (0..).take_while(|_| look(groups, 5, &[8], Finding::Failed).is_none()).count();
-        assert_eq!(skipped, RETRY_LOOKS as usize - 1);
+        assert_eq!(skipped, CHECKS_BEFORE_RETRY as usize - 1);
         assert!(look(groups, 5, &[9], Finding::Failed).is_some());
     }
 }

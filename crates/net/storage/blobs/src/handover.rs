@@ -26,13 +26,13 @@ use crate::protocol::{BlobResult, PAGE};
 use crate::{BlobError, BlobHash};
 
 /// Time until a page is tried again.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Failed attempts in a row after which the handover reports a problem. It keeps trying.
-const PATIENCE: u32 = 3;
+const FAILURES_BEFORE_REPORT: u32 = 3;
 /// Blobs that are handed over at once.
 const PARALLEL: usize = 8;
 /// Time between two checks while there is nothing to do. A change of the conditions ends the wait.
-const IDLE: Duration = Duration::from_secs(3_600);
+const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct HandoverTask {
     peers: Arc<Peers>,
@@ -155,20 +155,20 @@ impl Task for HandoverTask {
             (self.after, self.failures) = (None, 0);
         }
         if leavers.is_none() || now.left == 0 {
-            return IDLE;
+            return IDLE_INTERVAL;
         }
         let Some(begun) =
             peers.reconciler.begin("hand over", "blobs", "this node is being removed")
         else {
-            return RETRY;
+            return RETRY_DELAY;
         };
         let done = self.step().await.map_err(|error| error.to_string());
         begun.end(done.clone());
         self.failures = if done.is_ok() { 0 } else { self.failures + 1 };
-        let problem = done.as_ref().err().filter(|_| self.failures >= PATIENCE);
+        let problem = done.as_ref().err().filter(|_| self.failures >= FAILURES_BEFORE_REPORT);
         peers.note_handover(|now| {
             now.problem = problem.map(|why| format!("cannot copy blobs: {why}"));
         });
-        if done.is_ok() { Duration::ZERO } else { RETRY }
+        if done.is_ok() { Duration::ZERO } else { RETRY_DELAY }
     }
 }

@@ -28,7 +28,7 @@ pub const MAX_FOLDER_PATH_BYTES: usize = 4_096;
 pub const MAX_FOLDER_DEPTH: usize = 128;
 /// Parts of the quota of a team that stores for others; 50 bytes of memory each. Two names may fall into one
 /// part.
-pub const MAX_BLOB_SHARE_PARTS: u16 = 4_096;
+pub const MAX_BLOB_QUOTA_PARTS: u16 = 4_096;
 /// Bytes of the name of a team, which the record of each of its blobs has.
 pub const MAX_BLOB_TEAM_BYTES: usize = 512;
 /// Bytes after which a segment file ends. A start and a compaction have one segment in memory.

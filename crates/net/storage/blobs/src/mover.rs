@@ -26,15 +26,15 @@ use crate::protocol::{BlobResult, NodeResults, PAGE};
 use crate::store::unix_ms;
 
 /// Time between two checks whether there is something to do.
-const LOOK: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Blobs that one pass over the records finds for moves, the coldest first; 40 bytes each.
-const COLDEST: usize = 16_384;
+const MAX_COLDEST_BLOBS: usize = 16_384;
 /// Time after which that list is out of date.
 const LIST_TIME: Duration = Duration::from_secs(600);
 /// Time until an overloaded node tries again that could move nothing, unless the nodes or its load change.
-const REST: Duration = Duration::from_secs(3_600);
+const STUCK_RETRY_DELAY: Duration = Duration::from_secs(3_600);
 /// Reads from which on a blob is hot.
-const HOT: f64 = 8.0;
+const HOT_READS: f64 = 8.0;
 /// Time until a hot blob is looked at again.
 const OFFER_TIME: Duration = Duration::from_secs(300);
 /// A copy moves to a node whose clients read it so many times as often.
@@ -55,7 +55,7 @@ pub(crate) struct Moves {
 }
 
 /// An overloaded node has found nothing to move.
-struct Rest {
+struct Stuck {
     since: Instant,
     context: u64,
     used_bytes: u64,
@@ -73,7 +73,7 @@ pub(crate) struct Mover {
     /// The hot blobs that were looked at lately.
     offered: HashMap<BlobHash, Instant>,
     has_moved: bool,
-    rest: Option<Rest>,
+    rest: Option<Stuck>,
 }
 
 impl Task for Mover {
@@ -83,12 +83,16 @@ impl Task for Mover {
             false
         });
         self.peers.store.moves.waiting.store(0, Ordering::Relaxed);
-        if has_more { Duration::ZERO } else { LOOK }
+        if has_more { Duration::ZERO } else { CHECK_INTERVAL }
     }
 }
 
 /// The next change of a blob that lacks nothing. Nodes that operators have set apart keep what they have.
-pub(crate) fn untidiness(peers: &Peers, placed: &Placed, topology: &Topology) -> Option<Change> {
+pub(crate) fn next_optional_change(
+    peers: &Peers,
+    placed: &Placed,
+    topology: &Topology,
+) -> Option<Change> {
     let conditions = peers.reconciler.conditions();
     let change = placed.next_change(topology)?;
     let is_allowed = match change {
@@ -149,7 +153,7 @@ impl Mover {
     fn next_hot(&mut self) -> Option<BlobHash> {
         self.offered.retain(|_, at| at.elapsed() < OFFER_TIME);
         let heat = lock(&self.peers.heat);
-        let mut hot = heat.hottest(HOT, unix_ms()).into_iter().map(|(blob, _)| *blob);
+        let mut hot = heat.hottest(HOT_READS, unix_ms()).into_iter().map(|(blob, _)| *blob);
         let blob = hot.find(|blob| !self.offered.contains_key(blob))?;
         (self.offered.len() < MAX_READ_BLOBS).then(|| self.offered.insert(blob, Instant::now()))?;
         Some(blob)
@@ -212,7 +216,8 @@ impl Mover {
         }
         let peers = &*self.peers;
         let mut view = self.peers.view();
-        let next = |placed: &Placed, topology: &Topology| untidiness(peers, placed, topology);
+        let next =
+            |placed: &Placed, topology: &Topology| next_optional_change(peers, placed, topology);
         let mut found = peers.census(page, peers.present(), &view).await?.0;
         found.retain(|it| {
             it.placed.leader() == Some(peers.own()) && next(&it.placed, &view.topology).is_some()
@@ -248,7 +253,7 @@ impl Mover {
         }
         let used_bytes = used_bytes(topology, own);
         self.rest.take_if(|rest| {
-            rest.since.elapsed() >= REST
+            rest.since.elapsed() >= STUCK_RETRY_DELAY
                 || rest.context != context(topology)
                 || used_bytes > rest.used_bytes + rest.used_bytes / 10
         });
@@ -259,19 +264,23 @@ impl Mover {
     async fn list_coldest(&mut self, topology: &Topology) -> BlobResult<()> {
         let heat = lock(&self.peers.heat).clone();
         let after = self.after;
-        let found = self.peers.store.run(move |store| store.coldest(&heat, after, COLDEST)).await?;
-        self.after = found.last().copied().filter(|_| found.len() == COLDEST);
+        let found = self
+            .peers
+            .store
+            .run(move |store| store.coldest(&heat, after, MAX_COLDEST_BLOBS))
+            .await?;
+        self.after = found.last().copied().filter(|_| found.len() == MAX_COLDEST_BLOBS);
         self.coldest = found.into_iter().map(|(_, blob)| blob).collect();
         (self.listed, self.has_moved) = (Instant::now(), false);
-        self.rest_if_done(topology);
+        self.pause_if_done(topology);
         Ok(())
     }
 
-    fn rest_if_done(&mut self, topology: &Topology) {
+    fn pause_if_done(&mut self, topology: &Topology) {
         if self.coldest.is_empty() && !self.has_moved {
             let context = context(topology);
             let used_bytes = used_bytes(topology, self.peers.own());
-            self.rest = Some(Rest { since: Instant::now(), context, used_bytes });
+            self.rest = Some(Stuck { since: Instant::now(), context, used_bytes });
         }
     }
 
@@ -296,7 +305,9 @@ impl Mover {
         }
         let page: Vec<BlobHash> = self.coldest.drain(..PAGE.min(self.coldest.len())).collect();
         let mut found = peers.census(page, peers.present(), &view).await?.0;
-        found.retain(|it| lock(&peers.heat).reads(&it.placed.hash, unix_ms()) < HOT / CLEAR_GAIN);
+        found.retain(|it| {
+            lock(&peers.heat).reads(&it.placed.hash, unix_ms()) < HOT_READS / CLEAR_GAIN
+        });
         let mut found = found.into_iter().map(|census| census.placed);
         let mut moved_bytes = 0;
         let choose = |placed: &Placed, topology: &Topology| placed.relief(topology, own);
@@ -315,7 +326,7 @@ impl Mover {
             }
         }
         found.rev().for_each(|placed| self.coldest.push_front(placed.hash));
-        self.rest_if_done(&peers.topology());
+        self.pause_if_done(&peers.topology());
         Ok(moved_bytes > 0 || failed.is_empty())
     }
 }

@@ -20,9 +20,9 @@ use crate::copies::Leaving;
 use crate::fetch::Known;
 use crate::limits::MAX_READ_BLOBS;
 use crate::protocol::{BLOBS, BlobResult, HOLD, NodeResults, STORAGE, Step, StoreCopy};
+use crate::quotas::{Charge, on_behalf};
 use crate::record::Record;
 use crate::roster::Roster;
-use crate::shares::{Charge, on_behalf};
 use crate::store::Store;
 use crate::{Access, Admission, BlobError, BlobHash, Members, Reserved, StorageOptions, Teams};
 
@@ -33,7 +33,7 @@ const STEP_TIME: Duration = Duration::from_secs(15);
 /// Time for which a node that did not answer gets no copies.
 const AWAY_TIME: Duration = Duration::from_secs(30);
 /// Nodes that are asked at once.
-pub(crate) const ASKED: usize = 16;
+pub(crate) const PARALLEL_REQUESTS: usize = 16;
 /// Time after its start in which a node may not have heard of all others.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Time in which enough nodes that store blobs are to be found.
@@ -48,7 +48,7 @@ struct Absence {
 }
 
 /// What nodes offered that do not know the present messages.
-const OLDER: &str = "net.storage.blobs";
+const LEGACY_SERVICE: &str = "net.storage.blobs";
 
 /// This node's view of the other nodes that store blobs.
 pub(crate) struct Peers {
@@ -165,7 +165,7 @@ impl Peers {
             None => self.node.providers(&format!("{STORAGE}.{HOLD}")).to_vec(),
         };
         // Those of an older version do not understand what they are asked, and give no answer.
-        let older = self.node.providers(OLDER);
+        let older = self.node.providers(LEGACY_SERVICE);
         nodes.retain(|node| (self.admission)(*node) == Access::Member && !older.contains(node));
         if !nodes.contains(&self.own()) {
             nodes.push(self.own());
@@ -261,7 +261,7 @@ impl Peers {
         let ask = |node: NodeId| async move {
             (node.0, self.ask(node, method, request, ANSWER_TIME).await)
         };
-        iter(nodes).map(ask).buffer_unordered(ASKED).collect().await
+        iter(nodes).map(ask).buffer_unordered(PARALLEL_REQUESTS).collect().await
     }
 
     /// Asks all nodes that store blobs, this one included.

@@ -19,8 +19,8 @@ use net_wire::schema::Wire;
 
 use crate::BlobHash;
 use crate::erasure::is_shard;
+use crate::quotas::QuotaId;
 use crate::segments::{Entry, Segments};
-use crate::shares::ShareId;
 use crate::totals::{PIECE, key, split_key};
 use crate::tree::Node;
 
@@ -37,7 +37,7 @@ record! {
         /// When it was stored, Unix nanoseconds.
         pub stored_ns: u64,
         /// The quota that it counts for.
-        pub share: Option<ShareId>,
+        pub share: Option<QuotaId>,
     }
 
     /// What has happened to a piece since it was stored.
@@ -76,7 +76,7 @@ impl Piece {
 /// A piece that a sweep has removed, or would remove.
 pub(crate) struct Swept {
     pub(crate) bytes: u64,
-    pub(crate) share: Option<ShareId>,
+    pub(crate) share: Option<QuotaId>,
 }
 
 fn unix_ns(time: SystemTime) -> u64 {
@@ -163,7 +163,7 @@ impl Pieces {
         &self,
         hash: &BlobHash,
         bytes: &[u8],
-        share: Option<ShareId>,
+        share: Option<QuotaId>,
     ) -> io::Result<bool> {
         self.renew(hash)?;
         if self.get(hash)?.is_some() {

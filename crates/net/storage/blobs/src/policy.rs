@@ -69,14 +69,14 @@ impl Policies {
         self.0.iter().filter_map(|(prefix, version)| Some((&prefix[..], version.policy.as_ref()?)))
     }
 
-    pub(crate) fn live_cold_places(&self) -> BTreeSet<&ColdPlace> {
+    pub(crate) fn live_cold_locations(&self) -> BTreeSet<&ColdPlace> {
         self.live().filter_map(|(_, policy)| policy.cold_place()).collect()
     }
 
     /// The same, and then the locations of earlier policies.
-    pub(crate) fn cold_places(&self) -> impl Iterator<Item = &ColdPlace> {
+    pub(crate) fn cold_locations(&self) -> impl Iterator<Item = &ColdPlace> {
         let former: BTreeSet<_> = self.0.values().filter_map(|it| it.former.as_ref()).collect();
-        self.live_cold_places().into_iter().chain(former)
+        self.live_cold_locations().into_iter().chain(former)
     }
 
     /// A number that differs between different policies; 0 if there have never been any.

@@ -21,8 +21,8 @@ use crate::census::{Census, View};
 use crate::gateway::USUAL_REPLICAS;
 use crate::groups::{Due, Finding, Groups, Round, Verdict, context, fingerprint};
 use crate::layout::{Placed, margin};
-use crate::mover::untidiness;
-use crate::peers::{ANSWER_TIME, ASKED, Peers};
+use crate::mover::next_optional_change;
+use crate::peers::{ANSWER_TIME, PARALLEL_REQUESTS, Peers};
 use crate::protocol::{BlobResult, Collect, PAGE};
 use crate::record::Record;
 use crate::store::unix_ms;
@@ -32,9 +32,9 @@ use crate::{BlobError, BlobHash, Pressure};
 /// Time between two checks of the blobs of this node.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// Looks between two collections: an hour.
-const COLLECTION: u32 = 180;
+const CHECKS_PER_GC: u32 = 180;
 /// The same after moves, and while the disk is almost full: ten minutes.
-const PRESSED_COLLECTION: u32 = 30;
+const CHECKS_PER_URGENT_GC: u32 = 30;
 /// Time for which pieces stay that nothing keeps, usually and while the node or a team is low on space.
 const UNKEPT_TIME: Duration = Duration::from_secs(24 * 3_600);
 const SHORT_UNKEPT_TIME: Duration = Duration::from_secs(3_600);
@@ -89,17 +89,17 @@ async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
             })
             .await?;
     }
-    let is_high = usage.pressure > Pressure::Low || usage.needs_room();
+    let is_high = usage.pressure > Pressure::Low || usage.needs_space();
     let every = match (is_high, peers.store.moves.has_remnants.load(Ordering::Relaxed)) {
         (true, true) => 1,
-        (true, false) | (false, true) => PRESSED_COLLECTION,
-        (false, false) => COLLECTION,
+        (true, false) | (false, true) => CHECKS_PER_URGENT_GC,
+        (false, false) => CHECKS_PER_GC,
     };
     if looks.is_multiple_of(every) {
         let begun = peers.reconciler.begin("remove unused pieces", "blobs", "no name keeps them");
         let Some(begun) = begun else { return Ok(()) };
         peers.store.moves.has_remnants.store(false, Ordering::Relaxed);
-        let age = if usage.needs_room() { SHORT_UNKEPT_TIME } else { UNKEPT_TIME };
+        let age = if usage.needs_space() { SHORT_UNKEPT_TIME } else { UNKEPT_TIME };
         let collect = Collect { age_ms: age.as_millis() as u64, is_dry: false };
         let collected = peers.store.run(move |store| store.collect(collect, unix_ms())).await;
         begun.end(collected.as_ref().map(drop).map_err(ToString::to_string));
@@ -109,7 +109,7 @@ async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
 }
 
 /// One look at the blobs of this node.
-struct Look<'p> {
+struct RepairPass<'p> {
     peers: &'p Peers,
     view: View,
     /// The other nodes that answer.
@@ -134,12 +134,13 @@ impl Repair {
                 peers.ask(node, "digests", &asked, ANSWER_TIME).await.ok()?;
             Some((node, new.unwrap_or(known)))
         };
-        let answers: Vec<_> = iter(others).map(ask).buffer_unordered(ASKED).collect().await;
+        let answers: Vec<_> =
+            iter(others).map(ask).buffer_unordered(PARALLEL_REQUESTS).collect().await;
         self.digests = answers.into_iter().flatten().collect();
     }
 
     /// Finds the groups in which something has changed.
-    fn begin<'p>(&mut self, peers: &'p Peers) -> Look<'p> {
+    fn begin<'p>(&mut self, peers: &'p Peers) -> RepairPass<'p> {
         let mut view = peers.view();
         let conditions = peers.reconciler.conditions();
         let is_away = |node: &NodeId| *node != peers.own() && !self.digests.contains_key(node);
@@ -164,7 +165,7 @@ impl Repair {
         let due =
             self.groups.due(&peers.store.segments.totals(Totals::clone), &self.digests, round);
         let due = due.into_iter().map(|due| (due.group, (due, Verdict::default()))).collect();
-        Look { peers, view, asked: self.digests.keys().copied().collect(), resting, due }
+        RepairPass { peers, view, asked: self.digests.keys().copied().collect(), resting, due }
     }
 
     /// Looks at the blobs of the groups in which something has changed.
@@ -199,7 +200,7 @@ impl Repair {
     }
 }
 
-impl Look<'_> {
+impl RepairPass<'_> {
     /// The missing copies of a blob, if this node repairs it.
     fn missing(&self, placed: &Placed) -> u64 {
         let leads = placed.leader() == Some(self.peers.own());
@@ -227,7 +228,7 @@ impl Look<'_> {
                 ..Verdict::default()
             };
             if is_sure || is_overdue {
-                verdict = self.tend(census, is_overdue).await;
+                verdict = self.repair_blob(census, is_overdue).await;
             }
             if !is_sure {
                 verdict.finding = verdict.finding.max(Finding::Failed);
@@ -239,7 +240,7 @@ impl Look<'_> {
 
     /// Repairs this node's copy of a blob. If this node leads the holders, it also has missing copies made, and
     /// tells the mover of other work.
-    async fn tend(&mut self, census: Census, is_overdue: bool) -> Verdict {
+    async fn repair_blob(&mut self, census: Census, is_overdue: bool) -> Verdict {
         let Census { damaged, placed, wake_ms, .. } = census;
         let peers = self.peers;
         if let Some(record) = damaged {
@@ -255,7 +256,7 @@ impl Look<'_> {
             missing = placed.missing(nodes);
             placed.next_change(topology).filter(|_| missing > resting)
         };
-        let finding = if untidiness(peers, &placed, &self.view.topology).is_some() {
+        let finding = if next_optional_change(peers, &placed, &self.view.topology).is_some() {
             lock(&peers.untidy).insert(placed.hash.group());
             Finding::Failed
         } else if next(&placed, &self.view.topology).is_none() {
@@ -334,7 +335,7 @@ mod tests {
             let conditions = Conditions { nodes, ..Conditions::default() };
             storage.peers.reconciler.set_conditions(conditions);
             let mut repair = Repair::new(storage.peers.clone());
-            for _ in 0..crate::groups::PATIENCE {
+            for _ in 0..crate::groups::CHECKS_BEFORE_REPAIR {
                 repair.look().await.unwrap();
             }
             storage.blobs().info(stored.hash).await.unwrap().unwrap().nodes.len()

@@ -23,7 +23,7 @@ use crate::{BlobError, Pressure, Usage};
 
 /// Time between two surveys, and between two checks whether the nodes have changed.
 const INTERVAL: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A node that has answered once.
@@ -199,6 +199,6 @@ impl Task for Survey {
             };
             let _ = self.peers.remember(age).await;
         }
-        LOOK
+        POLL_INTERVAL
     }
 }

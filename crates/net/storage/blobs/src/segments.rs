@@ -6,11 +6,11 @@
 //! Invariants: the segments alone hold everything, so a damaged index is built again from them; the index names
 //! only durable frames; a crash keeps the changes up to some point, which is not before the last sync.
 
-mod care;
 mod compact;
 mod encrypt;
 mod frame;
 mod index;
+mod maintenance;
 mod recover;
 #[cfg(test)]
 mod tests;
@@ -25,7 +25,7 @@ use bytes::Bytes;
 use net_disk::Disk;
 use net_types::{lock, lock_for_disk};
 
-pub(crate) use self::compact::Thoroughness;
+pub(crate) use self::compact::CompactionLevel;
 use self::encrypt::Encryption;
 pub(crate) use self::encrypt::is_encrypted;
 use self::frame::{Frame, Kind};
@@ -89,7 +89,7 @@ pub(crate) struct Segments {
     /// Held during a sync. The writers that wait for it share the next one.
     syncing: Mutex<()>,
     /// Held while files are merged or compacted.
-    tending: Mutex<()>,
+    maintaining: Mutex<()>,
     is_due: AtomicBool,
     has_loss: AtomicBool,
 }
@@ -135,7 +135,7 @@ impl Segments {
             writer: Mutex::new(Writer::new(seeds)),
             totals: Mutex::default(),
             syncing: Mutex::default(),
-            tending: Mutex::default(),
+            maintaining: Mutex::default(),
             is_due: AtomicBool::new(true),
             has_loss: AtomicBool::new(false),
         };
@@ -230,15 +230,15 @@ impl Segments {
         read(&lock(&self.totals))
     }
 
-    /// Whether the caller is to run [`Self::tend`]. Tells that once.
+    /// Whether the caller is to run [`Self::maintain`]. Tells that once.
     pub(crate) fn take_due(&self) -> bool {
         self.is_due.swap(false, Ordering::Relaxed) | self.index.take_new_damage()
     }
 
     /// Builds a damaged index again, merges the files of the index, and compacts segments. May take long.
-    pub(crate) fn tend(&self, thoroughness: Thoroughness) -> io::Result<()> {
-        let _turn = lock_for_disk(&self.tending);
-        let tended = self.compact(thoroughness).and_then(|()| self.index.merge());
-        if self.index.is_damaged() { self.rebuild() } else { tended }
+    pub(crate) fn maintain(&self, thoroughness: CompactionLevel) -> io::Result<()> {
+        let _turn = lock_for_disk(&self.maintaining);
+        let maintained = self.compact(thoroughness).and_then(|()| self.index.merge());
+        if self.index.is_damaged() { self.rebuild() } else { maintained }
     }
 }

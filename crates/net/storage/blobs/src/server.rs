@@ -25,10 +25,10 @@ use crate::protocol::{
     BLOBS, BlobResult, Collect, Get, HOLD, Keep, Leave, NodeResults, PAGE, Put, Release, STORAGE,
     SetPolicy, Step, StoreCopy, Upload,
 };
+use crate::quotas::Charge;
 use crate::record::Record;
 use crate::repair::Repair;
 use crate::roster::{Roster, Survey};
-use crate::shares::Charge;
 use crate::store::{Store, unix_ms};
 use crate::totals::{ROSTER, Totals};
 use crate::{
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Time between two steps of a copy.
-const STEP: Duration = Duration::from_secs(1);
+const COPY_STEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The blobs that this node stores for the mesh, until it is stopped.
 #[must_use = "the node stores blobs until this is dropped"]
@@ -175,7 +175,7 @@ impl BlobStorage {
                 reconciler.run(scrub::task(&peers)),
                 reconciler.run(Survey::new(peers.clone())),
                 reconciler.run(Mover::new(peers.clone())),
-                reconciler.run(crate::cold::Cooler::new(peers.clone())),
+                reconciler.run(crate::cold::ColdTierTask::new(peers.clone())),
                 reconciler.run(HandoverTask::new(peers.clone())),
                 reconciler.run(Repair::new(peers)),
             ]),
@@ -209,7 +209,7 @@ async fn report(
     loop {
         let (step, is_over) = tokio::select! {
             done = &mut work => (done.map(Step::Held), true),
-            () = tokio::time::sleep(STEP) => (Ok(Step::Copied(copied.swap(0, Ordering::Relaxed))), false),
+            () = tokio::time::sleep(COPY_STEP_INTERVAL) => (Ok(Step::Copied(copied.swap(0, Ordering::Relaxed))), false),
         };
         steps.send(&step).await.map_err(RpcFailure::internal)?;
         if is_over {

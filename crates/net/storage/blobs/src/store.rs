@@ -26,15 +26,15 @@ use crate::mover::Moves;
 use crate::pieces::{Piece, Pieces};
 use crate::policy::Policies;
 use crate::protocol::{BlobResult, Get, Holding, Usage};
+use crate::quotas::{Charge, Refusal, TeamQuotas};
 use crate::record::Record;
 use crate::segments::{Seeds, Segments, Sizes};
-use crate::shares::{Charge, Refusal, Shares};
 use crate::totals::{POLICIES, SCRUB};
 use crate::uploads::Uploads;
 use crate::{BlobError, BlobHash, Pressure, StorageOptions, scrub};
 
 /// Calls that work on the disk at the same time. Each may have a piece of 4 MiB in memory.
-const MAX_AT_WORK: usize = 32;
+const MAX_DISK_CALLS: usize = 32;
 /// Time after which a released name is forgotten. A node that was away for longer brings it back.
 pub(crate) const RELEASED_MS: u64 = 30 * 24 * 3_600 * 1_000;
 
@@ -43,7 +43,7 @@ pub(crate) const RELEASED_MS: u64 = 30 * 24 * 3_600 * 1_000;
 pub(crate) struct Store {
     pub(crate) segments: Arc<Segments>,
     pub(crate) pieces: Pieces,
-    pub(crate) shares: Shares,
+    pub(crate) shares: TeamQuotas,
     pub(crate) own: NodeId,
     disk: Arc<dyn Disk>,
     /// Shared by the threads that record blobs. A collection has it alone while it begins.
@@ -97,7 +97,7 @@ impl Store {
         let seeds = Seeds { salt: RandomState::new().hash_one(()), first_number: unix_ms() };
         let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds, options.key.clone())?);
         let store = Self {
-            shares: Shares::new(
+            shares: TeamQuotas::new(
                 segments.totals(|all| all.shares.clone()),
                 room.clone().unwrap_or_default(),
             ),
@@ -108,7 +108,7 @@ impl Store {
             disk,
             turn: RwLock::new(()),
             collecting: Mutex::new(()),
-            at_work: Arc::new(Semaphore::new(MAX_AT_WORK)),
+            at_work: Arc::new(Semaphore::new(MAX_DISK_CALLS)),
             capacity_bytes,
             room,
             is_passing: !options.is_steady,
@@ -155,7 +155,7 @@ impl Store {
         });
         let done = done.await.unwrap_or_else(|error| Err(BlobError::Storage(error.to_string())));
         if self.segments.take_due() {
-            self.tend();
+            self.maintain();
         }
         done
     }
@@ -213,7 +213,7 @@ impl Store {
     }
 
     /// Fails if a team is above its quota.
-    pub(crate) fn check_share(&self, charge: &Charge) -> BlobResult<()> {
+    pub(crate) fn check_quota(&self, charge: &Charge) -> BlobResult<()> {
         let checked = self.shares.check(charge, || self.free_for_teams());
         checked.map_err(|refusal| self.refused(charge, refusal))
     }

@@ -18,7 +18,7 @@ use crate::{BlobError, BlobHash, BlobInfo, Blobs, KeepOptions};
 const ROW_TIME: Duration = Duration::from_secs(24 * 3_600);
 const SHORT_ROW_TIME: Duration = Duration::from_secs(3_600);
 /// Time between two checks whether a node is low on space.
-const LOOK: Duration = Duration::from_secs(600);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Blobs without their name that one sweep looks for.
 const MAX_SEARCHED: usize = 1_000;
@@ -47,9 +47,9 @@ impl Sweep {
     pub async fn due(blobs: &Blobs, interval: Duration) -> Self {
         let until = Instant::now() + interval;
         loop {
-            tokio::time::sleep_until(until.min(Instant::now() + LOOK)).await;
+            tokio::time::sleep_until(until.min(Instant::now() + SPACE_CHECK_INTERVAL)).await;
             let usages = blobs.usage().await.unwrap_or_default();
-            let is_short = usages.values().flatten().any(|usage| usage.needs_room());
+            let is_short = usages.values().flatten().any(|usage| usage.needs_space());
             if is_short || Instant::now() >= until {
                 return Self::of(if is_short { SHORT_ROW_TIME } else { ROW_TIME });
             }

@@ -18,10 +18,10 @@ use net_wire::schema::{Input, Wire};
 use crate::BlobHash;
 use crate::limits::PLACEMENT_GROUPS;
 use crate::pieces::PieceMeta;
+use crate::pressure::on_disk;
+use crate::quotas::QuotaId;
 use crate::record::Record;
-use crate::room::on_disk;
 use crate::segments::Entry;
-use crate::shares::ShareId;
 
 /// The first byte of the keys of records.
 pub(crate) const RECORD: u8 = b'b';
@@ -85,7 +85,7 @@ pub(crate) struct Totals {
     /// What they take [`on_disk`].
     pub(crate) disk_bytes: u64,
     /// The same for each quota.
-    pub(crate) shares: BTreeMap<ShareId, u64>,
+    pub(crate) shares: BTreeMap<QuotaId, u64>,
     /// The digest of the records of each placement group that has some.
     pub(crate) digests: BTreeMap<u32, u64>,
 }

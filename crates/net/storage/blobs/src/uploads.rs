@@ -18,13 +18,13 @@ use crate::protocol::Upload;
 use crate::{BlobError, Blobs};
 
 /// Time between two announcements of an upload.
-const RENEWAL: Duration = Duration::from_secs(20);
+const RENEW_INTERVAL: Duration = Duration::from_secs(20);
 /// Time after which a node forgets an upload whose sender is silent.
-const SILENCE: Duration = Duration::from_secs(60);
+const UPLOAD_EXPIRY: Duration = Duration::from_secs(60);
 /// Time for which an upload holds back collections at most.
-const LONGEST: Duration = Duration::from_secs(24 * 3_600);
+const MAX_UPLOAD_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// Time for which a sender tries to announce the end.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The uploads to this node, each with its start and its last announcement.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Uploads {
         let mut all = lock(&self.0);
         let now = Instant::now();
         if all.len() >= MAX_BLOB_UPLOADS {
-            all.retain(|_, (_, heard)| heard.elapsed() < SILENCE);
+            all.retain(|_, (_, heard)| heard.elapsed() < UPLOAD_EXPIRY);
         }
         let begun = all.remove(&id).map_or_else(|| (SystemTime::now(), now), |(begun, _)| begun);
         if !is_over && all.len() < MAX_BLOB_UPLOADS {
@@ -52,10 +52,10 @@ impl Uploads {
         let now = SystemTime::now();
         let ago = |age| now.checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH);
         let mut all = lock(&self.0);
-        all.retain(|_, (_, heard)| heard.elapsed() < SILENCE);
-        let held = all.values().map(
-            |((begun, since), _)| if since.elapsed() < LONGEST { *begun } else { ago(LONGEST) },
-        );
+        all.retain(|_, (_, heard)| heard.elapsed() < UPLOAD_EXPIRY);
+        let held = all.values().map(|((begun, since), _)| {
+            if since.elapsed() < MAX_UPLOAD_TIME { *begun } else { ago(MAX_UPLOAD_TIME) }
+        });
         held.fold(ago(age), SystemTime::min)
     }
 }
@@ -74,7 +74,7 @@ impl Blobs {
         }
         let renew = async {
             loop {
-                sleep(RENEWAL).await;
+                sleep(RENEW_INTERVAL).await;
                 // The work notices itself if the node is gone.
                 let _ = announce(false).await;
             }
@@ -84,7 +84,7 @@ impl Blobs {
             never = renew => never,
         };
         // Otherwise the node forgets the upload by itself.
-        let _ = timeout(FAREWELL, announce(true)).await;
+        let _ = timeout(CLOSE_TIMEOUT, announce(true)).await;
         done
     }
 

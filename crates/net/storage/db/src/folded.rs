@@ -23,7 +23,7 @@ static WAITERS: Semaphore = Semaphore::const_new(16_384);
 const REFRESH_TIME: Duration = Duration::from_secs(30);
 
 /// Time between two attempts to follow a log whose nodes are away.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How a fold works.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub struct Progress {
 }
 
 struct Shared<F> {
-    place: RwLock<Positioned<F>>,
+    positioned: RwLock<Positioned<F>>,
     progress: watch::Sender<Progress>,
     waiters: Semaphore,
 }
@@ -62,15 +62,15 @@ struct Shared<F> {
 impl<F> Shared<F> {
     fn read<T>(&self, look: impl FnOnce(&Positioned<F>) -> T) -> T {
         // A fold that panicked has stopped; its state is as it was left.
-        look(&self.place.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.positioned.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 impl<F: Fold> Shared<F> {
     /// Begins with an empty state again.
     fn reset(&self) {
-        let mut place = self.place.write().unwrap_or_else(PoisonError::into_inner);
-        *place = Positioned::default();
+        let mut positioned = self.positioned.write().unwrap_or_else(PoisonError::into_inner);
+        *positioned = Positioned::default();
         self.progress.send_modify(|progress| {
             progress.next = 0;
             progress.rebuilds += 1;
@@ -111,7 +111,7 @@ impl<F: Fold> Folded<F> {
     /// A file of another version is ignored, if the log still has its first event; otherwise the fold stops,
     /// and says which versions do not fit.
     pub async fn open(log: &Log, options: FoldOptions) -> Result<Self, DbError> {
-        let (place, outdated) = match &options.file {
+        let (positioned, outdated) = match &options.file {
             None => (Positioned::default(), None),
             Some(path) => {
                 let named = |source| SnapshotError::FoldFile {
@@ -126,7 +126,7 @@ impl<F: Fold> Folded<F> {
                     // The log was removed, and another one has its name.
                     Some(saved) if saved.log != log.id() => (Positioned::default(), None),
                     Some(saved) => match Positioned::load(&saved) {
-                        Ok(place) => (place, None),
+                        Ok(positioned) => (positioned, None),
                         Err(error @ SnapshotError::Form { .. }) => {
                             (Positioned::default(), Some(error.to_string()))
                         }
@@ -135,7 +135,7 @@ impl<F: Fold> Folded<F> {
                 }
             }
         };
-        Ok(Self::start(log, options, place, outdated))
+        Ok(Self::start(log, options, positioned, outdated))
     }
 
     /// Continues from a saved state of the same log.
@@ -150,12 +150,14 @@ impl<F: Fold> Folded<F> {
     fn start(
         log: &Log,
         options: FoldOptions,
-        place: Positioned<F>,
+        positioned: Positioned<F>,
         outdated: Option<String>,
     ) -> Self {
-        let (progress, _) = watch::channel(Progress { next: place.next, ..Progress::default() });
-        let place = RwLock::new(place);
-        let shared = Arc::new(Shared { place, progress, waiters: Semaphore::new(MAX_WAITERS) });
+        let (progress, _) =
+            watch::channel(Progress { next: positioned.next, ..Progress::default() });
+        let positioned = RwLock::new(positioned);
+        let shared =
+            Arc::new(Shared { positioned, progress, waiters: Semaphore::new(MAX_WAITERS) });
         let file = options.file.clone();
         let task = net_task::spawn(follow(shared.clone(), log.clone(), options, outdated));
         Self { shared, log: log.clone(), file, task }
@@ -163,12 +165,12 @@ impl<F: Fold> Folded<F> {
 
     /// Looks at the state. Events wait meanwhile.
     pub fn read<T>(&self, look: impl FnOnce(&F) -> T) -> T {
-        self.shared.read(|place| look(&place.state))
+        self.shared.read(|positioned| look(&positioned.state))
     }
 
     /// Looks at the state and at the sequence number after its last event.
     pub(crate) fn read_at<T>(&self, look: impl FnOnce(u64, &F) -> T) -> T {
-        self.shared.read(|place| look(place.next, &place.state))
+        self.shared.read(|positioned| look(positioned.next, &positioned.state))
     }
 
     /// How far the state is.
@@ -187,14 +189,15 @@ impl<F: Fold> Folded<F> {
             return Err(DbError::WrongLog);
         }
         self.wait_until(token.seq() + 1, time).await?;
-        let gap =
-            |place: &Positioned<F>| place.gaps.iter().find(|it| it.contains(&token.seq())).cloned();
+        let gap = |positioned: &Positioned<F>| {
+            positioned.gaps.iter().find(|it| it.contains(&token.seq())).cloned()
+        };
         if let Some(gap) = self.shared.read(gap) {
             return Err(
                 LogsError::Lost { name: self.log.name().to_owned(), from: gap.start }.into()
             );
         }
-        if self.shared.read(|place| place.skipped.contains(&token.seq())) {
+        if self.shared.read(|positioned| positioned.skipped.contains(&token.seq())) {
             Err(DbError::Skipped(token.seq()))
         } else {
             Ok(())
@@ -245,7 +248,7 @@ impl<F: Fold> Folded<F> {
 
     /// The state as it is, to be kept elsewhere.
     pub fn snapshot(&self) -> Result<SavedState, DbError> {
-        Ok(self.shared.read(|place| place.save(self.log.id()))?)
+        Ok(self.shared.read(|positioned| positioned.save(self.log.id()))?)
     }
 
     /// Saves the state in its file now.
@@ -265,7 +268,7 @@ async fn save<F: Fold>(
     let shared = shared.clone();
     let log = log.to_owned();
     let saved = net_task::spawn_blocking(move || {
-        let state = shared.read(|place| place.save(&log))?;
+        let state = shared.read(|positioned| positioned.save(&log))?;
         Bundle(vec![state]).write(&file)
     });
     saved.await.unwrap_or_else(|error| Err(SnapshotError::State(error.to_string())))
@@ -296,15 +299,16 @@ async fn follow<F: Fold>(
             }
             // Its nodes may be away, all of them, for as long as it takes.
             Some(Err(_)) | None => {
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 tail = log.follow(next);
                 continue;
             }
         };
         let result = {
-            let mut place = shared.place.write().unwrap_or_else(PoisonError::into_inner);
-            let result = events.iter().try_for_each(|event| place.take(event, options.on_error));
-            next = place.next;
+            let mut positioned = shared.positioned.write().unwrap_or_else(PoisonError::into_inner);
+            let result =
+                events.iter().try_for_each(|event| positioned.take(event, options.on_error));
+            next = positioned.next;
             // Under the lock, so that who is told sees the state.
             shared.progress.send_modify(|progress| progress.next = next);
             result

@@ -16,7 +16,7 @@ use net_disk::{Disk, DiskFile};
 use net_types::{Guard, lock};
 
 /// With space for fewer segments than these, a log starts with a small one.
-const FRUGAL_SEGMENTS: u64 = 16;
+const LOW_SPACE_SEGMENTS: u64 = 16;
 
 /// Makes the records between two offsets, which were read just now, durable. A process may have ended
 /// before it synced them, or because that failed: then the system still shows them, takes them for
@@ -59,7 +59,7 @@ impl<D> Shared<D> {
         }
         recovered.iter().flat_map(|log| &log.segments).for_each(|segment| segment.close());
         let usage = disk.usage()?;
-        let is_frugal = usage.available_bytes < FRUGAL_SEGMENTS * options.segment_bytes;
+        let is_frugal = usage.available_bytes < LOW_SPACE_SEGMENTS * options.segment_bytes;
         let state = Mutex::new(State::new(log_id, options, is_frugal, recovered));
         Ok(Self { disk, options, wake: Wake::default(), turn: Mutex::new(()), state })
     }

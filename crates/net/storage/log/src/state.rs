@@ -49,7 +49,7 @@ impl Default for LogOptions {
 }
 
 /// The part of a segment that new ones have on a disk that is almost full.
-const FRUGAL_SHARE: u64 = 32;
+const LOW_SPACE_DIVISOR: u64 = 32;
 
 /// What a log has done since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -250,7 +250,7 @@ impl<D> State<D> {
     }
 
     fn open_segment(&mut self, sequence: u64, previous_end: u64, record_bytes: usize) {
-        let least = self.options.segment_bytes / FRUGAL_SHARE;
+        let least = self.options.segment_bytes / LOW_SPACE_DIVISOR;
         let nominal = if self.is_frugal {
             least
         } else {

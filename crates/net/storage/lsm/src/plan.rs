@@ -20,7 +20,7 @@ const MOST_RUNS: usize = 2 * FIRST_RUNS;
 /// How much more a level holds than the one above.
 const GROWTH: u64 = 10;
 /// Runs of level 0 are merged into level 1 once they have at least one part in so many of what they overlap.
-const WORTHWHILE_SHARE: u64 = 4;
+const WORTHWHILE_DIVISOR: u64 = 4;
 
 /// A merge.
 pub(crate) struct Plan {
@@ -56,7 +56,7 @@ fn plan_newest(view: &View, newest: &[Run]) -> Option<Plan> {
     let merge_of = |runs: &[Run]| {
         let bytes: u64 = runs.iter().map(Run::bytes).sum();
         let merge = with_overlapping(view, runs.to_vec(), 1);
-        (bytes * WORTHWHILE_SHARE >= merge.bytes() - bytes).then_some(merge)
+        (bytes * WORTHWHILE_DIVISOR >= merge.bytes() - bytes).then_some(merge)
     };
     let oldest = &newest[newest.len().saturating_sub(MOST_RUNS)..];
     merge_of(oldest).or_else(|| merge_of(newest)).or_else(|| {

@@ -15,11 +15,11 @@ use crate::tree::Tree;
 use crate::view::{Run, View};
 
 /// A file is written again if newer ones hide at least one part in so many of it.
-const WORTHWHILE_SHARE: u64 = 4;
+const WORTHWHILE_DIVISOR: u64 = 4;
 /// Blocks of a file that are looked at.
 const SAMPLES: usize = 64;
 /// The part of the free space on the disk that the newest runs may take when they are joined.
-const JOINED_SHARE: u64 = 4;
+const JOINED_DIVISOR: u64 = 4;
 
 /// A file that can be smaller.
 struct Candidate {
@@ -61,7 +61,7 @@ impl View {
                     seen += bytes;
                     hidden += if self.is_hidden(run_at, key)? { bytes } else { 0 };
                 }
-                if seen == 0 || hidden * WORTHWHILE_SHARE < seen {
+                if seen == 0 || hidden * WORTHWHILE_DIVISOR < seen {
                     continue;
                 }
                 let size = u128::from(file.record.bytes);
@@ -118,7 +118,7 @@ impl Tree {
     }
 
     fn join_newest(&self, view: &View) -> Result<bool, TreeError> {
-        let mut room = self.available_bytes() / JOINED_SHARE;
+        let mut room = self.available_bytes() / JOINED_DIVISOR;
         let is_small = |run: &&Run| {
             let fits = run.level == 0 && run.bytes() <= room;
             room = room.saturating_sub(run.bytes());

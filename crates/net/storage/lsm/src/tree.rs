@@ -22,7 +22,7 @@ use crate::view::{Run, View};
 
 /// Of removed keys in a row, as many as take this part of a file stand beside others. The rest have files of
 /// their own, which go with what they hide, at little cost.
-const VOID_SHARE: u64 = 32;
+const TOMBSTONE_DIVISOR: u64 = 32;
 
 /// Sizes of a tree.
 #[derive(Clone, Copy, Debug)]
@@ -387,9 +387,9 @@ impl Writer<'_> {
 
     fn push(&mut self, key: &[u8], value: Option<&[u8]>, is_warm: bool) -> Result<(), TreeError> {
         let TreeOptions { file_bytes, .. } = self.tree.options;
-        let was_void = self.void_bytes * VOID_SHARE >= file_bytes;
+        let was_void = self.void_bytes * TOMBSTONE_DIVISOR >= file_bytes;
         self.void_bytes = if value.is_none() { self.void_bytes + key.len() as u64 } else { 0 };
-        let is_void = self.void_bytes * VOID_SHARE >= file_bytes;
+        let is_void = self.void_bytes * TOMBSTONE_DIVISOR >= file_bytes;
         let is_full = self.file.as_ref().is_some_and(|file| file.len() >= file_bytes);
         if is_full || was_void != is_void {
             self.end_file()?;

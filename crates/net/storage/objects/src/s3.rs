@@ -26,12 +26,12 @@ pub const VARIABLES: [&str; 5] = [
 
 /// Attempts of a request, and the first and the longest pause between them.
 const ATTEMPTS: usize = 6;
-const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 /// Time to connect, for the head of an answer, and for all of one attempt.
 const TIMEOUTS: [Duration; 3] =
     [Duration::from_secs(10), Duration::from_secs(60), Duration::from_secs(600)];
 /// Life of a signature.
-const SIGNED: Duration = Duration::from_secs(3_600);
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(3_600);
 /// Bytes of a page of a list, and of an error.
 const MAX_TEXT_BYTES: u64 = 8 << 20;
 /// Idle connections that stay open.
@@ -126,7 +126,7 @@ impl Server {
             response.into_body().into_reader().take(limit).read_to_end(&mut body)?;
             Ok((status.as_u16(), body))
         };
-        let mut backoff = Backoff::new(PAUSES);
+        let mut backoff = Backoff::new(BACKOFF_RANGE);
         let mut reply = attempt();
         for _ in 1..ATTEMPTS {
             if reply.as_ref().is_ok_and(|(status, _)| !matches!(status, 408 | 429 | 500..)) {
@@ -168,7 +168,7 @@ impl Backend for Server {
         let action = self.bucket.put_object(Some(&self.credentials), &key);
         let what = self.title("write", &key);
         match self.send(&what, MAX_TEXT_BYTES, || {
-            self.agent.put(action.sign(SIGNED).as_str()).send(bytes)
+            self.agent.put(action.sign(SIGNATURE_LIFETIME).as_str()).send(bytes)
         })? {
             (200..300, _) => Ok(()),
             reply => Err(Self::refusal(&what, &reply)),
@@ -180,8 +180,9 @@ impl Backend for Server {
         let action = self.bucket.get_object(Some(&self.credentials), &key);
         let what = self.title("read", &key);
         let wanted = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
-        let request =
-            || self.agent.get(action.sign(SIGNED).as_str()).header("range", &wanted).call();
+        let request = || {
+            self.agent.get(action.sign(SIGNATURE_LIFETIME).as_str()).header("range", &wanted).call()
+        };
         match self.send(&what, range.end, request)? {
             (206, bytes) => Ok(Some(bytes)),
             // A server may ignore the range.
@@ -204,7 +205,7 @@ impl Backend for Server {
             action.query_mut().remove("encoding-type");
             token.iter().for_each(|token| action.with_continuation_token(token.clone()));
             let reply = self.send(&what, MAX_TEXT_BYTES, || {
-                self.agent.get(action.sign(SIGNED).as_str()).call()
+                self.agent.get(action.sign(SIGNATURE_LIFETIME).as_str()).call()
             })?;
             let (200, body) = reply else { return Err(Self::refusal(&what, &reply)) };
             let page =
@@ -229,7 +230,7 @@ impl Backend for Server {
         let action = self.bucket.delete_object(Some(&self.credentials), &key);
         let what = self.title("delete", &key);
         match self.send(&what, MAX_TEXT_BYTES, || {
-            self.agent.delete(action.sign(SIGNED).as_str()).call()
+            self.agent.delete(action.sign(SIGNATURE_LIFETIME).as_str()).call()
         })? {
             (200..300 | 404, _) => Ok(()),
             reply => Err(Self::refusal(&what, &reply)),

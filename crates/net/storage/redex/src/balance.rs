@@ -20,21 +20,21 @@ use net_types::lock;
 use rand_core::{OsRng, RngCore};
 use tokio::time::{Instant, sleep};
 
-use crate::improve::{Subject, Why, improve};
 use crate::limits::{MAX_MOVE_PAUSE, MOVE_BYTES_PER_SECOND};
 use crate::loads::OptionalMove;
+use crate::move_choice::{MoveReason, Subject, improve};
 use crate::plan::Presence;
 use crate::protocol::Inspect;
-use crate::replicate::{JOIN_TIME, PUNISHMENT};
+use crate::replicate::{FAILED_NODE_BACKOFF, JOIN_TIME};
 use crate::store::{ReplicaHandle, id_bytes};
 use crate::{Logs, Manifest};
 
 /// The longest time between two checks for new nodes, and until a busy node is asked again.
-const LOOK: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two checks of a move.
-const MOVE_LOOK: Duration = Duration::from_millis(100);
+const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which a reservation lasts; it is renewed after a third of it.
-const RESERVATION: Duration = Duration::from_secs(30);
+const RESERVATION_TTL: Duration = Duration::from_secs(30);
 /// Time in which a move must have begun.
 const BEGIN_TIME: Duration = Duration::from_secs(10);
 /// A target that takes fewer bytes in a second is too slow.
@@ -44,7 +44,7 @@ const LEAST_BYTES_PER_SECOND: u64 = 1 << 20;
 struct Choice {
     manifest: Arc<Manifest>,
     weight: u64,
-    why: Why,
+    why: MoveReason,
     change: Move,
 }
 
@@ -67,7 +67,7 @@ impl Task for Balancer {
             let pause = self.step(interval).await;
             self.due = Instant::now() + pause;
         }
-        self.due.saturating_duration_since(Instant::now()).min(LOOK)
+        self.due.saturating_duration_since(Instant::now()).min(CHECK_INTERVAL)
     }
 }
 
@@ -84,14 +84,14 @@ impl Balancer {
     /// Makes the best move, if there is one. Returns the time until the next.
     async fn step(&mut self, interval: Duration) -> Duration {
         self.postponed.retain(|_, until| Instant::now() < *until);
-        self.unable.retain(|_, since| since.elapsed() < PUNISHMENT);
+        self.unable.retain(|_, since| since.elapsed() < FAILED_NODE_BACKOFF);
         let Some(choice) = self.choose(None) else { return interval };
         // In one order for all leaders, so that one of two rivals gets both nodes.
         let Move { from, to } = choice.change;
         let mut reserved = Vec::new();
         let mut pause = None;
         for node in [from.min(to), from.max(to)] {
-            match self.logs.reserve(node, RESERVATION).await {
+            match self.logs.reserve(node, RESERVATION_TTL).await {
                 Ok(true) => reserved.push(node),
                 Ok(false) => break,
                 Err(_) => {
@@ -106,7 +106,7 @@ impl Balancer {
         let release = |node: &NodeId| self.logs.reserve(*node, pause.unwrap_or_default());
         join_all(reserved.iter().map(release)).await;
         let share = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
-        pause.unwrap_or_else(|| interval.min(LOOK).mul_f64(0.5 + share / 2.0))
+        pause.unwrap_or_else(|| interval.min(CHECK_INTERVAL).mul_f64(0.5 + share / 2.0))
     }
 
     fn postpone(&mut self, choice: &Choice, interval: Duration) {
@@ -136,7 +136,7 @@ impl Balancer {
             let is_movable = only.is_none_or(|id| id == manifest.id)
                 && !self.postponed.contains_key(&manifest.id)
                 && members.len() >= self.logs.wanted(&manifest)
-                && self.logs.wished_nodes(&manifest).is_none()
+                && self.logs.policy_nodes(&manifest).is_none()
                 && self.logs.evictions(&manifest).is_empty()
                 && members.iter().all(|member| nodes.get(member) == Some(&Presence::Steady));
             if !is_movable {
@@ -201,7 +201,7 @@ impl Balancer {
         let limit = JOIN_TIME + Duration::from_secs(choice.weight / LEAST_BYTES_PER_SECOND);
         let mut renewed = begun;
         loop {
-            sleep(MOVE_LOOK).await;
+            sleep(MOVE_POLL_INTERVAL).await;
             let held = id_bytes(&choice.manifest.id).and_then(|id| self.logs.store()?.get(&id));
             let held = held.ok_or("the log was removed")?;
             let manifest = held.manifest();
@@ -222,9 +222,9 @@ impl Balancer {
                     limit.as_secs() / 60
                 ));
             }
-            if renewed.elapsed() > RESERVATION / 3 {
+            if renewed.elapsed() > RESERVATION_TTL / 3 {
                 renewed = Instant::now();
-                join_all([from, to].map(|node| self.logs.reserve(node, RESERVATION))).await;
+                join_all([from, to].map(|node| self.logs.reserve(node, RESERVATION_TTL))).await;
             }
         }
     }
@@ -232,11 +232,13 @@ impl Balancer {
     fn reason(&self, choice: &Choice) -> String {
         let [from, to] = [choice.change.from, choice.change.to].map(|it| format!("node {it}"));
         match choice.why {
-            Why::Crowded => {
+            MoveReason::Crowded => {
                 format!("{from} shares its zone or machine with another replica; {to} is safer")
             }
-            Why::Readers => format!("the log is read more often through {to} than through {from}"),
-            Why::Uneven => format!("logs fill more of the disk of {from} than of {to}"),
+            MoveReason::Readers => {
+                format!("the log is read more often through {to} than through {from}")
+            }
+            MoveReason::Uneven => format!("logs fill more of the disk of {from} than of {to}"),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::{Logs, LogsError, Manifest};
 /// Time that the list has to answer.
 const ASK_TIME: Duration = Duration::from_secs(2);
 /// Time between two questions to the list.
-const ASK_AGAIN: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Where the list and the replicas of this node disagree.
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Comparison {
                     tracing::debug!(target: "net::logs", %error, "cannot compare the list of names with the replicas");
                 }
             }
-            self.ask_at = Instant::now() + ASK_AGAIN;
+            self.ask_at = Instant::now() + POLL_INTERVAL;
         }
     }
 }

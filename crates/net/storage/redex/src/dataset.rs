@@ -9,7 +9,7 @@ use futures_util::stream::iter;
 use net_health::{Dataset, Handover, Holder, Listing, Page, Unit};
 use net_node::NodeId;
 
-use crate::logs::ASKED;
+use crate::logs::PARALLEL_REQUESTS;
 use crate::names::{Listed, NAMES};
 use crate::protocol::{JOIN, LogsResult};
 use crate::routing::Seen;
@@ -98,7 +98,8 @@ impl Logs {
         let ask = |node: NodeId| async move {
             (node, if self.is_present(node) { self.replicas_of(node).await.ok() } else { None })
         };
-        let answers: Vec<_> = iter(nodes).map(ask).buffer_unordered(ASKED).collect().await;
+        let answers: Vec<_> =
+            iter(nodes).map(ask).buffer_unordered(PARALLEL_REQUESTS).collect().await;
         let mut seen = BTreeMap::<String, Vec<Seen>>::new();
         let mut silent = Vec::new();
         for (node, replicas) in answers {

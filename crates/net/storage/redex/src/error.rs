@@ -116,7 +116,7 @@ pub enum LogsError {
 
 impl LogsError {
     /// Whether another replica, or the same one a moment later, may do what was asked.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::NotLeader { .. }

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::iter;
 use net_node::NodeId;
 
-use crate::logs::ASKED;
+use crate::logs::PARALLEL_REQUESTS;
 use crate::names::{Listed, NAMES};
 use crate::protocol::{LogSummary, LogsResult, ReplicaReport};
 use crate::routing::Seen;
@@ -40,11 +40,11 @@ impl Logs {
         &self,
         is_confirmed: bool,
     ) -> LogsResult<(Vec<LogSummary>, Vec<NodeId>)> {
-        let registry = match self.door().await? {
+        let registry = match self.registry_or_gate().await? {
             Ok(registry) => registry,
-            Err(door) => {
+            Err(registry_or_gate) => {
                 let (logs, silent): (_, Vec<u64>) =
-                    self.learn(&door, "logs", &is_confirmed).await?;
+                    self.learn(&registry_or_gate, "logs", &is_confirmed).await?;
                 return Ok((logs, silent.into_iter().map(NodeId).collect()));
             }
         };
@@ -84,7 +84,7 @@ impl Logs {
             let list = self.replicas_of(node).await;
             (node, list)
         });
-        let lists: Vec<_> = lists.buffer_unordered(ASKED).collect().await;
+        let lists: Vec<_> = lists.buffer_unordered(PARALLEL_REQUESTS).collect().await;
         let mut logs = BTreeMap::<String, LogSummary>::new();
         let mut silent = Vec::new();
         for (node, list) in lists {

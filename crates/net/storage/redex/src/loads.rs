@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::limits::{MAX_COUNTED_LOGS, MAX_MOVE_PAUSE, MAX_REPORTED_LOGS, MAX_SURVEYED_NODES};
 use crate::plan::Presence;
 use crate::protocol::LogsResult;
-use crate::store::{Store, apart};
+use crate::store::{Store, run_blocking};
 use crate::{Logs, LogsError};
 
 /// A new reader counts as so many bytes, since it waits for a round trip.
@@ -46,7 +46,7 @@ pub(crate) struct OptionalMove {
 }
 
 /// What the tasks of a node share for the placement of logs.
-pub(crate) struct Placing {
+pub(crate) struct PlacementState {
     /// See [`crate::StorageOptions::balance_interval`].
     pub(crate) interval: Duration,
     /// When each node was asked, and its answer.
@@ -62,7 +62,7 @@ pub(crate) struct Placing {
     pub(crate) moving: Option<OptionalMove>,
 }
 
-impl Placing {
+impl PlacementState {
     pub(crate) fn new(interval: Duration) -> Self {
         let heat = Heat::new(MAX_COUNTED_LOGS);
         let created = Instant::now();
@@ -149,7 +149,7 @@ impl Logs {
     }
 
     /// Answers [`Logs::reserve`]. A node that has just started waits: it may be one of many that restart.
-    pub(crate) async fn be_reserved(
+    pub(crate) async fn accept_reservation(
         &self,
         leader: NodeId,
         ms: u64,
@@ -165,7 +165,7 @@ impl Logs {
     pub(crate) async fn own_load(&self) -> LogsResult<NodeLoad> {
         let store = self.store().ok_or(LogsError::Stopping)?;
         let reads = lock(&self.placing).hottest();
-        apart(move || {
+        run_blocking(move || {
             Ok(NodeLoad { used_bytes: used_bytes(&store), free_bytes: store.free_bytes()?, reads })
         })
         .await
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_node_is_reserved_for_one_leader_at_a_time() {
-        let mut placing = Placing::new(Duration::ZERO);
+        let mut placing = PlacementState::new(Duration::ZERO);
         let long = Duration::MAX;
         assert!(placing.reserve(NodeId(1), long) && !placing.reserve(NodeId(2), Duration::ZERO));
         assert!(placing.reserve(NodeId(1), Duration::ZERO) && placing.reserve(NodeId(2), long));

@@ -23,18 +23,18 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::loads::Placing;
+use crate::loads::PlacementState;
 use crate::names::{Change, NAMES};
 use crate::protocol::{
     Command, HOLD, Inspect, JOIN, LOGS, LogsResult, ReplicaReport, Report, STORAGE,
 };
 use crate::registry::Registry;
-use crate::routing::{Known, Retry, Seen, ToLeader};
+use crate::routing::{CachedRoute, Retry, Seen, ToLeader};
 use crate::store::{Store, id_bytes};
 use crate::{Gate, Log, LogsError, Members, ReadAuthority, Settings, StorageOptions, admin};
 
 /// Time that a log has to take an event, elections included, unless a program says otherwise.
-const PATIENCE: Duration = Duration::from_secs(15);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time that one node has to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// Time in which nodes that store logs are to be found.
@@ -42,7 +42,7 @@ pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// Replicas of a log whose creator does not say.
 pub(crate) const USUAL_REPLICAS: usize = 3;
 /// Nodes that are asked at once.
-pub(crate) const ASKED: usize = 16;
+pub(crate) const PARALLEL_REQUESTS: usize = 16;
 /// Appends of one program that are under way at once; others wait for a permit.
 const MAX_APPENDING: usize = 1_024;
 
@@ -52,7 +52,7 @@ pub struct Logs {
     pub(crate) node: MeshNode,
     /// The node that is asked about everything.
     pub(crate) gate: Option<Gate>,
-    pub(crate) patience: Duration,
+    pub(crate) max_wait: Duration,
     /// The logs that the own node holds, if it does.
     store: Option<Weak<Store>>,
     /// The list of names as the own node follows it, if it stores logs.
@@ -73,8 +73,8 @@ pub struct Logs {
     pub(crate) started: Instant,
     /// Appends that may be under way.
     pub(crate) turns: Arc<Semaphore>,
-    pub(crate) known: Arc<Mutex<BTreeMap<String, Known>>>,
-    pub(crate) placing: Arc<Mutex<Placing>>,
+    pub(crate) known: Arc<Mutex<BTreeMap<String, CachedRoute>>>,
+    pub(crate) placing: Arc<Mutex<PlacementState>>,
 }
 
 /// The form of a name in which logs are stored.
@@ -97,7 +97,7 @@ impl Logs {
         Self {
             node: node.clone(),
             gate: None,
-            patience: PATIENCE,
+            max_wait: DEFAULT_TIMEOUT,
             store: None,
             registry: None,
             members: None,
@@ -109,7 +109,7 @@ impl Logs {
             started: Instant::now(),
             turns: Arc::new(Semaphore::new(MAX_APPENDING)),
             known: Arc::default(),
-            placing: Arc::new(Mutex::new(Placing::new(Duration::ZERO))),
+            placing: Arc::new(Mutex::new(PlacementState::new(Duration::ZERO))),
         }
     }
 
@@ -131,7 +131,7 @@ impl Logs {
         let reconciler = options.reconciler.clone();
         let authority = options.authority.clone();
         let audit = options.audit.clone();
-        let placing = Arc::new(Mutex::new(Placing::new(options.balance_interval)));
+        let placing = Arc::new(Mutex::new(PlacementState::new(options.balance_interval)));
         Self { store, registry, members, reconciler, authority, audit, placing, ..Self::new(node) }
     }
 
@@ -209,8 +209,8 @@ impl Logs {
     }
 
     /// Waits for so long until a log takes an event, elections included, instead of 15 s.
-    pub fn with_timeout(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub fn with_timeout(self, max_wait: Duration) -> Self {
+        Self { max_wait, ..self }
     }
 
     /// The same logs; new ones count for a team's disk quota. Only a node that stores logs names the
@@ -229,7 +229,7 @@ impl Logs {
     ) -> LogsResult<A> {
         let node = gate.node();
         // It waits for others as long as usual, and then says what is wrong.
-        let client = self.client(node).deadline(self.patience.max(PATIENCE) + ANSWER_TIME);
+        let client = self.client(node).deadline(self.max_wait.max(DEFAULT_TIMEOUT) + ANSWER_TIME);
         let answer = gate.while_at(node, ask(&client, method, request)).await;
         let lost = || LogsError::Unreachable(format!("the node {node} was lost. Try again"));
         answer.unwrap_or_else(|| Err(lost()))
@@ -287,14 +287,14 @@ impl Logs {
     }
 
     /// The list of names if this node follows one itself, or else a node that does.
-    pub(crate) async fn door(&self) -> LogsResult<Result<&Arc<Registry>, Gate>> {
+    pub(crate) async fn registry_or_gate(&self) -> LogsResult<Result<&Arc<Registry>, Gate>> {
         if let Some(gate) = &self.gate {
             return Ok(Err(gate.clone()));
         }
         if let Some(registry) = &self.registry {
             return Ok(Ok(registry));
         }
-        let mut patience = Retry::new(SEARCH_TIME);
+        let mut max_wait = Retry::new(SEARCH_TIME);
         loop {
             // While two lists are not merged, the list of this machine counts.
             let nodes = self.storage_nodes("");
@@ -304,7 +304,7 @@ impl Logs {
             if let Some(node) = nodes.iter().find(is_near).or(nodes.first()) {
                 return Ok(Err((*node).into()));
             }
-            if !patience.wait().await {
+            if !max_wait.wait().await {
                 return Err(LogsError::TooFewNodes { have: 0, need: 1 });
             }
         }
@@ -315,15 +315,15 @@ impl Logs {
         let remove = |member: NodeId| async move {
             self.ask_replica::<_, ()>(member, "remove", &id).await.is_ok()
         };
-        let members = iter(members.to_vec()).map(remove).buffer_unordered(ASKED);
+        let members = iter(members.to_vec()).map(remove).buffer_unordered(PARALLEL_REQUESTS);
         members.filter(|is_removed| std::future::ready(*is_removed)).count().await
     }
 
     /// The id of the log that has a name, or that is named by its id.
     pub(crate) async fn resolve(&self, name: &str) -> LogsResult<String> {
-        let registry = match self.door().await? {
+        let registry = match self.registry_or_gate().await? {
             Ok(registry) => registry,
-            Err(door) => return self.learn(&door, "find", &name).await,
+            Err(registry_or_gate) => return self.learn(&registry_or_gate, "find", &name).await,
         };
         if let (NAMES, Some(home), false) = (name, registry.home(), registry.has_store()) {
             return Ok(home.id);
@@ -368,11 +368,13 @@ impl Logs {
     #[net_task::boxed]
     pub async fn remove(&self, name: &str) -> Result<usize, LogsError> {
         let name = name_of(name)?;
-        let registry = match self.door().await? {
+        let registry = match self.registry_or_gate().await? {
             Ok(registry) => registry,
-            Err(door) => {
+            Err(registry_or_gate) => {
                 let command = Command::Remove { log: name };
-                return Ok(self.ask_gate::<_, u64>(&door, "command", &command).await? as usize);
+                return Ok(
+                    self.ask_gate::<_, u64>(&registry_or_gate, "command", &command).await? as usize
+                );
             }
         };
         let id = self.resolve(&name).await?;
@@ -433,7 +435,7 @@ impl Logs {
         let wanted = Inspect { log: name, log_id: id };
         let inspect = |member: NodeId| self.inspect(member, &wanted);
         let answers: Vec<_> =
-            iter(log.manifest.members()).map(inspect).buffered(ASKED).collect().await;
+            iter(log.manifest.members()).map(inspect).buffered(PARALLEL_REQUESTS).collect().await;
         let mut replicas = Vec::new();
         for (member, answer) in log.manifest.clone().members().zip(answers) {
             let fault = match answer {

@@ -33,12 +33,12 @@ pub struct Listed {
     pub manifest: Option<Box<Manifest>>,
     /// What people have asked for since it was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub wish: Option<Wish>,
+    pub wish: Option<ReplicaPolicy>,
 }
 
 /// Where people want the replicas of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wish {
+pub struct ReplicaPolicy {
     /// Counts the policy changes for the log; the greater is newer.
     pub version: u64,
     /// The number of replicas, in place of that of the manifest.

@@ -60,8 +60,8 @@ pub(crate) fn plan(
     let (lost, kept): (Vec<NodeId>, Vec<NodeId>) =
         members.iter().copied().partition(|id| silence(id).is_some_and(|time| time >= patience));
     let is_missing = members.iter().any(|id| silence(id).is_some());
-    let is_passing = |id: &NodeId| nodes.get(id) == Some(&Presence::Passing);
-    if lost.is_empty() && members.len() >= wanted && !members.iter().any(is_passing) {
+    let is_transient = |id: &NodeId| nodes.get(id) == Some(&Presence::Passing);
+    if lost.is_empty() && members.len() >= wanted && !members.iter().any(is_transient) {
         return if is_missing { Plan::Wait } else { Plan::Keep };
     }
     if !lost.is_empty() && gone * 3 >= belonging.count() {
@@ -69,7 +69,7 @@ pub(crate) fn plan(
     }
     let is_fresh = |id| nodes.get(&id) == Some(&Presence::Steady) && !members.contains(&id);
     // Nodes that may end soon keep it only if there are no others.
-    let (passing, mut best): (Vec<NodeId>, Vec<NodeId>) = kept.into_iter().partition(is_passing);
+    let (passing, mut best): (Vec<NodeId>, Vec<NodeId>) = kept.into_iter().partition(is_transient);
     best.extend(joining.iter().filter(|id| is_fresh(**id)));
     while best.len() < wanted.max(members.len())
         && let Some(next) = topology.next(key, &best, is_fresh)
@@ -102,7 +102,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(600);
+    const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
     fn decide(members: &[u64], wanted: usize, nodes: &[(u64, Presence)]) -> Plan {
         decide_with(members, &[], wanted, nodes)
@@ -123,7 +123,8 @@ mod tests {
         };
         let topology = Topology { nodes: nodes.iter().map(candidate).collect() };
         let nodes = nodes.iter().map(|(id, presence)| (NodeId(*id), *presence)).collect();
-        match plan(b"x", (&members, &joining), (wanted, false), (&nodes, &topology), PATIENCE) {
+        match plan(b"x", (&members, &joining), (wanted, false), (&nodes, &topology), REPLACE_AFTER)
+        {
             Plan::Move(mut to) => {
                 to.sort();
                 Plan::Move(to)
@@ -152,8 +153,8 @@ mod tests {
     #[test]
     fn a_lost_node_is_replaced_unless_many_are_gone() {
         use Presence::{Gone, Steady};
-        let lately = Gone(PATIENCE / 2);
-        let long_ago = Gone(PATIENCE);
+        let lately = Gone(REPLACE_AFTER / 2);
+        let long_ago = Gone(REPLACE_AFTER);
         let with = |three| [(1, Steady), (2, Steady), (3, three), (4, Steady)];
         assert_eq!(decide(&[1, 2, 3], 3, &with(lately)), Plan::Wait);
         assert_eq!(decide(&[1, 2, 3], 3, &with(long_ago)), moved(&[1, 2, 4]));
@@ -167,7 +168,7 @@ mod tests {
     fn new_replicas_go_to_other_zones_unless_a_copy_has_begun() {
         let mut nodes = [1, 2, 3, 4, 10, 20, 21].map(|id| (id, Presence::Steady));
         assert_eq!(decide(&[1], 3, &nodes[..6]), moved(&[1, 10, 20]));
-        nodes[5].1 = Presence::Gone(PATIENCE);
+        nodes[5].1 = Presence::Gone(REPLACE_AFTER);
         assert_eq!(decide(&[1, 10, 20], 3, &nodes), moved(&[1, 10, 21]));
         assert_eq!(decide_with(&[1, 10, 20], &[2], 3, &nodes), moved(&[1, 2, 10]));
     }
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(decide(&[1, 2, 3], 3, &with(Steady)), Plan::Keep);
         assert_eq!(decide(&[1, 2], 3, &with(Steady)), moved(&[1, 2, 4]));
         assert_eq!(decide(&[1, 2], 3, &with(Steady)[..3]), Plan::Keep);
-        assert_eq!(decide(&[1, 2, 4], 3, &with(Gone(PATIENCE))), Plan::Wait, "no other node");
+        assert_eq!(decide(&[1, 2, 4], 3, &with(Gone(REPLACE_AFTER))), Plan::Wait, "no other node");
     }
 
     #[test]
@@ -191,7 +192,7 @@ mod tests {
         assert_eq!(decide(&[3], 3, &nodes[2..3]), Plan::Wait, "no node at all");
         let nodes = [(1, Removed), (2, Removed), (3, Steady), (4, Steady), (5, Steady)];
         assert_eq!(decide(&[1, 2, 3], 3, &nodes), moved(&[3, 4, 5]), "they are no failure");
-        let nodes = [(1, Removed), (2, Gone(PATIENCE / 2)), (3, Steady), (4, Steady)];
+        let nodes = [(1, Removed), (2, Gone(REPLACE_AFTER / 2)), (3, Steady), (4, Steady)];
         assert_eq!(decide(&[1, 2, 3], 3, &nodes), Plan::Wait, "one of three is gone");
     }
 }

@@ -247,7 +247,7 @@ impl LogSummary {
 }
 
 /// The role of a follower that stays behind, since the quota of its log is full on its node.
-pub(crate) const SHARE_FULL: &str = "share full";
+pub(crate) const QUOTA_FULL: &str = "share full";
 
 /// A replica's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use futures_util::stream::iter;
 use net_node::NodeId;
 
-use crate::logs::ASKED;
+use crate::logs::PARALLEL_REQUESTS;
 use crate::names::{Change, Listed, NAMES};
 use crate::protocol::{LIST, LogsResult, Recover};
 use crate::registry::{Home, Registry};
@@ -50,7 +50,7 @@ impl Logs {
         if !home.replaces.is_empty() {
             // The health of a node that does not change over says that it follows another list.
             let tell = |node| self.ask_replica::<_, ()>(node, "replace-list", &home);
-            iter(nodes).map(tell).buffer_unordered(ASKED).count().await;
+            iter(nodes).map(tell).buffer_unordered(PARALLEL_REQUESTS).count().await;
         }
         let names = registry.names();
         logs.retain(|log| !names.has(&log.manifest.id));

@@ -25,13 +25,13 @@ use crate::compare::Mismatch;
 use crate::logs::SEARCH_TIME;
 use crate::names::{Change, NAMES, Names};
 use crate::protocol::{Follow, Followed, Inspect, LogsResult};
-use crate::store::{Store, apart, read_or_report, write_whole};
+use crate::store::{Store, read_or_report, run_blocking, write_whole};
 use crate::{Event, Log, Logs, LogsError, Manifest, NameChanges, NameStore};
 
 /// Time in which a majority of those that keep the list must answer.
 const ASK_TIME: Duration = Duration::from_secs(8);
 /// Time until the list is read again that could not be.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Time in which what was decided is to be known here.
 const APPLY_TIME: Duration = Duration::from_secs(10);
 
@@ -182,7 +182,7 @@ impl Registry {
     pub(crate) async fn write(&self, home: &Home) -> LogsResult<()> {
         let file = self.file.clone();
         let bytes = encode(home)?;
-        apart(move || {
+        run_blocking(move || {
             let fail = |e| LogsError::Storage(format!("cannot write {}: {e}", file.display()));
             write_whole(&file, &bytes).map_err(fail)
         })
@@ -248,7 +248,7 @@ impl Registry {
                 Ok(id) => break id,
                 Err(error) => {
                     tracing::debug!(target: "net::logs", %error, "the list of names is not known yet");
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         };
@@ -259,7 +259,7 @@ impl Registry {
                 Ok(changes) => self.take(changes),
                 Err(error) => {
                     tracing::debug!(target: "net::logs", %error, "cannot follow the names of logs");
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -298,7 +298,7 @@ impl Registry {
             };
             if let Err(error) = self.follow(&logs, &id).await {
                 tracing::debug!(target: "net::logs", %error, "cannot follow the list of names");
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -346,7 +346,7 @@ impl Logs {
 
     /// The list as a log. Those who wait for a name are to hear soon that it cannot be asked.
     pub(crate) fn list_log(&self, home: &Home) -> Log {
-        let logs = self.clone().with_timeout(self.patience.min(ASK_TIME));
+        let logs = self.clone().with_timeout(self.max_wait.min(ASK_TIME));
         Log::new(logs, NAMES.to_owned(), home.id.clone())
     }
 
@@ -409,7 +409,7 @@ impl Logs {
                     if Box::pin(self.catch_up(registry, "read")).await.is_ok() && is_taken() {
                         return LogsError::Replaced { name: follow.log.clone() };
                     }
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 } else if changes.changed().await.is_err() {
                     break;
                 }

@@ -18,17 +18,17 @@ use tokio::time::Instant;
 
 use crate::plan::{Plan, Presence, plan};
 use crate::protocol::JOIN;
-use crate::store::{Held, ReplicaHandle, Store};
+use crate::store::{LocalLog, ReplicaHandle, Store};
 use crate::{Logs, Manifest, Storage, StorageOptions};
 
 /// Time after which a machine that is gone is named. One that starts again is back by then.
-const NAMED_AFTER: Duration = Duration::from_secs(60);
+const REPORT_LOST_AFTER: Duration = Duration::from_secs(60);
 /// Time that a node has to get a log. Others of the logs that are led here wait for it.
 pub(crate) const JOIN_TIME: Duration = Duration::from_secs(600);
 /// Time for which a node that did not get a log in time gets no others.
-pub(crate) const PUNISHMENT: Duration = Duration::from_secs(3_600);
+pub(crate) const FAILED_NODE_BACKOFF: Duration = Duration::from_secs(3_600);
 /// Time between two notes that a frozen mesh keeps a log as it is.
-const FROZEN_LOOK: Duration = Duration::from_secs(60);
+const FROZEN_NOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// Time in which a small log has moved.
 const QUICK_MOVE: Duration = Duration::from_secs(2);
 
@@ -57,10 +57,10 @@ pub(crate) struct Replication {
     frozen: Option<Instant>,
 }
 
-fn leads(held: &Arc<Held>) -> Option<&ReplicaHandle> {
+fn leads(held: &Arc<LocalLog>) -> Option<&ReplicaHandle> {
     match &**held {
-        Held::Running(handle) if handle.leads() => Some(handle),
-        Held::Running(_) | Held::Damaged(..) | Held::Moved(..) => None,
+        LocalLog::Running(handle) if handle.leads() => Some(handle),
+        LocalLog::Running(_) | LocalLog::Damaged(..) | LocalLog::Moved(..) => None,
     }
 }
 
@@ -80,7 +80,7 @@ impl Replication {
     }
 
     /// Looks at the logs of this node, and begins what is due.
-    pub(crate) fn reconcile(&mut self, held: &[Arc<Held>]) {
+    pub(crate) fn reconcile(&mut self, held: &[Arc<LocalLog>]) {
         let conditions = self.reconciler.conditions();
         self.hand_over(held, &conditions);
         self.replicate(held, &conditions);
@@ -92,7 +92,11 @@ impl Replication {
     }
 
     /// All nodes that store logs, and those that should.
-    fn nodes(&mut self, held: &[Arc<Held>], conditions: &Conditions) -> BTreeMap<NodeId, Presence> {
+    fn nodes(
+        &mut self,
+        held: &[Arc<LocalLog>],
+        conditions: &Conditions,
+    ) -> BTreeMap<NodeId, Presence> {
         let node = &self.logs.node;
         let now = Instant::now();
         let steady = self.logs.providers(JOIN);
@@ -133,7 +137,7 @@ impl Replication {
         let missed = self.gone.iter().filter(|(id, _)| !conditions.is_in_maintenance(**id));
         let gone = missed.map(|(id, since)| (id, now.duration_since(*since)));
         let named =
-            gone.filter(|(_, time)| *time >= NAMED_AFTER.min(patience)).map(|(id, time)| {
+            gone.filter(|(_, time)| *time >= REPORT_LOST_AFTER.min(patience)).map(|(id, time)| {
                 let minutes = time.as_secs() / 60;
                 let next = if time < patience {
                     format!("move to other nodes after {} min", patience.as_secs().div_ceil(60))
@@ -149,7 +153,7 @@ impl Replication {
 
     /// Gives the leadership of logs to others while this node is in maintenance. A replica that does not take
     /// over is asked again at the next look.
-    fn hand_over(&mut self, held: &[Arc<Held>], conditions: &Arc<Conditions>) {
+    fn hand_over(&mut self, held: &[Arc<LocalLog>], conditions: &Arc<Conditions>) {
         let is_due = conditions.is_in_maintenance(self.logs.node.node_id());
         let led: Vec<&ReplicaHandle> =
             held.iter().filter_map(leads).filter(|it| it.is_shared()).collect();
@@ -235,10 +239,10 @@ impl Replication {
     }
 
     /// Has other nodes take a log that this one leads, if that is due.
-    fn replicate(&mut self, held: &[Arc<Held>], conditions: &Conditions) {
+    fn replicate(&mut self, held: &[Arc<LocalLog>], conditions: &Conditions) {
         let mut nodes = self.nodes(held, conditions);
         let patience = self.patience;
-        self.unable.retain(|_, since| since.elapsed() < PUNISHMENT);
+        self.unable.retain(|_, since| since.elapsed() < FAILED_NODE_BACKOFF);
         for id in self.unable.keys() {
             nodes.entry(*id).and_modify(|presence| {
                 if *presence == Presence::Steady {
@@ -260,7 +264,7 @@ impl Replication {
             for eviction in &evictions {
                 nodes.to_mut().insert(NodeId(eviction.node), Presence::Removed);
             }
-            let wished = logs.wished_move(&manifest, (&*nodes, &topology)).map(Plan::Move);
+            let wished = logs.policy_move(&manifest, (&*nodes, &topology)).map(Plan::Move);
             let size = (wanted, logs.has_promise());
             let plan = || plan(key, (members, joining), size, (&*nodes, &topology), patience);
             let plan = wished.unwrap_or_else(plan);
@@ -320,7 +324,7 @@ impl Replication {
 
     /// Has other nodes take a log, unless the mesh is frozen.
     fn begin(&mut self, handle: &ReplicaHandle, to: Vec<NodeId>, reason: &str) {
-        if self.frozen.is_some_and(|at| at.elapsed() < FROZEN_LOOK)
+        if self.frozen.is_some_and(|at| at.elapsed() < FROZEN_NOTE_INTERVAL)
             && self.reconciler.conditions().freeze.is_some()
         {
             return;

@@ -15,9 +15,9 @@ use net_node::NodeId;
 use net_types::lock;
 use tokio::time::{Instant, timeout};
 
-use crate::logs::{ASKED, SEARCH_TIME};
+use crate::logs::{PARALLEL_REQUESTS, SEARCH_TIME};
 use crate::names::NAMES;
-use crate::protocol::{Append, Inspect, LogSummary, LogsResult, ReplicaReport, SHARE_FULL, Trim};
+use crate::protocol::{Append, Inspect, LogSummary, LogsResult, QUOTA_FULL, ReplicaReport, Trim};
 use crate::{Appended, Logs, LogsError, gateway};
 
 /// Time that replicas have to say why a request has failed.
@@ -25,22 +25,23 @@ const EXPLAIN_TIME: Duration = Duration::from_secs(1);
 /// Time after its start in which a node may not have heard of all others.
 const SETTLE_TIME: Duration = Duration::from_millis(1_500);
 /// Time that others have to answer once a replica is found: one that knows a leader, and one that may be stale.
-const OTHERS_TIME: (Duration, Duration) = (Duration::from_millis(30), Duration::from_millis(500));
+const STRAGGLER_WAIT: (Duration, Duration) =
+    (Duration::from_millis(30), Duration::from_millis(500));
 /// Time after which a log whose replicas do not lead is searched again.
-const SEARCH_AGAIN: Duration = Duration::from_secs(1);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// First wait before something is tried again, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// Logs whose replicas are remembered.
 const MAX_KNOWN: usize = 1_024;
 
 /// Cached information about a log.
 #[derive(Clone)]
-pub(crate) struct Known {
+pub(crate) struct CachedRoute {
     pub(crate) members: Vec<NodeId>,
     pub(crate) leader: Option<NodeId>,
 }
 
-impl Known {
+impl CachedRoute {
     /// The replicas, the leader first if it is known.
     pub(crate) fn candidates(&self) -> Vec<NodeId> {
         let others = self.members.iter().filter(|member| Some(**member) != self.leader);
@@ -81,7 +82,7 @@ pub(crate) struct Retry {
 
 impl Retry {
     pub(crate) fn new(time: Duration) -> Self {
-        Self { until: Instant::now() + time, backoff: net_types::Backoff::new(PAUSES) }
+        Self { until: Instant::now() + time, backoff: net_types::Backoff::new(BACKOFF_RANGE) }
     }
 
     /// Waits a little; false if the time is over.
@@ -96,7 +97,7 @@ impl Retry {
 }
 
 impl Logs {
-    pub(crate) fn note(&self, id: &str, found: Known) {
+    pub(crate) fn note(&self, id: &str, found: CachedRoute) {
         let mut known = lock(&self.known);
         if known.len() >= MAX_KNOWN && !known.contains_key(id) {
             known.pop_first();
@@ -112,19 +113,19 @@ impl Logs {
             if is_settled || !matches!(found, Err(LogsError::NotFound { .. })) {
                 return found;
             }
-            tokio::time::sleep(PAUSES.1).await;
+            tokio::time::sleep(BACKOFF_RANGE.1).await;
         }
     }
 
     /// Asks all nodes that store logs, the likeliest first, until one has the log.
     async fn search_once(&self, wanted: &Inspect) -> LogsResult<Seen> {
-        let mut patience = Retry::new(SEARCH_TIME);
+        let mut max_wait = Retry::new(SEARCH_TIME);
         let nodes = loop {
             let nodes = self.storage_nodes(&wanted.log);
             if !nodes.is_empty() {
                 break nodes;
             }
-            if !patience.wait().await {
+            if !max_wait.wait().await {
                 return Err(LogsError::TooFewNodes { have: 0, need: 1 });
             }
         };
@@ -150,13 +151,15 @@ impl Logs {
         let mut silent = BTreeSet::new();
         let mut found = None::<Seen>;
         let inspect = |node: NodeId| async move { (node, self.inspect(node, wanted).await) };
-        let mut answers = std::pin::pin!(iter(nodes).map(inspect).buffer_unordered(ASKED));
+        let mut answers =
+            std::pin::pin!(iter(nodes).map(inspect).buffer_unordered(PARALLEL_REQUESTS));
         loop {
             let next = match &found {
                 None => answers.next().await,
                 // Others may know more of it.
                 Some((log, _)) => {
-                    let time = if log.leader.is_some() { OTHERS_TIME.0 } else { OTHERS_TIME.1 };
+                    let time =
+                        if log.leader.is_some() { STRAGGLER_WAIT.0 } else { STRAGGLER_WAIT.1 };
                     timeout(time, answers.next()).await.unwrap_or_default()
                 }
             };
@@ -190,7 +193,7 @@ impl Logs {
         };
         let members = log.manifest.members().collect();
         let leader = log.leader.map(NodeId);
-        self.note(id, Known { members, leader });
+        self.note(id, CachedRoute { members, leader });
         Ok((log, replica))
     }
 
@@ -204,14 +207,14 @@ impl Logs {
 
     /// Searches a log, also for a while if it is listed and no node has it: others may be creating it.
     async fn search_listed(&self, wanted: &Inspect, id: &str) -> LogsResult<Seen> {
-        let mut patience = Retry::new(SEARCH_TIME);
+        let mut max_wait = Retry::new(SEARCH_TIME);
         loop {
             let error = match self.search(wanted).await {
                 Ok(found) => return Ok(found),
                 Err(error) => error,
             };
             let is_new = matches!(error, LogsError::NotFound { .. }) && self.name_of(id).is_some();
-            if !is_new || !patience.wait().await {
+            if !is_new || !max_wait.wait().await {
                 return Err(error);
             }
         }
@@ -233,14 +236,14 @@ impl Logs {
     }
 
     /// What is known of a log, which is searched if that is nothing.
-    pub(crate) async fn locate(&self, name: &str, id: &str) -> LogsResult<Known> {
+    pub(crate) async fn locate(&self, name: &str, id: &str) -> LogsResult<CachedRoute> {
         let known = || lock(&self.known).get(id).cloned();
         if let Some(known) = known() {
             return Ok(known);
         }
         let (log, _) = self.see(name, id).await?;
         let members = log.manifest.members().collect();
-        Ok(known().unwrap_or(Known { members, leader: None }))
+        Ok(known().unwrap_or(CachedRoute { members, leader: None }))
     }
 
     /// Forgets what is known of a log, so that the next use looks for it again.
@@ -286,7 +289,7 @@ impl Logs {
         let inspect = |member: &NodeId| timeout(EXPLAIN_TIME, self.inspect(*member, &wanted));
         let seen = join_all(members.iter().map(inspect)).await;
         let mut replicas = seen.into_iter().filter_map(|seen| Some(seen.ok()?.ok()??.1));
-        LogsError::Timeout(match replicas.find(|replica| replica.role == SHARE_FULL) {
+        LogsError::Timeout(match replicas.find(|replica| replica.role == QUOTA_FULL) {
             Some(full) => format!(
                 "the share of the log {name:?} is full on node {}, so too few replicas take events. Drop events \
                  with `log trim`, or enlarge that disk",
@@ -304,7 +307,7 @@ impl Logs {
         mut request: ToLeader,
     ) -> LogsResult<Appended> {
         let started = Instant::now();
-        let mut patience = Retry::new(self.patience);
+        let mut max_wait = Retry::new(self.max_wait);
         let mut searched = started;
         let mut named = None;
         loop {
@@ -343,11 +346,11 @@ impl Logs {
                     Err(LogsError::DiskFull) if known.members.len() > 1 => {
                         last = Some(LogsError::DiskFull);
                     }
-                    Err(error) if error.is_passing() => last = Some(error),
+                    Err(error) if error.is_transient() => last = Some(error),
                     Err(error) => return Err(error),
                 }
             }
-            if (answers == 0 && named.is_none()) || searched.elapsed() > SEARCH_AGAIN {
+            if (answers == 0 && named.is_none()) || searched.elapsed() > SEARCH_INTERVAL {
                 // Other nodes may have taken the log.
                 self.forget(id);
                 searched = Instant::now();
@@ -355,7 +358,7 @@ impl Logs {
             // The only replica will not change its mind about its disk.
             let is_hopeless =
                 known.members.len() == 1 && matches!(last, Some(LogsError::Storage(_)));
-            if is_hopeless || !patience.wait().await {
+            if is_hopeless || !max_wait.wait().await {
                 self.forget(id);
                 let all = known.members.len();
                 let need = known.members.len() / 2 + 1;
@@ -392,12 +395,12 @@ impl Logs {
         };
         // The node may start again meanwhile; it knows by the id what it has appended already.
         let started = Instant::now();
-        let mut patience = Retry::new(self.patience);
+        let mut max_wait = Retry::new(self.max_wait);
         let mut append = Append { is_routed: true, ..append };
         loop {
             append.age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
             match self.ask_gate(gate, "append", &append).await {
-                Err(LogsError::Unreachable(_) | LogsError::Stopping) if patience.wait().await => {}
+                Err(LogsError::Unreachable(_) | LogsError::Stopping) if max_wait.wait().await => {}
                 answer => return answer,
             }
         }

@@ -13,12 +13,12 @@ use tokio::task::AbortHandle;
 
 use crate::access::Guard;
 use crate::balance::Balancer;
+use crate::list_exchange::{ListExchange, describe_others};
 use crate::logs::Logs;
-use crate::meet::{ListExchange, describe_others};
+use crate::maintenance::Maintainer;
 use crate::names::NAMES;
 use crate::registry::Registry;
 use crate::store::{Store, scrub};
-use crate::tend::Maintainer;
 use crate::{
     Admission, EntryCheck, EntryStamp, LedLog, LogsError, Manifest, Members, NameStore,
     ReadAuthority, services,

@@ -21,13 +21,13 @@ use crate::protocol::{
     LOGS, LogsResult, Page, REPLICATE, Recover, STORAGE, Takeover, Trim,
 };
 use crate::registry::Home;
-use crate::store::{Store, apart};
+use crate::store::{Store, run_blocking};
 use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway};
 
 /// Logs in one answer.
 const MAX_LISTED: usize = 256;
 /// Time between two checks whether a replica that sends frames still belongs to the nodes that store logs.
-const RECHECK: Duration = Duration::from_millis(250);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What answers are made of.
 struct Parts {
@@ -217,10 +217,10 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
 /// What a node does with the logs that it stores, for others that store logs.
 fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
     let service = on(service, parts, "look", of_members, async |parts, _, wanted: Inspect| {
-        apart(move || inspect(&parts.store, &wanted)).await
+        run_blocking(move || inspect(&parts.store, &wanted)).await
     });
     let service = on(service, parts, "list", of_members, async |parts, _, after: String| {
-        apart(move || list(&parts.store, &after)).await
+        run_blocking(move || list(&parts.store, &after)).await
     });
     let service = on(service, parts, "remove", of_replicas, async |parts, _, id: String| {
         parts.store.remove(&id).await
@@ -275,7 +275,7 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
                     && parts.store.is_current_run(context.peer, run)
                 {
                     // A node that is removed meanwhile must not go on leading.
-                    if checked.elapsed() >= RECHECK {
+                    if checked.elapsed() >= RECHECK_INTERVAL {
                         if parts.guard.check_replica(context.peer).is_err() {
                             break;
                         }
@@ -295,11 +295,11 @@ fn for_upkeep(service: Service, parts: &Arc<Parts>) -> Service {
         parts.logs().own_load().await
     });
     let service = on(service, parts, "reserve", of_members, async |parts, caller, ms: u64| {
-        parts.logs().be_reserved(caller, ms).await
+        parts.logs().accept_reservation(caller, ms).await
     });
     let service = on(service, parts, "usage", of_members, async |parts, _, (): ()| {
         let zone = parts.logs().node.location_of(parts.store.own()).and_then(|it| it.zone);
-        apart(move || parts.store.usage(zone)).await
+        run_blocking(move || parts.store.usage(zone)).await
     });
     let service = on(service, parts, "scrub", of_members, async |parts, _, (): ()| {
         Ok(parts.store.scrub.start())

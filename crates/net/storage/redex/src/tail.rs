@@ -26,9 +26,9 @@ use crate::store::{Reader, id_bytes};
 use crate::{ADMIN_LOG, LogsError, batch, gateway};
 
 /// Time between two attempts to find a replica.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time after which a reader hears that no replica answers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attempts after which the replicas are searched again: other nodes may have taken the log.
 const ATTEMPTS_PER_SEARCH: u32 = 5;
 /// Round trips that differ by less are equal, and the leader is read then: it has each event first.
@@ -172,7 +172,7 @@ impl Pages {
                         error = self.logs.replaced(&self.follow) => return Err(error),
                     };
                     // A replica that had no events for a long time did not fail meanwhile.
-                    self.failing_since.take_if(|_| asked.elapsed() > PATIENCE);
+                    self.failing_since.take_if(|_| asked.elapsed() > UNREACHABLE_TIMEOUT);
                     match next {
                         // The gate has applied the timeout. A reader that is under way waits for the log's
                         // return.
@@ -215,7 +215,8 @@ impl Pages {
     /// Waits before another replica is tried, unless that is pointless.
     async fn fail(&mut self, error: LogsError) -> Result<(), LogsError> {
         self.attempts += 1;
-        let is_over = self.failing_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE;
+        let is_over =
+            self.failing_since.get_or_insert_with(Instant::now).elapsed() > UNREACHABLE_TIMEOUT;
         let Follow { log, log_id, .. } = &self.follow;
         let has_moved = matches!(error, LogsError::NotFound { .. }) && self.logs.gate.is_none();
         if has_moved || self.attempts.is_multiple_of(ATTEMPTS_PER_SEARCH) {
@@ -226,11 +227,11 @@ impl Pages {
         } else {
             error
         };
-        if !error.is_passing() || is_over {
+        if !error.is_transient() || is_over {
             self.logs.forget(log_id);
             return Err(error);
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
         Ok(())
     }
 }

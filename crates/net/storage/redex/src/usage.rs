@@ -8,7 +8,7 @@ use net_node::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::logs::ASKED;
+use crate::logs::PARALLEL_REQUESTS;
 use crate::protocol::LogsResult;
 use crate::{Logs, LogsError, ScrubStatus};
 
@@ -58,9 +58,11 @@ impl Logs {
     }
 
     async fn ask_all<A: DeserializeOwned>(&self, method: &str) -> LogsResult<ByNode<A>> {
-        let answers = match self.door().await? {
+        let answers = match self.registry_or_gate().await? {
             Ok(_) => self.ask_each(method).await,
-            Err(door) => self.learn(&door, &format!("{method}-all"), &()).await?,
+            Err(registry_or_gate) => {
+                self.learn(&registry_or_gate, &format!("{method}-all"), &()).await?
+            }
         };
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
@@ -83,6 +85,6 @@ impl Logs {
             };
             (node.0, answer)
         };
-        iter(nodes).map(ask).buffer_unordered(ASKED).collect().await
+        iter(nodes).map(ask).buffer_unordered(PARALLEL_REQUESTS).collect().await
     }
 }

@@ -87,7 +87,7 @@ impl Replica {
         };
         let last = self.committed.checked_sub(1);
         last.is_some_and(|last| store.term(last) == Some(self.term))
-            && self.agreed() >= self.committed
+            && self.quorum_position() >= self.committed
             && members.is_quorum(has)
     }
 
@@ -97,7 +97,7 @@ impl Replica {
         let Members { voters, next, epoch, .. } = &self.config.members;
         let is_ready = |id: &&NodeId| match others.get(id) {
             Some(member) => {
-                member.epoch == *epoch && member.has_joined() && self.is_there(now, **id)
+                member.epoch == *epoch && member.has_joined() && self.is_active(now, **id)
             }
             None => **id == self.config.own,
         };

@@ -14,7 +14,7 @@ use crate::replica::{Replica, RoleState, Store, VoteRequest};
 
 impl Replica {
     /// No leader was heard for too long.
-    pub(crate) fn stand(&mut self, now: Instant, store: &mut impl Store) {
+    pub(crate) fn start_election(&mut self, now: Instant, store: &mut impl Store) {
         self.leader = None;
         self.expect_leader(now);
         if self.saving.is_some() {

@@ -96,18 +96,18 @@ impl Replica {
     }
 
     /// Whether a member has been heard lately, and counts.
-    pub(crate) fn is_there(&self, now: Instant, id: NodeId) -> bool {
+    pub(crate) fn is_active(&self, now: Instant, id: NodeId) -> bool {
         let RoleState::Leader(others) = &self.standing else { return false };
-        let is_there =
+        let is_active =
             |member: &Progress| !member.is_late && now.since(member.heard_at) < self.silence();
-        id == self.config.own || others.get(&id).is_some_and(is_there)
+        id == self.config.own || others.get(&id).is_some_and(is_active)
     }
 
     /// How many members the leader hears, itself included, how many must have an entry before it is
     /// acknowledged, and how many there are. During a change, of those that lack most.
     pub fn contact(&self, now: Instant) -> (usize, usize, usize) {
         let contact = |set: &[NodeId]| {
-            let have = set.iter().filter(|id| self.is_there(now, **id)).count();
+            let have = set.iter().filter(|id| self.is_active(now, **id)).count();
             (have, self.needed_of(set.len()), set.len())
         };
         let sets = self.config.members.deciding().map(contact);
@@ -126,8 +126,8 @@ impl Replica {
     }
 
     /// Shows the others that the leader lives.
-    pub(crate) fn beat(&mut self, now: Instant, store: &mut impl Store) {
-        if !self.config.members.is_quorum(|id| self.is_there(now, id)) {
+    pub(crate) fn send_heartbeats(&mut self, now: Instant, store: &mut impl Store) {
+        if !self.config.members.is_quorum(|id| self.is_active(now, id)) {
             return self.follow(now, self.term, None);
         }
         self.tell_members();
@@ -330,7 +330,7 @@ impl Replica {
     }
 
     /// The position up to which a quorum has the log.
-    pub(crate) fn agreed(&self) -> u64 {
+    pub(crate) fn quorum_position(&self) -> u64 {
         self.reached(majority, self.stored, |member| member.matched)
     }
 
@@ -349,7 +349,7 @@ impl Replica {
 
     /// Commits what a majority has.
     pub(crate) fn count(&mut self, store: &impl Store) {
-        let reached = self.agreed();
+        let reached = self.quorum_position();
         if reached > self.committed && store.term(reached - 1) == Some(self.term) {
             self.commit(reached);
             // With an entry of its own term, a quorum has all that was ever committed.

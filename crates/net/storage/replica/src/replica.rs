@@ -328,8 +328,8 @@ impl Replica {
             return;
         }
         match self.standing {
-            RoleState::Leader(_) => self.beat(now, store),
-            RoleState::Follower | RoleState::Candidate { .. } => self.stand(now, store),
+            RoleState::Leader(_) => self.send_heartbeats(now, store),
+            RoleState::Follower | RoleState::Candidate { .. } => self.start_election(now, store),
         }
     }
 

@@ -12,7 +12,7 @@ use crate::limits::{LEAST_SCRUBBED_BYTES, SCRUB_BYTES_PER_SECOND};
 use crate::{Control, State};
 
 /// Time between two checks whether a pass is due, and until the next attempt after an error.
-const LOOK: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Time between two writes of the position.
 const SAVE_TIME: Duration = Duration::from_secs(10);
 /// Bytes between two pauses.
@@ -103,7 +103,7 @@ impl<S: Source> Task for Scrub<S> {
             false
         });
         if !has_more {
-            let _ = timeout(LOOK, asked).await;
+            let _ = timeout(CHECK_INTERVAL, asked).await;
         }
         Duration::ZERO
     }
@@ -126,7 +126,7 @@ impl<S: Source> Scrub<S> {
         });
         if !self.pass.state.status.is_running {
             // The time until the first pass must not begin again with each start.
-            if !self.is_saved && self.started.elapsed() >= LOOK {
+            if !self.is_saved && self.started.elapsed() >= CHECK_INTERVAL {
                 self.is_saved = self.pass.save(&self.source).await;
             }
             return Ok(false);

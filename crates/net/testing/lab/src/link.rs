@@ -15,7 +15,7 @@ use tun_rs::SyncDevice;
 /// Packets that are taken from a device before other devices are served.
 const BATCH: usize = 32;
 /// Time after which the loop looks whether it is to end.
-const PATIENCE: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// What happens to packets in one direction.
 pub(crate) struct Impairment {
@@ -86,7 +86,8 @@ pub(crate) fn carry(
                 bytes[1 - to] += delivery.bytes.len() as u64;
             }
         }
-        let wait = network.next_delivery().map_or(PATIENCE, |at| at.since(now).min(PATIENCE));
+        let wait =
+            network.next_delivery().map_or(POLL_TIMEOUT, |at| at.since(now).min(POLL_TIMEOUT));
         let wait = Timespec { tv_sec: 0, tv_nsec: wait.as_nanos() as _ };
         let mut ready = devices.map(|device| PollFd::new(device, PollFlags::IN));
         poll(&mut ready, Some(&wait))?;

@@ -10,7 +10,7 @@
 use net_daemon::Control;
 
 use super::gaps::Missing;
-use super::work::GRACE_MS;
+use super::process::GRACE_MS;
 use super::{Host, HostFault};
 use crate::group::group_of;
 use crate::history::History;
@@ -43,14 +43,14 @@ fn objection(
     missing: Option<&Missing>,
 ) -> Option<String> {
     let Replaced { inputs, output } = replaced;
-    let has_places = !inputs.is_empty() && history.group.has_places();
-    let is_replaced = *replaced != Replaced::default() && (has_places || !history.is_restarted);
+    let has_positions = !inputs.is_empty() && history.group.has_positions();
+    let is_replaced = *replaced != Replaced::default() && (has_positions || !history.is_restarted);
     let is_accepted = history.is_incomplete && history.is_restarted;
     if !is_replaced && missing.is_none_or(|missing| is_accepted || !missing.needs_person()) {
         return None;
     }
     let start = |what| format!("To continue {what}, run `net-mesh daemon start {name}`");
-    let advice = match (has_places, inputs.is_empty(), output.is_none()) {
+    let advice = match (has_positions, inputs.is_empty(), output.is_none()) {
         (true, ..) => format!(
             "Its replicas share the events by places in the old log. Remove the group with `net-mesh daemon rm {}`, \
              and run it again",
@@ -102,7 +102,7 @@ impl<W: World> Host<W> {
                     history.inputs == ids && history.output == output && !history.is_restarted;
                 (history.host == Some(own) && !is_known).then(|| records.collect())
             };
-            self.say(bind).await?;
+            self.append_record(bind).await?;
         } else if replaced.output.is_none() && !self.emit().await? {
             return Ok(false);
         } else if objection(&self.name, &self.history, &replaced, self.missing.as_ref()).is_some() {
@@ -125,7 +125,7 @@ impl<W: World> Host<W> {
         let inputs = (!inputs.is_empty())
             .then(|| format!("continues with the first event of {}", inputs.join(", ")));
         let output = output.map(|output| format!("continues with the new output log {output}"));
-        self.tell(missing.into_iter().chain(inputs).chain(output).collect()).await?;
+        self.append_lines(missing.into_iter().chain(inputs).chain(output).collect()).await?;
         self.inputs.begin_replaced();
         self.save_now(None).await.map(|()| true)
     }
@@ -153,6 +153,6 @@ impl<W: World> Host<W> {
             records.push(Record::Released { incarnation: history.incarnation });
             Some(records)
         };
-        self.say(halt).await.map(drop)
+        self.append_record(halt).await.map(drop)
     }
 }

@@ -8,7 +8,7 @@
 
 use tokio::time::timeout;
 
-use super::speak::PAUSE;
+use super::append::RETRY_DELAY;
 use super::{Host, HostFault};
 use crate::history::Last;
 use crate::record::Output;
@@ -45,7 +45,7 @@ impl<W: World> Host<W> {
                     let is_own = self.placed == Some(last.record);
                     match if is_own { Ok(false) } else { is_out(&log, &last, end).await } {
                         Ok(true) => break,
-                        Ok(false) if self.place(last, end).await? => continue,
+                        Ok(false) if self.assign_position(last, end).await? => continue,
                         Ok(false) => return Ok(false),
                         Err(fault) => fault,
                     }
@@ -59,7 +59,7 @@ impl<W: World> Host<W> {
                 fault => return Err(fault.into()),
             }
             // What an operator says meanwhile is heard.
-            if let Ok(events) = timeout(PAUSE, self.tail.next()).await {
+            if let Ok(events) = timeout(RETRY_DELAY, self.tail.next()).await {
                 self.note(events?)?;
             }
             if self.is_over() || self.heir().is_some() || !self.leads() {
@@ -74,7 +74,7 @@ impl<W: World> Host<W> {
     /// The position for new outputs. Replicas share their log, so a replica asks where that ends now. Its own
     /// last position may be long trimmed, and the next host would then take the outputs for appended and
     /// dropped.
-    pub(super) async fn next_place(&mut self) -> u64 {
+    pub(super) async fn next_position(&mut self) -> u64 {
         let own = self.history.output_at;
         match self.output.clone().filter(|_| !self.history.group.shares.is_empty()) {
             Some(log) => log.end().await.unwrap_or(own),
@@ -84,7 +84,7 @@ impl<W: World> Host<W> {
 
     /// Gives the last outputs another position, since others have appended to their log. Returns false if
     /// another node is the host.
-    async fn place(&mut self, last: Last, at: u64) -> Result<bool, HostFault> {
+    async fn assign_position(&mut self, last: Last, at: u64) -> Result<bool, HostFault> {
         let outputs = last.outputs.into_iter().map(|data| Output { data }).collect();
         self.ran(self.history.read.clone(), at, outputs).await
     }

@@ -67,16 +67,16 @@ impl<W: World> Host<W> {
         // A new daemon begins with the oldest event that is kept.
         let is_news = |gap: &&Gap| gap.events.start > 0;
         let line = |gap: &Gap| format!("{gap}. The daemon continues with the next event");
-        self.tell(gaps.iter().filter(is_news).map(line).collect()).await?;
+        self.append_lines(gaps.iter().filter(is_news).map(line).collect()).await?;
         self.save_now(None).await?;
         Ok(true)
     }
 
     /// Tells the operator once that the history was recovered.
-    pub(super) async fn tell_recovery(&mut self) -> Result<(), HostFault> {
+    pub(super) async fn report_recovery(&mut self) -> Result<(), HostFault> {
         let text = "the daemon's history was recovered. If it has lost records, the daemon handles their events \
                     again, and writes their outputs twice";
         let lines = std::mem::take(&mut self.is_recovered).then(|| text.to_owned());
-        self.tell(lines.into_iter().collect()).await
+        self.append_lines(lines.into_iter().collect()).await
     }
 }

@@ -6,15 +6,15 @@
 //! - The program handles each input event once, in the order of the history.
 //! - A state that lacks handled events is never used silently.
 
+mod append;
 mod bind;
 mod emit;
 mod gaps;
-mod local;
+mod process;
 mod replicas;
 mod save;
-mod speak;
 mod standby;
-mod work;
+mod status;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,18 +26,18 @@ use tokio::time::Instant;
 
 pub(crate) use self::bind::bound;
 use self::gaps::Missing;
-pub(crate) use self::local::Local;
 use self::save::Saving;
+pub(crate) use self::status::Local;
 use crate::chain::Chain;
 use crate::history::History;
 use crate::inputs::Inputs;
 use crate::journal::{self, open_history};
-use crate::program::{Crash, Input, Pace, Program, Results, place_of};
+use crate::program::{CallSizer, Crash, Input, Program, Results, position_of};
 use crate::record::Skip;
 use crate::world::{Events, Fault, Journal, World};
 
 /// Time between two questions to the program how it is.
-const LOOK: Duration = Duration::from_secs(5);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a node does no more for a daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ pub(crate) struct Host<W: World> {
     program_name: String,
     /// The skipped events that the program has been spared so far.
     skips: Vec<Skip>,
-    pace: Pace,
+    pace: CallSizer,
     /// Number of the last step of the history that the program has made.
     done: Option<u64>,
     /// Where in the history the saved state is from which the program began.
@@ -167,7 +167,11 @@ impl<W: World> Host<W> {
             skips: Vec::new(),
             tail: log.follow(next),
             program: Some(program),
-            pace: if local.borrow().has_crashed { Pace::careful() } else { Pace::default() },
+            pace: if local.borrow().has_crashed {
+                CallSizer::careful()
+            } else {
+                CallSizer::default()
+            },
             unsaved: (0, 0),
             saved_at: Instant::now(),
             state_bytes: 0,
@@ -210,7 +214,7 @@ impl<W: World> Host<W> {
             self.save_now(Some(output_at)).await?;
         }
         while self.leads() {
-            if self.obey().await? {
+            if self.apply_commands().await? {
                 self.step().await?;
                 self.save().await?;
                 self.check_health().await?;
@@ -317,7 +321,7 @@ impl<W: World> Host<W> {
                 local.send_modify(|local| {
                     local.crashed_at = event.map(|it| (it.input, it.sequence));
                 });
-                Err(Crash(format!("{}: {reason}", place_of(suspects, &names))))
+                Err(Crash(format!("{}: {reason}", position_of(suspects, &names))))
             }
         };
         let begun = Instant::now();
@@ -337,7 +341,7 @@ impl<W: World> Host<W> {
 
     /// Asks the program now and then how it is.
     async fn check_health(&mut self) -> Result<(), HostFault> {
-        if self.looked_at.elapsed() < LOOK {
+        if self.looked_at.elapsed() < HEALTH_CHECK_INTERVAL {
             return Ok(());
         }
         self.looked_at = Instant::now();
@@ -345,14 +349,14 @@ impl<W: World> Host<W> {
             // The next start stops the daemon with the reason.
             return Err(HostFault::Astray);
         }
-        let trouble = match self.history.group.held {
+        let read_error = match self.history.group.held {
             Some(_) => {
                 Some("the number of replicas changes, and not all of them are ready".to_owned())
             }
-            None => self.inputs.trouble(),
+            None => self.inputs.read_error(),
         };
         match self.with(|program| Ok(program.health())).await? {
-            Health::Healthy if trouble.is_some() => self.show("waiting", trouble),
+            Health::Healthy if read_error.is_some() => self.show("waiting", read_error),
             Health::Healthy if self.refusal.is_some() => {
                 self.show("degraded", self.refusal.clone());
             }

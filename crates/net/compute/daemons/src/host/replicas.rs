@@ -1,7 +1,7 @@
 //! The host of one replica in a group: pauses while the group is resized, and ends when the replica is no
 //! longer needed.
 
-use super::{Host, HostFault, LOOK};
+use super::{HEALTH_CHECK_INTERVAL, Host, HostFault};
 use crate::history::History;
 use crate::record::{DaemonCommand, Group, Record};
 use crate::world::{Follow, World};
@@ -29,13 +29,13 @@ impl<W: World> Host<W> {
                 let held = || vec![Record::Held { incarnation, read }];
                 (history.host == Some(own) && is_due).then(held)
             };
-            self.say(held).await?;
+            self.append_record(held).await?;
             return Ok(false);
         }
         tokio::select! {
             events = self.tail.next() => { let events = events?; self.note(events)?; }
             _ = self.signal.changed() => {}
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(HEALTH_CHECK_INTERVAL) => {}
         }
         Ok(false)
     }
@@ -53,6 +53,6 @@ impl<W: World> Host<W> {
             };
             (history.host == Some(own) && is_due).then(stop)
         };
-        self.say(stop).await.map(drop)
+        self.append_record(stop).await.map(drop)
     }
 }

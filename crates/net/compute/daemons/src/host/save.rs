@@ -13,13 +13,13 @@ use crate::record::{Group, Record, Saved, State};
 use crate::world::{Fault, Follow, World};
 
 /// Events, and bytes of outputs, after which the state is saved.
-const SAVE: (u64, u64) = (10_000, 64 << 20);
+const SAVE_THRESHOLD: (u64, u64) = (10_000, 64 << 20);
 /// Time after which it is, if there were any events.
 pub(super) const SAVE_TIME: Duration = Duration::from_secs(60);
 /// How much sooner a small state is saved, so that another node has less to repeat, and its bytes.
-const SMALL: (u32, usize) = (10, 64 << 10);
+const SMALL_STATE: (u32, usize) = (10, 64 << 10);
 /// Time until a state is saved again that could not be.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A state on its way.
 pub(super) struct Saving {
@@ -50,10 +50,10 @@ impl<W: World> Host<W> {
             return Ok(());
         }
         let (events, bytes) = self.unsaved;
-        let is_small = self.state_bytes <= SMALL.1;
-        let sooner = if is_small { SMALL.0 } else { 1 };
-        let is_due = events >= SAVE.0 / u64::from(sooner)
-            || bytes >= SAVE.1
+        let is_small = self.state_bytes <= SMALL_STATE.1;
+        let sooner = if is_small { SMALL_STATE.0 } else { 1 };
+        let is_due = events >= SAVE_THRESHOLD.0 / u64::from(sooner)
+            || bytes >= SAVE_THRESHOLD.1
             || self.saved_at.elapsed() >= SAVE_TIME / sooner;
         if self.saving.is_some() || events == 0 || !is_due {
             return Ok(());
@@ -90,9 +90,9 @@ impl<W: World> Host<W> {
                 break;
             }
             if self.refusal.is_some() {
-                self.wait_for_room().await?
+                self.wait_for_quota().await?
             } else {
-                tokio::time::sleep(RETRY).await
+                tokio::time::sleep(RETRY_DELAY).await
             }
         }
         Ok(())
@@ -100,15 +100,15 @@ impl<W: World> Host<W> {
 
     /// Waits before the next attempt. A daemon that is to end does so without its state, as after a crash:
     /// removing it may be the only way to free space.
-    async fn wait_for_room(&mut self) -> Result<(), HostFault> {
+    async fn wait_for_quota(&mut self) -> Result<(), HostFault> {
         self.show("waiting", self.refusal.clone());
-        if let Ok(events) = timeout(RETRY, self.tail.next()).await {
+        if let Ok(events) = timeout(RETRY_DELAY, self.tail.next()).await {
             self.note(events?)?;
         }
         if self.is_over() {
             let line = "ended without saving its state, because the share of its team is full. Do not trim its \
                         inputs: the next start repeats the events since the last saved state";
-            self.tell(vec![line.to_owned()]).await?;
+            self.append_lines(vec![line.to_owned()]).await?;
             self.release().await?;
         }
         if self.leads() { Ok(()) } else { Err(HostFault::Astray) }
@@ -151,7 +151,7 @@ impl<W: World> Host<W> {
             let grouped = (group != Group::default()).then_some(Record::Grouped { group });
             Some(kept.into_iter().chain(grouped).chain(writes(&output)).collect())
         };
-        if self.say(kept).await?
+        if self.append_record(kept).await?
             && let Some(State::Blob { hash, .. }) = old.filter(|old| *old != new)
         {
             self.world.release(&format!("state of {}", self.name), &hash).await;

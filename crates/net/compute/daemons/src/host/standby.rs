@@ -13,10 +13,10 @@ use crate::record::{ForkPoint, Record};
 use crate::world::{Fault, Follow, Journal, World};
 
 /// Time until a node says again that it is ready.
-const READY: Duration = Duration::from_secs(1);
+const READY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time until a node looks again whether it is still needed.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl<W: World> Host<W> {
     /// Makes the steps of the history that the program has not made.
@@ -114,7 +114,7 @@ impl<W: World> Host<W> {
                     let incarnation = history.incarnation + 1;
                     may.then(|| vec![Record::Claimed { host: own, incarnation }])
                 };
-                if self.say(claim).await? {
+                if self.append_record(claim).await? {
                     // The host before may have said more.
                     self.catch_up().await?;
                     return Ok(true);
@@ -132,7 +132,7 @@ impl<W: World> Host<W> {
                 // Nothing more is asked of this node.
                 return Ok(false);
             }
-            let end = standby_until.unwrap_or_else(|| Instant::now() + IDLE);
+            let end = standby_until.unwrap_or_else(|| Instant::now() + IDLE_CHECK_INTERVAL);
             tokio::select! {
                 events = self.tail.next() => { let events = events?; self.note(events)?; }
                 changed = self.signal.changed() => if changed.is_err() { return Ok(false); },
@@ -156,6 +156,6 @@ impl<W: World> Host<W> {
             }
             Ok::<(), Fault>(())
         };
-        Ok(timeout(READY, read).await.unwrap_or(Ok(()))?)
+        Ok(timeout(READY_INTERVAL, read).await.unwrap_or(Ok(()))?)
     }
 }

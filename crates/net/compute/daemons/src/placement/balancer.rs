@@ -24,13 +24,13 @@ use crate::world::Fault;
 /// Time between two surveys, and the same while the mesh has no daemons.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 /// Time between two moves, and between two checks of a move.
-const PAUSE: Duration = Duration::from_millis(500);
+const MOVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which a move is given up. The daemon works on its host meanwhile.
 const MOVE_TIME: Duration = Duration::from_secs(120);
 /// Time for which a daemon stays after a failed move. The fault may be its own, and must not list all nodes.
 const RETRY_AFTER: Duration = Duration::from_secs(1_800);
 /// Percent of a node from which on the load of a moved daemon must show at its new host before the next move.
-const BUSY: f64 = 5.0;
+const BUSY_PERCENT: f64 = 5.0;
 
 /// The task that evens the load.
 pub(crate) struct Balancer<N> {
@@ -78,14 +78,14 @@ impl<N: Nodes> Balancer<N> {
         let nodes = self.nodes.clone();
         let failed = self.failed.clone();
         let plan = move || {
-            let mut able = BTreeMap::new();
+            let mut eligible = BTreeMap::new();
             let free =
                 daemons(&survey).filter(|(_, it)| !it.is_moving && !failed.contains_key(&it.name));
             let proposals = free.filter_map(|(host, daemon)| {
                 let needs = daemon.needs.as_ref()?;
-                let able = able.entry((&needs.program, &needs.requires));
-                let able =
-                    able.or_insert_with(|| nodes.able_nodes(&needs.program, &needs.requires));
+                let eligible = eligible.entry((&needs.program, &needs.requires));
+                let eligible =
+                    eligible.or_insert_with(|| nodes.able_nodes(&needs.program, &needs.requires));
                 let holders: Vec<_> =
                     needs.inputs.iter().filter_map(|log| Some(&holders.get(log)?[..])).collect();
                 // An input that cannot be found now must not look near to all nodes.
@@ -93,7 +93,7 @@ impl<N: Nodes> Balancer<N> {
                 let subject = is_known.then_some(Subject {
                     name: &daemon.name,
                     host: Some(host),
-                    able,
+                    eligible,
                     holders,
                 })?;
                 Some((daemon, host, survey.judge(&subject).ok()?))
@@ -123,7 +123,7 @@ impl<N: Nodes> Balancer<N> {
         ask(nodes, name, DaemonCommand::move_to(to, &proposal.reason)).await?;
         let end = Instant::now() + MOVE_TIME;
         let fault = loop {
-            sleep(PAUSE).await;
+            sleep(MOVE_INTERVAL).await;
             match read_history(nodes, name).await {
                 Ok(found) if found.host == Some(to) => return Ok(()),
                 Ok(found) if found.target() != Some(to) => {
@@ -181,6 +181,6 @@ impl<N: Nodes> Task for Balancer<N> {
             self.failed.insert(daemon.name, Instant::now() + rest);
         }
         begun.end(moved.map_err(|fault| fault.to_string()));
-        if daemon.cpu > BUSY { INTERVAL.0 } else { PAUSE }
+        if daemon.cpu > BUSY_PERCENT { INTERVAL.0 } else { MOVE_INTERVAL }
     }
 }

@@ -4,21 +4,21 @@
 //! each node for a daemon. The same scores place a new daemon, choose the next host after a failure, drive the
 //! [`Balancer`], and answer `daemon why`.
 
-mod able;
+mod avoid_list;
 mod balancer;
 mod cpu;
+mod eligibility;
 mod report;
 mod score;
 mod survey;
 #[cfg(test)]
 mod tests;
-mod vitals;
 
+pub(crate) use avoid_list::AvoidList;
+pub use avoid_list::Avoided;
 pub(crate) use balancer::Balancer;
 pub(crate) use cpu::CpuMeter;
 pub(crate) use report::{NodeReport, ReportRequest, report};
 pub use score::NodeScore;
 pub use survey::Placement;
 pub(crate) use survey::{Nodes, candidates, explain};
-pub use vitals::Avoided;
-pub(crate) use vitals::Vitals;

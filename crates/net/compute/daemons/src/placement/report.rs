@@ -8,7 +8,7 @@ use net_types::lock;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::vitals::SLOW_ROUND_TRIP;
+use super::avoid_list::SLOW_ROUND_TRIP;
 use super::{Avoided, Nodes};
 use crate::group::group_of;
 use crate::host::Local;
@@ -21,7 +21,7 @@ const WARM_UP: Duration = Duration::from_secs(30);
 /// Time for which a daemon stays after a move.
 const COOL_DOWN: Duration = Duration::from_secs(300);
 /// Shorter round trips count as none.
-const NEAR: Duration = Duration::from_millis(10);
+const NEGLIGIBLE_RTT: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ReportRequest {
@@ -135,8 +135,11 @@ pub(crate) async fn report<N: Nodes>(
     daemons.retain(|it| request.group.as_deref().is_none_or(|group| group_of(&it.name).0 == group));
     daemons.sort_by_key(|it| (!it.is_moving, it.needs.is_none() || it.is_pinned));
     daemons.truncate(MAX_REPORTED_DAEMONS);
-    let far =
-        nodes.round_trips().into_iter().filter(|(_, time)| *time > NEAR).take(MAX_REPORTED_NODES);
+    let far = nodes
+        .round_trips()
+        .into_iter()
+        .filter(|(_, time)| *time > NEGLIGIBLE_RTT)
+        .take(MAX_REPORTED_NODES);
     let distances = far.map(|(node, time)| (node, time.as_millis() as u32)).collect();
     let vitals = lock(&hosts.vitals);
     let is_new = now - vitals.started < WARM_UP;

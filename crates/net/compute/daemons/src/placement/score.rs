@@ -72,7 +72,7 @@ impl NodeScore {
 pub(super) struct Subject<'a> {
     pub(super) name: &'a str,
     pub(super) host: Option<u64>,
-    pub(super) able: &'a BTreeSet<u64>,
+    pub(super) eligible: &'a BTreeSet<u64>,
     /// For each input, the nodes that store it.
     pub(super) holders: Vec<&'a [u64]>,
 }
@@ -142,7 +142,7 @@ impl Survey {
             scores.push(NodeScore {
                 node,
                 zone: candidate.location.zone.clone(),
-                is_able: subject.able.contains(&node),
+                is_able: subject.eligible.contains(&node),
                 is_closed: candidate.standing == Standing::Closed,
                 has_answered: report.is_some(),
                 is_new: report.is_some_and(|it| it.is_new),

@@ -113,9 +113,9 @@ async fn about<T>(
         .map(|log| async move { timeout(time, nodes.holders(&log)).await.unwrap_or_default() });
     let (survey, holders) =
         tokio::join!(survey(nodes, topology(nodes), &request, time), join_all(holders));
-    let able = &nodes.able_nodes(&program, &requires);
+    let eligible = &nodes.able_nodes(&program, &requires);
     let holders = holders.iter().map(Vec::as_slice).collect();
-    decide(&survey, &Subject { name, host, able, holders })
+    decide(&survey, &Subject { name, host, eligible, holders })
 }
 
 /// The nodes that may take a daemon, the best first. It is to leave the node `from`.

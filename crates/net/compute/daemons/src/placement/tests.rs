@@ -14,7 +14,7 @@ use super::{Avoided, NodeReport};
 struct Case {
     topology: Topology,
     reports: BTreeMap<u64, NodeReport>,
-    able: BTreeSet<u64>,
+    eligible: BTreeSet<u64>,
 }
 
 impl Case {
@@ -27,7 +27,7 @@ impl Case {
         let mut case = Self {
             topology: Topology { nodes: nodes.collect() },
             reports: reports.collect(),
-            able: (0..4).collect(),
+            eligible: (0..4).collect(),
         };
         case.run(0, "d");
         case
@@ -55,7 +55,8 @@ impl Case {
 fn verdict(change: impl FnOnce(&mut Case)) -> Option<(u64, String)> {
     let mut case = Case::new();
     change(&mut case);
-    let subject = Subject { name: "d", host: Some(0), able: &case.able, holders: vec![&[3]] };
+    let subject =
+        Subject { name: "d", host: Some(0), eligible: &case.eligible, holders: vec![&[3]] };
     Survey::new(case.topology, case.reports).judge(&subject).ok().map(|it| (it.to, it.reason))
 }
 
@@ -73,7 +74,7 @@ fn each_cause_moves_a_daemon_and_is_named() {
         ),
         (|case| case.node(0).is_slow = true, 1, "is slow"),
         (
-            |case| (case.able, case.node(0).daemons[0].is_pinned) = ([3].into(), true),
+            |case| (case.eligible, case.node(0).daemons[0].is_pinned) = ([3].into(), true),
             3,
             "requirement",
         ),
@@ -105,7 +106,7 @@ fn each_objection_keeps_a_daemon_from_an_empty_node() {
         |case| case.cordon(2),
         |case| case.cordon(0),
         |case| case.node(2).is_new = true,
-        |case| case.able = [0].into(),
+        |case| case.eligible = [0].into(),
         |case| drop(case.reports.remove(&2)),
         |case| case.node(1).avoided = vec![Avoided { node: 2, reason: String::new(), left_ms: 1 }],
         |case| case.node(0).daemons[0].is_pinned = true,
@@ -123,10 +124,11 @@ fn each_objection_keeps_a_daemon_from_an_empty_node() {
 
 #[test]
 fn replicas_that_start_together_find_different_zones_and_nodes() {
-    let Case { topology, reports, able } = Case::new();
+    let Case { topology, reports, eligible } = Case::new();
     let survey = Survey::new(topology, reports);
     let place = |name| {
-        survey.candidates(&Subject { name, host: None, able: &able, holders: Vec::new() })[0]
+        survey.candidates(&Subject { name, host: None, eligible: &eligible, holders: Vec::new() })
+            [0]
     };
     let places = ["g", "g/1", "g/2", "g/3"].map(place);
     assert!(places[0] / 2 != places[1] / 2 && BTreeSet::from(places).len() == 4, "{places:?}");
@@ -140,7 +142,8 @@ fn scenario_27_the_standby_that_is_furthest_takes_over() {
             case.run(node, "d");
             case.node(node).daemons[0].done = Some(7 + u64::from(node == furthest));
         }
-        let subject = Subject { name: "d", host: None, able: &case.able, holders: Vec::new() };
+        let subject =
+            Subject { name: "d", host: None, eligible: &case.eligible, holders: Vec::new() };
         assert_eq!(Survey::new(case.topology, case.reports).candidates(&subject)[0], furthest);
     }
 }

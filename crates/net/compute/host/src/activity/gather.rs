@@ -13,11 +13,11 @@ use net_types::lock;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::cached::{Known, Recent};
 use super::limits::{
     ANSWER_TIME, GATHER_TIME, LOOK_TIME, MAX_ASKED_NODES, MAX_MESH_ACTIONS, MAX_ROWS,
     MAX_SHOWN_ACTIONS, MAX_SHOWN_NODES,
 };
-use super::recent::{Known, Recent};
 use super::{ACTIVITY, Activity, DaemonRow, NodeRow, OWN, Overview, Parts};
 
 /// Asks all nodes for their activity.

@@ -6,7 +6,7 @@
 use net_types::{NodeId, UnixMillis};
 
 use super::{Admin, after};
-use crate::limits::{MAINTENANCE_ANSWER_TIME, MAX_NODES_APART};
+use crate::limits::{MAINTENANCE_ANSWER_TIME, MAX_OUT_OF_SERVICE_NODES};
 use crate::record::Remaining;
 use crate::verdict::Refusal;
 
@@ -60,16 +60,16 @@ impl Admin {
         let request = self.request.take_if(|it| (it.node, it.at) == (node, asked));
         let request = request.ok_or(Refusal::NotAsked)?;
         if objections.is_empty() {
-            self.check_room(node)?;
+            self.check_maintenance_limit(node)?;
             self.begin_maintenance(request, now);
         }
         Ok(())
     }
 
     /// Refuses one maintenance too many.
-    pub(super) fn check_room(&self, node: NodeId) -> Result<(), Refusal> {
-        let has_room =
-            self.maintenances.len() < MAX_NODES_APART || self.maintenances.contains_key(&node);
+    pub(super) fn check_maintenance_limit(&self, node: NodeId) -> Result<(), Refusal> {
+        let has_room = self.maintenances.len() < MAX_OUT_OF_SERVICE_NODES
+            || self.maintenances.contains_key(&node);
         has_room.then_some(()).ok_or(Refusal::Full("nodes in maintenance"))
     }
 }

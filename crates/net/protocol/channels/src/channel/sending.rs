@@ -34,9 +34,10 @@ impl Channel {
                 continue;
             };
             let bytes = again(&given.bytes, lifetime_ms);
-            let ready = reader.take_turns(1, |member| work.links.room(work.cx, member.place));
+            let ready =
+                reader.next_members(1, |member| work.links.space(work.cx, member.stream_key));
             let Some(&(at, _)) = ready.first() else { break };
-            if !work.links.send(work.cx, reader.members[at].place, bytes.clone()) {
+            if !work.links.send(work.cx, reader.members[at].stream_key, bytes.clone()) {
                 break;
             }
             if let Some(given) = reader.returned.pop() {
@@ -78,13 +79,14 @@ impl Channel {
             let is_split = reader.members.len() > 1 && !self.config.is_causal;
             let parts = frame.filter(|_| is_split && reader.lost == 0).map_or(1, |f| f.count);
             let parts = usize::try_from(parts).unwrap_or(usize::MAX);
-            let ready = reader.take_turns(parts, |member| work.links.room(work.cx, member.place));
+            let ready =
+                reader.next_members(parts, |member| work.links.space(work.cx, member.stream_key));
             let Some(&(at, _)) = ready.first() else {
                 work.counts.blocked += 1;
                 break;
             };
             ready.iter().for_each(|(_, bytes)| *packet_bytes = (*packet_bytes).min(*bytes));
-            let place = reader.members[at].place;
+            let stream_key = reader.members[at].stream_key;
             if reader.lost > 0 {
                 // Without a group, subscribers of such a channel see gaps by the sequence.
                 let sees_gaps = !self.config.delivery.is_reliable && !reader.is_group();
@@ -92,7 +94,7 @@ impl Channel {
                 let published = now;
                 let note = lost_note(first, reader.lost);
                 let len = note.len();
-                if !sees_gaps && !work.links.send(work.cx, place, note) {
+                if !sees_gaps && !work.links.send(work.cx, stream_key, note) {
                     break;
                 }
                 if !sees_gaps && !reader.is_group() {
@@ -129,7 +131,7 @@ impl Channel {
         given: UnreadFrame,
         is_group: bool,
     ) -> bool {
-        let is_sent = work.links.send(work.cx, member.place, given.bytes.clone());
+        let is_sent = work.links.send(work.cx, member.stream_key, given.bytes.clone());
         if is_sent && (self.config.delivery.is_reliable || !is_group) {
             // A subscriber on its own gets frames again from the queue.
             let bytes = if is_group { given.bytes } else { Bytes::new() };

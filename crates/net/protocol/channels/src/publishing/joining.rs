@@ -68,7 +68,7 @@ impl Publishing {
             match self.join(work, &ask, hash, marks) {
                 Ok(()) => answer = Ok(()),
                 // Asked again, the subscriber gets what is missing.
-                Err(reason) if reason.is_passing() => return Err(reason),
+                Err(reason) if reason.is_transient() => return Err(reason),
                 Err(reason) if answer.is_err() => answer = Err(reason),
                 Err(_) => {}
             }
@@ -111,7 +111,7 @@ impl Publishing {
         self.channels.extend(open.map(|open| (hash, open)));
         self.retry_at = None;
         self.retire();
-        if !is_reopened || joined.is_err_and(Reason::is_passing) {
+        if !is_reopened || joined.is_err_and(Reason::is_transient) {
             return joined;
         }
         // The subscriber turns to it when the closed one ends.
@@ -131,8 +131,8 @@ impl Publishing {
         let channel = self.channels.get(&hash).filter(|c| ask.pattern.covers(&c.config.name));
         let channel = channel.ok_or(Reason::UnknownChannel)?;
         let subscriber = Subscriber { entity, id, channel: hash, epoch: channel.epoch };
-        let known = self.served.place(&subscriber);
-        if known.is_some_and(|place| place.0 == session) {
+        let known = self.served.stream_key(&subscriber);
+        if known.is_some_and(|stream_key| stream_key.0 == session) {
             return Ok(());
         }
         let config = &channel.config;
@@ -150,9 +150,9 @@ impl Publishing {
         let chain = ask.chain.as_ref();
         let pass = work.guard.authorize(now, work.counts, &access, claim, chain)?;
         // The subscriber moved to another session.
-        if let Some(place) = known {
-            self.end(work, place, true);
-            work.links.reset(work.cx, place, ResetReason::Closed);
+        if let Some(stream_key) = known {
+            self.end(work, stream_key, true);
+            work.links.reset(work.cx, stream_key, ResetReason::Closed);
         }
         let others = self.served.of_session(session);
         let is_full = session != OWN_SESSION && others >= MAX_CHANNELS_PER_PEER;
@@ -174,7 +174,8 @@ impl Publishing {
             })?;
         let mark = marks.get(&hash).filter(|mark| mark.epoch == channel.epoch);
         let may_resume = mark.is_some() && work.links.may_resume(now, session);
-        let member = Member { place: (session, stream), id, pass, handed: UnreadFrames::default() };
+        let member =
+            Member { stream_key: (session, stream), id, pass, handed: UnreadFrames::default() };
         let reader = if ask.group.is_empty() {
             ReaderId::Subscriber(entity, id)
         } else {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use net_types::{Instant, NodeId, SessionId, StreamId};
 
 use super::{LostFeed, State, Subscribing, SubscriptionId};
-use crate::early::EarlyStreams;
+use crate::early_streams::EarlyStreams;
 use crate::links::StreamKey;
 use crate::work::Reach;
 use crate::{Delivery, Membership, Reader, Reason};
@@ -24,11 +24,15 @@ pub(super) fn forget_ended(
 
 impl<R: Reader> Subscribing<R> {
     /// A publisher's permission has ended.
-    pub(super) fn revoke(&mut self, reach: &mut Reach<'_, '_>, place: StreamKey) {
-        let Some(id) = self.feeds.get(&place).map(|feed| feed.id) else { return };
+    pub(super) fn revoke(&mut self, reach: &mut Reach<'_, '_>, stream_key: StreamKey) {
+        let Some(id) = self.feeds.get(&stream_key).map(|feed| feed.id) else { return };
         reach.counts.revoked += 1;
-        self.leave(reach, place, Some(Reason::Revoked));
-        reach.links.tell(reach.cx, place.0, Membership::Unsubscribe { id, stream: place.1 });
+        self.leave(reach, stream_key, Some(Reason::Revoked));
+        reach.links.tell(
+            reach.cx,
+            stream_key.0,
+            Membership::Unsubscribe { id, stream: stream_key.1 },
+        );
     }
 
     /// A peer ended a stream, on purpose if there is no reason. If the answer that says what it is
@@ -36,12 +40,12 @@ impl<R: Reader> Subscribing<R> {
     pub(crate) fn on_end(
         &mut self,
         reach: &mut Reach<'_, '_>,
-        place: StreamKey,
+        stream_key: StreamKey,
         why: Option<Reason>,
     ) {
-        if !self.early.end(place, why) {
-            self.leave(reach, place, why);
-            reach.cx.finish_stream(place.0, place.1);
+        if !self.early.end(stream_key, why) {
+            self.leave(reach, stream_key, why);
+            reach.cx.finish_stream(stream_key.0, stream_key.1);
         }
     }
 
@@ -49,11 +53,11 @@ impl<R: Reader> Subscribing<R> {
     pub(crate) fn leave(
         &mut self,
         reach: &mut Reach<'_, '_>,
-        place: StreamKey,
+        stream_key: StreamKey,
         reason: Option<Reason>,
     ) {
-        self.early.remove(place);
-        let Some(mut feed) = self.feeds.remove(&place) else { return };
+        self.early.remove(stream_key);
+        let Some(mut feed) = self.feeds.remove(&stream_key) else { return };
         let Some(subscription) = self.subscriptions.get_mut(&feed.id) else { return };
         let key = feed.key();
         subscription.feeds.remove(&key);
@@ -72,11 +76,11 @@ impl<R: Reader> Subscribing<R> {
             subscription.nodes.insert(feed.node, state);
         }
         // A channel that was closed may be open again under the same announcement.
-        if reason.map_or(may_have, Reason::is_passing) {
+        if reason.map_or(may_have, Reason::is_transient) {
             self.retry(reach, feed.node);
         }
         if let Some(accepted) = feed.reopened {
-            self.on_accepted(reach, place.0, *accepted);
+            self.on_accepted(reach, stream_key.0, *accepted);
         }
         self.end_stopped(feed.id);
     }
@@ -107,10 +111,10 @@ impl<R: Reader> Subscribing<R> {
         let SubscriptionId(id) = id;
         self.tell_end(reach, id);
         let subscription = self.subscriptions.remove(&id)?;
-        for place in subscription.feeds.values() {
-            if let Some(reopened) = self.feeds.remove(place).and_then(|feed| feed.reopened) {
+        for stream_key in subscription.feeds.values() {
+            if let Some(reopened) = self.feeds.remove(stream_key).and_then(|feed| feed.reopened) {
                 // It is refused now.
-                self.on_accepted(reach, place.0, *reopened);
+                self.on_accepted(reach, stream_key.0, *reopened);
             }
         }
         Some(subscription.reader)
@@ -151,13 +155,13 @@ impl<R: Reader> Subscribing<R> {
     /// Ends the feeds whose publishers lost their permission.
     pub(crate) fn end_revoked(&mut self, reach: &mut Reach<'_, '_>) {
         let now = reach.cx.now();
-        let revoked = self.feeds.iter_mut().filter_map(|(place, feed)| {
-            (!reach.guard.holds(now, &mut feed.pass)).then_some(*place)
+        let revoked = self.feeds.iter_mut().filter_map(|(stream_key, feed)| {
+            (!reach.guard.holds(now, &mut feed.pass)).then_some(*stream_key)
         });
         let mut revoked: Vec<StreamKey> = revoked.collect();
         revoked.sort_unstable();
-        for place in revoked {
-            self.revoke(reach, place);
+        for stream_key in revoked {
+            self.revoke(reach, stream_key);
         }
     }
 }

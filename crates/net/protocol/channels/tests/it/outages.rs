@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use net_channels::limits::{CHANNEL_ABSENCE, MAX_CHANNELS_PER_PEER};
+use net_channels::limits::{CHANNEL_OFFLINE_RETENTION, MAX_CHANNELS_PER_PEER};
 use net_channels::{ChannelConfig, Item, SubscribeOptions};
 use net_mesh_core::StreamMode;
 use net_sim::{HostId, LinkConfig, World};
@@ -82,7 +82,7 @@ fn events_are_unacknowledged_until_a_subscriber_that_was_cut_off_has_them_or_is_
     assert_eq!(program(&net).accounted(), 20);
     net.network().isolate(addr(2));
     publish(&mut net);
-    net.run_for(CHANNEL_ABSENCE + MINUTES).unwrap();
+    net.run_for(CHANNEL_OFFLINE_RETENTION + MINUTES).unwrap();
     assert_eq!(unacknowledged(&net), 0, "a subscriber that is gone for good is not waited for");
     assert_eq!(take_missed(&mut net, channel), 10);
 }
@@ -131,7 +131,7 @@ fn outages_of_minutes_lose_nothing_however_many_there_are() {
                 let count = 1 + net.rng().below(most);
                 // Outages add up if no retry falls between them, and a channel waits only for so long.
                 let absence = pause * (published + count - program(&net).accounted()) as u32;
-                if is_cut && absence + MINUTES > CHANNEL_ABSENCE {
+                if is_cut && absence + MINUTES > CHANNEL_OFFLINE_RETENTION {
                     net.run_until(MINUTES, |net| program(net).accounted() == published).unwrap();
                 }
                 if is_cut {
@@ -281,7 +281,7 @@ fn what_killed_members_of_a_group_had_not_read_reaches_the_others_or_is_counted(
             net.run_until(MINUTES, |net| unacknowledged(net, channel) == 0).unwrap();
             assert_eq!(take_missed(&mut net, channel), 0);
         } else {
-            net.run_for(CHANNEL_ABSENCE).unwrap();
+            net.run_for(CHANNEL_OFFLINE_RETENTION).unwrap();
             assert_eq!((unacknowledged(&net, channel), take_missed(&mut net, channel)), (0, 100));
         }
     });

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 
-use net_discovery::limits::{MEET_MAX_INTERVAL, PRESENCE_MIN_INTERVAL, RACE_INTERVAL, RACE_PAUSE};
+use net_discovery::limits::{
+    HOLE_PUNCH_MAX_INTERVAL, PRESENCE_MIN_INTERVAL, RACE_INTERVAL, RACE_PAUSE,
+};
 use net_mesh_core::{EndpointConfig, SessionPath};
 use net_sim::{HostId, LinkConfig, NatKind, World};
 use net_types::SessionId;
@@ -172,7 +174,7 @@ fn a_session_takes_two_quick_hops_in_place_of_a_slow_one_until_that_is_quick() {
         net.run_for(secs(700)).unwrap();
         assert!(are(&net, true) && changes(&net) == before);
         net.network().set_link_both(addr(0), addr(2), with_ms(10));
-        net.run_until(MEET_MAX_INTERVAL * 3 / 2, |net| are(net, false)).unwrap();
+        net.run_until(HOLE_PUNCH_MAX_INTERVAL * 3 / 2, |net| are(net, false)).unwrap();
         // The shortest round trip of the last two minutes counts.
         net.network().set_link_both(addr(0), addr(2), with_ms(150));
         net.run_until(secs(120) + RACE_INTERVAL * 2, |net| are(net, true)).unwrap();
@@ -212,7 +214,7 @@ fn a_path_that_carries_only_small_packets_is_no_reason_to_leave_a_relay() {
     net.run_for(secs(3_600)).unwrap();
     assert_eq!(path_changes(&net, 1) + path_changes(&net, 2), 0);
     net.network().set_link(addr(1), addr(2), with_ms(5));
-    net.run_for(MEET_MAX_INTERVAL * 2).unwrap();
+    net.run_for(HOLE_PUNCH_MAX_INTERVAL * 2).unwrap();
     assert_eq!(way(&net, 1, 2).map(|(same, way)| (same, way.is_routed)), Some((session, false)));
 }
 

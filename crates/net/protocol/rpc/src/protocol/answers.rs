@@ -5,7 +5,7 @@ use net_mesh_core::SendError;
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 use net_wire::rpc::Status;
 
-use super::{CallResult, FRAME_ROOM};
+use super::{CallResult, FRAME_OVERHEAD_BYTES};
 use crate::{RpcError, RpcFailure, RpcReply, Shape};
 
 /// An answer that a frame takes, in place of one that none does.
@@ -21,12 +21,12 @@ pub(super) fn sendable(answer: Result<Bytes, RpcFailure>) -> Result<Bytes, RpcFa
 
 /// Bytes that an answer has at most, as a frame.
 #[inline]
-pub(super) fn answer_room(answer: &Result<Bytes, RpcFailure>) -> usize {
+pub(super) fn answer_space(answer: &Result<Bytes, RpcFailure>) -> usize {
     let len = match answer {
         Ok(body) => body.len(),
         Err(f) => f.kind.len() + f.detail.len() + f.body.len(),
     };
-    FRAME_ROOM + len
+    FRAME_OVERHEAD_BYTES + len
 }
 
 /// What a caller on this node gets of an answer.
@@ -40,7 +40,7 @@ pub(super) fn own_result(answer: Result<Bytes, RpcFailure>) -> CallResult {
 }
 
 /// The refusal of a call whose caller does not take its replies.
-pub(super) fn choked() -> RpcFailure {
+pub(super) fn backlog_refusal() -> RpcFailure {
     let detail = "the caller has too many replies to take";
     RpcFailure::new(Status::BACKPRESSURE, "full", detail)
 }

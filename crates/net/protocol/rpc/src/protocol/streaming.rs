@@ -126,7 +126,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let info = on_arrival(cx, session, request.info);
         let info = RequestInfo { response_window: window, ..info };
         let writer = FrameWriter { origin: self.origin, call_id: call };
-        let len = FRAME_ROOM + request.headers.len() + request.body.len();
+        let len = FRAME_OVERHEAD_BYTES + request.headers.len() + request.body.len();
         cx.send_with(session, stream, len, |out| {
             if shape.has_requests() {
                 writer.request_init(&info, &request.headers, out)
@@ -213,12 +213,12 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let session = id.session;
         let stream = id.stream;
         let room = if session == OWN_SESSION {
-            self.own_room(id.other())
+            self.own_space(id.other())
         } else {
             // A session may have closed since the last turn of the driver, which tells its calls.
             cx.stream_room(session, stream).ok_or(RpcError::Transport)?.packet_bytes
         };
-        let (count, chunks) = unsent.front(credit, room.saturating_sub(FRAME_ROOM));
+        let (count, chunks) = unsent.front(credit, room.saturating_sub(FRAME_OVERHEAD_BYTES));
         let len = chunks.len();
         if count == 0 || room == 0 {
             return Ok(Sent::NoRoom);
@@ -232,7 +232,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         } else {
             let writer = FrameWriter { origin: self.origin, call_id: CallId(stream.0) };
             let write = |out: &mut Vec<u8>| writer.chunks(id.side, sequence, chunks, out);
-            match cx.send_with(session, stream, FRAME_ROOM + len, write) {
+            match cx.send_with(session, stream, FRAME_OVERHEAD_BYTES + len, write) {
                 Ok(()) => {}
                 Err(SendError::Backpressure) => return Ok(Sent::NoRoom),
                 Err(error) => return Err(not_sent(error)),
@@ -247,7 +247,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
     }
 
     /// Bytes that an end of a call of this node to itself takes.
-    fn own_room(&mut self, id: EndId) -> usize {
+    fn own_space(&mut self, id: EndId) -> usize {
         let unread = self.ends.get_mut(id).map_or(0, |end| end.receiving.bytes());
         if unread < OWN_CALL_WINDOW_BYTES { CALL_BATCH_BYTES } else { 0 }
     }
@@ -318,8 +318,10 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let Some(stream) = self.stream_of(to) else { return };
         let writer = FrameWriter { origin: self.origin, call_id: call };
         let write = |out: &mut Vec<u8>| writer.grant(side, chunks, out);
-        if cx.send_with(session, stream, FRAME_ROOM, write) == Err(SendError::Backpressure) {
-            self.wait_to_send(cx, session, stream, FRAME_ROOM, write);
+        if cx.send_with(session, stream, FRAME_OVERHEAD_BYTES, write)
+            == Err(SendError::Backpressure)
+        {
+            self.wait_to_send(cx, session, stream, FRAME_OVERHEAD_BYTES, write);
         }
     }
 
@@ -341,7 +343,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             return self.on_requests_end(cx, id.other(), chunks);
         }
         let writer = FrameWriter { origin: self.origin, call_id: CallId(id.stream.0) };
-        self.send_last(cx, id, FRAME_ROOM, |out| writer.end(Side::Caller, chunks, out));
+        self.send_last(cx, id, FRAME_OVERHEAD_BYTES, |out| writer.end(Side::Caller, chunks, out));
     }
 
     /// Sends the last frame of a side, which waits if there is no space.
@@ -377,7 +379,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             };
         }
         let writer = FrameWriter { origin: self.origin, call_id: to.call };
-        self.send_last(cx, id, answer_room(&answer), |out| match (&answer, chunks) {
+        self.send_last(cx, id, answer_space(&answer), |out| match (&answer, chunks) {
             (Ok(_), Some(chunks)) => writer.end(Side::Server, chunks, out),
             (Ok(body), None) => writer.response(&[], body, out),
             (Err(f), _) => writer.error(f.status, f.kind, &f.detail, &f.body, out),

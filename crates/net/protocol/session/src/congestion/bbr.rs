@@ -26,7 +26,7 @@ const PROBE_RTT_TIME: Duration = Duration::from_millis(200);
 const SLACK: Duration = Duration::from_millis(2);
 /// Part of the packets, as a divisor, that a path may lose by chance in a round trip; and as few may be one
 /// burst.
-const LOSS_SHARE: usize = 50;
+const LOSS_DIVISOR: usize = 50;
 const FEW_LOSSES: u32 = 6;
 /// Round trips without a quarter more after which the path is full.
 const FULL_ROUNDS: u32 = 3;
@@ -193,7 +193,7 @@ impl Controller for Bbr {
     }
 
     fn on_loss(&mut self, now: Instant, loss: &Loss) {
-        let is_heavy = loss.packets >= FEW_LOSSES && loss.bytes * LOSS_SHARE > loss.sent_bytes;
+        let is_heavy = loss.packets >= FEW_LOSSES && loss.bytes * LOSS_DIVISOR > loss.sent_bytes;
         if !is_heavy {
             return;
         }

@@ -97,7 +97,7 @@ impl Delivery {
 
     /// Packets arrived. Returns a sample, unless they left less than `least_rtt` after what they are compared
     /// with, and whether a round trip has ended.
-    pub(crate) fn on_landed(
+    pub(crate) fn on_acked(
         &mut self,
         now: Instant,
         landed: &AckedPackets,

@@ -14,7 +14,7 @@ use super::{Body, SendStream};
 use crate::congestion::{AckedPackets, Stamp};
 
 /// Shortest time between two searches of the same part of the flight.
-const REPORT_REST: Duration = Duration::from_millis(2);
+const MIN_REPORT_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 pub(super) struct Sent {
@@ -168,9 +168,9 @@ impl SendStream {
         }
         let mut arrived = Arrived::default();
         let is_reliable = self.is_reliable();
-        let is_rested = now.since(self.reported_at) >= REPORT_REST.max(settle / 4);
-        let known = if is_rested { 0 } else { self.reported_below };
-        self.reported_at = if is_rested { now } else { self.reported_at };
+        let is_search_due = now.since(self.reported_at) >= MIN_REPORT_INTERVAL.max(settle / 4);
+        let known = if is_search_due { 0 } else { self.reported_below };
+        self.reported_at = if is_search_due { now } else { self.reported_at };
         self.reported_below = self.reported_below.max(nack.below);
         let mut received_from = nack.from.max(self.base).max(known);
         for gap in &nack.gaps {

@@ -18,7 +18,7 @@ use super::timers::RETURN_PROBE;
 use super::{Phase, Session};
 use crate::Context;
 use crate::control::Control;
-use crate::limits::{MISSED_HEARTBEATS, REST_AFTER, REST_INTERVAL};
+use crate::limits::{IDLE_AFTER, IDLE_HEARTBEAT_INTERVAL, MISSED_HEARTBEATS};
 use crate::timer::Timer;
 
 /// When this side speaks, and when the peer said that it does.
@@ -91,14 +91,14 @@ impl Session {
     /// Whether the peer was not heard for as long as one that does not rest would need to count as silent, and
     /// is not asked yet.
     pub fn is_unheard(&self, now: Instant) -> bool {
-        let patience = self.heartbeat_interval * MISSED_HEARTBEATS;
-        self.rest.unanswered_since.is_none() && now.since(self.last_received) > patience
+        let max_wait = self.heartbeat_interval * MISSED_HEARTBEATS;
+        self.rest.unanswered_since.is_none() && now.since(self.last_received) > max_wait
     }
 
     /// The time until the next heartbeat, as a heartbeat that leaves now names it.
     pub(super) fn plan_heartbeat(&mut self, now: Instant) -> u32 {
-        if self.rest.is_allowed && now.since(self.rest.used_at) >= REST_AFTER {
-            let longest = REST_INTERVAL.max(self.heartbeat_interval);
+        if self.rest.is_allowed && now.since(self.rest.used_at) >= IDLE_AFTER {
+            let longest = IDLE_HEARTBEAT_INTERVAL.max(self.heartbeat_interval);
             self.rest.interval = (self.rest.interval * 2).min(longest);
         }
         Heartbeat::promise(self.rest.interval)

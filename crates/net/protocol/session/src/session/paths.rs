@@ -28,13 +28,13 @@ use crate::timer::Timer;
 
 /// How much longer than another relay the present one takes, at least, for the session to leave it: half as
 /// long again, and this. Each change begins with a new window.
-const WORTH_A_MOVE: Duration = Duration::from_millis(2);
+const RELAY_SWITCH_MARGIN: Duration = Duration::from_millis(2);
 /// How much longer than a relay a path without one may take: half as long again and this, or twice as long and
 /// this if the session is on it. Relays cost others something.
-const WORTH_A_RELAY: Duration = Duration::from_millis(20);
+const DIRECT_PATH_MARGIN: Duration = Duration::from_millis(20);
 
 /// Time in which the peer's questions by a path that was found slow are not answered with others.
-const SLOW_FOR: Duration = Duration::from_secs(20);
+const SLOW_PATH_MEMORY: Duration = Duration::from_secs(20);
 
 /// Where the peer was heard, and what is known of other ways.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +77,8 @@ impl Session {
             return;
         }
         let is_question = matches!(header.kind, Kind::PathChallenge | Kind::PathResponse);
-        let is_slow = |(path, at): (Path, Instant)| path == from && ctx.now.since(at) < SLOW_FOR;
+        let is_slow =
+            |(path, at): (Path, Instant)| path == from && ctx.now.since(at) < SLOW_PATH_MEMORY;
         let is_known = from.is_routed || self.path_state.slow.is_some_and(is_slow);
         if !(is_question && is_known && self.is_path_heard(ctx.now)) {
             if header.kind == Kind::PathChallenge {
@@ -144,9 +145,9 @@ impl Session {
                 .filter(|_| proved.question == ChallengePurpose::Time);
             let is_worth_it = |(_, other): &(Path, Duration)| {
                 if self.path.is_routed {
-                    round_trip > *other * 3 / 2 + WORTH_A_MOVE
+                    round_trip > *other * 3 / 2 + RELAY_SWITCH_MARGIN
                 } else {
-                    round_trip > *other * 2 + WORTH_A_RELAY
+                    round_trip > *other * 2 + DIRECT_PATH_MARGIN
                 }
             };
             if let Some((path, other)) = quickest.filter(is_worth_it) {
@@ -166,7 +167,7 @@ impl Session {
             if proved.question != ChallengePurpose::Size {
                 return self.ask_by(ctx, from, ChallengePurpose::Size);
             }
-            if round_trip > self.rtt.least() * 3 / 2 + WORTH_A_RELAY {
+            if round_trip > self.rtt.least() * 3 / 2 + DIRECT_PATH_MARGIN {
                 self.path_state.slow = Some((from, ctx.now));
                 return;
             }

@@ -92,7 +92,7 @@ impl Session {
 
     fn on_unopened(&mut self, ctx: &mut Context<'_>, reason: DropReason) {
         ctx.counters.dropped(reason);
-        if self.opener.is_worn_out() {
+        if self.opener.has_too_many_forgeries() {
             return self.finish_closing(ctx, CloseCause::Exhausted);
         }
         if reason != DropReason::CounterJump {
@@ -167,7 +167,7 @@ impl Session {
         let Some(progress) = self.streams.on_window(ctx, window) else { return };
         let acked = progress.acked;
         self.rtt.progress();
-        self.on_landed(ctx.now, &acked.landed, acked.sample);
+        self.on_acked(ctx.now, &acked.landed, acked.sample);
         self.mtu.on_arrived(acked.largest_payload);
         if let Some(window) = progress.final_window {
             self.send_final_window(ctx.now, window);
@@ -178,7 +178,7 @@ impl Session {
         self.on_window(ctx, &StreamWindow::ack(nack.stream_id, nack.next_expected));
         let report = self.streams.on_nack(ctx, self.rtt.settle(), nack);
         self.congestion.on_lost(report.lost.packets, report.lost.bytes);
-        self.on_landed(ctx.now, &report.arrived.landed, report.arrived.sample);
+        self.on_acked(ctx.now, &report.arrived.landed, report.arrived.sample);
         let lost = report.lost.largest_resent_payload;
         let arrived = report.arrived.largest_payload;
         self.mtu.on_arrived(arrived);
@@ -188,12 +188,12 @@ impl Session {
     }
 
     /// Packets arrived; the newest that was sent only once left at `sample`.
-    fn on_landed(&mut self, now: Instant, landed: &AckedPackets, sample: Option<Instant>) {
+    fn on_acked(&mut self, now: Instant, landed: &AckedPackets, sample: Option<Instant>) {
         let rtt = sample.map(|sent_at| now.since(sent_at));
         if let Some(rtt) = rtt {
             self.rtt.sample(rtt);
         }
-        self.congestion.on_landed(now, landed, rtt, self.streams.bytes_in_flight());
+        self.congestion.on_acked(now, landed, rtt, self.streams.bytes_in_flight());
     }
 
     fn on_heartbeat(&mut self, ctx: &mut Context<'_>, plaintext: &[u8]) -> Result<(), DecodeError> {

@@ -93,7 +93,7 @@ impl Session {
             return Some(Control::Reset(reset));
         }
         if let Some((nack, is_reliable)) = self.streams.next_nack(ctx.now) {
-            let check_at = ctx.now + self.rtt.gap_patience(is_reliable);
+            let check_at = ctx.now + self.rtt.reorder_delay(is_reliable);
             self.timers.set_no_later(Timer::GapCheck, check_at);
             return Some(Control::Nack(nack));
         }
@@ -265,8 +265,8 @@ impl Session {
             return self.build_control(ctx, first, out);
         }
         let start = Self::begin(out);
-        let room = (cap - packet.body_len - open_len).saturating_sub(1) / STREAM_WINDOW_BYTES;
-        if self.collect_acks(room) {
+        let space = (cap - packet.body_len - open_len).saturating_sub(1) / STREAM_WINDOW_BYTES;
+        if self.collect_acks(space) {
             header.flags |= Flags::ACKS;
             AckBlock::encode(&self.ack_scratch, out);
         }
@@ -277,12 +277,12 @@ impl Session {
         self.seal(ctx, header, out, start)
     }
 
-    /// Fills the scratch with at most `room` windows; false when there are none.
-    fn collect_acks(&mut self, room: usize) -> bool {
-        let room = room.min(MAX_ACK_RECORDS);
+    /// Fills the scratch with at most `space` windows; false when there are none.
+    fn collect_acks(&mut self, space: usize) -> bool {
+        let space = space.min(MAX_ACK_RECORDS);
         self.ack_scratch.clear();
-        self.control.take_final_windows(room, &mut self.ack_scratch);
-        self.streams.take_windows(room - self.ack_scratch.len(), &mut self.ack_scratch);
+        self.control.take_final_windows(space, &mut self.ack_scratch);
+        self.streams.take_windows(space - self.ack_scratch.len(), &mut self.ack_scratch);
         if !self.owes_acks() {
             self.acks.settle(&mut self.timers);
         }

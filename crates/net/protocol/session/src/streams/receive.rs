@@ -23,7 +23,7 @@ use crate::{Context, DropReason, Event, StreamConfig, StreamEvent};
 
 /// Time between two searches for an idle stream of the peer's that find none: a peer without buffer space may
 /// ask for streams with every packet.
-const EVICTION_REST: Duration = Duration::from_secs(1);
+const EVICTION_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Reports of what arrives above a gap in a round trip: the sender judges the path by them.
 const REPORTS_PER_RTT: u32 = 8;
@@ -71,11 +71,11 @@ impl Streams {
         let mut replies = Replies::default();
         let subprotocol = piece.subprotocol;
         let slot = self.receiving_stream(ctx, header, subprotocol, open, &mut replies);
-        let has_room = self.sums.buffered.unpaid + piece.bytes.len() <= MAX_HELD_BYTES;
+        let has_space = self.sums.buffered.unpaid + piece.bytes.len() <= MAX_HELD_BYTES;
         let stream = slot.and_then(|slot| Some((slot, self.get_mut(slot)?)));
         let Some((slot, stream)) = stream else { return replies };
         // What is held may wait for the packet that is next.
-        if !has_room && header.sequence != stream.recv.next_expected() {
+        if !has_space && header.sequence != stream.recv.next_expected() {
             ctx.counters.dropped(DropReason::Reassembly);
             return replies;
         }
@@ -114,8 +114,8 @@ impl Streams {
             let Some(stream) = self.get_mut(slot) else { continue };
             let Some(at) = stream.nacked_at.filter(|_| stream.recv.has_gaps()) else { continue };
             let is_reliable = stream.recv.mode().is_reliable;
-            let patience = rtt.gap_patience(is_reliable);
-            let is_over = at + patience <= ctx.now;
+            let delay = rtt.reorder_delay(is_reliable);
+            let is_over = at + delay <= ctx.now;
             if is_over && is_reliable {
                 self.want_nack(slot, true);
             } else if is_over {
@@ -126,7 +126,7 @@ impl Streams {
                 ack.is_urgent = true;
                 continue;
             }
-            let again = (at + patience).max(ctx.now + patience / 4);
+            let again = (at + delay).max(ctx.now + delay / 4);
             next = Some(next.map_or(again, |n: Instant| n.min(again)));
         }
         (next, ack)
@@ -234,7 +234,7 @@ impl Streams {
             is_fin: header.flags.contains(Flags::FIN),
             payload,
         };
-        if !self.has_room_for_packet(slot, &arrival) {
+        if !self.has_space_for_packet(slot, &arrival) {
             // The peer sends it again, as long as it hears that this side is there.
             self.owe_window(slot, &mut replies.ack);
             return ctx.counters.dropped(DropReason::Reassembly);
@@ -312,7 +312,7 @@ impl Streams {
     }
 
     /// Whether there is buffer space for what a packet needs.
-    fn has_room_for_packet(&self, slot: usize, arrival: &Arrival<'_>) -> bool {
+    fn has_space_for_packet(&self, slot: usize, arrival: &Arrival<'_>) -> bool {
         let buffered = self.sums.buffered;
         match self.get(slot).map_or(Need::Nothing, |s| s.recv.need(arrival)) {
             Need::Nothing => true,
@@ -391,10 +391,10 @@ impl Streams {
         config: StreamConfig,
     ) -> Option<usize> {
         config.check().ok()?;
-        if !self.has_room_for(config.window_bytes) && ctx.now >= self.next_eviction {
+        if !self.has_space_for(config.window_bytes) && ctx.now >= self.next_eviction {
             match self.longest_idle(ctx.now) {
                 Some(idle) => self.end(ctx, idle, ResetReason::TooMany, false),
-                None => self.next_eviction = ctx.now + EVICTION_REST,
+                None => self.next_eviction = ctx.now + EVICTION_RETRY_DELAY,
             }
         }
         self.accept(stream_id, config)

@@ -70,9 +70,9 @@ impl AnyStream {
         let deadline = now + options.call.deadline;
         let is_idempotent = options.plan.is_idempotent || resumes;
         let plan = Plan { is_idempotent, hedge_after: None, ..options.plan };
-        let patience = options.plan.hedge_after.unwrap_or(PROVIDER_WATCH_INTERVAL);
+        let max_wait = options.plan.hedge_after.unwrap_or(PROVIDER_WATCH_INTERVAL);
         let watch = (resumes && shape == Shape::ServerStream).then(|| {
-            let pace = patience.clamp(Duration::from_millis(1), PROVIDER_WATCH_INTERVAL);
+            let pace = max_wait.clamp(Duration::from_millis(1), PROVIDER_WATCH_INTERVAL);
             let mut clock = interval(pace);
             clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
             Watch { clock, since: None }

@@ -214,13 +214,13 @@ impl Client {
                 }
                 None => {
                     let call = AnyStream::new(&self.node, call, options, self.resumes);
-                    call.open().await.map(|(place, peer, id)| (Some(place), peer, id))
+                    call.open().await.map(|(failover, peer, id)| (Some(failover), peer, id))
                 }
             }
         };
         let opened: Result<_, RpcError> = opened.await;
         watched.end(&opened);
-        let (place, peer, id) = opened?;
+        let (failover, peer, id) = opened?;
         watched.begin(peer);
         let end = End {
             shared: self.node.shared.clone(),
@@ -229,7 +229,7 @@ impl Client {
             codec: self.options.call.codec,
             traffic: watched.traffic.clone().unwrap_or_default(),
         };
-        Ok((end, OwnCall::new(watched, place)))
+        Ok((end, OwnCall::new(watched, failover)))
     }
 
     /// Calls a method that answers one request with a stream.

@@ -183,14 +183,14 @@ type Moving = Pin<Box<dyn Future<Output = Result<Opened, RpcError>> + Send>>;
 pub(super) struct OwnCall {
     watched: Watched,
     /// Of a call to any node.
-    place: Option<Box<AnyStream>>,
+    failover: Option<Box<AnyStream>>,
     /// While the call is on its way to another node, or to its last error.
     moving: Option<Moving>,
 }
 
 impl OwnCall {
-    pub(super) fn new(watched: Watched, place: Option<Box<AnyStream>>) -> Self {
-        Self { watched, place, moving: None }
+    pub(super) fn new(watched: Watched, failover: Option<Box<AnyStream>>) -> Self {
+        Self { watched, failover, moving: None }
     }
 
     /// Waits for the end at another node, if the call is on its way there.
@@ -198,33 +198,33 @@ impl OwnCall {
         let Some(moving) = &mut self.moving else { return Poll::Ready(Ok(())) };
         let moved = ready!(moving.as_mut().poll(cx));
         self.moving = None;
-        Poll::Ready(moved.map(|(place, peer, id)| {
+        Poll::Ready(moved.map(|(failover, peer, id)| {
             end.drop_receiver();
             end.id = id;
             self.watched.begin(peer);
-            self.place = Some(place);
+            self.failover = Some(failover);
         }))
     }
 
     /// Waits until the call is to leave its node.
     fn poll_leave(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(place) = &mut self.place else { return Poll::Pending };
-        ready!(place.poll_leave(cx));
-        self.moving = self.place.take().map(|place| Box::pin(place.open()) as Moving);
+        let Some(failover) = &mut self.failover else { return Poll::Pending };
+        ready!(failover.poll_leave(cx));
+        self.moving = self.failover.take().map(|failover| Box::pin(failover.open()) as Moving);
         Poll::Ready(())
     }
 
     /// The call ended at its node. Returns the error if that is the last.
     fn fail(&mut self, error: RpcError, end: &End) -> Option<RpcError> {
-        let Some(mut place) = self.place.take() else { return Some(error) };
-        place.fail(error, end.traffic.has_all_requests.load(Ordering::Relaxed));
-        self.moving = Some(Box::pin(place.open()));
+        let Some(mut failover) = self.failover.take() else { return Some(error) };
+        failover.fail(error, end.traffic.has_all_requests.load(Ordering::Relaxed));
+        self.moving = Some(Box::pin(failover.open()));
         None
     }
 
     fn end(mut self, result: &Result<(), RpcError>) {
-        if let Some(place) = self.place.take() {
-            place.finish();
+        if let Some(failover) = self.failover.take() {
+            failover.finish();
         }
         self.watched.end(result);
     }
@@ -272,8 +272,8 @@ impl<T: DeserializeOwned> RpcStream<T> {
             };
             let error = match next {
                 Some(Ok(value)) => {
-                    let place = self.call.as_mut().and_then(|call| call.place.as_mut());
-                    place.into_iter().for_each(|place| place.note_response());
+                    let failover = self.call.as_mut().and_then(|call| call.failover.as_mut());
+                    failover.into_iter().for_each(|failover| failover.note_response());
                     return Poll::Ready(Some(Ok(value)));
                 }
                 Some(Err(error)) => match &mut self.call {

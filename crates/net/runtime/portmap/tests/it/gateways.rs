@@ -16,14 +16,14 @@ const PORT: u16 = 4_646;
 fn ask(router: &Router, patience_ms: u64) -> Gateways {
     let search = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1);
     let network = Network { own: Ipv4Addr::LOCALHOST, router: Some(router.at), search };
-    let patience = Duration::from_millis(patience_ms);
-    Gateways { network, port: NonZeroU16::new(PORT).unwrap(), patience }
+    let max_wait = Duration::from_millis(patience_ms);
+    Gateways { network, port: NonZeroU16::new(PORT).unwrap(), max_wait }
 }
 
 fn ask_igd(igd: &Igd, patience_ms: u64) -> Gateways {
     let network = Network { own: *igd.search.ip(), router: None, search: igd.search };
-    let patience = Duration::from_millis(patience_ms);
-    Gateways { network, port: NonZeroU16::new(PORT).unwrap(), patience }
+    let max_wait = Duration::from_millis(patience_ms);
+    Gateways { network, port: NonZeroU16::new(PORT).unwrap(), max_wait }
 }
 
 fn expected(outside_port: u16, port: u16) -> Mapping {

@@ -24,15 +24,15 @@ use crate::store::unix_ms;
 use crate::{BlobError, BlobHash};
 
 /// Time between two checks of the policies and the servers.
-const LOOK: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a pass over the records, for each of them.
 const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
 /// Time between two searches for uploads that no record names.
-const COLLECTION: Duration = Duration::from_secs(6 * 3_600);
+const GC_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Pieces that are uploaded at once.
 const PARALLEL: usize = 4;
 
-pub(crate) struct Cooler {
+pub(crate) struct ColdTierTask {
     peers: Arc<Peers>,
     /// The digest of the policies of the last pass, and when the next pass is due.
     pass: (u64, Instant),
@@ -43,12 +43,12 @@ pub(crate) struct Cooler {
     failure: Option<String>,
 }
 
-impl Task for Cooler {
+impl Task for ColdTierTask {
     async fn reconcile(&mut self) -> Duration {
         let peers = self.peers.clone();
         let policies = self.peers.store.policies();
         let mut fault = None;
-        for place in policies.live_cold_places() {
+        for place in policies.live_cold_locations() {
             fault = fault.or(match peers.probe(place).await {
                 Ok(true) => None,
                 Ok(false) => Some(format!("{} lacks the folder {}", place.location, place.space)),
@@ -57,8 +57,8 @@ impl Task for Cooler {
         }
         let is_usable = fault.is_none();
         *lock(&peers.store.cold_fault) = fault.or(self.failure.clone());
-        if policies.cold_places().next().is_none() || !is_usable || !peers.agrees_on_policies() {
-            return LOOK;
+        if policies.cold_locations().next().is_none() || !is_usable || !peers.agrees_on_policies() {
+            return CHECK_INTERVAL;
         }
         if self.pass.0 != policies.digest() || self.pass.1 <= Instant::now() {
             self.failure = None;
@@ -70,28 +70,28 @@ impl Task for Cooler {
         {
             self.collect(&policies).await;
         }
-        LOOK
+        CHECK_INTERVAL
     }
 }
 
 /// The location of a blob now, and whether its time has come.
-fn place_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
+fn location_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
     match policies.of(record)? {
         (Tier::Cold(place), due_ms) => Some((place, due_ms <= unix_ms())),
         (Tier::Shards(_), _) => None,
     }
 }
 
-impl Cooler {
+impl ColdTierTask {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
         let now = Instant::now();
-        let backoff = Backoff::new((LOOK, COLLECTION));
+        let backoff = Backoff::new((CHECK_INTERVAL, GC_INTERVAL));
         Self { peers, pass: (0, now), collection: now, backoff, failure: None }
     }
 
     async fn collect(&mut self, policies: &Policies) {
         let mut has_failed = false;
-        for place in policies.cold_places() {
+        for place in policies.cold_locations() {
             if let Err(error) = self.peers.collect_cold(place, unix_ms()).await {
                 tracing::warn!(target: "net::blobs", location = place.location, %error, "unused cold blobs stay");
                 has_failed = true;
@@ -102,7 +102,7 @@ impl Cooler {
             self.backoff.reset();
         }
         self.collection =
-            Instant::now() + if has_failed { self.backoff.pause() } else { COLLECTION };
+            Instant::now() + if has_failed { self.backoff.pause() } else { GC_INTERVAL };
     }
 
     /// Looks at all records. Returns their number.
@@ -132,7 +132,7 @@ impl Cooler {
 impl Peers {
     async fn settle_tier(&self, policies: &Policies, record: Record) -> BlobResult<()> {
         let subject = format!("blob {}", record.hash);
-        let place = place_of(policies, &record);
+        let place = location_of(policies, &record);
         let (what, reason, place) = match (&record.cold, place) {
             (None, Some((place, true))) => ("store blob cold", "a policy asks for it", Some(place)),
             (None, _) => return Ok(()),

@@ -21,7 +21,7 @@ const PAGE: usize = 4_096;
 
 /// How much unused space a segment may keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Thoroughness {
+pub(crate) enum CompactionLevel {
     /// Half, as between collections.
     Light,
     /// A fifth, so that a byte is copied four times at most to free one.
@@ -30,7 +30,7 @@ pub(crate) enum Thoroughness {
     Tight,
 }
 
-impl Thoroughness {
+impl CompactionLevel {
     fn is_wasteful(self, fill: &Fill) -> bool {
         let parts = match self {
             Self::Light => 2,
@@ -42,8 +42,8 @@ impl Thoroughness {
 }
 
 impl Segments {
-    pub(super) fn compact(&self, thoroughness: Thoroughness) -> io::Result<()> {
-        self.make_room()?;
+    pub(super) fn compact(&self, thoroughness: CompactionLevel) -> io::Result<()> {
+        self.release_reserve()?;
         let chosen = self.choose(thoroughness)?;
         // Empty segments need no copy, so they go first and make space for the others.
         let (empty, others) = chosen.split_at(chosen.partition_point(|fill| fill.live_bytes == 0));
@@ -81,10 +81,10 @@ impl Segments {
     }
 
     /// The segments to compact, those with the fewest live bytes first.
-    fn choose(&self, thoroughness: Thoroughness) -> io::Result<Vec<Fill>> {
+    fn choose(&self, thoroughness: CompactionLevel) -> io::Result<Vec<Fill>> {
         let writer = &mut *lock_for_disk(&self.writer);
         let open = writer.open.as_ref().and_then(|open| writer.fills.get(&open.number));
-        if thoroughness != Thoroughness::Light
+        if thoroughness != CompactionLevel::Light
             && open.is_some_and(|fill| thoroughness.is_wasteful(fill))
         {
             writer.seal()?;

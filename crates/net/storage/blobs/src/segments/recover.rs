@@ -102,7 +102,7 @@ impl Segments {
 
     /// Builds the index again from all segments. Reads and writes fail meanwhile.
     pub(super) fn rebuild(&self) -> io::Result<()> {
-        self.make_room()?;
+        self.release_reserve()?;
         let writer = &mut *lock_for_disk(&self.writer);
         writer.seal()?;
         self.index.clear()?;

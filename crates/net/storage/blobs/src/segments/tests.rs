@@ -73,7 +73,7 @@ fn work(disk: &CrashDisk, seed: u64) -> (Vec<Model>, bool) {
                 map.delete(&name(number))
             }
             7..9 => map.sync().map(|()| states.clear()),
-            _ => map.tend(Thoroughness::Usual),
+            _ => map.maintain(CompactionLevel::Usual),
         };
         states.push(model);
         if done.is_err() {
@@ -129,7 +129,7 @@ fn a_damaged_or_missing_file_of_the_index_loses_nothing() {
             let map = open(&disk).unwrap();
             if map.scan(&[1], &[u8::MAX], usize::MAX).is_err() {
                 assert!(map.get(&name(0)).is_err() && map.take_due());
-                map.tend(Thoroughness::Light).unwrap();
+                map.maintain(CompactionLevel::Light).unwrap();
             }
             assert_eq!(contents(&map), model, "{file}");
         }
@@ -144,7 +144,7 @@ fn a_compaction_moves_damaged_frames_too() {
     disk.damage(&first, |bytes| bytes[3] ^= 1);
     map.delete(&name(1)).unwrap();
     model.remove(&name(1));
-    map.tend(Thoroughness::Usual).unwrap();
+    map.maintain(CompactionLevel::Usual).unwrap();
     assert!(disk.open(&first).is_err());
     assert_eq!(contents(&map), model);
 }
@@ -164,7 +164,7 @@ fn a_repaired_frame_survives_a_rebuild() {
         (0..3).for_each(|number| map.repair_frame(&name(number)).unwrap());
         assert_eq!([places()[0] == 0, places()[1] == 65], [at >= 65, at < 65]);
         map.index.damaged(&"a test");
-        map.tend(Thoroughness::Light).unwrap();
+        map.maintain(CompactionLevel::Light).unwrap();
         assert_eq!(contents(&map), model, "{at}");
     }
 }
@@ -197,11 +197,11 @@ fn a_segment_that_was_missing_for_a_while_loses_nothing() {
         let map = open_at(&disk, 200).unwrap();
         assert_eq!(map.take_loss(), is_indexed);
         set(&map, 2, b"new").unwrap();
-        map.tend(Thoroughness::Tight).unwrap();
+        map.maintain(CompactionLevel::Tight).unwrap();
         map.checkpoint(&mut lock_for_disk(&map.writer)).unwrap();
         disk.rename("away", &file).unwrap();
         let map = open_at(&disk, 300).unwrap();
-        map.tend(Thoroughness::Tight).unwrap();
+        map.maintain(CompactionLevel::Tight).unwrap();
         let found = contents(&map);
         assert_eq!((&found[&name(0)][..], &found[&name(2)][..]), (&[1; 300][..], &b"new"[..]));
     }
@@ -213,10 +213,10 @@ fn a_rebuild_that_has_failed_is_tried_again() {
     let (map, model) = filled(&disk);
     map.index.damaged(&"a test");
     disk.set_faults(Faults { fail_after: Some((0, ErrorKind::StorageFull)) });
-    assert!(map.take_due() && map.tend(Thoroughness::Light).is_err());
+    assert!(map.take_due() && map.maintain(CompactionLevel::Light).is_err());
     disk.set_faults(Faults::default());
     map.rest().unwrap();
-    assert!(map.take_due() && map.tend(Thoroughness::Light).is_ok());
+    assert!(map.take_due() && map.maintain(CompactionLevel::Light).is_ok());
     assert_eq!(contents(&map), model);
 }
 
@@ -243,14 +243,14 @@ fn a_full_disk_loses_nothing_and_deletions_make_room() {
     let map = open(&disk).unwrap();
     assert_eq!(contents(&map).len() as u64, count);
     disk.create("other", disk.usage().unwrap().available_bytes).unwrap();
-    map.make_room().unwrap();
+    map.release_reserve().unwrap();
     for number in 0..count {
         map.delete(&name(number)).unwrap();
         if number % 6 == 5 {
-            map.tend(Thoroughness::Tight).unwrap();
+            map.maintain(CompactionLevel::Tight).unwrap();
         }
     }
-    map.tend(Thoroughness::Tight).unwrap();
+    map.maintain(CompactionLevel::Tight).unwrap();
     assert!(disk.usage().unwrap().available_bytes > 25_000);
 }
 

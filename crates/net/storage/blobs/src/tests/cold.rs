@@ -1,14 +1,17 @@
 //! The cold tier, with a folder in place of the S3 server.
 
 use super::rig::{MIB, Rig, noise};
-use crate::cold::Cooler;
+use crate::cold::ColdTierTask;
 use crate::store::unix_ms;
 use crate::{BlobError, ColdPlace, Policy, Tier};
 
 async fn pass(rig: &Rig, nodes: std::ops::Range<usize>) {
     // One holder uploads, and the others follow.
     for at in nodes.clone().chain(nodes) {
-        Cooler::new(rig.peers(at).clone()).run_pass(&rig.peers(at).store.policies()).await.unwrap();
+        ColdTierTask::new(rig.peers(at).clone())
+            .run_pass(&rig.peers(at).store.policies())
+            .await
+            .unwrap();
     }
     rig.collect().await;
 }
@@ -42,7 +45,7 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
     let on_disk =
         |rig: &Rig| (1..4).map(|at| rig.peers(at).store.usage().unwrap().piece_bytes).sum::<u64>();
     assert!(rig.holders(blobs[0]).await == [1, 2, 3] && on_disk(&rig) < 1_000, "{}", on_disk(&rig));
-    let place = rig.peers(1).store.policies().cold_places().next().unwrap().clone();
+    let place = rig.peers(1).store.policies().cold_locations().next().unwrap().clone();
     let start_ms = unix_ms();
     let collect = async |hours: u64| {
         rig.peers(1).collect_cold(&place, start_ms + hours * 3_600_000).await.unwrap();

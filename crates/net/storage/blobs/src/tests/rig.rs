@@ -10,7 +10,7 @@ use net_node::{EntityKeypair, MeshConfig, MeshNode, MeshSecret, NodeId, PeerAddr
 use net_types::lock;
 use tempfile::TempDir;
 
-use crate::groups::PATIENCE;
+use crate::groups::CHECKS_BEFORE_REPAIR;
 use crate::mover::Mover;
 use crate::peers::Peers;
 use crate::repair::Repair;
@@ -165,7 +165,7 @@ impl Rig {
 
     /// Runs the background work of all nodes, for as long as a missing copy waits.
     pub(super) async fn settle(&mut self) {
-        for _ in 0..=PATIENCE {
+        for _ in 0..=CHECKS_BEFORE_REPAIR {
             self.meet().await;
             for Member { repair, mover, .. } in self.members.iter_mut().flatten() {
                 repair.look().await.unwrap();

@@ -102,7 +102,7 @@ impl World {
     }
 
     /// Makes all changes of one blob. A crash may stop them anywhere, so none may leave the blob less safe.
-    fn tend(&mut self, at: usize) -> usize {
+    fn maintain(&mut self, at: usize) -> usize {
         let (mut placed, off) = self.placed(at);
         let mut changes = 0;
         let next = |placed: &Placed, topology: &Topology| -> Option<Change> {
@@ -124,7 +124,7 @@ impl World {
     fn settle(&mut self) {
         let is_quiet = |_| {
             self.survey();
-            (0..self.blobs.len()).map(|at| self.tend(at)).sum::<usize>() == 0
+            (0..self.blobs.len()).map(|at| self.maintain(at)).sum::<usize>() == 0
         };
         assert!((0..20).any(is_quiet), "the moves do not end");
     }

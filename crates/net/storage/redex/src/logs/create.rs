@@ -9,13 +9,13 @@ use net_types::lock;
 use rand_core::{OsRng, RngCore};
 use tokio::task::JoinSet;
 
-use super::{ANSWER_TIME, ASKED, Logs, SEARCH_TIME, USUAL_REPLICAS, ask, name_of};
+use super::{ANSWER_TIME, Logs, PARALLEL_REQUESTS, SEARCH_TIME, USUAL_REPLICAS, ask, name_of};
 use crate::manifest::FORMAT;
 use crate::names::{Change, Listed, NAMES};
 use crate::plan::Presence;
 use crate::protocol::{Command, HOLD, HostReplica, JOIN, STORAGE};
 use crate::registry::{Home, Registry};
-use crate::routing::{Known, Retry};
+use crate::routing::{CachedRoute, Retry};
 use crate::{Log, LogsError, Manifest, Settings, admin};
 
 impl Logs {
@@ -25,11 +25,11 @@ impl Logs {
         let name = name_of(name)?;
         settings = admin::settings_for(&name, settings);
         settings.check()?;
-        let registry = match self.door().await? {
+        let registry = match self.registry_or_gate().await? {
             Ok(registry) => registry,
-            Err(door) => {
+            Err(registry_or_gate) => {
                 let command = Command::Create { log: name.clone(), settings };
-                self.ask_gate::<_, u64>(&door, "command", &command).await?;
+                self.ask_gate::<_, u64>(&registry_or_gate, "command", &command).await?;
                 return self.open(&name).await;
             }
         };
@@ -37,7 +37,7 @@ impl Logs {
             return Err(LogsError::Name(format!("{NAMES:?} is the list of names")));
         }
         let what = format!("create {name:?}");
-        let mut patience = Retry::new(SEARCH_TIME);
+        let mut max_wait = Retry::new(SEARCH_TIME);
         let (nodes, home) = loop {
             let mut nodes = self.storage_nodes(&name);
             let home = registry.home();
@@ -46,7 +46,7 @@ impl Logs {
             nodes.retain(|node| conditions.takes_work(*node));
             let is_enough = nodes.len() >= settings.replicas.max(1);
             let is_ready = is_enough && home.is_some() && awaited.is_empty();
-            let is_over = !is_ready && !patience.wait().await;
+            let is_over = !is_ready && !max_wait.wait().await;
             match home {
                 Some(home) if is_enough && (is_over || awaited.is_empty()) => {
                     // Those that did not come are not waited for again.
@@ -69,7 +69,7 @@ impl Logs {
             }
         }
         let usual = self.usual_replicas();
-        let best = self.best_of(&name, &nodes, settings.replicas.max(usual) + ASKED);
+        let best = self.best_of(&name, &nodes, settings.replicas.max(usual) + PARALLEL_REQUESTS);
         let nodes = self.without_dead(best, settings.replicas).await;
         let wanted = if settings.replicas == 0 { USUAL_REPLICAS } else { 0 };
         if settings.replicas == 0 {
@@ -93,7 +93,7 @@ impl Logs {
         if !registry.names().has(&manifest.id) {
             return Err(LogsError::Exists { name });
         }
-        if let Err(error) = self.place(&manifest, &members).await {
+        if let Err(error) = self.send_manifest(&manifest, &members).await {
             self.decide(registry, &what, &Change::Removed { id: manifest.id }).await?;
             if let LogsError::ShareFull(why) = error {
                 return Err(LogsError::ShareFull(format!("cannot {what}: {why}")));
@@ -104,7 +104,7 @@ impl Logs {
         }
         // From now on, a missing replica is a loss. If this fails, the log's leader tells the list.
         let _ = self.decide(registry, &what, &Change::Moved(Listed::new(&manifest))).await;
-        self.note(&manifest.id, Known { leader: members.first().copied(), members });
+        self.note(&manifest.id, CachedRoute { leader: members.first().copied(), members });
         Ok(Log::new(self.clone(), name, manifest.id))
     }
 
@@ -129,7 +129,7 @@ impl Logs {
         if 2 * alive.len() > count {
             return nodes;
         }
-        alive.extend(self.alive(&nodes[count..nodes.len().min(count + ASKED)]).await);
+        alive.extend(self.alive(&nodes[count..nodes.len().min(count + PARALLEL_REQUESTS)]).await);
         if alive.len() >= replicas.max(1) { alive } else { nodes }
     }
 
@@ -147,9 +147,13 @@ impl Logs {
 
     /// Has a majority of the members hold a new log. The first one, which leads, is told once enough others
     /// have it.
-    async fn place(&self, manifest: &Manifest, members: &[NodeId]) -> Result<(), LogsError> {
+    async fn send_manifest(
+        &self,
+        manifest: &Manifest,
+        members: &[NodeId],
+    ) -> Result<(), LogsError> {
         let hold = Arc::new(HostReplica { manifest: manifest.clone(), is_late: false });
-        let place = |member: NodeId| {
+        let send_manifest = |member: NodeId| {
             let node = self.node.clone();
             let hold = hold.clone();
             async move {
@@ -164,13 +168,13 @@ impl Logs {
         let mut last = None;
         let mut placing = JoinSet::new();
         let (first, others) = members.split_first().ok_or(LogsError::Stopping)?;
-        others.iter().for_each(|member| drop(placing.spawn(place(*member))));
+        others.iter().for_each(|member| drop(placing.spawn(send_manifest(*member))));
         let mut is_first_told = false;
         // As durable as an event: a majority has it, and tells those that were away.
         while held < needed {
             if !is_first_told && (held + 1 >= needed || placing.is_empty()) {
                 is_first_told = true;
-                placing.spawn(place(*first));
+                placing.spawn(send_manifest(*first));
             }
             match placing.join_next().await {
                 Some(Ok(Ok(()))) => held += 1,

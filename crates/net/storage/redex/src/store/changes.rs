@@ -9,7 +9,7 @@ use net_disk::Growth;
 use net_types::lock;
 
 use super::files::{Files, QuarantineReason};
-use super::{Held, LogId, Store, files, id_bytes, share};
+use super::{LocalLog, LogId, Store, files, id_bytes, quota};
 use crate::limits::MAX_LOGS;
 use crate::protocol::HostReplica;
 use crate::{LogsError, Manifest, admin};
@@ -18,16 +18,16 @@ use crate::{LogsError, Manifest, admin};
 enum Old {
     Nothing,
     /// A folder without a manifest that can be read, or with events of a log that other nodes kept.
-    Aside(Arc<Held>),
+    Aside(Arc<LocalLog>),
     /// A folder without events, which names who kept the log.
-    Moved(Arc<Held>),
+    Moved(Arc<LocalLog>),
     /// A replica that was taken for one that has lost events, while the log was being created.
-    Late(Arc<Held>),
+    Late(Arc<LocalLog>),
 }
 
 impl Store {
     /// Gets a log again from the replicas that `manifest` names. The present files are kept for people.
-    pub(super) async fn get_again(
+    pub(super) async fn refetch(
         &self,
         manifest: &Manifest,
         why: QuarantineReason,
@@ -35,17 +35,17 @@ impl Store {
     ) -> Result<(), LogsError> {
         let _turn = self.changing.lock().await;
         let Some(held) = id_bytes(&manifest.id).and_then(|id| self.get(&id)) else { return Ok(()) };
-        if let Held::Running(handle) = &*held {
+        if let LocalLog::Running(handle) = &*held {
             handle.stop().await;
         }
         let fail = |error: io::Error| LogsError::Storage(error.to_string());
-        let aside = self.files.set_aside(held.place(), why).map_err(fail)?;
+        let quarantined = self.files.move_to_quarantine(held.dir(), why).map_err(fail)?;
         tracing::error!(
-            target: "net::logs", log = %manifest.name, %fault, moved_to = %aside.display(),
+            target: "net::logs", log = %manifest.name, %fault, moved_to = %quarantined.display(),
             "this node gives up its copy of a log, and gets the log from the other replicas"
         );
-        let place = self.files.create(manifest, true).map_err(fail)?;
-        self.start(manifest.clone(), place, false).await;
+        let dir = self.files.create(manifest, true).map_err(fail)?;
+        self.start(manifest.clone(), dir, false).await;
         Ok(())
     }
 
@@ -61,21 +61,23 @@ impl Store {
             None => return Ok(()),
             Some(Old::Nothing) => {}
             Some(Old::Aside(held)) => {
-                self.files.set_aside(held.place(), QuarantineReason::Damaged).map_err(fail)?;
+                self.files
+                    .move_to_quarantine(held.dir(), QuarantineReason::Damaged)
+                    .map_err(fail)?;
             }
-            Some(Old::Moved(held)) => self.files.remove(held.place()).map_err(fail)?,
+            Some(Old::Moved(held)) => self.files.remove(held.dir()).map_err(fail)?,
             Some(Old::Late(held)) => {
-                if let Held::Running(handle) = &*held {
+                if let LocalLog::Running(handle) = &*held {
                     handle.stop().await;
                 }
-                files::note_caught_up(held.place()).map_err(fail)?;
-                self.start(manifest, held.place().to_owned(), true).await;
+                files::note_caught_up(held.dir()).map_err(fail)?;
+                self.start(manifest, held.dir().to_owned(), true).await;
                 return Ok(());
             }
         }
-        let place = self.files.create(&manifest, is_late).map_err(fail)?;
+        let dir = self.files.create(&manifest, is_late).map_err(fail)?;
         let name = manifest.name.clone();
-        self.start(manifest, place, !is_late).await;
+        self.start(manifest, dir, !is_late).await;
         self.get(&id).ok_or(LogsError::NotFound { name })?.running().map(drop)
     }
 
@@ -89,18 +91,18 @@ impl Store {
         let epoch = |manifest: &Manifest| manifest.replicas().epoch;
         if let Some(held) = self.get(id) {
             return Ok(match &*held {
-                Held::Running(handle) if !is_late && handle.is_new_and_late() => {
+                LocalLog::Running(handle) if !is_late && handle.is_new_and_late() => {
                     Some(Old::Late(held))
                 }
-                Held::Moved(known, _) if epoch(known) < epoch(manifest) => {
+                LocalLog::Moved(known, _) if epoch(known) < epoch(manifest) => {
                     // After a crash the events may still be there.
-                    let has_events = held.place().join("events").exists();
+                    let has_events = held.dir().join("events").exists();
                     Some(if has_events { Old::Aside(held) } else { Old::Moved(held) })
                 }
-                Held::Moved(..) => {
+                LocalLog::Moved(..) => {
                     return Err(LogsError::NotFound { name: manifest.name.clone() });
                 }
-                Held::Running(_) | Held::Damaged(..) => None,
+                LocalLog::Running(_) | LocalLog::Damaged(..) => None,
             });
         }
         let name = manifest.name.clone();
@@ -117,12 +119,12 @@ impl Store {
             let text = format!("a node stores at most {MAX_LOGS} logs");
             return Err(LogsError::Storage(text));
         }
-        let logs = table.logs.values().filter(|held| !matches!(***held, Held::Moved(..)));
+        let logs = table.logs.values().filter(|held| !matches!(***held, LocalLog::Moved(..)));
         let own = logs.filter(|held| held.manifest().team == manifest.team).count();
         let all = table.logs.len();
         let growth = if is_late { Growth::Copy } else { Growth::New };
         drop(table);
-        share::check_new((&self.shared.room, self.own), manifest, growth, (own, all))?;
+        quota::check_new((&self.shared.room, self.own), manifest, growth, (own, all))?;
         if let Some(held) = unreadable {
             // Another replica knows what the log is.
             lock(&self.table).logs.retain(|_, other| !Arc::ptr_eq(other, &held));
@@ -138,7 +140,7 @@ impl Store {
         if let Some(held) = self.get(&id) {
             let checked = admin::check_removal(&held.manifest(), &lock(&self.shared.names));
             // One that could not be created goes, since it says nothing.
-            let is_damaged = matches!(*held, Held::Damaged(..));
+            let is_damaged = matches!(*held, LocalLog::Damaged(..));
             let is_empty = || !is_damaged && held.inspect(self.own).0.next == 0;
             checked.or_else(|error| is_empty().then_some(()).ok_or(error))?;
         }
@@ -151,23 +153,23 @@ impl Store {
         let fail = |error| LogsError::Storage(format!("cannot remove a log: {error}"));
         self.files.note_removed(&id).map_err(fail)?;
         let Some(held) = held else { return Ok(()) };
-        if let Held::Running(handle) = &*held {
+        if let LocalLog::Running(handle) = &*held {
             handle.stop().await;
         }
-        self.files.remove(held.place()).map_err(fail)
+        self.files.remove(held.dir()).map_err(fail)
     }
 
     /// Removes the events of a log that other nodes keep now.
     pub(super) async fn leave(&self, id: &LogId) -> Result<(), LogsError> {
         let _turn = self.changing.lock().await;
         let Some(held) = self.get(id) else { return Ok(()) };
-        let Held::Running(handle) = &*held else { return Ok(()) };
+        let LocalLog::Running(handle) = &*held else { return Ok(()) };
         handle.stop().await;
         let manifest = held.manifest();
-        let place = held.place().to_owned();
+        let dir = held.dir().to_owned();
         tracing::info!(target: "net::logs", log = %manifest.name, "other nodes keep a log now");
-        Files::remove_events(&place).map_err(|error| LogsError::Storage(error.to_string()))?;
-        lock(&self.table).logs.insert(*id, Arc::new(Held::Moved(manifest, place)));
+        Files::remove_events(&dir).map_err(|error| LogsError::Storage(error.to_string()))?;
+        lock(&self.table).logs.insert(*id, Arc::new(LocalLog::Moved(manifest, dir)));
         Ok(())
     }
 }

@@ -17,11 +17,11 @@ use net_types::lock_for_disk;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
+use super::dedup::Recent;
 use super::files;
-use super::recent::Recent;
-use super::share::Share;
+use super::quota::ReplicaQuota;
 use crate::batch::{self, AppendId, Head};
-use crate::places::{head_before, head_of, locate_event, start};
+use crate::seek::{head_before, head_of, locate_event, start};
 use crate::{LogsError, Manifest};
 
 /// Entries, and bytes of them, that are looked at for repeated appends when a log is opened.
@@ -29,7 +29,7 @@ const RECENT_AT_START: (u64, u64) = (16_384, 8 << 20);
 /// Time by which a clock may run back before new entries have times before old ones.
 const MAX_SETBACK_MS: u64 = 3_600_000;
 /// Bytes of entries that are set aside at once.
-const ASIDE_BYTES: usize = 1 << 20;
+const QUARANTINE_CHUNK_BYTES: usize = 1 << 20;
 
 /// What a replica hears from elsewhere. As much is under way as it asked for.
 #[derive(Debug)]
@@ -72,13 +72,13 @@ impl Completion for Done {
 /// The log of one replica on disk.
 pub(crate) struct Disk {
     pub(crate) log: Log<Done>,
-    pub(crate) place: PathBuf,
+    pub(crate) dir: PathBuf,
     news: UnboundedSender<ReplicaInput>,
     until: Until,
     /// The head of the last entry.
     pub(crate) tip: Head,
     pub(crate) recent: Recent,
-    pub(crate) share: Share,
+    pub(crate) share: ReplicaQuota,
     pub(crate) failure: Option<String>,
     /// Whether something was written that no sync was asked for.
     is_unsynced: bool,
@@ -90,16 +90,16 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn new(
         log: Log<Done>,
-        place: PathBuf,
+        dir: PathBuf,
         manifest: Arc<Manifest>,
         news: UnboundedSender<ReplicaInput>,
         until: Until,
-        share: Share,
+        share: ReplicaQuota,
     ) -> Result<Self, LogsError> {
         let end = log.last().map_or(0, |id| id.index + 1);
         let tip = head_before(&log, end)?.unwrap_or_default();
         let mut disk = Self {
-            place,
+            dir,
             news,
             until,
             tip,
@@ -179,11 +179,11 @@ impl Disk {
         }
     }
 
-    fn set_aside(&self, from: u64) -> Result<(), LogsError> {
-        let mut file = files::Quarantine::new(&self.place, from);
+    fn move_to_quarantine(&self, from: u64) -> Result<(), LogsError> {
+        let mut file = files::Quarantine::new(&self.dir, from);
         let mut next = from;
         loop {
-            let entries = self.log.read(next..u64::MAX, ASIDE_BYTES)?;
+            let entries = self.log.read(next..u64::MAX, QUARANTINE_CHUNK_BYTES)?;
             let Some(last) = entries.last() else { break };
             next = last.id.index + 1;
             for entry in entries {
@@ -238,7 +238,7 @@ impl net_replica::Store for Disk {
     }
 
     fn truncate(&mut self, from: u64) {
-        let result = self.set_aside(from).and_then(|()| {
+        let result = self.move_to_quarantine(from).and_then(|()| {
             self.log.truncate(from)?;
             self.recent.truncate(from);
             self.tip = head_before(&self.log, from)?.unwrap_or_default();
@@ -269,7 +269,7 @@ impl net_replica::Store for Disk {
         self.check(result);
     }
     fn save_members(&mut self, members: &Members) {
-        let place = self.place.clone();
+        let dir = self.dir.clone();
         let manifest = self.manifest.with(members);
         let news = self.news.clone();
         let written = self.written.clone();
@@ -277,7 +277,7 @@ impl net_replica::Store for Disk {
         net_task::spawn_blocking(move || {
             let mut written = lock_for_disk(&written);
             if members.epoch > *written {
-                if let Err(error) = files::write_manifest(&place, &manifest) {
+                if let Err(error) = files::write_manifest(&dir, &manifest) {
                     let _ = news.send(ReplicaInput::Failed(error.to_string()));
                     return;
                 }

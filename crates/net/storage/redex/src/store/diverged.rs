@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::files::QuarantineReason;
 use super::peers::Peers;
-use super::{LogId, ReplicaHandle, Store, apart};
-use crate::places::last_with_events;
+use super::{LogId, ReplicaHandle, Store, run_blocking};
 use crate::protocol::Entries;
 use crate::routing::Retry;
+use crate::seek::last_with_events;
 
 /// Time that the replicas of a recovered log have to answer. The network may have healed only just now.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub(super) async fn give_up(store: Weak<Store>, id: LogId, why: QuarantineReason
         Ok(_) | Err(_) => QuarantineReason::Diverged,
     };
     let Some(store) = store.upgrade().filter(|store| store.is_current(&held)) else { return };
-    if let Err(error) = store.get_again(&held.manifest(), why, "it differs from the others").await {
+    if let Err(error) = store.refetch(&held.manifest(), why, "it differs from the others").await {
         tracing::error!(target: "net::logs", %error, "cannot get a log again");
     }
 }
@@ -37,7 +37,7 @@ pub(super) async fn give_up(store: Weak<Store>, id: LogId, why: QuarantineReason
 async fn is_contained(handle: &ReplicaHandle, peers: &Peers) -> bool {
     let log = handle.log.clone();
     let manifest = handle.manifest();
-    let last = match apart(move || last_with_events(&log)).await {
+    let last = match run_blocking(move || last_with_events(&log)).await {
         Ok(Some(last)) => last,
         Ok(None) => return true,
         Err(_) => return false,
@@ -45,7 +45,7 @@ async fn is_contained(handle: &ReplicaHandle, peers: &Peers) -> bool {
     let log_id = manifest.id.clone();
     let from = last.id.index;
     let wanted = Entries { log_id, from, until: from + 1 };
-    let mut patience = Retry::new(ANSWER_TIME);
+    let mut max_wait = Retry::new(ANSWER_TIME);
     loop {
         let mut has_answer = false;
         // Nodes that are only joining may have no entries yet.
@@ -62,7 +62,7 @@ async fn is_contained(handle: &ReplicaHandle, peers: &Peers) -> bool {
             }
             has_answer = true;
         }
-        if has_answer || !patience.wait().await {
+        if has_answer || !max_wait.wait().await {
             return false;
         }
     }

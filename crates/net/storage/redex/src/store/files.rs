@@ -95,8 +95,8 @@ fn folder_name(log: &str) -> String {
 /// Whether a data folder has logs in a format that this version no longer reads. Changes no file.
 pub fn has_older_logs(folder: &Path) -> bool {
     let files = Files { folder: folder.to_owned() };
-    let is_older = |place: &PathBuf| files.read_manifest(place).is_ok_and(|it| it.format < FORMAT);
-    files.list().is_ok_and(|places| places.iter().any(is_older))
+    let is_older = |dir: &PathBuf| files.read_manifest(dir).is_ok_and(|it| it.format < FORMAT);
+    files.list().is_ok_and(|dirs| dirs.iter().any(is_older))
 }
 
 impl Files {
@@ -126,12 +126,12 @@ impl Files {
     }
 
     /// The name of the log in a folder, for people; a long one is cut.
-    pub(crate) fn log_name(place: &Path) -> String {
-        place.file_name().unwrap_or_default().to_string_lossy().replace("%2F", "/")
+    pub(crate) fn log_name(dir: &Path) -> String {
+        dir.file_name().unwrap_or_default().to_string_lossy().replace("%2F", "/")
     }
 
-    pub(crate) fn read_manifest(&self, place: &Path) -> io::Result<Manifest> {
-        let manifest: Manifest = serde_json::from_slice(&fs::read(place.join("log.json"))?)?;
+    pub(crate) fn read_manifest(&self, dir: &Path) -> io::Result<Manifest> {
+        let manifest: Manifest = serde_json::from_slice(&fs::read(dir.join("log.json"))?)?;
         if manifest.format > FORMAT {
             let text =
                 format!("log.json has format {}; this version reads {FORMAT}", manifest.format);
@@ -151,7 +151,7 @@ impl Files {
             name = format!("{name}.{}", manifest.id);
         }
         let new = self.folder.join("new").join(&name);
-        let place = logs.join(&name);
+        let dir = logs.join(&name);
         fs::create_dir_all(new.join("events"))?;
         let mut file = File::create(new.join("log.json"))?;
         file.write_all(&serde_json::to_vec_pretty(manifest)?)?;
@@ -160,23 +160,23 @@ impl Files {
             sync_file(&File::create(new.join("late"))?)?;
         }
         sync_folder(&new)?;
-        fs::rename(&new, &place)?;
+        fs::rename(&new, &dir)?;
         sync_folder(&self.folder.join("logs"))?;
-        Ok(place)
+        Ok(dir)
     }
 
     /// Removes a log with its events.
-    pub(crate) fn remove(&self, place: &Path) -> io::Result<()> {
-        let old = self.folder.join("new").join(place.file_name().unwrap_or_default());
-        fs::rename(place, &old)?;
+    pub(crate) fn remove(&self, dir: &Path) -> io::Result<()> {
+        let old = self.folder.join("new").join(dir.file_name().unwrap_or_default());
+        fs::rename(dir, &old)?;
         sync_folder(&self.folder.join("logs"))?;
         fs::remove_dir_all(old)
     }
 
     /// Removes the events of a log that other nodes keep.
-    pub(crate) fn remove_events(place: &Path) -> io::Result<()> {
+    pub(crate) fn remove_events(dir: &Path) -> io::Result<()> {
         for folder in ["events", "quarantine"] {
-            match fs::remove_dir_all(place.join(folder)) {
+            match fs::remove_dir_all(dir.join(folder)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 Ok(()) | Err(_) => {}
             }
@@ -193,19 +193,23 @@ impl Files {
     }
 
     /// Keeps a log out of the way; returns where.
-    pub(crate) fn set_aside(&self, place: &Path, why: QuarantineReason) -> io::Result<PathBuf> {
+    pub(crate) fn move_to_quarantine(
+        &self,
+        dir: &Path,
+        why: QuarantineReason,
+    ) -> io::Result<PathBuf> {
         let damaged = self.folder.join(if why == QuarantineReason::Diverged {
             "diverged"
         } else {
             "damaged"
         });
         fs::create_dir_all(&damaged)?;
-        let name = place.file_name().unwrap_or_default().to_string_lossy();
-        let aside = damaged.join(format!("{name}-{}", net_clock::now().0));
-        fs::rename(place, &aside)?;
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+        let quarantined = damaged.join(format!("{name}-{}", net_clock::now().0));
+        fs::rename(dir, &quarantined)?;
         sync_folder(&damaged)?;
         sync_folder(&self.folder.join("logs"))?;
-        Ok(aside)
+        Ok(quarantined)
     }
 
     /// Remembers that a log was removed, so that replicas which were away remove it too.
@@ -236,45 +240,45 @@ impl Files {
 }
 
 /// Writes down what the log is now.
-pub(crate) fn write_manifest(place: &Path, manifest: &Manifest) -> io::Result<()> {
-    write_whole(&place.join("log.json"), &serde_json::to_vec_pretty(manifest)?)
+pub(crate) fn write_manifest(dir: &Path, manifest: &Manifest) -> io::Result<()> {
+    write_whole(&dir.join("log.json"), &serde_json::to_vec_pretty(manifest)?)
 }
 
 /// Notes that the replica in a folder must catch up before it votes.
-pub(crate) fn note_late(place: &Path) -> io::Result<()> {
-    sync_file(&File::create(place.join("late"))?)?;
-    sync_folder(place)
+pub(crate) fn note_late(dir: &Path) -> io::Result<()> {
+    sync_file(&File::create(dir.join("late"))?)?;
+    sync_folder(dir)
 }
 
 /// Whether the replica in a folder lacks events that it may have had before.
-pub(crate) fn is_late(place: &Path) -> bool {
-    place.join("late").exists()
+pub(crate) fn is_late(dir: &Path) -> bool {
+    dir.join("late").exists()
 }
 
 /// The replica has caught up.
-pub(crate) fn note_caught_up(place: &Path) -> io::Result<()> {
-    remove_mark(place, "late")
+pub(crate) fn note_caught_up(dir: &Path) -> io::Result<()> {
+    remove_mark(dir, "late")
 }
 
-fn remove_mark(place: &Path, mark: &str) -> io::Result<()> {
-    match fs::remove_file(place.join(mark)) {
+fn remove_mark(dir: &Path, mark: &str) -> io::Result<()> {
+    match fs::remove_file(dir.join(mark)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync_folder(place)),
+        removed => removed.and_then(|()| sync_folder(dir)),
     }
 }
 
 /// Notes that events are written from now on which are not synced. If that was noted already, the log was not
 /// closed, and may lack the newest events: a replica that `is_shared` is late until it has caught up. An only
 /// replica continues, since the log's settings accept that loss.
-pub(crate) fn note_open(place: &Path, is_shared: bool) -> io::Result<()> {
-    let mark = if is_shared && place.join("open").exists() { "late" } else { "open" };
-    sync_file(&File::create(place.join(mark))?)?;
-    sync_folder(place)
+pub(crate) fn note_open(dir: &Path, is_shared: bool) -> io::Result<()> {
+    let mark = if is_shared && dir.join("open").exists() { "late" } else { "open" };
+    sync_file(&File::create(dir.join(mark))?)?;
+    sync_folder(dir)
 }
 
 /// All events are synced.
-pub(crate) fn note_closed(place: &Path) -> io::Result<()> {
-    remove_mark(place, "open")
+pub(crate) fn note_closed(dir: &Path) -> io::Result<()> {
+    remove_mark(dir, "open")
 }
 
 /// A file with events that were never committed, for people. It is there once there is an event.
@@ -285,8 +289,8 @@ pub(crate) struct Quarantine {
 }
 
 impl Quarantine {
-    pub(crate) fn new(place: &Path, first: u64) -> Self {
-        Self { folder: place.join("quarantine"), first, file: None }
+    pub(crate) fn new(dir: &Path, first: u64) -> Self {
+        Self { folder: dir.join("quarantine"), first, file: None }
     }
 
     fn create(&self) -> io::Result<BufWriter<File>> {
@@ -320,8 +324,8 @@ impl Quarantine {
 }
 
 /// The last known end of the log; detects a stale or truncated copy.
-pub(crate) fn read_known(place: &Path) -> io::Result<Known> {
-    let path = place.join("known");
+pub(crate) fn read_known(dir: &Path) -> io::Result<Known> {
+    let path = dir.join("known");
     let text = match fs::read(&path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Known::default()),
@@ -339,12 +343,12 @@ pub(crate) fn read_known(place: &Path) -> io::Result<Known> {
 }
 
 /// Writes that down.
-pub(crate) fn write_known(place: &Path, known: Known) -> io::Result<()> {
-    write_whole(&place.join("known"), format!("{} {}\n", known.opening, known.next).as_bytes())
+pub(crate) fn write_known(dir: &Path, known: Known) -> io::Result<()> {
+    write_whole(&dir.join("known"), format!("{} {}\n", known.opening, known.next).as_bytes())
 }
 
 /// Bytes that the files of a log take.
-pub(crate) fn size(place: &Path) -> u64 {
-    let files = fs::read_dir(place.join("events")).into_iter().flatten().flatten();
+pub(crate) fn size(dir: &Path) -> u64 {
+    let files = fs::read_dir(dir.join("events")).into_iter().flatten().flatten();
     files.filter_map(|file| file.metadata().ok()).map(|found| found.blocks() * 512).sum()
 }

@@ -16,15 +16,15 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::files::{self, QuarantineReason};
-use super::starts::{Starts, Verdict};
-use super::{Held, Store, apart};
+use super::runs::{Runs, Verdict};
+use super::{LocalLog, Store, run_blocking};
 use crate::logs::ask;
 use crate::protocol::{GREET, Greeting, Inspect, LOGS, LogsResult, Mark};
 use crate::routing::Seen;
 use crate::{LogsError, Manifest};
 
 /// Time between two steps of a node that writes.
-const STEP: Duration = Duration::from_secs(1);
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle node takes a step after so many of these times, so that a copy of its folder grows old too.
 const IDLE_STEPS: u32 = 10;
 /// Time that a peer has to answer.
@@ -32,7 +32,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// Calls of one greeting: to hear the peer's memory, to replace it, and once more after a new run has begun.
 const ROUNDS: usize = 4;
 /// Time for which health reports a second process with this identity.
-const TWIN_TIME: Duration = Duration::from_secs(60);
+const DUPLICATE_REPORT_TIME: Duration = Duration::from_secs(60);
 
 /// What greetings have shown since the node started.
 #[derive(Default)]
@@ -50,14 +50,14 @@ fn opening(from: Mark, to: Mark) -> Bytes {
     [from.run.to_le_bytes(), to.run.to_le_bytes()].concat().into()
 }
 
-async fn save(starts: &Arc<Starts>) {
+async fn save(starts: &Arc<Runs>) {
     let starts = starts.clone();
     let save = move || {
         starts.save();
         Ok(())
     };
     // It fails only while the runtime ends.
-    let _ = apart(save).await;
+    let _ = run_blocking(save).await;
 }
 
 async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
@@ -119,7 +119,7 @@ pub(super) async fn keep_greeting(node: MeshNode, store: Weak<Store>) {
             }
         }
         drop(peers);
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(STEP_INTERVAL).await;
     }
 }
 
@@ -190,10 +190,10 @@ impl Store {
         );
         for held in self.all() {
             let noted = match &*held {
-                Held::Running(handle) => handle.fall_behind().await,
-                Held::Damaged(..) | Held::Moved(..) => files::note_late(held.place()),
+                LocalLog::Running(handle) => handle.fall_behind().await,
+                LocalLog::Damaged(..) | LocalLog::Moved(..) => files::note_late(held.dir()),
             };
-            noted.map_err(|e| LogsError::Storage(format!("{}: {e}", held.place().display())))?;
+            noted.map_err(|e| LogsError::Storage(format!("{}: {e}", held.dir().display())))?;
         }
         starts.note_handled(memory);
         save(starts).await;
@@ -217,7 +217,7 @@ impl Store {
             let theirs = seen.map(|(log, _)| log.manifest);
             if let Some(theirs) = theirs.filter(|it| it.id == own.id && has_grown(own, it)) {
                 let theirs = own.with(&theirs.replicas());
-                self.get_again(&theirs, QuarantineReason::Diverged, "it is an old copy").await?;
+                self.refetch(&theirs, QuarantineReason::Diverged, "it is an old copy").await?;
             }
         }
         Ok(())
@@ -229,7 +229,7 @@ impl Store {
             let greeted = lock(&self.greeted);
             (greeted.outdated_by, greeted.twin_at)
         };
-        if twin_at.is_some_and(|at| at.elapsed() < TWIN_TIME) {
+        if twin_at.is_some_and(|at| at.elapsed() < DUPLICATE_REPORT_TIME) {
             return Some(
                 "another process has the identity of this node, perhaps on a cloned machine. Stop one of them, and \
                  give it a new identity and an empty data folder"
@@ -237,7 +237,7 @@ impl Store {
             );
         }
         let is_late =
-            |held: &&Arc<Held>| held.running().is_ok_and(|it| it.is_late() && it.is_shared());
+            |held: &&Arc<LocalLog>| held.running().is_ok_and(|it| it.is_late() && it.is_shared());
         let peer = outdated_by?;
         let late = self.all().iter().filter(is_late).count();
         (late > 0).then(|| {

@@ -19,19 +19,19 @@ use tokio::time::Instant as Clock;
 
 use super::disk::{Disk, Done};
 use super::peers::Peers;
-use super::reader::{Reader, apart};
+use super::quota::ReplicaQuota;
+use super::reader::{Reader, run_blocking};
 use super::repair::Broken;
-use super::share::Share;
-use super::task::{Input, MayLead, SWEEP, Task, view_of};
+use super::task::{Input, MayLead, RETENTION_INTERVAL, Task, view_of};
 use super::{files, id_bytes};
-use crate::copy::Entry;
+use crate::export::Entry;
 use crate::limits::{
     LOG_CACHE_BYTES, LOG_HEARTBEAT, LOG_SEGMENT_BYTES, MAX_LOG_BATCH_EVENTS, MAX_LOG_EVENT_BYTES,
     MAX_LOG_SEGMENT_BYTES, MAX_WAITING_APPENDS,
 };
 use crate::names::Names;
-use crate::places::{count_events, first_event, locate, next_event};
-use crate::protocol::{Append, LogSummary, Position, ReplicaReport, SHARE_FULL};
+use crate::protocol::{Append, LogSummary, Position, QUOTA_FULL, ReplicaReport};
+use crate::seek::{count_events, first_event, locate, next_event};
 use crate::{Appended, EntryCheck, LogsError, Manifest, admin};
 
 /// Time that a log has to write what is queued when it is closed.
@@ -66,7 +66,7 @@ pub(crate) struct View {
     pub(crate) committed: u64,
     pub(crate) fault: Option<String>,
     /// Why the replica stays behind its leader, if the quota of its team is full on this node.
-    pub(super) share_fault: Option<String>,
+    pub(super) quota_fault: Option<String>,
     pub(super) role: Role,
     pub(super) is_late: bool,
     /// See [`Replica::is_stranded`].
@@ -113,7 +113,7 @@ impl From<LogError> for OpenError {
 
 /// A replica that runs.
 pub(crate) struct ReplicaHandle {
-    pub(super) place: PathBuf,
+    pub(super) dir: PathBuf,
     own: NodeId,
     pub(super) log: Log<Done>,
     inputs: mpsc::Sender<Input>,
@@ -129,13 +129,13 @@ impl ReplicaHandle {
         own: NodeId,
         shared: Shared,
         manifest: Manifest,
-        place: PathBuf,
+        dir: PathBuf,
         is_new: bool,
     ) -> Result<Self, OpenError> {
         let id = id_bytes(&manifest.id)
             .ok_or_else(|| OpenError::Failed(LogsError::Settings("invalid id of a log".into())))?;
-        let folder = place.join("events");
-        let of_log = place.clone();
+        let folder = dir.join("events");
+        let of_log = dir.clone();
         let pool = shared.pool.clone();
         let is_unsynced = manifest.settings.sync_ms > 0;
         let is_shared = manifest.members.len() > 1;
@@ -161,9 +161,9 @@ impl ReplicaHandle {
         let until = if manifest.settings.sync_ms == 0 { Until::Durable } else { Until::Written };
         let (news, heard) = mpsc::unbounded_channel();
         let manifest = Arc::new(manifest);
-        let share = Share::new(&shared.room, own, &manifest, &log);
+        let share = ReplicaQuota::new(&shared.room, own, &manifest, &log);
         let disk =
-            Disk::new(log.clone(), place.clone(), manifest.clone(), news.clone(), until, share);
+            Disk::new(log.clone(), dir.clone(), manifest.clone(), news.clone(), until, share);
         let disk = disk.map_err(OpenError::Failed)?;
         shared.peers.keep(manifest.members());
         let is_first = manifest.members.first() == Some(&own.0);
@@ -202,25 +202,25 @@ impl ReplicaHandle {
             asking: VecDeque::new(),
             ending: Vec::new(),
             started,
-            next_sweep: started + SWEEP,
+            next_sweep: started + RETENTION_INTERVAL,
             next_sync: None,
             is_late,
             known_next,
             is_damaged: false,
-            share_fault: None,
+            quota_fault: None,
             was_recovered,
             is_over: false,
         };
         net_task::spawn(task.run());
-        Ok(Self { place, own, log, inputs, view, is_full, names, entry_check })
+        Ok(Self { dir, own, log, inputs, view, is_full, names, entry_check })
     }
 
     pub(crate) fn manifest(&self) -> Arc<Manifest> {
         self.view.borrow().manifest.clone()
     }
 
-    pub(crate) fn place(&self) -> &Path {
-        &self.place
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Whether this replica has no events yet, and waits for others to have them.
@@ -244,7 +244,7 @@ impl ReplicaHandle {
         let (noted, is_noted) = oneshot::channel();
         let _ = self.inputs.send(Input::Outdated(noted)).await;
         // A replica that has ended may be opened again.
-        is_noted.await.unwrap_or_else(|_| files::note_late(&self.place))
+        is_noted.await.unwrap_or_else(|_| files::note_late(&self.dir))
     }
 
     /// Whether this replica leads the log.
@@ -358,7 +358,7 @@ impl ReplicaHandle {
             locate(&log, committed, before)
         };
         let (trimmed, first) = oneshot::channel();
-        let input = Input::Trim(apart(inspect).await?, trimmed);
+        let input = Input::Trim(run_blocking(inspect).await?, trimmed);
         self.inputs.send(input).await.map_err(|_| LogsError::Stopping)?;
         first.await.map_err(|_| LogsError::Stopping)?
     }
@@ -382,9 +382,9 @@ impl ReplicaHandle {
     pub(crate) fn fault(&self) -> Option<String> {
         let no_leader = || crate::dataset::NO_LEADER.to_owned();
         let damage = || self.damage().map(|(_, fault)| fault);
-        let View { fault, share_fault, is_stranded, manifest, .. } = self.view.borrow().clone();
+        let View { fault, quota_fault, is_stranded, manifest, .. } = self.view.borrow().clone();
         let stranded = || is_stranded.then(|| stranded(&manifest.name));
-        let fault = fault.or_else(damage).or_else(stranded).or(share_fault);
+        let fault = fault.or_else(damage).or_else(stranded).or(quota_fault);
         fault.or_else(|| self.lacks_leader().then(no_leader))
     }
 
@@ -405,7 +405,7 @@ impl ReplicaHandle {
             (Some(_), _) => "failed".to_owned(),
             (None, _) if self.damage().is_some() => "damaged".to_owned(),
             (None, true) => "catching up".to_owned(),
-            (None, false) if view.share_fault.is_some() => SHARE_FULL.to_owned(),
+            (None, false) if view.quota_fault.is_some() => QUOTA_FULL.to_owned(),
             (None, false) => view.role.name().to_owned(),
         }
     }
@@ -428,7 +428,7 @@ impl ReplicaHandle {
             node: self.own.0,
             role: self.role(),
             next: event(self.log.last().map_or(0, |id| id.index + 1)),
-            bytes: files::size(&self.place),
+            bytes: files::size(&self.dir),
             fault: fault.or_else(|| self.damage().map(|(_, fault)| fault)),
             generation: manifest.epoch()[0],
             last_term: self.log.last().map_or(0, |id| id.term),
@@ -445,13 +445,12 @@ impl ReplicaHandle {
             // A full disk may keep it waiting; what waits is not acknowledged.
             let is_done = tokio::time::timeout(CLOSE_TIME, idle).await.is_ok();
             if is_done && self.manifest().settings.sync_ms > 0 {
-                let place = self.place.clone();
+                let dir = self.dir.clone();
                 let closed = move || {
-                    files::note_closed(&place)
-                        .map_err(|error| LogsError::Storage(error.to_string()))
+                    files::note_closed(&dir).map_err(|error| LogsError::Storage(error.to_string()))
                 };
                 // It catches up at the next start otherwise.
-                let _ = apart(closed).await;
+                let _ = run_blocking(closed).await;
             }
         }
     }

@@ -5,20 +5,20 @@
 //! - A damaged or unknown folder is quarantined or reported, and never deleted.
 
 mod changes;
+mod dedup;
 mod disk;
 mod diverged;
 mod files;
 mod greet;
 mod handle;
-mod held;
-mod led;
+mod leading;
+mod local_log;
 mod peers;
+mod quota;
 mod reader;
-mod recent;
 mod repair;
+mod runs;
 pub(crate) mod scrub;
-mod share;
-mod starts;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,17 +49,17 @@ pub(crate) use files::{read_or_report, write_whole};
 use greet::Greeted;
 pub(crate) use handle::ReplicaHandle;
 use handle::{OpenError, Shared};
-pub(crate) use held::Held;
-pub use led::LedLog;
+pub use leading::LedLog;
+pub(crate) use local_log::LocalLog;
 use peers::Peers;
-pub(crate) use reader::{Reader, apart};
+pub(crate) use reader::{Reader, run_blocking};
 use repair::Broken;
-use starts::Starts;
+use runs::Runs;
 
 /// Threads that write all logs; a sync keeps one busy.
 const WRITERS: usize = 4;
 /// Time between two checks of the free space on the disk.
-const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of a log's id in frames.
 const ID_BYTES: usize = 16;
 
@@ -68,7 +68,7 @@ pub(crate) type LogId = [u8; ID_BYTES];
 
 #[derive(Default)]
 struct Table {
-    logs: BTreeMap<LogId, Arc<Held>>,
+    logs: BTreeMap<LogId, Arc<LocalLog>>,
     removed: BTreeSet<LogId>,
 }
 
@@ -133,7 +133,7 @@ impl Store {
         let (broken, broken_logs) = mpsc::unbounded_channel();
         let shared = Shared {
             pool: WriterPool::start(WRITERS).map_err(|error| fail(&error))?,
-            peers: Arc::new(Peers::new(node.clone(), Starts::open(folder))),
+            peers: Arc::new(Peers::new(node.clone(), Runs::open(folder))),
             is_full: Arc::default(),
             room: options.room.clone(),
             names: names.clone(),
@@ -156,7 +156,7 @@ impl Store {
         store.open_all().await.map_err(|error| fail(&error))?;
         store.shared.peers.begin(Arc::downgrade(&store));
         net_task::spawn(greet::keep_greeting(node.clone(), Arc::downgrade(&store)));
-        net_task::spawn(tend(Arc::downgrade(&store), broken_logs));
+        net_task::spawn(maintain(Arc::downgrade(&store), broken_logs));
         Ok(store)
     }
 
@@ -164,29 +164,29 @@ impl Store {
     async fn open_all(&self) -> io::Result<()> {
         let removed = self.files.removed()?;
         let mut found = Vec::new();
-        for place in self.files.list()? {
-            match self.files.read_manifest(&place) {
+        for dir in self.files.list()? {
+            match self.files.read_manifest(&dir) {
                 // The node failed while it removed the log.
                 Ok(manifest) if id_bytes(&manifest.id).is_some_and(|id| removed.contains(&id)) => {
-                    self.files.remove(&place)?;
+                    self.files.remove(&dir)?;
                 }
-                Ok(manifest) => found.push((manifest, place)),
-                Err(error) => self.list_unreadable(&place, &error),
+                Ok(manifest) => found.push((manifest, dir)),
+                Err(error) => self.list_unreadable(&dir, &error),
             }
         }
         lock(&self.table).removed = removed;
-        let start = |(manifest, place)| self.start(manifest, place, false);
+        let start = |(manifest, dir)| self.start(manifest, dir, false);
         let () = iter(found).map(start).buffer_unordered(WRITERS).collect().await;
         Ok(())
     }
 
     /// Lists a log whose manifest cannot be read, so that it is not taken for one that does not exist.
-    fn list_unreadable(&self, place: &Path, error: &io::Error) {
-        let name = Files::log_name(place);
+    fn list_unreadable(&self, dir: &Path, error: &io::Error) {
+        let name = Files::log_name(dir);
         let fault = format!(
             "the file {} is damaged: {error}. If the log has other replicas, the node gets it from them. If not, \
              restore the file from a backup, and restart the node",
-            place.join("log.json").display()
+            dir.join("log.json").display()
         );
         tracing::error!(target: "net::logs", log = %name, %fault, "cannot read a log; its files stay as they are");
         let mut id = LogId::default();
@@ -194,7 +194,7 @@ impl Store {
         let members = vec![self.own.0];
         let settings = Settings::replicas(1);
         let manifest = Arc::new(Manifest { name, members, settings, ..Manifest::default() });
-        let held = Held::Damaged(manifest, place.to_owned(), fault);
+        let held = LocalLog::Damaged(manifest, dir.to_owned(), fault);
         lock(&self.table).logs.insert(id, Arc::new(held));
         // A log that is alone leads before it is in the table.
         self.note_leading();
@@ -212,12 +212,12 @@ impl Store {
         // The sender lives as long as this store.
         let _ = changes.wait_for(|changes| Some(*changes) != known).await;
         let changes = *changes.borrow_and_update();
-        let led = |held: &Arc<Held>| match &**held {
-            Held::Running(handle) if handle.leads() => {
+        let led = |held: &Arc<LocalLog>| match &**held {
+            LocalLog::Running(handle) if handle.leads() => {
                 let log = handle.manifest();
                 (!lock(&self.shared.names).is_displaced(&log)).then(|| log.name.clone())
             }
-            Held::Running(_) | Held::Damaged(..) | Held::Moved(..) => None,
+            LocalLog::Running(_) | LocalLog::Damaged(..) | LocalLog::Moved(..) => None,
         };
         (changes, self.all().iter().filter_map(led).collect())
     }
@@ -243,22 +243,22 @@ impl Store {
     }
 
     /// Starts the replica in a folder.
-    async fn start(&self, manifest: Manifest, place: PathBuf, is_new: bool) {
+    async fn start(&self, manifest: Manifest, dir: PathBuf, is_new: bool) {
         let Some(id) = id_bytes(&manifest.id) else { return };
         // Once the store is stopped, another one may use the folder.
         if lock(&self.claim).is_none() {
             return;
         }
         let held = if manifest.members().any(|member| member == self.own) {
-            match self.open_log(&manifest, &place, is_new).await {
-                Ok(handle) => Held::Running(handle),
+            match self.open_log(&manifest, &dir, is_new).await {
+                Ok(handle) => LocalLog::Running(handle),
                 Err(error) => {
                     tracing::error!(target: "net::logs", log = %manifest.name, %error, "cannot open a log");
-                    Held::Damaged(Arc::new(manifest), place, error.to_string())
+                    LocalLog::Damaged(Arc::new(manifest), dir, error.to_string())
                 }
             }
         } else {
-            Held::Moved(Arc::new(manifest), place)
+            LocalLog::Moved(Arc::new(manifest), dir)
         };
         lock(&self.table).logs.insert(id, Arc::new(held));
     }
@@ -266,13 +266,13 @@ impl Store {
     async fn open_log(
         &self,
         manifest: &Manifest,
-        place: &Path,
+        dir: &Path,
         is_new: bool,
     ) -> Result<ReplicaHandle, LogsError> {
-        let mut opened = self.open_keeper(manifest, place, is_new).await;
+        let mut opened = self.open_keeper(manifest, dir, is_new).await;
         if matches!(opened, Err(OpenError::Damaged(_))) {
-            if self.fix_alone(manifest, place).await {
-                opened = self.open_keeper(manifest, place, false).await;
+            if self.fix_alone(manifest, dir).await {
+                opened = self.open_keeper(manifest, dir, false).await;
             } else if manifest.members.len() > 1 {
                 let id = id_bytes(&manifest.id).unwrap_or_default();
                 let _ = self.shared.broken.send(Broken::Damaged(id));
@@ -280,12 +280,12 @@ impl Store {
         }
         opened.map_err(|error| match error {
             OpenError::Damaged(fault) if manifest.members.len() > 1 => {
-                LogsError::Storage(format!("{fault}, in {}", place.display()))
+                LogsError::Storage(format!("{fault}, in {}", dir.display()))
             }
             OpenError::Damaged(fault) => LogsError::Storage(format!(
                 "{fault}, in {}. Restore that folder from a backup, or delete it to give up its events. Then restart \
                  the node",
-                place.display()
+                dir.display()
             )),
             OpenError::Failed(error) => error,
         })
@@ -294,21 +294,21 @@ impl Store {
     async fn open_keeper(
         &self,
         manifest: &Manifest,
-        place: &Path,
+        dir: &Path,
         is_new: bool,
     ) -> Result<ReplicaHandle, OpenError> {
         let manifest = manifest.clone();
-        let place = place.to_owned();
-        ReplicaHandle::open(self.own, self.shared.clone(), manifest, place, is_new).await
+        let dir = dir.to_owned();
+        ReplicaHandle::open(self.own, self.shared.clone(), manifest, dir, is_new).await
     }
 
     /// A log by its id.
-    pub(crate) fn get(&self, id: &LogId) -> Option<Arc<Held>> {
+    pub(crate) fn get(&self, id: &LogId) -> Option<Arc<LocalLog>> {
         lock(&self.table).logs.get(id).cloned()
     }
 
     /// The oldest log of a name that this node holds.
-    pub(crate) fn named(&self, name: &str) -> Option<Arc<Held>> {
+    pub(crate) fn named(&self, name: &str) -> Option<Arc<LocalLog>> {
         let mut held = self.all();
         held.retain(|held| held.manifest().name == name);
         held.into_iter().min_by_key(|held| {
@@ -318,14 +318,14 @@ impl Store {
     }
 
     /// A log by its id, if there is one, or else by its name. One whose manifest cannot be read may be it.
-    pub(crate) fn look_up(&self, name: &str, id: &str) -> Option<Arc<Held>> {
+    pub(crate) fn look_up(&self, name: &str, id: &str) -> Option<Arc<LocalLog>> {
         let Some(known) = id_bytes(id) else { return self.named(name) };
         let unreadable = || self.named(name).filter(|held| held.manifest().id.is_empty());
         self.get(&known).or_else(unreadable)
     }
 
     /// A log that can be used.
-    pub(crate) fn find(&self, name: &str, id: &str) -> Result<Arc<Held>, LogsError> {
+    pub(crate) fn find(&self, name: &str, id: &str) -> Result<Arc<LocalLog>, LogsError> {
         let missing = || LogsError::NotFound { name: name.to_owned() };
         let held = self.look_up(name, id).ok_or_else(missing)?;
         held.running()?;
@@ -333,10 +333,10 @@ impl Store {
     }
 
     /// All logs that this node keeps, by name.
-    pub(crate) fn all(&self) -> Vec<Arc<Held>> {
+    pub(crate) fn all(&self) -> Vec<Arc<LocalLog>> {
         let held: Vec<_> = lock(&self.table).logs.values().cloned().collect();
         let mut held: Vec<_> =
-            held.into_iter().filter(|held| !matches!(**held, Held::Moved(..))).collect();
+            held.into_iter().filter(|held| !matches!(**held, LocalLog::Moved(..))).collect();
         held.sort_by_cached_key(|held| {
             let manifest = held.manifest();
             (manifest.name.clone(), manifest.id.clone())
@@ -361,7 +361,7 @@ impl Store {
                 copy.display()
             )
         }));
-        let fault = |held: Arc<Held>| {
+        let fault = |held: Arc<LocalLog>| {
             let name = held.manifest().name.clone();
             held.fault().map(|fault| format!("log {name}: {fault}"))
         };
@@ -404,13 +404,13 @@ impl Store {
                 let id = held.manifest().id.clone();
                 net_task::spawn(async move { store.remove(&id).await });
             }
-            (Held::Running(handle), [MISSING]) => handle.is_missing_at(from),
-            (Held::Running(handle), _) => {
+            (LocalLog::Running(handle), [MISSING]) => handle.is_missing_at(from),
+            (LocalLog::Running(handle), _) => {
                 if let Ok(message) = Message::from_bytes(body) {
                     handle.deliver(from, message);
                 }
             }
-            (Held::Moved(manifest, _), _) => {
+            (LocalLog::Moved(manifest, _), _) => {
                 let reply = match Message::from_bytes(body) {
                     // It was away while others took over, and asks for votes.
                     Ok(
@@ -424,7 +424,7 @@ impl Store {
                 };
                 self.shared.peers.send(from, [&id[..], &reply].concat().into());
             }
-            (Held::Damaged(..), _) => {}
+            (LocalLog::Damaged(..), _) => {}
         }
     }
 
@@ -433,8 +433,8 @@ impl Store {
         // What is being started is stopped too.
         let _turn = self.changing.lock().await;
         let logs = std::mem::take(&mut lock(&self.table).logs);
-        let stop = async |held: Arc<Held>| {
-            if let Held::Running(handle) = &*held {
+        let stop = async |held: Arc<LocalLog>| {
+            if let LocalLog::Running(handle) = &*held {
                 handle.stop().await;
             }
         };
@@ -445,7 +445,7 @@ impl Store {
             starts.close();
             Ok(())
         };
-        let _ = apart(close).await;
+        let _ = run_blocking(close).await;
         lock(&self.claim).take();
     }
 }
@@ -456,14 +456,14 @@ const MISSING: u8 = 0;
 const REMOVED: u8 = 255;
 
 /// Looks after the disk and after broken logs, as long as the store is there.
-async fn tend(store: Weak<Store>, mut broken: mpsc::UnboundedReceiver<Broken>) {
+async fn maintain(store: Weak<Store>, mut broken: mpsc::UnboundedReceiver<Broken>) {
     loop {
-        let next = tokio::time::timeout(ROOM_INTERVAL, broken.recv()).await;
+        let next = tokio::time::timeout(SPACE_CHECK_INTERVAL, broken.recv()).await;
         let Some(store) = store.upgrade() else { return };
         match next {
             Ok(None) => return,
             Err(_) => {
-                let _ = apart(move || {
+                let _ = run_blocking(move || {
                     store.update_disk_state();
                     Ok(())
                 })

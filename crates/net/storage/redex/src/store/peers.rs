@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 
 use super::Store;
 use super::greet::greet;
-use super::starts::Starts;
+use super::runs::Runs;
 use crate::limits::{MAX_WAITING_REPLICATION, MAX_WAITING_REPLICATION_BYTES};
 use crate::logs::ask;
 use crate::protocol::{
@@ -29,25 +29,25 @@ use crate::protocol::{
 use crate::{LogsError, Manifest};
 
 /// Time between two attempts to reach a node.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time after which a stream without frames is closed.
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The store, once it has opened all its logs. No frame leaves before, since a greeting may concern them all.
 type LateStore = Arc<OnceLock<Weak<Store>>>;
 
 /// Frames for a node.
-struct Line {
+struct FrameSender {
     frames: mpsc::Sender<Bytes>,
     /// Bytes that wait.
     bytes: Arc<AtomicUsize>,
 }
 
-impl Line {
+impl FrameSender {
     fn start(node: &MeshNode, store: &LateStore, to: NodeId) -> Self {
         let (sender, frames) = mpsc::channel(MAX_WAITING_REPLICATION);
         let bytes = Arc::new(AtomicUsize::new(0));
-        let queue = Queue { frames, bytes: bytes.clone() };
+        let queue = FrameReceiver { frames, bytes: bytes.clone() };
         net_task::spawn(carry(node.clone(), store.clone(), to, queue));
         Self { frames: sender, bytes }
     }
@@ -70,12 +70,12 @@ impl Line {
 }
 
 /// The other end of a line.
-struct Queue {
+struct FrameReceiver {
     frames: mpsc::Receiver<Bytes>,
     bytes: Arc<AtomicUsize>,
 }
 
-impl Queue {
+impl FrameReceiver {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let frame = ready!(self.frames.poll_recv(cx));
         let len = frame.as_ref().map_or(0, Bytes::len);
@@ -87,9 +87,9 @@ impl Queue {
 /// The streams to other nodes that hold replicas.
 pub(crate) struct Peers {
     node: MeshNode,
-    pub(super) starts: Arc<Starts>,
+    pub(super) starts: Arc<Runs>,
     store: LateStore,
-    lines: Mutex<BTreeMap<NodeId, Line>>,
+    lines: Mutex<BTreeMap<NodeId, FrameSender>>,
     /// Nodes that this one keeps a session with.
     kept: Mutex<BTreeMap<NodeId, AbortHandle>>,
     /// Frames that did not fit.
@@ -103,7 +103,7 @@ impl Drop for Peers {
 }
 
 impl Peers {
-    pub(super) fn new(node: MeshNode, starts: Starts) -> Self {
+    pub(super) fn new(node: MeshNode, starts: Runs) -> Self {
         Self {
             node,
             starts: Arc::new(starts),
@@ -151,7 +151,7 @@ impl Peers {
         let mut lines = lock(&self.lines);
         let sent = lines.get(&to).and_then(|line| line.send(frame.clone()));
         let is_sent = sent.or_else(|| {
-            let line = Line::start(&self.node, &self.store, to);
+            let line = FrameSender::start(&self.node, &self.store, to);
             let sent = line.send(frame);
             lines.insert(to, line);
             sent
@@ -191,11 +191,13 @@ impl Peers {
 }
 
 /// Sends frames until none come for a while.
-async fn carry(node: MeshNode, store: LateStore, to: NodeId, mut queue: Queue) {
-    while let Ok(Some(first)) = tokio::time::timeout(IDLE, poll_fn(|cx| queue.poll(cx))).await {
+async fn carry(node: MeshNode, store: LateStore, to: NodeId, mut queue: FrameReceiver) {
+    while let Ok(Some(first)) =
+        tokio::time::timeout(IDLE_TIMEOUT, poll_fn(|cx| queue.poll(cx))).await
+    {
         if let Err(error) = stream(&node, &store, to, first, &mut queue).await {
             tracing::debug!(target: "net::logs", %to, %error, "cannot send to a replica");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             // What waited is old by now.
             while poll_fn(|cx| queue.poll(cx)).now_or_never().flatten().is_some() {}
         }
@@ -207,7 +209,7 @@ async fn stream(
     store: &LateStore,
     to: NodeId,
     first: Bytes,
-    queue: &mut Queue,
+    queue: &mut FrameReceiver,
 ) -> LogsResult<()> {
     let opening = greet(node, store.get().ok_or(LogsError::Stopping)?, to).await?;
     let client = node.client(LOGS).at(to);

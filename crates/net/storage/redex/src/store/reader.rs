@@ -12,17 +12,17 @@ use tokio::time::timeout;
 use super::disk::Done;
 use super::handle::View;
 use crate::LogsError;
-use crate::places::{first_event, head_of, locate, newest, next_event, since, start};
 use crate::protocol::{Page, Position};
+use crate::seek::{first_event, head_of, locate, newest, next_event, since, start};
 
 /// Bytes of events in one page, beyond its first entry.
 const PAGE_BYTES: usize = 256 << 10;
 
 /// Time between two checks whether the disk has free space, while a reader waits.
-const ROOM_TIME: Duration = Duration::from_secs(2);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Sends readers to other replicas while this one takes no events.
-fn check_room(is_full: Option<&AtomicBool>) -> Result<(), LogsError> {
+fn check_free_space(is_full: Option<&AtomicBool>) -> Result<(), LogsError> {
     if is_full.is_some_and(|is_full| is_full.load(Ordering::Relaxed)) {
         Err(LogsError::Storage("the disk of this replica is full".to_owned()))
     } else {
@@ -53,11 +53,11 @@ pub(crate) async fn read(
         return Ok(log.read(range, bytes)?);
     }
     let log = log.clone();
-    apart(move || Ok(log.read(range, bytes)?)).await
+    run_blocking(move || Ok(log.read(range, bytes)?)).await
 }
 
 /// Does work that may wait for the disk on a thread of its own.
-pub(crate) async fn apart<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LogsError> + Send + 'static,
 ) -> Result<T, LogsError> {
     let done = net_task::spawn_blocking(work).await;
@@ -72,10 +72,10 @@ impl Reader {
         until: Option<u64>,
         is_full: Option<Arc<AtomicBool>>,
     ) -> Result<Self, LogsError> {
-        check_room(is_full.as_deref())?;
+        check_free_space(is_full.as_deref())?;
         let committed = view.borrow().committed;
         let searched = log.clone();
-        let (at, next) = apart(move || {
+        let (at, next) = run_blocking(move || {
             let next = match from {
                 Position::Start => return Ok((start(&searched), first_event(&searched)?)),
                 Position::Event(event) => event,
@@ -105,15 +105,15 @@ impl Reader {
                     // Another replica has the events.
                     return Err(LogsError::Storage(fault.clone()));
                 }
-                if let Some(fault) = view.share_fault.as_ref().filter(|_| self.at >= view.committed)
+                if let Some(fault) = view.quota_fault.as_ref().filter(|_| self.at >= view.committed)
                 {
                     return Err(LogsError::Storage(fault.clone()));
                 }
                 view.committed
             };
             if self.at >= committed {
-                check_room(self.is_full.as_deref())?;
-                match timeout(ROOM_TIME, self.view.changed()).await {
+                check_free_space(self.is_full.as_deref())?;
+                match timeout(SPACE_CHECK_INTERVAL, self.view.changed()).await {
                     Ok(Err(_)) => return Err(LogsError::Stopping),
                     Ok(Ok(())) | Err(_) => continue,
                 }

@@ -21,13 +21,13 @@ use net_types::{Backoff, lock};
 use tokio::sync::Semaphore;
 
 use super::files::QuarantineReason;
-use super::{Held, LogId, ReplicaHandle, Store, apart, files, id_bytes};
+use super::{LocalLog, LogId, ReplicaHandle, Store, files, id_bytes, run_blocking};
 use crate::limits::MAX_REPLICATED_BYTES;
 use crate::protocol::{Entries, FoundEntries, LogsResult, RawEntry};
 use crate::{LogsError, Manifest};
 
 /// The first wait for other replicas, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
 /// Files that are read for other replicas at once. Each read takes the memory of a segment.
 static READERS: Semaphore = Semaphore::const_new(2);
 
@@ -98,13 +98,13 @@ impl ReplicaHandle {
     /// Stops a replica, and writes down what it has. Otherwise it could open again without its newest events.
     pub(super) async fn stop_for_repair(&self) {
         self.stop().await;
-        let place = self.place.clone();
+        let dir = self.dir.clone();
         let log = self.log.clone();
         let note = move || {
-            let next = files::read_known(&place)?.next.max(log.settled());
-            files::write_known(&place, Known { opening: log.opening(), next })
+            let next = files::read_known(&dir)?.next.max(log.settled());
+            files::write_known(&dir, Known { opening: log.opening(), next })
         };
-        if let Err(error) = apart(move || Ok(note().map_err(LogError::Io)?)).await {
+        if let Err(error) = run_blocking(move || Ok(note().map_err(LogError::Io)?)).await {
             tracing::warn!(target: "net::logs", %error, "cannot note what a damaged log has");
         }
     }
@@ -126,17 +126,17 @@ impl RawEntry {
 /// Fixes what can be fixed in the files of a log, with the entries of a hole if there are any. Returns what is
 /// needed then, or `None` if the files are whole.
 fn fix_files(
-    place: &Path,
+    dir: &Path,
     id: [u8; 16],
     found: Option<(Hole, Vec<LogEntry>)>,
 ) -> Result<Option<Need>, LogsError> {
-    let disk = FsDisk::open(place.join("events")).map_err(LogError::Io)?;
-    let known = files::read_known(place).map_err(LogError::Io)?;
+    let disk = FsDisk::open(dir.join("events")).map_err(LogError::Io)?;
+    let known = files::read_known(dir).map_err(LogError::Io)?;
     let mut filled = None;
     if let Some((hole, entries)) = found {
         if let Err(error) = fill(&disk, &id, &hole, &entries) {
-            let place = place.display();
-            tracing::info!(target: "net::logs", %place, %error, "cannot fix a log with these entries");
+            let dir = dir.display();
+            tracing::info!(target: "net::logs", %dir, %error, "cannot fix a log with these entries");
             return Ok(Some(Need::Entries(hole)));
         }
         filled = Some(hole);
@@ -161,40 +161,40 @@ pub(super) async fn repair(store: Weak<Store>, id: LogId) {
         let Some(store) = store.upgrade() else { return };
         let Some(held) = store.get(&id) else { return };
         let next = match &*held {
-            Held::Running(handle) => {
+            LocalLog::Running(handle) => {
                 let next = store.close_damaged(&held, handle, attempt).await;
                 committed = handle.log.committed();
                 next
             }
-            Held::Damaged(manifest, ..) => {
+            LocalLog::Damaged(manifest, ..) => {
                 store.fix(&held, manifest, (&need, committed), (attempt, &mut led)).await
             }
-            Held::Moved(..) => return,
+            LocalLog::Moved(..) => return,
         };
         let Some(next) = next else { return };
         if next != need {
             (need, attempt, led) = (next, 0, 0);
             continue;
         }
-        if let Held::Damaged(.., found) = &*held {
+        if let LocalLog::Damaged(.., found) = &*held {
             let text = need.describe(fault.get_or_insert_with(|| found.clone()));
             if text != *found {
                 store.list_damaged(&held, text);
             }
         }
         drop((held, store));
-        tokio::time::sleep(Backoff::new(PAUSES).after(attempt).pause()).await;
+        tokio::time::sleep(Backoff::new(BACKOFF_RANGE).after(attempt).pause()).await;
         attempt += 1;
     }
 }
 
 impl Store {
     /// Restores flipped bits of a log that does not open. Returns whether that was all.
-    pub(super) async fn fix_alone(&self, manifest: &Manifest, place: &Path) -> bool {
+    pub(super) async fn fix_alone(&self, manifest: &Manifest, dir: &Path) -> bool {
         let id = id_bytes(&manifest.id);
-        let place = place.to_owned();
-        let fix = move || id.map_or(Ok(Some(Need::Inspection)), |id| fix_files(&place, id, None));
-        let is_whole = matches!(apart(fix).await, Ok(None));
+        let dir = dir.to_owned();
+        let fix = move || id.map_or(Ok(Some(Need::Inspection)), |id| fix_files(&dir, id, None));
+        let is_whole = matches!(run_blocking(fix).await, Ok(None));
         if is_whole {
             tracing::warn!(target: "net::logs", log = %manifest.name, "fixed flipped bits of a log");
         }
@@ -202,18 +202,18 @@ impl Store {
     }
 
     /// Lists a log as damaged, unless it has changed since it was `held`.
-    fn list_damaged(&self, held: &Arc<Held>, fault: String) {
+    fn list_damaged(&self, held: &Arc<LocalLog>, fault: String) {
         let manifest = held.manifest();
-        let place = held.place().to_owned();
+        let dir = held.dir().to_owned();
         let id = id_bytes(&manifest.id).unwrap_or_default();
         if let Some(now) = lock(&self.table).logs.get_mut(&id)
             && Arc::ptr_eq(now, held)
         {
-            *now = Arc::new(Held::Damaged(manifest, place, fault));
+            *now = Arc::new(LocalLog::Damaged(manifest, dir, fault));
         }
     }
 
-    pub(super) fn is_current(&self, held: &Arc<Held>) -> bool {
+    pub(super) fn is_current(&self, held: &Arc<LocalLog>) -> bool {
         let id = id_bytes(&held.manifest().id);
         id.and_then(|id| self.get(&id)).is_some_and(|now| Arc::ptr_eq(&now, held))
     }
@@ -221,7 +221,7 @@ impl Store {
     /// Closes a replica that has met a damaged record, once another one has shown that it has the entry.
     async fn close_damaged(
         &self,
-        held: &Arc<Held>,
+        held: &Arc<LocalLog>,
         handle: &ReplicaHandle,
         attempt: u32,
     ) -> Option<Need> {
@@ -242,7 +242,7 @@ impl Store {
     /// started.
     async fn fix(
         &self,
-        held: &Arc<Held>,
+        held: &Arc<LocalLog>,
         manifest: &Manifest,
         (need, committed): (&Need, Option<EntryId>),
         (attempt, led): (u32, &mut usize),
@@ -277,7 +277,7 @@ impl Store {
             return next;
         }
         let fault = held.fault().unwrap_or_default();
-        if let Err(error) = self.get_again(manifest, QuarantineReason::Damaged, &fault).await {
+        if let Err(error) = self.refetch(manifest, QuarantineReason::Damaged, &fault).await {
             tracing::error!(target: "net::logs", log = %manifest.name, %error, "cannot get a log again");
         }
         None
@@ -301,7 +301,7 @@ impl Store {
     /// Fixes the files of a damaged log, and starts it once they are whole.
     async fn fix_and_start(
         &self,
-        held: &Arc<Held>,
+        held: &Arc<LocalLog>,
         found: Option<(Hole, Vec<LogEntry>)>,
     ) -> Option<Need> {
         let _turn = self.changing.lock().await;
@@ -310,12 +310,12 @@ impl Store {
         }
         let manifest = held.manifest();
         let id = id_bytes(&manifest.id)?;
-        let place = held.place().to_owned();
-        let of_log = place.clone();
-        match apart(move || fix_files(&of_log, id, found)).await {
+        let dir = held.dir().to_owned();
+        let of_log = dir.clone();
+        match run_blocking(move || fix_files(&of_log, id, found)).await {
             Ok(None) => {
                 tracing::warn!(target: "net::logs", log = %manifest.name, "fixed a damaged log");
-                self.start((*manifest).clone(), place, false).await;
+                self.start((*manifest).clone(), dir, false).await;
                 None
             }
             Ok(need) => need,
@@ -362,10 +362,10 @@ impl Store {
         let missing = || LogsError::NotFound { name: log_id.clone() };
         let id = id_bytes(&log_id).ok_or_else(missing)?;
         let held = self.get(&id).ok_or_else(missing)?;
-        let folder = held.place().join("events");
+        let folder = held.dir().join("events");
         let _turn = READERS.acquire().await.map_err(|_| LogsError::Stopping)?;
         let own = self.own;
-        apart(move || {
+        run_blocking(move || {
             let leader = held.inspect(own).0.leader;
             // The log may be removed meanwhile.
             let disk = FsDisk::existing(folder).map_err(LogError::Io)?;

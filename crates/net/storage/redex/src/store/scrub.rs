@@ -13,7 +13,7 @@ use net_types::lock;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::{Held, LogId, Store, apart, read_or_report, write_whole};
+use super::{LocalLog, LogId, Store, read_or_report, run_blocking, write_whole};
 use crate::LogsError;
 use crate::protocol::LogsResult;
 use crate::usage::{DamagedLog, Usage};
@@ -45,7 +45,7 @@ pub(super) fn control(folder: &Path) -> Arc<Control<Position>> {
     Arc::new(Control::new(state.unwrap_or_else(|| State::new(wall_clock().0))))
 }
 
-impl Held {
+impl LocalLog {
     pub(super) fn is_damaged(&self) -> bool {
         match self {
             Self::Running(handle) => handle.damage().is_some(),
@@ -106,16 +106,17 @@ impl Store {
         let next = {
             let table = lock(&self.table);
             let mut logs =
-                table.logs.iter().filter(|(_, held)| !matches!(***held, Held::Moved(..)));
+                table.logs.iter().filter(|(_, held)| !matches!(***held, LocalLog::Moved(..)));
             logs.find(|(id, _)| is_next(id)).map(|(id, held)| (*id, held.clone()))
         };
         let Some((id, held)) = next else { return Ok(None) };
         let saved = position.sound_until.map(|(log, segment)| (log, segment, Soundness::Sound));
         let within = position.within.take().or(saved).filter(|(log, ..)| *log == id);
         let (_, segment, worst) = within.unwrap_or((id, 0, Soundness::Sound));
-        if let Held::Running(handle) = &*held {
+        if let LocalLog::Running(handle) = &*held {
             let log = handle.log.clone();
-            if let Some(read) = apart(move || Ok(log.scrub(segment).map_err(LogError::Io)?)).await?
+            if let Some(read) =
+                run_blocking(move || Ok(log.scrub(segment).map_err(LogError::Io)?)).await?
             {
                 position.within = Some((id, read.next, worst.max(read.soundness)));
                 if worst.max(read.soundness) == Soundness::Sound {
@@ -139,14 +140,14 @@ impl Store {
     }
 
     /// Opens a replica again, which restores flipped bits. That needs no other replica.
-    async fn fix_flipped(&self, held: &Arc<Held>) {
+    async fn fix_flipped(&self, held: &Arc<LocalLog>) {
         let _turn = self.changing.lock().await;
-        if let Held::Running(handle) = &**held
+        if let LocalLog::Running(handle) = &**held
             && self.is_current(held)
             && held.is_damaged()
         {
             handle.stop_for_repair().await;
-            self.start((*held.manifest()).clone(), held.place().to_owned(), false).await;
+            self.start((*held.manifest()).clone(), held.dir().to_owned(), false).await;
         }
     }
 
@@ -195,6 +196,6 @@ impl Source for Replicas {
             let state = serde_json::to_vec(&state).map_err(std::io::Error::from);
             Ok(state.and_then(|state| write_whole(&file, &state)).is_ok())
         };
-        apart(write).await == Ok(true)
+        run_blocking(write).await == Ok(true)
     }
 }

@@ -31,14 +31,14 @@ use super::handle::{Shared, View, stranded};
 use super::repair::Broken;
 use crate::batch::Head;
 use crate::limits::MAX_REPLICATED_BYTES;
-use crate::places::{expired, first_event, next_event};
 use crate::protocol::Append;
+use crate::seek::{expired, first_event, next_event};
 use crate::{Appended, LogsError, Manifest, Settings};
 
 /// Things that one turn handles at most.
-const MAX_TURN: usize = 256;
+const MAX_INPUTS_PER_BATCH: usize = 256;
 /// Time between two checks of what the settings drop.
-pub(super) const SWEEP: Duration = Duration::from_secs(10);
+pub(super) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Milliseconds by which clocks of replicas may differ for the memory of appends.
 const CLOCK_SLACK_MS: u64 = 2_000;
 pub(super) type Reply = oneshot::Sender<Result<Appended, LogsError>>;
@@ -80,20 +80,20 @@ pub(super) fn view_of(
         term: replica.term(),
         manifest: manifest.clone(),
         fault: disk.failure.clone(),
-        share_fault: None,
+        quota_fault: None,
         contact: replica.contact(now),
     }
 }
 
 /// An append that is not answered.
-pub(super) struct Waiting {
+pub(super) struct PendingAppend {
     entry: EntryId,
     head: Head,
     reply: Reply,
 }
 
 /// A reader that wants to know where the log ends: the question to the members, the answer, and who waits.
-pub(super) type Asking = (u64, Appended, Reply);
+pub(super) type PendingRead = (u64, Appended, Reply);
 
 /// The task that owns one replica and its replication.
 pub(super) struct Task {
@@ -106,8 +106,8 @@ pub(super) struct Task {
     pub(super) news: mpsc::UnboundedSender<ReplicaInput>,
     pub(super) heard: mpsc::UnboundedReceiver<ReplicaInput>,
     pub(super) view: watch::Sender<View>,
-    pub(super) waiting: VecDeque<Waiting>,
-    pub(super) asking: VecDeque<Asking>,
+    pub(super) waiting: VecDeque<PendingAppend>,
+    pub(super) asking: VecDeque<PendingRead>,
     /// Those that wait until the log has ended.
     pub(super) ending: Vec<oneshot::Sender<Result<(), LogsError>>>,
     pub(super) started: Clock,
@@ -120,7 +120,7 @@ pub(super) struct Task {
     /// Whether a damaged record was reported.
     pub(super) is_damaged: bool,
     /// When the last entries of the leader were refused for a full quota, and why.
-    pub(super) share_fault: Option<(Clock, String)>,
+    pub(super) quota_fault: Option<(Clock, String)>,
     /// Whether the log was recovered on another node, without this replica.
     pub(super) was_recovered: bool,
     pub(super) is_over: bool,
@@ -146,7 +146,7 @@ impl Task {
                 },
                 () = tokio::time::sleep_until(next) => {}
             }
-            for _ in 0..MAX_TURN {
+            for _ in 0..MAX_INPUTS_PER_BATCH {
                 if let Ok(news) = self.heard.try_recv() {
                     self.hear(news);
                 } else if let Ok(input) = self.inbox.try_recv() {
@@ -241,7 +241,7 @@ impl Task {
             Input::Outdated(noted) => {
                 self.replica.fall_behind(now);
                 let was_late = std::mem::replace(&mut self.is_late, true);
-                let result = if was_late { Ok(()) } else { files::note_late(&self.disk.place) };
+                let result = if was_late { Ok(()) } else { files::note_late(&self.disk.dir) };
                 let _ = noted.send(result);
             }
             Input::Stop => {
@@ -259,9 +259,9 @@ impl Task {
             let bytes = entries.iter().map(|entry| entry.payload.len());
             let checked = self.disk.share.check(&self.disk.log, bytes, Growth::Copy);
             let fault = |why| (Clock::now(), format!("this replica stays behind: {why}"));
-            self.share_fault = checked.err().map(fault);
+            self.quota_fault = checked.err().map(fault);
         }
-        self.share_fault.is_none() && !self.shared.is_full.load(Ordering::Relaxed)
+        self.quota_fault.is_none() && !self.shared.is_full.load(Ordering::Relaxed)
     }
 
     /// The log cannot be read or written any more. Another replica leads from then on.
@@ -358,7 +358,7 @@ impl Task {
         if let Some((entry, head)) = done {
             // Appends wait in the order of their entries.
             let at = self.waiting.partition_point(|other| other.entry.index <= entry.index);
-            self.waiting.insert(at, Waiting { entry, head, reply });
+            self.waiting.insert(at, PendingAppend { entry, head, reply });
             return Ok(());
         }
         let first_try = wall_clock().0.saturating_sub(age_ms + CLOCK_SLACK_MS);
@@ -377,7 +377,7 @@ impl Task {
             return Err(Box::new((reply, error)));
         }
         if let Some(entry) = self.replica.propose(payload, &mut self.disk) {
-            self.waiting.push_back(Waiting { entry, head, reply });
+            self.waiting.push_back(PendingAppend { entry, head, reply });
         }
         Ok(())
     }
@@ -388,7 +388,7 @@ impl Task {
         let mut last = None;
         let checked = match append.at.filter(|at| *at != tip.end()) {
             Some(asked) => Err(LogsError::Moved { asked, next: tip.end() }),
-            None => crate::copy::check_sequence(tip, &append.events),
+            None => crate::export::check_sequence(tip, &append.events),
         };
         let head = match checked {
             Ok(head) => head,
@@ -397,7 +397,7 @@ impl Task {
         for payload in &append.events {
             last = self.replica.propose(payload.clone(), &mut self.disk);
         }
-        self.waiting.extend(last.map(|entry| Waiting { entry, head, reply }));
+        self.waiting.extend(last.map(|entry| PendingAppend { entry, head, reply }));
         Ok(())
     }
 
@@ -433,7 +433,7 @@ impl Task {
         if now < self.next_sweep {
             return;
         }
-        self.next_sweep = now + SWEEP;
+        self.next_sweep = now + RETENTION_INTERVAL;
         if self.disk.log.is_waiting() {
             self.disk.log.retry();
         }
@@ -446,7 +446,7 @@ impl Task {
         self.disk.share.count_growth(&self.disk.log);
         self.disk.share.note_written(u64::MAX);
         // A leader sends refused entries again, unless it has dropped them meanwhile.
-        self.share_fault.take_if(|(at, _)| now.duration_since(*at) > SWEEP);
+        self.quota_fault.take_if(|(at, _)| now.duration_since(*at) > RETENTION_INTERVAL);
         self.note_known();
         let Settings { keep_events, keep_bytes, keep_ms, .. } = *settings;
         if self.replica.role() == Role::Leader && (keep_events, keep_bytes, keep_ms) != (0, 0, 0) {
@@ -469,11 +469,11 @@ impl Task {
             return;
         }
         self.known_next = next;
-        let place = self.disk.place.clone();
+        let dir = self.disk.dir.clone();
         let opening = self.disk.log.opening();
         net_task::spawn_blocking(move || {
-            if let Err(error) = files::write_known(&place, Known { opening, next }) {
-                tracing::warn!(target: "net::logs", place = %place.display(), %error, "cannot note what a log has");
+            if let Err(error) = files::write_known(&dir, Known { opening, next }) {
+                tracing::warn!(target: "net::logs", dir = %dir.display(), %error, "cannot note what a log has");
             }
         });
     }
@@ -506,12 +506,12 @@ impl Task {
         }
         if self.is_late && !self.replica.is_recovering() {
             self.is_late = false;
-            if let Err(error) = files::note_caught_up(&self.disk.place) {
+            if let Err(error) = files::note_caught_up(&self.disk.dir) {
                 self.disk.failure.get_or_insert(error.to_string());
             }
         }
         let mut view = view_of(self.now(), &self.replica, &self.disk, &self.manifest);
-        view.share_fault = self.share_fault.as_ref().map(|(_, fault)| fault.clone());
+        view.quota_fault = self.quota_fault.as_ref().map(|(_, fault)| fault.clone());
         let mut has_other_role = false;
         self.view.send_if_modified(|old| {
             if old.leader == view.leader {
@@ -603,7 +603,9 @@ impl Task {
             if is_leader && !is_safe {
                 break;
             }
-            let Some(Waiting { entry, head, reply }) = self.waiting.pop_front() else { break };
+            let Some(PendingAppend { entry, head, reply }) = self.waiting.pop_front() else {
+                break;
+            };
             let is_there = self.disk.term(entry.index) == Some(entry.term);
             let answer = if is_leader && is_there {
                 Ok(Appended { first: head.first, next: head.next() })

@@ -72,9 +72,9 @@ fn bodies_stay_encrypted_through_a_compaction_and_a_rebuild_and_count_as_before(
     // The first frame is found only through the index.
     disk.damage(&first_segment(&disk), |bytes| bytes[3] ^= 1);
     map.compact_one(map.first_number().unwrap()).unwrap();
-    map.tend(Thoroughness::Tight).unwrap();
+    map.maintain(CompactionLevel::Tight).unwrap();
     map.index.damaged(&"a test");
-    map.tend(Thoroughness::Light).unwrap();
+    map.maintain(CompactionLevel::Light).unwrap();
     assert_eq!(contents(&map), model);
     assert_eq!(map.totals(Totals::clone), plain.totals(Totals::clone));
     assert!(!has_plain_text(&disk) && map.plain_bytes() == Some(0));

@@ -340,16 +340,15 @@ mod tests {
     fn machine(
         folder: &Path,
         config: &str,
-        profile: Option<&str>,
     ) -> Result<Machine, MachineError> {
         fs::write(folder.join("config.toml"), config).unwrap();
-        Machine::find(Some(folder.to_owned()), profile, MachineSettings::default())
+        Machine::find(Some(folder.to_owned()), MachineSettings::default())
     }
 
     #[test]
     fn one_program_at_a_time_is_found_and_uses_an_identity() {
         let folder = tempfile::tempdir().unwrap();
-        let machine = machine(folder.path(), "", None).unwrap();
+        let machine = machine(folder.path(), "").unwrap();
         assert!(machine.running().is_empty() && !machine.was_node("door"));
         let keys = machine.load_identity("door").unwrap().keypair;
         let claim = machine.claim("door.lock").unwrap().unwrap();
@@ -380,25 +379,22 @@ mod tests {
     #[test]
     fn only_the_program_that_starts_the_mesh_makes_its_secret() {
         let folder = tempfile::tempdir().unwrap();
-        let found = machine(folder.path(), "", None).unwrap();
+        let found = machine(folder.path(), "").unwrap();
         assert!(matches!(found.secret(false), Err(MachineError::NoSecret(_))));
         assert!(found.secret(true).is_ok() && found.secret(false).is_ok());
-        let named = "[default]\nsecret_file = \"/absent/secret\"";
-        let named = machine(folder.path(), named, None).unwrap();
+        let named = "secret_file = \"/absent/secret\"";
+        let named = machine(folder.path(), named).unwrap();
         assert!(matches!(named.secret(true), Err(MachineError::NoSecret(_))));
     }
 
     #[test]
-    fn a_profile_beats_the_default() {
+    fn flags_beat_the_settings_file() {
         let folder = tempfile::tempdir().unwrap();
-        let config = "[default]\nidentity = \"a\"\nmap_port = true\n[profiles.b]\nidentity = \"b\"";
-        let settings = machine(folder.path(), config, Some("b")).unwrap().settings;
+        machine(folder.path(), "identity = \"a\"\nmap_port = true").unwrap();
+        let flags = MachineSettings { identity: Some("b".into()), ..MachineSettings::default() };
+        let settings = Machine::find(Some(folder.path().into()), flags).unwrap().settings;
         assert_eq!((settings.identity.as_deref(), settings.map_port), (Some("b"), Some(true)));
-        assert!(matches!(
-            machine(folder.path(), config, Some("c")),
-            Err(MachineError::NoProfile { .. })
-        ));
-        let unknown = machine(folder.path(), "[default]\nnode_name = \"x\"", None).unwrap_err();
+        let unknown = machine(folder.path(), "node_name = \"x\"").unwrap_err();
         assert!(unknown.to_string().contains("node_name"), "{unknown}");
     }
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::cluster::{join_with, start};
-use crate::process::{Node, client, program, ticket, until};
+use crate::process::{Node, client, ticket, until};
 use crate::tokens::{guarded, issued, key_file};
 
 const ALLOW: [&str; 2] = ["--webhook-allow", "loopback"];

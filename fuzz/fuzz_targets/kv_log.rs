@@ -51,7 +51,7 @@ fn proposal(bytes: &Bytes, choices: &mut Choices<'_>) -> Option<Proposal> {
         log_time_ms,
         request_id: frame.request_id.some(),
         reach: None,
-        share: None,
+        quota: None,
         command,
     })
 }

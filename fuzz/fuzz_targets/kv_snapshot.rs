@@ -27,7 +27,7 @@ fn header_chunk() -> Vec<u8> {
         log_time_ms: 5,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command: Command::Tick {},
     };
     let mut applier = Applier::open(&mut tables).expect("empty tables");
@@ -100,7 +100,7 @@ fuzz_target!(|input: &[u8]| {
         log_time_ms: u64::MAX,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command: Command::Tick {},
     };
     if let Ok(mut applier) = Applier::open(&mut tables)

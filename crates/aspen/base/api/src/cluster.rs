@@ -3,9 +3,9 @@
 use net_types::{EntityId, NodeId, PeerAddr};
 
 use crate::limits::{
-    MAX_CLUSTER_PEERS, MAX_CREDENTIAL_KINDS, MAX_CREDENTIAL_NAME_BYTES, MAX_HEALTH_REASON_BYTES,
-    MAX_HEALTH_REASONS, MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES, MAX_NAMED_CREDENTIALS,
-    MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
+    MAX_CLUSTER_PEERS, MAX_CREDENTIAL_KINDS, MAX_CREDENTIAL_NAME_BYTES, MAX_ERROR_MESSAGE_BYTES,
+    MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS, MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES,
+    MAX_NAMED_CREDENTIALS, MAX_QUOTA_ROWS, MAX_TEAM_BYTES, MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
 };
 use crate::request::Consistency;
 use crate::{Kind, Level, MemberId, Needs, Revision, SecretText, family};
@@ -337,6 +337,43 @@ impl HealthResult {
     }
 }
 
+record! {
+    /// What one team stores of one resource.
+    pub struct QuotaUsage {
+        /// `store`, `disk`, `jobs` or `schedules`. Systems may add others.
+        pub resource: String [64],
+        /// The member, for a resource that each member has. Absent for a resource of the whole cluster.
+        pub node_id: Option<MemberId>,
+        /// The team. Absent for administrators.
+        pub team: Option<String> [MAX_TEAM_BYTES],
+        /// The bytes that it uses. They can be above the limit.
+        pub used_bytes: u64,
+        /// The bytes that it may use, while other teams use what they do now.
+        pub limit_bytes: u64,
+    }
+
+    /// Usage that is missing from a report. It is unknown, and not zero.
+    pub struct QuotaGap {
+        /// The resource, or the service that has it.
+        pub resource: String [64],
+        /// The member, for a resource that each member has.
+        pub node_id: Option<MemberId>,
+        /// Why it is missing.
+        pub reason: String [MAX_ERROR_MESSAGE_BYTES],
+    }
+
+    /// The answer to [`GetQuotas`].
+    #[derive(Default)]
+    pub struct QuotaReport {
+        /// The usage that is known.
+        pub rows: Vec<QuotaUsage> [MAX_QUOTA_ROWS],
+        /// The usage that is not.
+        pub gaps: Vec<QuotaGap> [MAX_QUOTA_ROWS],
+        /// Whether the leader has answered, so that the report covers the resources of the whole cluster.
+        pub has_leader: bool,
+    }
+}
+
 request! {
     /// Asks for a sign of life.
     pub struct Ping {}
@@ -386,6 +423,15 @@ request! {
     reply: crate::ClusterTime;
     kind: |_| Kind::Local;
     needs: |_| Needs::Open;
+
+    /// Asks one member for the quotas of stored bytes: those of its disk, and those of the whole cluster if it
+    /// leads. An administrator sees all teams, and another caller sees its own team. `Client::quotas` asks all
+    /// members.
+    pub struct GetQuotas {}
+    number: family::NODE, 7;
+    reply: QuotaReport;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::AnyToken;
 
     /// Makes the node the single voter of a new cluster; `CONFLICT` if it is in one.
     pub struct InitCluster {}

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use net_types::PeerAddr;
+use net_types::{AtCapacity, PeerAddr, QuotaExceeded};
 
 use crate::codec::DecodeError;
 use crate::limits::MAX_ERROR_MESSAGE_BYTES;
@@ -58,7 +58,7 @@ numbers! {
         /// So many voters do not answer that no leader can act. Another member may see more of them;
         /// if none does, asking again is of no use until they are back.
         NoQuorum = 20 as "NO_QUORUM",
-        /// The node serves as many clients as it may. Another member may have room.
+        /// The node has no free permit for the caller, such as a slot or memory. Retry, or ask another member.
         AtCapacity = 21 as "AT_CAPACITY",
         /// The data disks lack room for what was to be written. What frees space is still carried out, and
         /// other writes as soon as there is room.
@@ -66,6 +66,9 @@ numbers! {
         /// The members do not change yet, since some hand over their data first. They continue while the
         /// request is repeated.
         HandingOver = 23 as "HANDING_OVER",
+        /// The caller's team would store more than its quota allows. A retry does not help: the message says
+        /// what to delete, or which setting to raise.
+        QuotaExceeded = 24 as "QUOTA_EXCEEDED",
     }
 }
 
@@ -96,8 +99,14 @@ impl ErrorCode {
             | Self::Unsupported
             | Self::InternalError
             | Self::HandingOver
+            | Self::QuotaExceeded
             | Self::DiskFull => false,
         }
+    }
+
+    /// Whether a write was rejected for lack of space: on the disks, or in the team's quota. Deletions still work.
+    pub fn is_out_of_space(self) -> bool {
+        matches!(self, Self::DiskFull | Self::QuotaExceeded)
     }
 
     /// Whether the same request may succeed later: the cluster is unavailable, a limit is reached, or the
@@ -160,6 +169,18 @@ impl fmt::Display for ApiError {
 
 impl core::error::Error for ApiError {}
 
+impl From<QuotaExceeded> for ApiError {
+    fn from(error: QuotaExceeded) -> Self {
+        Self::new(ErrorCode::QuotaExceeded, error.0)
+    }
+}
+
+impl From<AtCapacity> for ApiError {
+    fn from(error: AtCapacity) -> Self {
+        Self::new(ErrorCode::AtCapacity, error.to_string())
+    }
+}
+
 impl From<DecodeError> for ApiError {
     fn from(error: DecodeError) -> Self {
         let code = match error {
@@ -181,13 +202,15 @@ mod tests {
     #[test]
     fn numbers_and_names_are_pinned() {
         let listed: Vec<_> = ErrorCode::ALL.iter().map(|c| (*c as u8, c.name())).collect();
-        assert_eq!(listed.len(), 23);
+        assert_eq!(listed.len(), 24);
         assert_eq!(listed[0], (1, "NOT_LEADER"));
         assert_eq!(listed[7], (8, "INVALID_REQUEST"));
         assert_eq!(listed[12], (13, "COMPACTED"));
         assert_eq!(listed[18], (19, "INTERNAL_ERROR"));
         assert_eq!(listed[20], (21, "AT_CAPACITY"));
-        assert_eq!(listed[21..], [(22, "DISK_FULL"), (23, "HANDING_OVER")]);
+        assert_eq!(listed[21..], [(22, "DISK_FULL"), (23, "HANDING_OVER"), (24, "QUOTA_EXCEEDED")]);
+        assert_eq!(ErrorCode::QuotaExceeded.name(), QuotaExceeded::CODE);
+        assert!(!ErrorCode::QuotaExceeded.is_retryable() && ErrorCode::AtCapacity.is_retryable());
     }
 
     #[test]

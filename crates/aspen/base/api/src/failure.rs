@@ -27,6 +27,7 @@ impl From<ApiError> for Failure {
             | ErrorCode::HandingOver
             | ErrorCode::Compacted
             | ErrorCode::DiskFull
+            | ErrorCode::QuotaExceeded
             | ErrorCode::InternalError => Exit::Failed,
         };
         let advice = match error.code {
@@ -62,6 +63,6 @@ mod tests {
             .map(|code| Failure::from(ApiError::new(*code, "")).exit.code())
             .collect();
         // In the order of the codes' numbers.
-        assert_eq!(exits, [6, 6, 6, 9, 6, 5, 5, 2, 2, 2, 6, 7, 1, 3, 1, 7, 9, 9, 1, 6, 6, 1, 1]);
+        assert_eq!(exits, [6, 6, 6, 9, 6, 5, 5, 2, 2, 2, 6, 7, 1, 3, 1, 7, 9, 9, 1, 6, 6, 1, 1, 1]);
     }
 }

@@ -106,3 +106,5 @@ pub const MAX_TREE_KEY_BYTES: usize = 2 * MAX_SERVICE_KEY_BYTES + 32;
 pub const MAX_SCOPE_PREFIX_BYTES: usize = 256;
 /// Bytes of a team's name in the store. Each entry of the team's writes has it.
 pub const MAX_TEAM_BYTES: usize = 256;
+/// Rows of usage that one member reports, the largest first; up to 350 bytes each.
+pub const MAX_QUOTA_ROWS: usize = 4_096;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use net_types::{EntityId, Instant};
 
-use crate::cluster::HealthReason;
+use crate::cluster::{HealthReason, QuotaUsage};
 use crate::{
     ApiError, ErrorCode, KeySet, Kind, Level, NamedRight, Needs, RequestFrame, RequestId, Revision,
     Role, Scope,
@@ -108,6 +108,12 @@ pub trait Service: Send + Sync + 'static {
     /// [`HealthCheck::Readable`](crate::cluster::HealthCheck::Readable).
     fn health_problems(&self) -> Vec<HealthReason> {
         Vec::new()
+    }
+
+    /// The usage of its quotas of stored bytes: of the team `only`, or else of all teams. Only the leader is
+    /// asked.
+    fn quotas(&self, _only: Option<String>) -> BoxFuture<'_, Result<Vec<QuotaUsage>, ApiError>> {
+        Box::pin(core::future::ready(Ok(Vec::new())))
     }
 
     /// Its own metrics, beside the counts that the registry keeps for every request.

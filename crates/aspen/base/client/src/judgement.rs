@@ -29,6 +29,7 @@ pub(crate) fn is_definitive(code: ErrorCode) -> bool {
         | ErrorCode::InternalError
         | ErrorCode::NoQuorum
         | ErrorCode::AtCapacity
+        | ErrorCode::QuotaExceeded
         | ErrorCode::DiskFull => false,
     }
 }

@@ -16,6 +16,7 @@ mod leader_probe;
 pub mod limits;
 mod pages;
 mod peers;
+mod quotas;
 mod renewal;
 mod request_ids;
 mod requests;

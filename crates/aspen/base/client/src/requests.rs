@@ -322,6 +322,7 @@ impl Requests {
             | ErrorCode::SessionExpired
             // The leader speaks for all, and waiting does not make room.
             | ErrorCode::DiskFull
+            | ErrorCode::QuotaExceeded
             | ErrorCode::FeatureDisabled
             | ErrorCode::Unsupported
             | ErrorCode::InternalError => return Attempt::Refused(error),

@@ -44,7 +44,7 @@ fn status(code: ErrorCode) -> StatusCode {
             StatusCode::NOT_IMPLEMENTED
         }
         ErrorCode::Timeout => StatusCode::GATEWAY_TIMEOUT,
-        ErrorCode::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
+        ErrorCode::DiskFull | ErrorCode::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
         ErrorCode::NotLeader
         | ErrorCode::NotInitialized
         | ErrorCode::ServiceUnavailable

@@ -3,7 +3,7 @@
 //! A client shows its token in a request, and the node then knows it by its identity for some time. Identities
 //! cost nothing, so the table has a share for each team.
 //!
-//! Invariants: a team has at most [`SHARE_FACTOR`] times the places that stay free; all that a pass allows was
+//! Invariants: a team has at most four fifths of the slots that others leave; all that a pass allows was
 //! allowed by one token, and ends when that token is revoked.
 
 use std::collections::BTreeMap;
@@ -14,19 +14,16 @@ use aspen_api::service::{Caller, Origin, ShownToken};
 use aspen_api::{ApiError, ErrorCode, Prefix};
 use aspen_auth::REVOCATIONS;
 use aspen_table::Watch;
-use net_types::lock;
+use net_types::{QuotaRule, lock};
 use tokio::time::Instant;
 
 use crate::Site;
 
-/// A team alone gets four fifths of the places.
-const SHARE_FACTOR: usize = 4;
-
 /// Whether a table with `used` of `capacity` places takes another client. `own` counts the places of its team;
 /// `None` for an administrator.
 pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
-    let free = capacity.checked_sub(used + 1);
-    free.is_some_and(|free| own.is_none_or(|own| own < free * SHARE_FACTOR))
+    let free = capacity.saturating_sub(used) as u64;
+    own.map_or(free, |own| QuotaRule::FourFifths.available(own as u64, free)) > 0
 }
 
 /// Who gets a pass.

@@ -12,7 +12,7 @@ use aspen_kv::export::FrozenRows;
 use aspen_table::{AnyStore, Transactor, Txn};
 use bytes::Bytes;
 use net_blobs::{BlobKey, Blobs};
-use net_disk::Room;
+use net_disk::DiskQuotas;
 use net_node::MeshNode;
 use net_redex::Logs;
 use tokio::runtime::Handle;
@@ -85,7 +85,7 @@ pub struct Site {
     pub blob_key: Option<BlobKey>,
     /// The room on this node's disk. Count the files of a team in an account, so that they stay within its
     /// share.
-    pub room: Room,
+    pub room: DiskQuotas,
     /// A runtime with several threads, beside the thread of consensus and the mesh. Doors and
     /// [`Part::work`](crate::Part::work) run on it. Requests from the mesh do not: spawn their long work here.
     pub pool: Handle,

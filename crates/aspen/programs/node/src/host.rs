@@ -99,7 +99,7 @@ pub(crate) async fn open(
     let users = clients.blobs.clone();
     let blobs = StorageOptions {
         audit: Audit::naming(move |id| users.name(id)),
-        teams: site.room.has_shares().then_some(teams),
+        teams: site.room.has_quotas().then_some(teams),
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
         catalog: Some(Arc::new(aspen_blobs_server::Pins(site.clone()))),

@@ -14,6 +14,7 @@ fn judge(code: ErrorCode) -> (ErrorKind, &'static str) {
         | ErrorCode::AtCapacity => (ErrorKind::Unavailable, "Try again later"),
         ErrorCode::NoQuorum => (ErrorKind::Unavailable, "Start the missing nodes of the cluster"),
         ErrorCode::DiskFull => (ErrorKind::Unavailable, "Free space on the disks of the cluster"),
+        ErrorCode::QuotaExceeded => (ErrorKind::Denied, ""),
         ErrorCode::CapabilityUnavailable | ErrorCode::FeatureDisabled | ErrorCode::Unsupported => {
             (ErrorKind::Unavailable, "Enable the feature on the nodes, or upgrade them")
         }

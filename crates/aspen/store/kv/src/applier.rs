@@ -20,7 +20,7 @@ use aspen_api::{ApiError, ErrorCode, Level, Revision, UnixMillis};
 use crate::layout::{Damaged, HEADER_KEY, LAYOUT_VERSION, decode_record, put_stamp};
 use crate::lifetime::load_lease;
 use crate::limits::{MAX_LEASE_KEYS, MAX_LOG_TIME_MS, REMOVED_PER_TICK};
-use crate::shares::Ledger;
+use crate::quotas::Ledger;
 use crate::{
     Command, Fault, Header, Proposal, ReadTables, Reply, Rows, StateError, StepResult, TableId,
     TickResult, WriteTables,
@@ -124,7 +124,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
         self.removed_bytes = if ends_whole_leases { self.changes.len() } else { 0 };
         let reply = self.answer(proposal, &mut budget)?;
         self.put_changes(proposal.wall)?;
-        self.put_shares()?;
+        self.put_usage()?;
         Ok(reply)
     }
 
@@ -134,9 +134,9 @@ impl<'t, T: WriteTables> Applier<'t, T> {
         {
             return Ok(reply);
         }
-        let reply = match &proposal.share {
+        let reply = match &proposal.quota {
             None => self.execute(proposal, budget)?,
-            Some(share) => match self.execute_in_share(share, proposal, budget)? {
+            Some(quota) => match self.execute_in_quota(quota, proposal, budget)? {
                 Ok(reply) => reply,
                 Err(error) => return Ok(Reply::Refused { error }),
             },

@@ -25,7 +25,7 @@ use net_types::UnixMillis;
 use net_types::limits::MAX_COMMAND_BYTES;
 use thiserror::Error;
 
-use crate::{Reply, Share};
+use crate::{Reply, TeamQuota};
 
 const PROPOSAL_VERSION: u8 = 1;
 
@@ -33,7 +33,7 @@ const PROPOSAL_VERSION: u8 = 1;
 const HAS_REQUEST_ID: u8 = 1;
 const HAS_REACH: u8 = 2;
 const HAS_WALL: u8 = 4;
-const HAS_SHARE: u8 = 8;
+const HAS_QUOTA: u8 = 8;
 
 choice! {
     /// A change of the store, as it stands in the log.
@@ -178,7 +178,7 @@ pub struct Proposal {
     /// The keys of leases that the caller may touch; `None` for all.
     pub reach: Option<KeySet>,
     /// The team that pays for its rows; `None` for administrators and the cluster.
-    pub share: Option<Share>,
+    pub quota: Option<TeamQuota>,
     /// What to do.
     pub command: Command,
 }
@@ -187,8 +187,8 @@ impl Proposal {
     /// The encoding.
     pub fn encode(&self) -> Bytes {
         let reach_hint = self.reach.as_ref().map_or(0, Wire::size_hint);
-        let share_hint = self.share.as_ref().map_or(0, Wire::size_hint);
-        let mut out = Vec::with_capacity(40 + reach_hint + share_hint + self.command.size_hint());
+        let quota_hint = self.quota.as_ref().map_or(0, Wire::size_hint);
+        let mut out = Vec::with_capacity(40 + reach_hint + quota_hint + self.command.size_hint());
         out.push(PROPOSAL_VERSION);
         self.command.level().put(&mut out);
         put_varint(self.log_time_ms, &mut out);
@@ -197,12 +197,12 @@ impl Proposal {
             has(self.request_id.is_some(), HAS_REQUEST_ID)
                 | has(self.reach.is_some(), HAS_REACH)
                 | has(self.wall.is_some(), HAS_WALL)
-                | has(self.share.is_some(), HAS_SHARE),
+                | has(self.quota.is_some(), HAS_QUOTA),
         );
         self.request_id.iter().for_each(|id| id.put(&mut out));
         self.reach.iter().for_each(|reach| reach.put(&mut out));
         self.wall.iter().for_each(|wall| wall.0.put(&mut out));
-        self.share.iter().for_each(|share| share.put(&mut out));
+        self.quota.iter().for_each(|quota| quota.put(&mut out));
         self.command.put(&mut out);
         out.into()
     }
@@ -220,17 +220,17 @@ impl Proposal {
         }
         let log_time_ms = u64::take(&mut input)?;
         let parts = input.u8()?;
-        if parts & !(HAS_REQUEST_ID | HAS_REACH | HAS_WALL | HAS_SHARE) != 0 {
+        if parts & !(HAS_REQUEST_ID | HAS_REACH | HAS_WALL | HAS_QUOTA) != 0 {
             return Err(DecodeError::BadValue("proposal").into());
         }
         let has = |flag| parts & flag != 0;
         let request_id = has(HAS_REQUEST_ID).then(|| RequestId::take(&mut input)).transpose()?;
         let reach = has(HAS_REACH).then(|| KeySet::take(&mut input)).transpose()?;
         let wall = has(HAS_WALL).then(|| u64::take(&mut input)).transpose()?.map(UnixMillis);
-        let share = has(HAS_SHARE).then(|| Share::take(&mut input)).transpose()?;
+        let quota = has(HAS_QUOTA).then(|| TeamQuota::take(&mut input)).transpose()?;
         let command = Command::take(&mut input)?;
         let request_id = request_id.and_then(RequestId::some);
-        let proposal = Self { log_time_ms, wall, request_id, reach, share, command };
+        let proposal = Self { log_time_ms, wall, request_id, reach, quota, command };
         input.finish()?;
         if proposal.command.level() == level {
             Ok(proposal)

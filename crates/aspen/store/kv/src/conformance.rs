@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::snapshot::Restore;
 use crate::snapshot::SnapshotStream;
 use crate::{
-    Applier, Command, MemoryTables, Proposal, ReadTables, Share, TableId, View, WriteTables,
+    Applier, Command, MemoryTables, Proposal, ReadTables, TableId, TeamQuota, View, WriteTables,
 };
 
 /// A row: its table, key and value.
@@ -170,9 +170,9 @@ pub fn proposals(seed: u64, entries: u64) -> Vec<(Revision, Proposal)> {
             let command = random.command(index);
             // What stands in a log has been through the codec.
             let team = ["a", "b"].get(index as usize % 3).map(|name| TeamName::new(name));
-            let share = team.map(|team| Share { team, limit_bytes: 1 << 30, least_bytes: 0 });
+            let quota = team.map(|team| TeamQuota { team, limit_bytes: 1 << 30, least_bytes: 0 });
             let proposal =
-                Proposal { wall: None, log_time_ms, request_id, reach: None, share, command };
+                Proposal { wall: None, log_time_ms, request_id, reach: None, quota, command };
             let decoded = Proposal::decode(proposal.encode(), Level::TOP).expect("decode");
             assert_eq!(decoded, proposal);
             (Revision(index), decoded)

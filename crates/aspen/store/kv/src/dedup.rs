@@ -11,7 +11,7 @@
 //!
 //! Refusals and failed comparisons are recorded as well: a copy of the request may still be on its
 //! way, and must not be carried out once its sender was told that it failed. The exception is
-//! `DISK_FULL`, which clients do not take as final.
+//! `QUOTA_EXCEEDED`, which clients do not take as final.
 //!
 //! A client's age is kept to the minute, so that a busy client does not move in the age table with
 //! every write; it is forgotten a minute later than the window promises.
@@ -26,7 +26,7 @@ use bytes::Bytes;
 use crate::applier::{Applier, refused};
 use crate::layout::{Damaged, client_age, reply_key, split_be, split_client_age, take_varint};
 use crate::limits::{DEDUP_WINDOW_AGE, MAX_DEDUP_CLIENTS, MAX_RECORDED_REPLY_BYTES};
-use crate::shares::{Owner, Usage};
+use crate::quotas::{Owner, Usage};
 use crate::{Fault, Header, ReadTables, Reply, Rows, StateError, TableId, View, WriteTables};
 
 /// Steps in which a client's age is kept.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use aspen_api::codec::Wire;
 use aspen_api::{ClientId, LeaseId, Revision};
 
 use crate::dedup::load_client;
@@ -11,7 +10,7 @@ use crate::layout::{
     history_key, lease_attachment, split_be, split_client_age, split_expiry, split_history_key,
     unescape,
 };
-use crate::shares::{Owner, Usage};
+use crate::quotas::{Owner, TeamUsage, Usage};
 use crate::{Fault, Header, ReadTables, Rows, StateError, TableId, load_header};
 
 /// Rows of one table by key.
@@ -23,7 +22,7 @@ pub fn check_invariants<T: ReadTables>(tables: &T) -> Result<(), StateError<T::E
     check_live(tables, &header)?;
     check_history(tables, &header)?;
     check_deadlines(tables, &header)?;
-    check_shares(tables)?;
+    check_usage(tables)?;
     check_clients(tables, &header)
 }
 
@@ -142,7 +141,7 @@ fn check_deadlines<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fau
 }
 
 /// The sums of each team are those of its rows.
-fn check_shares<T: ReadTables>(tables: &T) -> Result<(), Fault<T>> {
+fn check_usage<T: ReadTables>(tables: &T) -> Result<(), Fault<T>> {
     let mut sums = BTreeMap::<Owner, Usage>::new();
     let mut count = |owner: Option<Owner>, usage| {
         for owner in owner.into_iter().flat_map(|owner| [owner, Owner::ALL]) {
@@ -163,8 +162,15 @@ fn check_shares<T: ReadTables>(tables: &T) -> Result<(), Fault<T>> {
         let owner = load_client(tables, ClientId(*client))?.and_then(|known| known.owner);
         count(owner, Usage::of_reply(row.len()));
     }
-    let row = |(owner, sum): (Owner, Usage)| (owner.key().to_vec(), sum.to_bytes().to_vec());
-    assert_eq!(all(tables, TableId::Shares)?, sums.into_iter().map(row).collect(), "shares");
+    let mut stored = BTreeMap::new();
+    for (key, row) in all(tables, TableId::Usage)? {
+        let TeamUsage { usage, team } = decode_record(TableId::Usage, &row)?;
+        // The row for all teams has no name.
+        let owner = team.as_ref().map_or(Owner::ALL, Owner::of);
+        assert_eq!(key, owner.key(), "the name of a team");
+        stored.insert(owner, usage);
+    }
+    assert_eq!(stored, sums, "the usage of teams");
     Ok(())
 }
 

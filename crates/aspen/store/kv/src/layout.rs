@@ -13,7 +13,7 @@
 //! Clients     client [16]                             -> last write be · [team be]
 //! ClientAges  last write be · client [16]             -> (empty)
 //! Replies     client [16] · slot u8                   -> counter LEB128 · revision LEB128 · Reply
-//! Shares      team be; 0 for all teams                -> Usage
+//! Usage       team be; 0 for all teams                -> TeamUsage
 //!
 //! change      kind u8 · revisions that the value before had ended by then (LEB128)
 //!             · bytes of the value before in the history (LEB128) · key length LEB128 · key
@@ -33,7 +33,7 @@ use bytes::Bytes;
 
 use crate::TableId;
 use crate::limits::MAX_LEASE_OWNER_BYTES;
-use crate::shares::Owner;
+use crate::quotas::Owner;
 
 /// Key of the only row of `Meta`.
 pub(crate) const HEADER_KEY: &[u8] = b"header";

@@ -22,18 +22,14 @@ pub const MAX_BATCH_READ_BYTES: usize = 8 << 20;
 pub const MAX_SCAN_PAGE_BYTES: usize = 4 << 20;
 /// Leases at the same time; about 100 bytes of disk each, and 20 for each prefix of their owner's token.
 pub const MAX_LEASES: u64 = 1_000_000;
-/// Leases of all teams; the rest is for administrators. A team may have as many as stay free of these.
+/// Leases of all teams; the rest is for administrators. A team may have half of what others leave.
 pub const MAX_TEAM_LEASES: u64 = MAX_LEASES / 5 * 4;
-/// A team may add rows until it has so many times what stays free for teams: alone, four fifths.
-pub const SHARE_FACTOR: u64 = 4;
-/// The same for small changes of existing rows, which a team needs in order to work its data off.
-pub const FULL_SHARE_FACTOR: u64 = 9;
-/// Bytes that each step of such a change may add.
-pub const FULL_SHARE_STEP_BYTES: u64 = 512;
+/// Bytes that each step of a small change may add in a full quota. A team needs such changes to work its data off.
+pub const FULL_QUOTA_STEP_BYTES: u64 = 512;
 /// The recorded replies of teams have one of so many parts of the limit of their rows, on top of it.
-pub const REPLY_SHARE_PARTS: u64 = 4;
+pub const REPLY_QUOTA_PARTS: u64 = 4;
 /// Rows that such a change may create for each row that it deletes: a system may leave an event and a reply.
-pub const FULL_SHARE_NEW_ROWS: u64 = 3;
+pub const FULL_QUOTA_NEW_ROWS: u64 = 3;
 /// Bytes that a row counts beside its key and value: its place in indexes, filters and the list of changes.
 pub const ROW_OVERHEAD_BYTES: u64 = 64;
 /// Bytes of what a lease knows of its owner: the ranges of the longest token.

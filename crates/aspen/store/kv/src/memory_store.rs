@@ -77,7 +77,7 @@ impl ReplicatedState for Arc<MemoryStore> {
             log_time_ms: *log_time_ms,
             request_id,
             reach,
-            share: None,
+            quota: None,
             command,
         };
         let mut applier = Applier::open(tables).map_err(|_| broken())?;

@@ -15,7 +15,7 @@ use crate::layout::{
 };
 use crate::lifetime::{first_revision_at, load_lease};
 use crate::limits::{ENDED_KEY_BYTES, ENDED_ROW_BYTES, REMOVED_ROW_BYTES};
-use crate::shares::{Owner, Usage};
+use crate::quotas::{Owner, Usage};
 use crate::{Fault, Header, Rows, StateError, TableId, WriteTables};
 
 impl<T: WriteTables> Applier<'_, T> {

@@ -11,7 +11,7 @@ use aspen_api::kv::{
 use crate::dedup::has_written_lately;
 use crate::layout::{ItemMeta, expiry_key, lease_key, reply_key};
 use crate::limits::REMOVED_ROW_BYTES;
-use crate::shares::Owner;
+use crate::quotas::Owner;
 use crate::versions::Deadline;
 use crate::{Command, Header, Proposal, ReadTables, TableId, View};
 
@@ -36,7 +36,7 @@ pub fn quick_cost<T: ReadTables>(
             && tables.is_resident(TableId::Clients, &id.client.0)
             && has_written_lately(tables, id.client, now_ms).unwrap_or(false)
     });
-    let payer = proposal.share.as_ref().map(|share| Owner::of(&share.team));
+    let payer = proposal.quota.as_ref().map(|quota| Owner::of(&quota.team));
     if !is_known || payer.is_some_and(|payer| !has_usage(tables, payer)) {
         return None;
     }
@@ -95,7 +95,7 @@ fn is_unqueued_quickly<T: ReadTables>(tables: &T, header: &Header, key: &[u8], a
 
 /// Whether the sums of a team, and of all teams, are in memory.
 fn has_usage<T: ReadTables>(tables: &T, owner: Owner) -> bool {
-    [owner, Owner::ALL].iter().all(|owner| tables.is_resident(TableId::Shares, &owner.key()))
+    [owner, Owner::ALL].iter().all(|owner| tables.is_resident(TableId::Usage, &owner.key()))
 }
 
 /// The newest value of a key and the bytes of its row; `None` if that takes a read of the medium.

@@ -41,7 +41,7 @@ numbers! {
         /// (client id, slot) to the answer recorded there.
         Replies = 10 as "replies",
         /// Team to the sums of its rows.
-        Shares = 11 as "shares",
+        Usage = 11 as "usage of teams",
     }
 }
 

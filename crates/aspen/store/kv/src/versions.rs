@@ -17,7 +17,7 @@ use crate::layout::{
     ChangeRow, ItemMeta, expiry_key, history_key, lease_attachment, lease_key, split_expiry,
 };
 use crate::lifetime::{end_of, load_lease};
-use crate::shares::Usage;
+use crate::quotas::Usage;
 use crate::{Fault, Rows, StateError, TableId, WriteTables};
 
 /// The history has old versions of these keys with an empty value, so that a secret which was destroyed is in

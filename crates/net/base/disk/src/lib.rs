@@ -9,8 +9,8 @@ pub mod crash;
 mod file_system;
 pub mod limits;
 mod memory;
+mod quotas;
 mod reserve;
-mod room;
 
 use std::fmt;
 use std::io;
@@ -20,8 +20,10 @@ use crate::limits::{DISK_LOW_BYTES, DISK_LOW_SHARE, DISK_RESERVE_BYTES, DISK_RES
 
 pub use file_system::{FolderLock, FsDisk, LockError, private_folder, sync_file, sync_folder};
 pub use memory::MemoryDisk;
+pub use quotas::{
+    Account, DiskQuotas, Growth, OverQuota, Pending, RowLimit, TeamFiles, TeamId, Teams,
+};
 pub use reserve::{Claim, Reserve, is_full};
-pub use room::{Account, Growth, Pending, Room, RowLimit, ShareFull, TeamId, Teams};
 
 /// Space of the medium that holds a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

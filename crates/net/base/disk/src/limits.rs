@@ -27,10 +27,6 @@ pub const ROW_DISK_FACTOR: u64 = 3;
 /// Whatever other teams have, a team's rows may take one of so many parts of the spare bytes of the disk, up to
 /// [`ROW_ROOM_BYTES`].
 pub const SMALL_TEAM_PARTS: u64 = 6;
-/// A team may add data until it has so many times what stays free for teams on a node: alone, four fifths.
-pub const NEW_SHARE_FACTOR: u64 = 4;
-/// The same for copies of its data.
-pub const COPY_SHARE_FACTOR: u64 = 9;
 /// Teams leave one of so many parts of the room for files to administrators and to the cluster.
 pub const TEAM_RESERVE_PARTS: u64 = 10;
 

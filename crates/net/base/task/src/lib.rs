@@ -3,6 +3,11 @@
 //! rustc compiles an `async fn` in every crate that awaits it, together with everything that it awaits. It also
 //! compiles Tokio's task code again for each type of future that is spawned. The items here hide these types.
 //! Each costs one allocation, so code that runs for every packet or event does not use them.
+//!
+//! The crate also has what tasks wait for: a [`FairSemaphore`] and a [`KeyedMutex`].
+
+mod keyed;
+mod semaphore;
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -12,7 +17,9 @@ use std::task::{Context, Poll, ready};
 /// Makes an `async fn` return a boxed future, which only its own crate compiles. Put it on public functions
 /// without type parameters. The future is `Send`, unless the attribute is `#[boxed(?Send)]`.
 pub use async_recursion::async_recursion as boxed;
+pub use keyed::{KeyedMutex, WeakMap};
 use net_features as _;
+pub use semaphore::{FairSemaphore, Permit};
 use tokio::task::{JoinError, JoinHandle};
 
 /// Like [`tokio::spawn`]. All tasks with the same type of result share their code.

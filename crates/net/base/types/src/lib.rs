@@ -1,4 +1,4 @@
-//! The vocabulary of the mesh: identifiers, time, addresses, limits, and the failures of commands.
+//! The vocabulary of the mesh: identifiers, time, addresses, limits, quotas, and the failures of commands.
 //!
 //! Invariants: nothing here performs I/O, allocates on a hot path or uses another crate.
 //! Values that came from a network are still unchecked: [`EntityId`] only becomes a verified
@@ -16,6 +16,7 @@ pub mod limits;
 mod lock;
 mod mix;
 mod progress;
+mod quota;
 mod subnet;
 mod time;
 mod visible;
@@ -32,6 +33,7 @@ pub use id_map::{IdHasher, IdMap};
 pub use lock::{Guard, assert_may_wait, lock, lock_for_disk};
 pub use mix::mix;
 pub use progress::Progress;
+pub use quota::{AtCapacity, Quota, QuotaExceeded, QuotaRule};
 pub use subnet::{BadSubnet, SubnetPath, Visibility};
 pub use time::{Instant, UnixMillis};
 pub use visible::{visible, write_log_field};

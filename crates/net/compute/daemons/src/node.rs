@@ -84,7 +84,7 @@ impl From<LogsError> for Fault {
             | LogsError::Unreachable(_)
             | LogsError::Storage(_)
             | LogsError::DiskFull
-            | LogsError::ShareFull(_)
+            | LogsError::QuotaExceeded(_)
             | LogsError::Stopping => Self::Passing(error.to_string()),
             LogsError::NotFound { .. } | LogsError::Replaced { .. } => Self::Missing,
             LogsError::Name(_)
@@ -101,7 +101,7 @@ impl From<BlobError> for Fault {
         match error {
             BlobError::Unreachable(_)
             | BlobError::TooFewReplicas { .. }
-            | BlobError::ShareFull { .. }
+            | BlobError::QuotaExceeded(_)
             | BlobError::DiskFull(_) => Self::Passing(error.to_string()),
             error => Self::Final(error.to_string()),
         }
@@ -325,7 +325,7 @@ impl World for NodeWorld {
         let options = KeepOptions::named(&format!("state of {daemon}"));
         let blobs = self.blobs.for_team(Some(team).filter(|team| !team.is_empty()));
         let stored = match blobs.put(std::io::Cursor::new(state), &options).await {
-            Err(full @ BlobError::ShareFull { .. }) => return Err(Fault::Full(full.to_string())),
+            Err(full @ BlobError::QuotaExceeded(_)) => return Err(Fault::Full(full.to_string())),
             stored => stored?,
         };
         Ok(State::Blob { hash: stored.hash.to_string(), bytes })

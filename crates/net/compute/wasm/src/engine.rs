@@ -13,9 +13,9 @@ use net_types::lock;
 use wasmtime::{Config, EngineWeak, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use crate::cache::Cache;
+use crate::compile_queue::CompilerPermit;
 use crate::compiler::compile;
 use crate::limits::{MAX_WASM_REJECTED_MODULES, WASM_REJECTION_TIME, WASM_TICK};
-use crate::turns::CompilerPermit;
 use crate::{CompilerOptions, EngineOptions, Module, WasmError};
 
 /// Compiles modules and runs them. A process needs one; copies are cheap and share everything.

@@ -63,6 +63,8 @@
 #[cfg(feature = "runtime")]
 mod cache;
 #[cfg(feature = "runtime")]
+mod compile_queue;
+#[cfg(feature = "runtime")]
 mod compiler;
 #[cfg(feature = "runtime")]
 mod engine;
@@ -80,8 +82,6 @@ mod no_runtime;
 mod options;
 #[cfg(feature = "runtime")]
 mod state;
-#[cfg(feature = "runtime")]
-mod turns;
 
 #[cfg(feature = "runtime")]
 pub use compiler::child::{is_available, run_compiler};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net_blobs::{BlobError, BlobHash, BlobInfo, Blobs, KeepOptions};
+use net_types::QuotaExceeded;
 use tokio::time::Instant;
 
 use crate::calls::PROVIDER_TIME;
@@ -55,7 +56,9 @@ impl From<BlobError> for Error {
             BlobError::Unreachable(_) | BlobError::TooFewReplicas { .. } => {
                 (ErrorKind::Unavailable, "Try again later")
             }
-            BlobError::ShareFull { .. } => (ErrorKind::Unavailable, ""),
+            BlobError::QuotaExceeded(text) => {
+                return Self::new(ErrorKind::Denied, text).with_code(QuotaExceeded::CODE);
+            }
             BlobError::DiskFull(_) => (ErrorKind::Unavailable, "Free space, or start more nodes"),
             BlobError::Incomplete(_) | BlobError::Malformed(_) | BlobError::Storage(_) => {
                 (ErrorKind::Internal, "")

@@ -15,7 +15,7 @@ pub enum ErrorKind {
     NotFound,
     /// Another program uses or has changed it.
     Conflict,
-    /// The caller lacks a permission.
+    /// The caller lacks a permission, or would exceed its quota.
     Denied,
     /// No answer came in time. The work may have been done.
     TimedOut,

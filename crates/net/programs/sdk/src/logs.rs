@@ -8,6 +8,7 @@ use net_db::{
     Changes, DbError, Memory as Row, MemoryQuery, NetDb, Order, Task as TaskRow, TaskQuery,
 };
 use net_redex::{Log, LogsError, Position, Settings, Tail};
+use net_types::QuotaExceeded;
 
 use crate::{Error, ErrorKind, Items, Node, operations, record};
 
@@ -108,7 +109,9 @@ impl From<LogsError> for Error {
                 "`net-mesh node start` starts a node that stores logs, and so does a program that gives a storage folder",
             ),
             LogsError::Storage(_) => (ErrorKind::Internal, ""),
-            LogsError::ShareFull(_) => (ErrorKind::Unavailable, ""),
+            LogsError::QuotaExceeded(text) => {
+                return Self::new(ErrorKind::Denied, text).with_code(QuotaExceeded::CODE);
+            }
             LogsError::UnderReplicated { .. }
             | LogsError::NotLeader { .. }
             | LogsError::DiskFull

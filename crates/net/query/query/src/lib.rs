@@ -19,7 +19,6 @@ pub mod limits;
 mod logs;
 mod queries;
 mod session;
-mod slots;
 mod tables;
 
 pub use answer::Answer;

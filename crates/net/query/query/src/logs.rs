@@ -154,7 +154,7 @@ impl Queries {
             if log.id() != step.extent.id {
                 return Err(ErrorKind::Unavailable.error("it was replaced during the query"));
             }
-            let slot = self.steps.take(&view.team()).await;
+            let slot = self.steps.acquire(view.team().as_deref()).await;
             let progress = Arc::default();
             let (output, mut outputs) = mpsc::channel(1);
             let mut session = Session::new(&self, caller, &slot);

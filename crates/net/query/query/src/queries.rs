@@ -9,12 +9,13 @@ use net_node::{MeshNode, RpcFailure, RpcSender, ServeError, Served};
 use net_redex::Logs;
 use net_sql_wire::limits::{MAX_QUERY_BYTES, MAX_QUERY_TIME};
 use net_sql_wire::{ErrorKind, Output, Query, QueryError, QueryResult, Step, TableSchema, Task};
+use net_task::{FairSemaphore, Permit};
+use net_types::QuotaRule;
 use tokio::sync::{Notify, mpsc};
 
 use crate::engine::on_query_threads;
 use crate::limits::{LOG_PATIENCE, MAX_ENGINES, MAX_PAGES, MAX_STEP_ENGINES, MAX_STEP_RESULTS};
 use crate::session::Session;
-use crate::slots::{Slot, Slots};
 use crate::{Catalog, Credentials, tables};
 
 /// The name of the service. It checks the rights of its callers, so guests may reach it.
@@ -26,10 +27,10 @@ pub struct Queries {
     pub(crate) node: MeshNode,
     pub(crate) logs: Logs,
     pub(crate) catalog: Arc<dyn Catalog>,
-    pub(crate) steps: Arc<Slots>,
-    pub(crate) pages: Arc<Slots>,
-    pub(crate) results: Arc<Slots>,
-    engines: Arc<Slots>,
+    pub(crate) steps: FairSemaphore,
+    pub(crate) pages: FairSemaphore,
+    pub(crate) results: FairSemaphore,
+    engines: FairSemaphore,
 }
 
 /// A client of PostgreSQL's protocol that has logged in.
@@ -45,10 +46,11 @@ pub struct Connection {
 impl Queries {
     /// Queries over the tables of a catalogue and of the mesh. `logs` are those of the node's own storage.
     pub fn new(node: &MeshNode, logs: &Logs, catalog: Arc<dyn Catalog>) -> Self {
-        let [engines, steps, pages, results] =
-            [MAX_ENGINES, MAX_STEP_ENGINES, MAX_PAGES, MAX_STEP_RESULTS]
-                .map(Slots::new)
-                .map(Arc::new);
+        let slots = |resource, count| FairSemaphore::new(resource, count as u64, QuotaRule::Half);
+        let engines = slots("SQL engines", MAX_ENGINES);
+        let steps = slots("engines for steps", MAX_STEP_ENGINES);
+        let pages = slots("pages", MAX_PAGES);
+        let results = slots("results of steps", MAX_STEP_RESULTS);
         Self {
             node: node.clone(),
             logs: logs.clone().with_timeout(LOG_PATIENCE),
@@ -113,12 +115,12 @@ impl Queries {
         on_query_threads(Self { catalog, ..self.clone() }.run(caller, query, output)).await
     }
 
-    async fn admit(&self, caller: &Credentials) -> QueryResult<(Slot, Vec<TableSchema>)> {
+    async fn admit(&self, caller: &Credentials) -> QueryResult<(Permit, Vec<TableSchema>)> {
         let view = self.catalog.view(caller).await?;
-        let slot = self.engines.try_take(&view.team()).ok_or_else(|| {
+        let slot = self.engines.try_acquire(view.team().as_deref(), 1).map_err(|_| {
             ErrorKind::Unavailable.error(format!(
                 "too many queries and SQL connections: a node has {MAX_ENGINES}, and a team at most half of \
-                 the places that others leave. Close some, or try again"
+                 the slots that others leave. Close some, or try again"
             ))
         })?;
         let mut all = [view.tables(), tables::schemas(&*view)].concat();

@@ -12,6 +12,7 @@ use net_sql_wire::{
     Call, ErrorKind, Output, Page, PageWriter, QueryError, QueryResult, Reply, Scan, Task,
     ToEngine, ToNode, read_frame, write_frame,
 };
+use net_task::Permit;
 use net_types::lock;
 use tokio::io::BufReader;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -23,7 +24,6 @@ use crate::engine::Engine;
 use crate::limits::{
     CANCEL_TIME, CHECK_INTERVAL, MAX_CURSORS, MAX_ENGINE_SILENCE, MAX_WAITING_CALLS,
 };
-use crate::slots::{Slot, Team};
 use crate::{Credentials, Cursor, Queries, View, tables};
 
 /// All parts of a table that are left, and the wanted columns.
@@ -34,12 +34,12 @@ type OpenScan = (VecDeque<Box<dyn Cursor>>, Vec<usize>);
 type Entries<T> = HashMap<u64, Arc<T>>;
 
 /// The right to hold a large reply in memory, until it is written.
-type Room = (Option<OwnedSemaphorePermit>, Option<Slot>);
+type Room = (Option<OwnedSemaphorePermit>, Option<Permit>);
 
 pub(crate) struct Session {
     queries: Queries,
     caller: Credentials,
-    team: Team,
+    team: Option<String>,
     /// One page at a time, so that a stuck engine holds only one of the node's places for pages.
     page_turn: Arc<Semaphore>,
     /// Takes the answer, unless the engine talks to its client itself.
@@ -69,8 +69,8 @@ fn entry<T>(entries: &Mutex<Entries<T>>, id: u64) -> QueryResult<Arc<T>> {
 }
 
 impl Session {
-    pub(crate) fn new(queries: &Queries, caller: Credentials, slot: &Slot) -> Self {
-        let team = slot.team().clone();
+    pub(crate) fn new(queries: &Queries, caller: Credentials, slot: &Permit) -> Self {
+        let team = slot.team().map(str::to_owned);
         let page_turn = Arc::new(Semaphore::new(1));
         let (output, events, cancel, pong, statements, cursors) = Default::default();
         let queries = queries.clone();
@@ -194,9 +194,9 @@ impl Session {
             // The few engines for steps are limited by their own places.
             Call::Explain(_) | Call::Fetch(..) if self.events.is_none() => {
                 let turn = self.page_turn.clone().acquire_owned().await.ok();
-                (turn, Some(self.queries.pages.take(&self.team).await))
+                (turn, Some(self.queries.pages.acquire(self.team.as_deref()).await))
             }
-            Call::Step(_) => (None, Some(self.queries.results.take(&self.team).await)),
+            Call::Step(_) => (None, Some(self.queries.results.acquire(self.team.as_deref()).await)),
             _ => Room::default(),
         }
     }

@@ -123,7 +123,7 @@ impl Restore {
         };
         match self.store(&blobs.for_team(blob.team.as_deref()), blob.hash, &names).await {
             // One disk has all data now, and a team's share of it may be too small.
-            Err(BackupError::Blobs(BlobError::ShareFull { .. })) => {
+            Err(BackupError::Blobs(BlobError::QuotaExceeded(_))) => {
                 self.store(&blobs, blob.hash, &names).await?;
             }
             stored => stored?,

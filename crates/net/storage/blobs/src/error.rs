@@ -1,8 +1,8 @@
 //! Why something with a blob failed. Nodes send these errors to each other.
 
-use net_disk::limits::NEW_SHARE_FACTOR;
+use net_disk::OverQuota;
 use net_node::{RpcError, Status};
-use net_types::{Exit, Failure};
+use net_types::{Exit, Failure, QuotaExceeded};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -54,25 +54,9 @@ pub enum BlobError {
     /// A disk has no room.
     #[error("the disk of node {0} is almost full")]
     DiskFull(String),
-    /// A team has used its share of a node's room.
-    #[error(
-        "the team {team} has used its share of the disk of node {node}: its blobs and logs have {} MiB, {} MiB are \
-         free for teams, and a team may have {NEW_SHARE_FACTOR} times what stays free. Trim logs, or delete large \
-         values, jobs, objects or repositories; these and failed uploads count for up to two more hours. Or ask an \
-         administrator to run \"blob unpin\" and \"blob gc\", or for a larger disk",
-        used_bytes >> 20,
-        free_bytes >> 20
-    )]
-    ShareFull {
-        /// The team.
-        team: String,
-        /// The node.
-        node: String,
-        /// Bytes that the team has there.
-        used_bytes: u64,
-        /// Bytes that are free for all teams there.
-        free_bytes: u64,
-    },
+    /// A team would exceed its quota of a node's disk.
+    #[error("{0}")]
+    QuotaExceeded(String),
     /// A file cannot be read or written.
     #[error("{0}")]
     Storage(String),
@@ -109,6 +93,16 @@ impl From<std::io::Error> for BlobError {
     }
 }
 
+impl BlobError {
+    /// The error for blobs that do not fit into a team's quota.
+    pub fn over_quota(over: OverQuota, team: &str, node: impl std::fmt::Display) -> Self {
+        let advice = "Trim logs, or delete large values, jobs, objects or repositories; these and failed uploads \
+                      count for up to two more hours. Or ask an administrator to run \"blob unpin\" and \"blob gc\", \
+                      or for a larger disk";
+        Self::QuotaExceeded(over.explain(team, node, advice).0)
+    }
+}
+
 impl From<BlobError> for Failure {
     fn from(error: BlobError) -> Self {
         let exit = match error {
@@ -117,12 +111,12 @@ impl From<BlobError> for Failure {
             BlobError::Denied(_) => Exit::Denied,
             BlobError::Invalid(_) | BlobError::IsFolder(_) | BlobError::IsFile(_) => Exit::Usage,
             BlobError::Unreachable(_) => Exit::NotConnected,
+            BlobError::QuotaExceeded(text) => return QuotaExceeded(text).into(),
             BlobError::Incomplete(_)
             | BlobError::Malformed(_)
             | BlobError::InUse(_)
             | BlobError::TooFewReplicas { .. }
             | BlobError::DiskFull(_)
-            | BlobError::ShareFull { .. }
             | BlobError::Storage(_) => Exit::Failed,
         };
         let help = match error {

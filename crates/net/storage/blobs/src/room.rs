@@ -75,7 +75,7 @@ impl Pressure {
 mod tests {
     use std::sync::atomic::Ordering;
 
-    use net_disk::Room;
+    use net_disk::DiskQuotas;
     use net_node::NodeId;
 
     use super::*;
@@ -86,7 +86,7 @@ mod tests {
     fn a_store_counts_its_pieces_once_and_again_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            let room = Room::default();
+            let room = DiskQuotas::default();
             let options = crate::StorageOptions { room: Some(room.clone()), ..Default::default() };
             let store = Store::open(NodeId(1), folder.path(), &options).unwrap();
             for piece in [b"a", b"b", b"a"] {

@@ -73,7 +73,7 @@ pub struct StorageOptions {
     /// Bytes that blobs may use. By default all of the disk but a reserve.
     pub capacity_bytes: Option<u64>,
     /// The room that blobs share with a database and with logs on the same disk.
-    pub room: Option<net_disk::Room>,
+    pub room: Option<net_disk::DiskQuotas>,
     /// Bytes for pieces that the node has read from others; 0 for no cache. By default
     /// [`DEFAULT_CACHE_BYTES`](crate::limits::DEFAULT_CACHE_BYTES).
     pub cache_bytes: Option<u64>,

@@ -1,4 +1,4 @@
-//! What the blobs of each team use of a node's [`Room`].
+//! What the blobs of each team use of a node's [`DiskQuotas`].
 //!
 //! A piece counts for the team that first stores it on this node, until a collection removes it. So unfinished
 //! uploads and copies count too, and no size that a caller states matters.
@@ -13,7 +13,7 @@ use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use net_disk::{Growth, Pending, Room, TeamId};
+use net_disk::{DiskQuotas, Growth, OverQuota, Pending, TeamId};
 use net_types::lock_for_disk;
 use net_wire::DecodeError;
 use net_wire::schema::{Input, Wire};
@@ -82,8 +82,8 @@ impl Charge {
 
 /// Why a piece is not stored for a team.
 pub(crate) enum Refusal {
-    /// The team has used its share.
-    Share { used_bytes: u64, free_bytes: u64 },
+    /// The team would exceed its quota.
+    Quota(OverQuota),
     /// The disk has failed.
     Disk(io::Error),
 }
@@ -99,7 +99,7 @@ type Sums = BTreeMap<ShareId, u64>;
 
 /// The pieces of each team on this node.
 pub(crate) struct Shares {
-    pub(crate) room: Room,
+    pub(crate) room: DiskQuotas,
     /// With the pieces that are being written.
     sums: Mutex<Sums>,
 }
@@ -114,7 +114,7 @@ impl Drop for Shares {
 
 impl Shares {
     /// Counts the stored pieces in a room.
-    pub(crate) fn new(sums: Sums, room: Room) -> Self {
+    pub(crate) fn new(sums: Sums, room: DiskQuotas) -> Self {
         sums.iter().for_each(|(id, bytes)| room.count(id.team, 0, *bytes));
         Self { room, sums: Mutex::new(sums) }
     }
@@ -137,10 +137,7 @@ impl Shares {
         more: u64,
         free_bytes: u64,
     ) -> Result<(), Refusal> {
-        let within = |used_bytes, free_bytes| match growth.left(used_bytes, free_bytes) {
-            left if left >= more.max(1) => Ok(left),
-            _ => Err(Refusal::Share { used_bytes, free_bytes }),
-        };
+        let within = |used, free| growth.check(used, free, more.max(1)).map_err(Refusal::Quota);
         let left = within(self.room.used(id.team), free_bytes)?;
         match id.part {
             Some(_) => within(sums.get(&id).copied().unwrap_or(0), left).map(drop),
@@ -160,6 +157,7 @@ impl Shares {
         let fits = self.fits(&sums, (id, charge.growth), more, free()?);
         fits.inspect_err(|_| self.room.note_refusal())?;
         self.count(&mut sums, id, 0, more);
+        self.room.note_name(id.team, charge.team.split(FOR).next().unwrap_or_default());
         Ok(self.room.pending(more))
     }
 

@@ -11,7 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
-use net_disk::{Disk, DiskUsage, FolderLock, FsDisk, Room, is_full, private_folder, sync_folder};
+use net_disk::{
+    Disk, DiskQuotas, DiskUsage, FolderLock, FsDisk, is_full, private_folder, sync_folder,
+};
 use net_node::NodeId;
 use net_types::{lock, lock_for_disk};
 use serde::Serialize;
@@ -52,7 +54,7 @@ pub(crate) struct Store {
     pub(crate) collecting: Mutex<()>,
     at_work: Arc<Semaphore>,
     capacity_bytes: Option<u64>,
-    room: Option<Room>,
+    room: Option<DiskQuotas>,
     is_passing: bool,
     pressure: Mutex<Pressure>,
     pub(crate) moves: Moves,
@@ -203,11 +205,7 @@ impl Store {
 
     fn refused(&self, charge: &Charge, refusal: Refusal) -> BlobError {
         match refusal {
-            Refusal::Share { used_bytes, free_bytes } => {
-                let team = charge.team.clone();
-                let node = self.own.to_string();
-                BlobError::ShareFull { team, node, used_bytes, free_bytes }
-            }
+            Refusal::Quota(over) => BlobError::over_quota(over, &charge.team, self.own),
             Refusal::Disk(error) => self.fault(&error),
         }
     }

@@ -1,7 +1,7 @@
 //! Why something with a log failed. Nodes send these errors to each other.
 
 use net_node::{NameError, RpcError};
-use net_types::{Exit, Failure};
+use net_types::{Exit, Failure, QuotaExceeded};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -94,9 +94,9 @@ pub enum LogsError {
     /// The disk of the leader is full. Nothing was appended.
     #[error("the disk of the log's leader is full. Free space, or drop old events with `log trim`")]
     DiskFull,
-    /// The log's team has used its share of a node's disk, or of its logs. Nothing was appended or created.
+    /// The log's team would exceed its quota of a node's disk, or of its logs. Nothing was appended or created.
     #[error("{0}")]
-    ShareFull(String),
+    QuotaExceeded(String),
     /// A replica cannot read or write its files.
     #[error("{0}")]
     Storage(String),
@@ -144,6 +144,12 @@ impl From<NameError> for LogsError {
     }
 }
 
+impl From<QuotaExceeded> for LogsError {
+    fn from(error: QuotaExceeded) -> Self {
+        Self::QuotaExceeded(error.0)
+    }
+}
+
 impl From<LogsError> for Failure {
     fn from(error: LogsError) -> Self {
         if let LogsError::NotFound { name } = &error {
@@ -154,6 +160,7 @@ impl From<LogsError> for Failure {
             LogsError::Name(_) | LogsError::Settings(_) | LogsError::TooLarge { .. } => Exit::Usage,
             LogsError::NotFound { .. } => Exit::NotFound,
             LogsError::Denied(_) => Exit::Denied,
+            LogsError::QuotaExceeded(text) => return QuotaExceeded(text).into(),
             LogsError::Exists { .. } | LogsError::Moved { .. } => Exit::Exists,
             LogsError::Unreachable(_) | LogsError::Stopping => Exit::NotConnected,
             LogsError::Timeout(_) | LogsError::Uncertain(_) | LogsError::UnderReplicated { .. } => {
@@ -164,7 +171,6 @@ impl From<LogsError> for Failure {
             | LogsError::Replaced { .. }
             | LogsError::Lost { .. }
             | LogsError::DiskFull
-            | LogsError::ShareFull(_)
             | LogsError::Storage(_) => Exit::Failed,
         };
         Self::new(exit, error.to_string())

@@ -247,14 +247,14 @@ impl LogSummary {
 }
 
 /// The role of a follower that stays behind, since the share of its log is full on its node.
-pub(crate) const SHARE_FULL: &str = "share full";
+pub(crate) const QUOTA_FULL: &str = "quota full";
 
 /// A replica's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     /// Its node id.
     pub node: u64,
-    /// `leader`, `follower`, `candidate`, `catching up`, `share full`, `failed`, `damaged` or `unreachable`.
+    /// `leader`, `follower`, `candidate`, `catching up`, `quota full`, `failed`, `damaged` or `unreachable`.
     pub role: String,
     /// Sequence number after its newest event.
     pub next: u64,

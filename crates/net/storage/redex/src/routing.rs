@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::logs::{ASKED, SEARCH_TIME};
 use crate::names::NAMES;
-use crate::protocol::{Append, Inspect, LogSummary, LogsResult, ReplicaReport, SHARE_FULL, Trim};
+use crate::protocol::{Append, Inspect, LogSummary, LogsResult, QUOTA_FULL, ReplicaReport, Trim};
 use crate::{Appended, Logs, LogsError, gateway};
 
 /// Time that replicas have to say why a request has failed.
@@ -285,9 +285,9 @@ impl Logs {
         let inspect = |member: &NodeId| timeout(EXPLAIN_TIME, self.inspect(*member, &wanted));
         let seen = join_all(members.iter().map(inspect)).await;
         let mut replicas = seen.into_iter().filter_map(|seen| Some(seen.ok()?.ok()??.1));
-        LogsError::Timeout(match replicas.find(|replica| replica.role == SHARE_FULL) {
+        LogsError::Timeout(match replicas.find(|replica| replica.role == QUOTA_FULL) {
             Some(full) => format!(
-                "the share of the log {name:?} is full on node {}, so too few replicas take events. Drop events \
+                "the quota of the log {name:?} is full on node {}, so too few replicas take events. Drop events \
                  with `log trim`, or enlarge that disk",
                 NodeId(full.node)
             ),

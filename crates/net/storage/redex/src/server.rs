@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use net_disk::{Room, Teams};
+use net_disk::{DiskQuotas, Teams};
 use net_node::{MeshNode, ServeError, Served};
 use net_reconcile::{Audit, Reconciler, Running};
 use net_types::lock;
@@ -50,7 +50,7 @@ pub struct StorageOptions {
     pub teams: Option<Teams>,
     /// The room of the disk, in which the logs of each team count for its share. By default there are no
     /// limits.
-    pub room: Room,
+    pub room: DiskQuotas,
     /// The nodes that store logs together. By default, all that say that they store logs.
     pub members: Option<Members>,
     /// Decides about names, where a consistent store does.
@@ -78,7 +78,7 @@ impl Default for StorageOptions {
             balance_interval: BALANCE_INTERVAL,
             admission: None,
             teams: None,
-            room: Room::default(),
+            room: DiskQuotas::default(),
             members: None,
             names: None,
             entry_check: None,

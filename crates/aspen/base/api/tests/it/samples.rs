@@ -3,12 +3,12 @@
 use aspen_api::cluster::{
     AddLearner, AddPeer, ChangeMembership, ClusterMember, ClusterStateResult, Done,
     EndedCredential, EndedCredentials, ExpungeNode, GetClusterState, GetClusterTicket, GetHealth,
-    GetLeader, GetMembers, GetMetrics, GetNodeInfo, GetRaftMetrics, GetTime, HealthCheck,
-    HealthReason, HealthResult, HealthStatus, InitCluster, KeyRevocation, LeaderResult,
-    ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult, Ping, Pong,
-    PromoteLearner, RaftMetricsResult, RaftState, RemoveMember, ReplicationProgress,
-    RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList, TransferLeader,
-    TriggerSnapshot,
+    GetLeader, GetMembers, GetMetrics, GetNodeInfo, GetQuotas, GetRaftMetrics, GetTime,
+    HealthCheck, HealthReason, HealthResult, HealthStatus, InitCluster, KeyRevocation,
+    LeaderResult, ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult, Ping, Pong,
+    PromoteLearner, QuotaGap, QuotaReport, QuotaUsage, RaftMetricsResult, RaftState, RemoveMember,
+    ReplicationProgress, RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList,
+    TransferLeader, TriggerSnapshot,
 };
 use aspen_api::codec::Wire;
 use aspen_api::kv::{
@@ -167,7 +167,20 @@ fn node_samples() -> Vec<Sample> {
         Sample::of(GetNodeInfo {}, info),
         Sample::of(GetLeader {}, LeaderResult { leader: Some(member()) }),
         Sample::of(GetTime {}, aspen_api::ClusterTime { wall_ms: 9, log_time: LogTime(7) }),
+        Sample::of(GetQuotas {}, quota_report()),
     ]
+}
+
+fn quota_report() -> QuotaReport {
+    let row = QuotaUsage {
+        resource: "r".into(),
+        node_id: Some(MemberId(3)),
+        team: Some("t".into()),
+        used_bytes: 4,
+        limit_bytes: 5,
+    };
+    let gap = QuotaGap { resource: "r".into(), node_id: None, reason: "x".into() };
+    QuotaReport { rows: vec![row], gaps: vec![gap], has_leader: true }
 }
 
 fn member_samples() -> Vec<Sample> {

@@ -93,7 +93,7 @@ impl State {
                     log_time_ms: self.now_ms,
                     request_id,
                     reach: None,
-                    share: None,
+                    quota: None,
                     command,
                 };
                 let mut applier = Applier::open(&mut self.tables).unwrap();

@@ -52,7 +52,7 @@ fn is_allowed<T>(result: std::result::Result<T, ApiError>) -> std::result::Resul
     match result {
         Err(error) if error.code == ErrorCode::Forbidden => Ok(false),
         // Users need the mount to delete keys from a full disk.
-        Err(error) if error.code != ErrorCode::DiskFull => Err(error),
+        Err(error) if !error.code.is_out_of_space() => Err(error),
         _ => Ok(true),
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aspen_api::ClusterTicket;
-use aspen_cluster::disk::{Disk, FolderLock, FsDisk, MemoryDisk, Room};
+use aspen_cluster::disk::{Disk, DiskQuotas, FolderLock, FsDisk, MemoryDisk};
 use aspen_cluster::{BackupRows, ClusterConfig, ClusterNode, MeshTransport, StartError};
 use aspen_part::{Site, TokenPolicy};
 use net_backup::Rebuild;
@@ -131,9 +131,9 @@ pub(super) async fn start_node(
         backup,
         authorizer: settings.tokens.authorizer(),
         room: match settings.tokens.policy() {
-            TokenPolicy::Ignored => Room::default(),
+            TokenPolicy::Ignored => DiskQuotas::default(),
             TokenPolicy::Optional | TokenPolicy::Required => {
-                Room::with_shares(settings.data_dir.clone())
+                DiskQuotas::with_quotas(settings.data_dir.clone())
             }
         },
         has_run,

@@ -148,7 +148,7 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
         cli.run_with(&args, &noise(round, 3 << 20))
     };
     let refused = (1..).map(|round| put("shop", round)).find(|ran| ran.code != 0).unwrap();
-    assert!(refused.stderr.contains("the team shop has used its share"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("the team shop would exceed its quota"), "{}", refused.stderr);
     let said = crate::blob_shares::put_object(&node, "shop", 5 << 20);
     assert!(said.contains("QuotaExceeded"), "{said}");
     cli.json(&["repo", "create", APP]).json();
@@ -158,7 +158,7 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
     };
     // The disk's usage varies a little, so the share may have room for a piece again.
     let mut said = (2_000..2_010).map(|round| (put("shop", round), lfs("shop")).1);
-    assert!(said.any(|said| said.contains("the team shop has used its share")));
+    assert!(said.any(|said| said.contains("the team shop would exceed its quota")));
     assert_eq!(put("other", 1_000).code, 0);
     assert!(lfs("third").contains("href"), "the node may have most pieces of a large object");
 }
@@ -192,13 +192,14 @@ fn logs_use_the_share_of_their_team_and_give_it_back() {
         cli.run_with(&[&["--token", token], &words(line)[..]].concat(), input)
     };
     let events = [vec![b'e'; 1 << 20], vec![b'\n']].concat().repeat(2);
-    let is_refused = |ran: &Ran| ran.code != 0 && ran.stderr.contains("is full: shop has");
+    let is_refused =
+        |ran: &Ran| ran.code != 0 && ran.stderr.contains("the team shop would exceed its quota");
     let mut appends = (0..200).map(|_| run(&shop, "log append a", &events));
     let refused = appends.find(|ran| ran.code != 0).unwrap();
     assert!(is_refused(&refused), "{}", refused.stderr);
     assert!(is_refused(&run(&shop, "log create b", b"")), "a further log has no further share");
     let blob = run(&shop, "blob put - --name f", &noise(1, 5 << 20));
-    assert!(blob.stderr.contains("the team shop has used its share"), "{}", blob.stderr);
+    assert!(blob.stderr.contains("the team shop would exceed its quota"), "{}", blob.stderr);
 
     assert_eq!(run(&other, "log append c", &events).code, 0);
     assert_eq!(run(&other, "blob put - --name g", &noise(2, 3 << 20)).code, 0);
@@ -225,7 +226,7 @@ fn a_team_that_fills_its_share_of_the_store_leaves_room_for_others() {
         run(token, &["kv", "set", &format!("a/{at}"), "--file", "-"], &noise(at, 500 << 10))
     };
     let refused = (1..).map(|at| set(&shop, at)).find(|ran| ran.code != 0).unwrap();
-    let sentence = "the team \"shop\" has used its share of the store";
+    let sentence = "the team shop would exceed its quota of the store";
     assert!(refused.stderr.contains(sentence), "{}", refused.stderr);
     let item = "x".repeat(100_000);
     let enqueue = |token: &str| run(token, &["queue", "enqueue", "q", &item], b"");

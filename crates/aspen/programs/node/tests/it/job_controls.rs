@@ -93,7 +93,7 @@ async fn a_team_at_its_share_is_refused_alone_with_its_schedules() {
         run(&a, "job pause a.new"),
         cli.run(&words("job schedule run s")),
     ] {
-        assert!(refused.stderr.contains("the team a has used its share"), "{}", refused.stderr);
+        assert!(refused.stderr.contains("the team a would exceed its quota"), "{}", refused.stderr);
     }
     assert_eq!([run(&b, "job submit b.new").code, cli.run(&words("job submit new")).code], [0, 0]);
     assert_eq!(run(&b, "job pause a.0").code, 5);

@@ -31,16 +31,16 @@ fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
     has(&log.stderr, "--job-storage-mib");
 
     let large = run(&a, "job run -- sh -c", &["yes | head -c 600000 > $ASPEN_RESULT"]);
-    has(&large.stderr, "cannot store its result: the team a has used its share");
+    has(&large.stderr, "cannot store its result: the team a would exceed its quota");
 
     let args = ["sh", "-c", "yes | head -c 600000 > file"];
     let packing = json!({ "args": args, "pack": { "out": { "paths": ["file"] } } }).to_string();
     let packed = run(&a, "job submit shell --wait --data", &[&packing]);
-    has(&packed.stderr, "cannot store its artifacts: the team a has used its share");
+    has(&packed.stderr, "cannot store its artifacts: the team a would exceed its quota");
 
     let data = "x".repeat(80_000);
     assert_eq!(run(&a, "job schedule one --every 1h -- echo", &[&data]).code, 0);
-    has(&run(&a, "job schedule two --every 1h -- echo", &[&data]).stderr, "has used its share");
+    has(&run(&a, "job schedule two --every 1h -- echo", &[&data]).stderr, "would exceed its quota");
     for line in ["one --every 1h -- true", "show one", "pause one", "run one", "rm one"] {
         has(&run(&b, &format!("job schedule {line}"), &[]).stderr, "belongs to the team a");
     }
@@ -92,7 +92,7 @@ fn a_team_reaches_only_its_own_commands_and_a_worker_runs_those_of_all() {
     let script = folder.path().join("large.sh");
     std::fs::write(&script, "#".repeat(5 << 20)).unwrap();
     let line = format!("job run --detach --file {}", script.display());
-    assert!(run(&a, &line).stderr.contains("has used its share"));
+    assert!(run(&a, &line).stderr.contains("would exceed its quota"));
     assert_eq!(run(&a, &format!("{line} --idempotency-key k")).text().trim(), "shell-1");
     assert_eq!(cli.json(&words("blob ls")).json(), json!([]));
 }

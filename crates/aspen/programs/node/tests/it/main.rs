@@ -53,6 +53,7 @@ mod ports;
 mod process;
 mod proxy;
 mod queues;
+mod quotas;
 #[path = "../../../cli/tests/it/ran.rs"]
 mod ran;
 mod refusals;

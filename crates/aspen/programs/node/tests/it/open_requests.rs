@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
 /// another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 25] = [
+const ANY_TOKEN: [(&str, &str); 26] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("CreateConsoleLink", "the link has only the caller's own token"),
     ("GetClusterState", "clients must find the members"),
@@ -21,6 +21,7 @@ const ANY_TOKEN: [(&str, &str); 25] = [
     ("GetOverview", "only without the names of locks, queues and jobs"),
     ("GetPluginStates", "whether plugins run, without their data"),
     ("GetProgramRights", "it is about the caller's own token"),
+    ("GetQuotas", "only an administrator sees other teams than its own"),
     ("GetRaftMetrics", "the state of consensus, for monitoring"),
     ("GetStatus", "only without the names of locks, queues and jobs"),
     ("GetVerdict", "only without the names of logs, files and daemons"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aspen_api::kv::{Lifetime, WriteOperation};
 use aspen_api::service::{Caller, OpenLine, Origin};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore};
+use aspen_api::{ApiError, KeyValueStore};
 use aspen_table::{AUDIT, AuditEffect, AuditLine, Hex};
 
 use super::ClusterNode;
@@ -39,7 +39,7 @@ impl ClusterNode {
         let store = self.store();
         match store.write(vec![set(&key, &line, AUDIT_LIFE)?]).await {
             // New members and deletions are the ways out of full disks and of a full share.
-            Err(error) if error.code == ErrorCode::DiskFull => {
+            Err(error) if error.code.is_out_of_space() => {
                 tracing::warn!(?line, "the store has no room for this line of the audit");
             }
             written => drop(written?),

@@ -11,7 +11,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::limits::COMPARE_INTERVAL;
 use crate::runtime::Blocking;
 use aspen_kv::HistoryPolicy;
-use net_disk::{Disk, Room};
+use net_disk::{Disk, DiskQuotas};
 use net_log::{LogOptions, WriterDrive};
 use net_node::MeshSecrets;
 
@@ -153,7 +153,7 @@ pub struct ClusterConfig {
     pub disk: Arc<dyn Disk>,
     /// How the store and the files of teams divide that disk. Teams have shares of the store if they have
     /// shares of this room.
-    pub room: Room,
+    pub room: DiskQuotas,
     /// Whether it is known to have run on this folder before, which is then not empty.
     pub has_run: bool,
     /// A backup that a new folder is filled from; the node is then a cluster of its own.
@@ -205,7 +205,7 @@ impl ClusterConfig {
             version: env!("CARGO_PKG_VERSION").into(),
             top_level: Level::TOP,
             disk,
-            room: Room::default(),
+            room: DiskQuotas::default(),
             has_run: false,
             backup: None,
             timing: Timing::default(),

@@ -165,7 +165,7 @@ impl ClusterNode {
     }
 
     /// How the store and the files of teams divide the data disk.
-    pub fn room(&self) -> &net_disk::Room {
+    pub fn room(&self) -> &net_disk::DiskQuotas {
         &self.0.consensus.config.room
     }
 

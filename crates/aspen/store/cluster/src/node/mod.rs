@@ -18,6 +18,7 @@ mod handle;
 mod key_revocation;
 mod member;
 mod members;
+mod quotas;
 mod read;
 mod replica;
 mod report;

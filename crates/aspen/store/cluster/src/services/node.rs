@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use aspen_api::cluster::{
-    GetHealth, GetLeader, GetMetrics, GetNodeInfo, GetRaftMetrics, GetTime, HealthReason,
-    HealthResult, HealthStatus, MetricsResult, Ping, Pong,
+    GetHealth, GetLeader, GetMetrics, GetNodeInfo, GetQuotas, GetRaftMetrics, GetTime,
+    HealthReason, HealthResult, HealthStatus, MetricsResult, Ping, Pong,
 };
 use aspen_api::limits::{MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS};
 use aspen_api::service::{Family, Routes, Service, Tier};
@@ -67,5 +67,8 @@ impl Service for NodeService {
             .on(&self, |s, _, _: GetNodeInfo| async move { Ok(s.node.info()) })
             .on(&self, |s, _, _: GetTime| async move { Ok(s.node.time()) })
             .on(&self, |s, _, _: GetLeader| async move { Ok(s.node.leader()) })
+            .on(&self, |s, caller, _: GetQuotas| async move {
+                Ok(s.node.quotas(&s.systems, caller.team).await)
+            })
     }
 }

@@ -296,7 +296,7 @@ fn entry(index: u64, value: Vec<u8>) -> RaftEntry {
         log_time_ms: 0,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command,
     };
     let payload = EntryPayload::Normal(Proposed(proposal.encode()));

@@ -60,7 +60,7 @@ fn large_entry(index: u64, bytes: usize) -> RaftEntry {
         log_time_ms: 0,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command,
     };
     let payload = EntryPayload::Normal(Proposed(proposal.encode()));

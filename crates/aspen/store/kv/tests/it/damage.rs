@@ -254,7 +254,7 @@ fn entries_out_of_order_are_refused() {
         log_time_ms: 0,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command: Command::Tick {},
     };
     let refused = applier.apply(applied, &proposal);

@@ -159,7 +159,7 @@ fn the_number_of_clients_is_bounded_and_the_most_silent_one_goes_first() {
             log_time_ms,
             request_id,
             reach: None,
-            share: None,
+            quota: None,
             command: set("v"),
         };
         applier.apply(Revision(n + 1), &proposal).unwrap();
@@ -173,7 +173,7 @@ fn the_number_of_clients_is_bounded_and_the_most_silent_one_goes_first() {
             log_time_ms: 0,
             request_id,
             reach: None,
-            share: None,
+            quota: None,
             command: set("w"),
         };
         applier.apply(Revision(revision), &proposal).unwrap()

@@ -151,18 +151,18 @@ fn proposals_are_pinned() {
         log_time_ms: 1,
         request_id: Some(request_id),
         reach: None,
-        share: None,
+        quota: None,
         command: command.clone(),
     };
     let unnamed = Proposal { request_id: None, log_time_ms: 1_000, ..named.clone() };
     let reach = Some(KeySet::under(["a".parse().unwrap()]));
     let restricted = Proposal { reach, ..named.clone() };
-    let share = Some(aspen_kv::Share {
+    let quota = Some(aspen_kv::TeamQuota {
         team: aspen_api::team::TeamName::new("a"),
         limit_bytes: 300,
         least_bytes: 7,
     });
-    let of_team = Proposal { share, ..unnamed.clone() };
+    let of_team = Proposal { quota, ..unnamed.clone() };
     let pinned = "01 01 01 01 cccccccccccccccccccccccccccccccc ac02 c801 05ac02
          01 01 e807 00 05ac02
          01 01 01 03 cccccccccccccccccccccccccccccccc ac02 c801 01 0161 01 0162 05ac02
@@ -182,7 +182,7 @@ fn a_proposal_of_a_higher_level_is_told_from_a_damaged_one() {
         log_time_ms: 1,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command: Command::Step { level: Level(7) },
     };
     let top = Level(6);

@@ -13,6 +13,6 @@ mod memory_store;
 mod model;
 mod operations;
 mod quick;
+mod quotas;
 mod reach;
-mod shares;
 mod store;

@@ -17,7 +17,7 @@ fn cost(store: &Store, command: Command, request_id: Option<RequestId>) -> Optio
         log_time_ms: store.now_ms,
         request_id,
         reach: None,
-        share: None,
+        quota: None,
         command,
     };
     quick_cost(&store.tables, &store.header(), &proposal)

@@ -39,7 +39,7 @@ pub(crate) struct Store {
     pub(crate) revision: u64,
     pub(crate) now_ms: u64,
     /// The team of the next entries.
-    pub(crate) share: Option<aspen_kv::Share>,
+    pub(crate) quota: Option<aspen_kv::TeamQuota>,
     /// Whether a test has changed rows by hand, so that the invariants do not hold.
     pub(crate) is_unchecked: bool,
 }
@@ -70,7 +70,7 @@ impl Store {
             log_time_ms: self.now_ms,
             request_id,
             reach,
-            share: self.share.clone(),
+            quota: self.quota.clone(),
             command,
         };
         // As a replica would see it.

@@ -30,8 +30,7 @@ impl From<BlobsError> for ApiError {
             BlobError::NotFound(_) => ErrorCode::NotFound,
             BlobError::Exists(_) | BlobError::InUse(_) => ErrorCode::Conflict,
             BlobError::DiskFull(_) => ErrorCode::DiskFull,
-            // Workers do not retry after this code, so a team's job does not hold a worker that others need.
-            BlobError::ShareFull { .. } => ErrorCode::TooLarge,
+            BlobError::QuotaExceeded(_) => ErrorCode::QuotaExceeded,
             BlobError::Incomplete(_)
             | BlobError::TooFewReplicas { .. }
             | BlobError::Denied(_)

@@ -25,7 +25,7 @@ fn blob_error(error: impl Into<BlobsError>) -> ApiError {
         BlobsError::Blob(BlobError::NotFound(_)) => {
             not_found("no member that answers has the blob")
         }
-        error @ BlobsError::Blob(BlobError::ShareFull { .. }) => error.into(),
+        error @ BlobsError::Blob(BlobError::QuotaExceeded(_)) => error.into(),
         error => unavailable(error.to_string()),
     }
 }

@@ -169,7 +169,10 @@ impl Driver {
                 rows.internals.source = Some(source);
                 hold.add(held);
             }
-            Err(error) if self.is_last_attempt || error.code == ErrorCode::TooLarge => {
+            Err(error)
+                if self.is_last_attempt
+                    || matches!(error.code, ErrorCode::TooLarge | ErrorCode::QuotaExceeded) =>
+            {
                 rows.internals.stop = Some(failure(format!(
                     "cannot store the files of the commit: {}",
                     error.message

@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use aspen_api::{ErrorCode, Revision, SHELL_JOBS};
+use aspen_api::{ApiError, ErrorCode, Revision, SHELL_JOBS};
 use aspen_blobs::Hold;
 use aspen_ci::limits::{MAX_RUN_NOTE_BYTES, MAX_RUN_WAIT_MS};
 use aspen_ci::{Archive, Glob, JobSpec, JobState, RunJob, RunSummary, cut};
@@ -131,10 +131,12 @@ impl Driver {
                 return Ok(Some(rows.internals.tasks[index].id.insert(id).clone()));
             }
             // A job that exists already would have been found.
-            Err(error) if error.code == ErrorCode::RateLimited && is_stopping => {
+            Err(ApiError { code: ErrorCode::RateLimited | ErrorCode::QuotaExceeded, .. })
+                if is_stopping =>
+            {
                 set(own, JobState::Cancelled, None);
             }
-            Err(error) if matches!(error.code, ErrorCode::RateLimited | ErrorCode::DiskFull) => {
+            Err(error) if error.code == ErrorCode::RateLimited || error.code.is_out_of_space() => {
                 set(
                     own,
                     JobState::Queued,

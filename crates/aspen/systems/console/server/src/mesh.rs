@@ -102,7 +102,7 @@ pub(crate) async fn audit(visit: &Visit, what: String) -> Result<(), ApiError> {
     let line = (holder, format!("ask the console to {what}"), true);
     match visit.site.member.audit(vec![line.clone()], MESH_AUDIT_LIFE).await {
         // As for requests: removing a file is a way out of full disks.
-        Err(error) if error.code == ErrorCode::DiskFull => {
+        Err(error) if error.code.is_out_of_space() => {
             tracing::warn!(?line, "the store has no room for this line of the audit");
             Ok(())
         }

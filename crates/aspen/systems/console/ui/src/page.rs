@@ -110,6 +110,7 @@ impl Page {
             ErrorCode::NotFound => "Not found",
             ErrorCode::Forbidden => "No access",
             ErrorCode::TooLarge => "Too large",
+            ErrorCode::QuotaExceeded => "Quota exceeded",
             ErrorCode::InvalidRequest | ErrorCode::InvalidToken => "Invalid request",
             code if code.is_unavailable() => "The cluster cannot answer",
             _ => "The request has failed",

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use aspen_api::Key;
 use aspen_api::team::TeamName;
+use net_types::QuotaRule;
 
 use crate::limits::{MAX_ACTIVE_OBJECTS, MAX_TEAM_OBJECTS};
 
@@ -36,9 +37,10 @@ impl<T> Active<T> {
         }
         if let Some(team) = &team {
             let own = self.counts.get(team.as_str()).copied().unwrap_or(0);
-            if own >= MAX_TEAM_OBJECTS.saturating_sub(self.objects.len()) {
+            let free = MAX_TEAM_OBJECTS.saturating_sub(self.objects.len());
+            if QuotaRule::Half.available(own as u64, free as u64) == 0 {
                 return Err(format!(
-                    "the team \"{team}\" has its share of objects of this kind in use: {own}"
+                    "the team \"{team}\" has its quota of objects of this kind in use: {own}"
                 ));
             }
             self.counts.insert(team.to_string(), own + 1);

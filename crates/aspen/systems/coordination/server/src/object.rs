@@ -172,7 +172,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
                 Err(error) => {
                     self.loaded = None;
                     return match error.code {
-                        ErrorCode::DiskFull => self.fail_payer(error),
+                        code if code.is_out_of_space() => self.fail_payer(error),
                         _ => self.fail(&error),
                     };
                 }

@@ -7,7 +7,6 @@
 //! reads them; Automerge runs only inside `Library::compute`.
 
 mod advance;
-mod budget;
 mod diff;
 mod json;
 mod library;

@@ -14,11 +14,11 @@ use aspen_part::Site;
 use aspen_table::{Row, Update};
 use automerge::{Automerge, ChangeHash};
 use bytes::Bytes;
-use net_types::lock;
+use net_task::{FairSemaphore, Permit};
+use net_types::{QuotaRule, lock};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::budget::{Budget, Charge, Team, Turns};
 use crate::limits::*;
 use crate::presence::{Presence, Queued};
 use crate::rows::{DOCUMENTS, DocumentRow, not_found, try_again};
@@ -31,11 +31,11 @@ pub(crate) struct Library {
     pub(crate) site: Site,
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     /// For loaded documents and running imports.
-    pub(crate) memory: Budget,
+    pub(crate) memory: FairSemaphore,
     /// For messages and sync states.
-    pub(crate) sync_memory: Budget,
-    threads: Turns,
-    pub(crate) forwards: Turns,
+    pub(crate) sync_memory: FairSemaphore,
+    threads: FairSemaphore,
+    pub(crate) forwards: FairSemaphore,
     /// Tells of each new document.
     pub(crate) creations: watch::Sender<()>,
     pub(crate) presence: Presence,
@@ -58,7 +58,7 @@ pub(crate) struct Loaded {
     pub(crate) row: DocumentRow,
     /// The revision of the row when it was last read.
     pub(crate) revision: Revision,
-    pub(crate) charge: Charge,
+    pub(crate) charge: Permit,
     /// The digest and the file of an export with further pages.
     pub(crate) export: Option<(Bytes, Bytes)>,
     used_at: Instant,
@@ -79,15 +79,30 @@ impl Slot {
     }
 }
 
+/// Lets each team run a number of tasks at once, so that no team waits for another. Administrators count as the
+/// team with the empty name.
+fn per_team(resource: &'static str, tasks: usize) -> FairSemaphore {
+    FairSemaphore::new(resource, u64::MAX, QuotaRule::Fixed(tasks as u64))
+}
+
 impl Library {
     pub(crate) fn new(site: &Site) -> Self {
         Self {
             site: site.clone(),
             slots: Mutex::default(),
-            memory: Budget::new(MAX_LOADED_MEMORY),
-            sync_memory: Budget::with_headroom(MAX_SYNC_MEMORY),
-            threads: Turns::new(THREADS_PER_TEAM),
-            forwards: Turns::new(MAX_FORWARDED_IMPORTS),
+            memory: FairSemaphore::new(
+                "bytes of loaded documents",
+                MAX_LOADED_MEMORY,
+                QuotaRule::Fixed(MAX_LOADED_MEMORY / 2),
+            ),
+            // The node cannot take this memory back, so two teams must not fill it.
+            sync_memory: FairSemaphore::new(
+                "bytes of messages about documents",
+                MAX_SYNC_MEMORY,
+                QuotaRule::Half,
+            ),
+            threads: per_team("threads", THREADS_PER_TEAM),
+            forwards: per_team("imports", MAX_FORWARDED_IMPORTS),
             creations: watch::Sender::default(),
             presence: Presence::new(),
         }
@@ -114,11 +129,11 @@ impl Library {
     /// Runs work on a thread that may block. A panic becomes an error.
     pub(crate) async fn compute<T: Send + 'static>(
         &self,
-        team: &Team,
+        team: &Option<String>,
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let turn = self.threads.wait(team).await;
-        match self.site.pool.spawn_blocking(move || (work(), turn).0).await {
+        let permit = self.threads.acquire(Some(team.as_deref().unwrap_or_default())).await;
+        match self.site.pool.spawn_blocking(move || (work(), permit).0).await {
             Ok(result) => result,
             Err(error) if error.is_panic() => {
                 Err(crate::measure::malformed("Automerge cannot process it"))
@@ -187,7 +202,7 @@ impl Library {
         let used_at = Instant::now();
         let (from, doc, charge, export) = match known {
             Some(known) => (known.row.next, known.doc, known.charge, known.export),
-            None => (row.first, Automerge::new(), self.memory.empty(&team), None),
+            None => (row.first, Automerge::new(), self.memory.empty(team.as_deref()), None),
         };
         let mut loaded = Box::new(Loaded { doc, row, revision, charge, export, used_at });
         if from == loaded.row.next {
@@ -210,8 +225,8 @@ impl Library {
     }
 
     /// Resizes a charge. To make room it unloads documents, the least recently used first. A team that has
-    /// filled its share loses only its own.
-    pub(crate) fn reserve(&self, charge: &mut Charge, bytes: u64) -> Result<(), ApiError> {
+    /// filled its quota loses only its own.
+    pub(crate) fn reserve(&self, charge: &mut Permit, bytes: u64) -> Result<(), ApiError> {
         // The search reads all slots, so it makes room for further documents too.
         let ample = bytes + MAX_LOADED_MEMORY / 32;
         if charge.resize(bytes).is_ok() {
@@ -221,12 +236,12 @@ impl Library {
         slots.sort_by_cached_key(|slot| Some(slot.loaded.try_lock().ok()?.as_ref()?.used_at));
         for mut place in slots.iter().filter_map(|slot| slot.loaded.try_lock().ok()) {
             let is_full = self.memory.used() + ample > MAX_LOADED_MEMORY;
-            place.take_if(|loaded| is_full || loaded.row.team == charge.team);
+            place.take_if(|loaded| is_full || loaded.row.team.as_deref() == charge.team());
             if charge.resize(ample).is_ok() {
                 break;
             }
         }
-        charge.resize(bytes)
+        Ok(charge.resize(bytes)?)
     }
 
     fn all_slots(&self) -> Vec<Arc<Slot>> {

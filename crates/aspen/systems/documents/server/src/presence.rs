@@ -10,10 +10,10 @@ use aspen_api::ApiError;
 use aspen_api::cluster::Done;
 use aspen_api::service::Caller;
 use bytes::Bytes;
+use net_task::Permit;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::budget::Charge;
 use crate::library::Library;
 use crate::limits::{MAX_PEER_ID_BYTES, MAX_RELAYED_EPHEMERAL};
 use crate::members::{Ephemeral, ReadEphemeral, RelayEphemeral, Relayed};
@@ -24,7 +24,7 @@ pub(crate) const WAIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// A message that waits for editors.
-pub(crate) type Queued = Arc<(Ephemeral, Charge)>;
+pub(crate) type Queued = Arc<(Ephemeral, Permit)>;
 
 pub(crate) struct Presence {
     outgoing: broadcast::Sender<Ephemeral>,
@@ -60,7 +60,7 @@ pub(crate) fn publish(library: &Library, message: Ephemeral) {
 fn deliver(library: &Library, mut message: Ephemeral) {
     let bytes = message.data.len() + 4 * MAX_PEER_ID_BYTES;
     if let Some(slot) = library.existing_slot(&message.name)
-        && let Ok(charge) = library.sync_memory.take(&message.team, bytes as u64)
+        && let Ok(charge) = library.sync_memory.try_acquire(message.team.as_deref(), bytes as u64)
     {
         // A slice would keep the leader's whole answer in memory.
         message.data = Bytes::copy_from_slice(&message.data);

@@ -18,7 +18,6 @@ use aspen_table::{Column, Hex, Table, Txn};
 use bytes::Bytes;
 use net_blobs::{BlobHash, KeepOptions};
 
-use crate::budget::Team;
 use crate::limits::MAX_INLINE_SEGMENT_BYTES;
 use crate::measure::Size;
 
@@ -151,7 +150,7 @@ impl Segment {
     /// Stores a large segment as a blob. End the hold after its row is written.
     pub(crate) async fn of(
         site: &Site,
-        team: &Team,
+        team: &Option<String>,
         bytes: Bytes,
     ) -> Result<(Self, Hold), ApiError> {
         if bytes.len() <= MAX_INLINE_SEGMENT_BYTES {

@@ -14,12 +14,12 @@ use aspen_documents::*;
 use aspen_table::Hex;
 use automerge::{ChangeHash, ChangeMetadata};
 use bytes::Bytes;
+use net_task::FairSemaphore;
 use prometheus::PullingGauge;
 use prometheus::core::Collector;
 use tokio::time::{Instant, timeout_at};
 
 use crate::advance::apply;
-use crate::budget::Budget;
 use crate::library::{Library, Loaded, has_change, heads_of};
 use crate::limits::{OPERATION_MEMORY, SESSION_MEMORY};
 use crate::measure::measure;
@@ -59,8 +59,8 @@ impl Service for Documents {
     }
 
     fn collectors(&self) -> Vec<Box<dyn Collector>> {
-        let gauge = |name, help, budget: Budget| -> Box<dyn Collector> {
-            let used = Box::new(move || budget.used() as f64);
+        let gauge = |name, help, memory: FairSemaphore| -> Box<dyn Collector> {
+            let used = Box::new(move || memory.used() as f64);
             Box::new(PullingGauge::new(name, help, used).expect("the name is valid"))
         };
         let Library { memory, sync_memory, .. } = &*self.0;
@@ -88,7 +88,7 @@ fn on_pool<R: Request, F: Future<Output = ApiResult<R::Reply>> + Send + 'static>
         Box::pin(async move {
             let charge = library
                 .sync_memory
-                .take(&caller.team, SESSION_MEMORY + request.size_hint() as u64)?;
+                .try_acquire(caller.team.as_deref(), SESSION_MEMORY + request.size_hint() as u64)?;
             let work =
                 team::scope(team::current(), Box::pin(handler(library.clone(), caller, request)));
             library
@@ -109,7 +109,7 @@ async fn create(
     let CreateDocument { name, json } = request;
     let now = library.site.member.wall();
     check_name(&name)?;
-    let mut charge = library.memory.empty(&caller.team);
+    let mut charge = library.memory.empty(caller.team.as_deref());
     library.reserve(&mut charge, json.len() as u64 * OPERATION_MEMORY)?;
     let new = New { name, id: None, team: caller.team, restorer: None };
     let fill: Edit = Box::new(move |doc, _| json::edit(doc, "", Some(&json), "create", now));
@@ -154,7 +154,7 @@ async fn edit(library: Arc<Library>, caller: Caller, request: EditDocument) -> A
     let id = caller.request_id;
     let slot = library.slot(&name)?;
     let now = library.site.member.wall();
-    let mut charge = library.memory.empty(&caller.team);
+    let mut charge = library.memory.empty(caller.team.as_deref());
     library.reserve(&mut charge, json.as_ref().map_or(0, String::len) as u64 * OPERATION_MEMORY)?;
     let edit: Edit = Box::new(move |doc, _| json::edit(doc, &path, json.as_deref(), &message, now));
     let result = library.change(&slot, &mut *slot.loaded.lock().await, id, edit).await;
@@ -316,7 +316,7 @@ async fn import(
 ) -> ApiResult<Document> {
     let slot = library.slot(&request.name)?;
     let team = caller.team.clone();
-    let mut charge = library.memory.empty(&team);
+    let mut charge = library.memory.empty(team.as_deref());
     library
         .reserve(&mut charge, request.staged.as_ref().map_or(0, |_| 2 * MAX_IMPORT_BYTES as u64))?;
     let bytes = assemble(&library, &request).await?;

@@ -24,6 +24,7 @@ use axum::response::Response;
 use axum::routing::get;
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
+use net_task::Permit;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -32,7 +33,6 @@ use tokio::time::{Instant, interval_at, timeout};
 use self::frames::{Frame, FrameReader, Message};
 use self::messages::{Incoming, Outgoing, PeerMetadata, VERSION};
 use self::session::Session;
-use crate::budget::Charge;
 use crate::library::Library;
 use crate::limits::*;
 use crate::rows::try_again;
@@ -131,8 +131,8 @@ impl Client {
         self.caller.may(role, Scope::Documents, name)
     }
 
-    fn charge(&self, bytes: usize) -> Result<Charge, ApiError> {
-        self.library.sync_memory.take(&self.caller.team, bytes as u64)
+    fn charge(&self, bytes: usize) -> Result<Permit, ApiError> {
+        Ok(self.library.sync_memory.try_acquire(self.caller.team.as_deref(), bytes as u64)?)
     }
 
     async fn check_token(&self) -> Result<(), ApiError> {
@@ -180,7 +180,7 @@ impl Client {
     async fn next(
         &self,
         input: &mut FrameReader<impl AsyncRead + Unpin>,
-    ) -> Result<(Incoming, Charge), ApiError> {
+    ) -> Result<(Incoming, Permit), ApiError> {
         let mut charge = self.charge(0)?;
         let message = match input.message(&mut charge).await? {
             Message::Whole(bytes) => Incoming::decode(&bytes)?,

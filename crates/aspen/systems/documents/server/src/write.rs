@@ -19,7 +19,6 @@ use net_types::lock;
 use tokio::sync::oneshot;
 
 use crate::advance::{advance, apply, snapshot};
-use crate::budget::Team;
 use crate::library::{Library, Loaded, Slot};
 use crate::limits::{COMPACTION_SEGMENTS, PIECE_LIFETIME};
 use crate::measure::{Chunk, Size, malformed};
@@ -43,7 +42,7 @@ pub(crate) struct Merge {
 pub(crate) struct New {
     pub(crate) name: String,
     pub(crate) id: Option<DocumentId>,
-    pub(crate) team: Team,
+    pub(crate) team: Option<String>,
     /// The caller, if a removed document may have had the id.
     pub(crate) restorer: Option<Caller>,
 }
@@ -80,10 +79,10 @@ impl Library {
     /// Sends an import of any size to the leader, which may be this member.
     pub(crate) async fn forward(
         &self,
-        team: &Team,
+        team: &Option<String>,
         mut import: ImportDocument,
     ) -> Result<Document, ApiError> {
-        let _turn = self.forwards.wait(team).await;
+        let _permit = self.forwards.acquire(Some(team.as_deref().unwrap_or_default())).await;
         // A retry replaces the pieces of the first attempt.
         let mut upload = [0; 8];
         blake3::Hasher::new().update(&import.bytes).finalize_xof().fill(&mut upload);
@@ -249,7 +248,7 @@ impl Library {
     pub(crate) async fn compact(&self, slot: &Slot) -> Result<(), ApiError> {
         let (copy, old) =
             self.read(slot, Linearizable, |it| Ok((it.doc.clone(), it.row.clone()))).await?;
-        let mut charge = self.memory.empty(&old.team);
+        let mut charge = self.memory.empty(old.team.as_deref());
         self.reserve(&mut charge, old.size.memory())?;
         let bytes = self.compute(&old.team, move || snapshot(&copy)).await?;
         let mut place = slot.loaded.lock().await;

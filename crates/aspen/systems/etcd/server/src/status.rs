@@ -108,7 +108,7 @@ impl Status {
             }
             ErrorCode::Timeout | ErrorCode::SessionExpired => Self::TIMED_OUT,
             ErrorCode::Compacted => Self::COMPACTED,
-            ErrorCode::DiskFull => Self::NO_SPACE,
+            ErrorCode::DiskFull | ErrorCode::QuotaExceeded => Self::NO_SPACE,
             ErrorCode::RateLimited | ErrorCode::AtCapacity => Self::TOO_MANY_REQUESTS,
             ErrorCode::ServiceUnavailable | ErrorCode::PluginLoading => {
                 Self::new(Code::Unavailable, format!("etcdserver: {}", error.message))
@@ -160,6 +160,7 @@ mod tests {
     fn clients_know_the_errors_of_the_store_by_their_texts() {
         let of = |code| Status::of(ApiError::new(code, "why"), false);
         assert_eq!(of(ErrorCode::DiskFull), Status::NO_SPACE);
+        assert_eq!(of(ErrorCode::QuotaExceeded), Status::NO_SPACE);
         assert_eq!(of(ErrorCode::NoQuorum), Status::NO_LEADER);
         assert_eq!(of(ErrorCode::Timeout), Status::TIMED_OUT);
         assert_eq!(of(ErrorCode::Compacted), Status::COMPACTED);

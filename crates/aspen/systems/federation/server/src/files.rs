@@ -64,13 +64,9 @@ impl Scratch {
                 ));
             }
             site.member.check_disk_space()?;
-            let full = |_| {
-                ApiError::new(
-                    ErrorCode::DiskFull,
-                    "the source has used its share of this node's disk",
-                )
-            };
-            account.check(chunk.len() as u64, Growth::New).map_err(full)?;
+            let advice = "Follow less of this source, or enlarge the disk";
+            let available = account.check(chunk.len() as u64, Growth::New);
+            available.map_err(|over| over.explain(account.team(), site.mesh.node_id(), advice))?;
             let _pending = account.set(bytes);
             file.write_all(&chunk).await.map_err(disk_error)?;
         }

@@ -142,7 +142,7 @@ impl Follower {
         let team = self
             .site
             .room
-            .has_shares()
+            .has_quotas()
             .then(|| TeamName::new(&format!("cluster:{}", self.source.key)));
         let copies = team::scope(team, Box::pin(async { tokio::try_join!(keys, things) }));
         tokio::try_join!(self.watch_permit(), copies, self.greet(&link, welcome), link.silence())

@@ -86,8 +86,7 @@ pub(crate) fn too_many_conflicts() -> ApiError {
 
 impl Forge {
     pub(crate) async fn lock(&self, name: &RepoName) -> Lock {
-        let mutex = crate::shared(&self.locks, name.clone(), Default::default);
-        Arc::new(mutex.lock_owned().await)
+        Arc::new(self.locks.lock(name.clone()).await)
     }
 
     /// The row of a repository, and a transaction that commits only while the row stays the same.

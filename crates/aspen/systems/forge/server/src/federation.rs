@@ -148,7 +148,7 @@ impl Shareable for SharedRepos {
                 CopySummary::from_bytes(summary)
                     .map_err(|error| invalid(format!("invalid summary: {error}")))?
             };
-            let _turn = self.0.program.fetch_turn("other clusters").await?;
+            let _turn = self.0.program.fetch_permit("other clusters").await?;
             let edit = Edit::begin(&self.0, &repo_name(name)?, random()).await?;
             let git = edit.sync().await?;
             let header = header(&edit, &summary).await?;

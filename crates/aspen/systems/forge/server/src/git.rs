@@ -16,6 +16,7 @@ use aspen_forge::Oid;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
+use net_task::Permit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,7 +26,7 @@ use crate::limits::{
     MAX_GIT_OUTPUT_BYTES, MAX_GIT_PACK_MEMORY_BYTES,
 };
 use crate::process::{Allowance, Process, read_up_to};
-use crate::program::{Permit, Program};
+use crate::program::Program;
 use crate::scrub::Reason;
 use crate::shares::Scratch;
 use crate::{ApiResult, unavailable};
@@ -266,7 +267,8 @@ impl GitCall {
     /// if too many others run.
     #[net_task::boxed]
     pub async fn run(mut self) -> ApiResult<GitOutput> {
-        let _turn = if self.has_turn { None } else { Some(self.git.program.process_turn().await?) };
+        let _turn =
+            if self.has_turn { None } else { Some(self.git.program.process_permit().await?) };
         let mut process = self.spawn().await?;
         let stdout = process.child.stdout.take();
         let finished = async {
@@ -313,7 +315,7 @@ impl GitCall {
         self,
         user: &str,
     ) -> ApiResult<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
-        let turn = self.git.program.fetch_turn(user).await?;
+        let turn = self.git.program.fetch_permit(user).await?;
         self.stream_in(turn).await
     }
 

@@ -178,7 +178,7 @@ async fn fetch(
 ) -> Reply {
     let (name, person) = admit(&forge, &path, &headers, FETCH).await?;
     ensure_type(&headers, FETCH)?;
-    let turn = forge.program.fetch_turn(person.share()).await?;
+    let turn = forge.program.fetch_permit(person.share()).await?;
     let request = whole(&headers, body).await?;
     let output =
         upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream_in(turn).await?;
@@ -194,7 +194,7 @@ async fn push(
 ) -> Reply {
     let (name, person) = admit(&forge, &path, &headers, PUSH).await?;
     ensure_type(&headers, PUSH)?;
-    let turn = forge.program.push_turn(person.share()).await?;
+    let turn = forge.program.push_permit(person.share()).await?;
     let body = if headers.contains_key(header::CONTENT_ENCODING) {
         whole(&headers, body).await?.into()
     } else {

@@ -49,16 +49,15 @@ mod tags;
 mod transfer;
 mod upkeep;
 
-use std::collections::HashMap;
-use std::hash::Hash;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_door::WebPart;
 use aspen_forge::{Repo, RepoName};
 use aspen_part::{Part, Site};
+use net_task::KeyedMutex;
 use rand_core::{OsRng, RngCore};
 
 pub use diff::{Diff, FileDiff, Hunk};
@@ -85,7 +84,7 @@ pub struct Forge {
     /// Ready once the temporary files of an earlier process are gone.
     cleared: tokio::sync::OnceCell<()>,
     /// A lock for each repository in use, held while its row is read and its cache changes.
-    locks: Mutex<HashMap<RepoName, Weak<tokio::sync::Mutex<()>>>>,
+    locks: KeyedMutex<RepoName>,
     /// Held while repositories or tokens are counted and one is added.
     creating: tokio::sync::Mutex<()>,
     caches: shares::Caches,
@@ -110,7 +109,7 @@ impl Forge {
             program: Arc::default(),
             folder: site.folder.join("forge"),
             cleared: tokio::sync::OnceCell::new(),
-            locks: Mutex::default(),
+            locks: KeyedMutex::default(),
             creating: tokio::sync::Mutex::default(),
             caches: shares::Caches::new(site.room.clone()),
             chores: upkeep::MaintenanceQueue::default(),
@@ -181,21 +180,6 @@ async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = ApiResult<T>> + Send + 'static,
 ) -> ApiResult<T> {
     net_task::spawn(work).await.map_err(|_| unavailable("the node stops"))?
-}
-
-/// The value of a key, which all of its users share and which ends with the last of them.
-fn shared<K: Eq + Hash, V>(
-    all: &Mutex<HashMap<K, Weak<V>>>,
-    key: K,
-    new: impl FnOnce() -> V,
-) -> Arc<V> {
-    let mut all = net_types::lock(all);
-    all.retain(|_, value| value.strong_count() > 0);
-    all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-        let value = Arc::new(new());
-        all.insert(key, Arc::downgrade(&value));
-        value
-    })
 }
 
 fn random() -> u64 {

@@ -100,7 +100,7 @@ async fn session(
     // The client's hooks run now, perhaps for minutes, and need no turn.
     let Some(first) = input.try_next().await? else { return Ok(()) };
     let input = stream::iter([Ok(first)]).chain(input);
-    let turn = forge.program.push_turn(person.share()).await?;
+    let turn = forge.program.push_permit(person.share()).await?;
     send(&mut output, receive::receive(forge, (repo, person, None), input, turn).await?).await
 }
 

@@ -1,15 +1,16 @@
 //! The installed `git`: where it is, and how many of its processes run.
 
-use std::collections::HashMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
 
 use aspen_api::{ApiError, ErrorCode};
+use net_task::{FairSemaphore, Permit};
+use net_types::QuotaRule;
 use prometheus::core::Collector;
 use tokio::process::Command;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::ApiResult;
@@ -21,12 +22,6 @@ use crate::scrub::Suspects;
 /// The first version with `merge-tree --write-tree`.
 const OLDEST: (u32, u32) = (2, 38);
 
-/// The right to run one process, fetch or push.
-pub(crate) struct Permit {
-    _of_node: OwnedSemaphorePermit,
-    _of_user: Option<OwnedSemaphorePermit>,
-}
-
 /// The installed `git`, and the limit of its processes.
 pub(crate) struct Program {
     path: OnceCell<PathBuf>,
@@ -37,43 +32,31 @@ pub(crate) struct Program {
     pub(crate) suspects: Suspects,
 }
 
+/// The permits for one kind of work, with counts for metrics.
 struct Permits {
-    free: Arc<Semaphore>,
-    /// The share of each user who has a turn or waits for one. So slow clients of one person stop no other
-    /// person.
-    shares: Mutex<HashMap<String, Weak<Semaphore>>>,
+    semaphore: FairSemaphore,
     given: AtomicU64,
     refused: AtomicU64,
 }
 
 impl Permits {
     fn new(count: usize) -> Self {
-        let free = Arc::new(Semaphore::new(count));
-        let shares = Mutex::default();
-        Self { free, shares, given: AtomicU64::new(0), refused: AtomicU64::new(0) }
+        // Slow clients of one person must not stop other people.
+        let rule = QuotaRule::Fixed(MAX_GIT_TRANSFERS_OF_PERSON as u64);
+        let semaphore = FairSemaphore::new("git processes", count as u64, rule);
+        Self { semaphore, given: AtomicU64::new(0), refused: AtomicU64::new(0) }
     }
 
-    /// Waits for a turn. `AT_CAPACITY` if none comes in time.
+    /// Waits for a permit. `AT_CAPACITY` if none is free in time.
     async fn take(&self, user: Option<&str>) -> ApiResult<Permit> {
-        let share = user.map(|user| {
-            crate::shared(&self.shares, user.to_owned(), || {
-                Semaphore::new(MAX_GIT_TRANSFERS_OF_PERSON)
-            })
-        });
-        let waiting = async {
-            let _of_user = match share {
-                Some(share) => Some(share.acquire_owned().await.ok()?),
-                None => None,
-            };
-            Some(Permit { _of_user, _of_node: self.free.clone().acquire_owned().await.ok()? })
-        };
-        let turn = timeout(GIT_QUEUE_TIME, waiting).await.ok().flatten();
-        if turn.is_some() { &self.given } else { &self.refused }.fetch_add(1, Ordering::Relaxed);
-        turn.ok_or_else(|| {
+        let Ok(permit) = timeout(GIT_QUEUE_TIME, self.semaphore.acquire(user)).await else {
+            self.refused.fetch_add(1, Ordering::Relaxed);
             let text =
                 "this node runs as many git processes as it may; try again, or use another member";
-            ApiError::new(ErrorCode::AtCapacity, text)
-        })
+            return Err(ApiError::new(ErrorCode::AtCapacity, text));
+        };
+        self.given.fetch_add(1, Ordering::Relaxed);
+        Ok(permit)
     }
 }
 
@@ -96,20 +79,20 @@ impl Program {
         self.path.get_or_try_init(find).await
     }
 
-    /// The same for `pijul`, whose fetches and pushes share the turns of git.
+    /// The same for `pijul`, whose fetches and pushes use the permits of git.
     pub(crate) async fn pijul(&self) -> ApiResult<&PathBuf> {
         self.pijul.get_or_try_init(crate::pijul::find).await
     }
 
-    pub(crate) async fn process_turn(&self) -> ApiResult<Permit> {
+    pub(crate) async fn process_permit(&self) -> ApiResult<Permit> {
         self.processes.take(None).await
     }
 
-    pub(crate) async fn fetch_turn(&self, user: &str) -> ApiResult<Permit> {
+    pub(crate) async fn fetch_permit(&self, user: &str) -> ApiResult<Permit> {
         self.fetches.take(Some(user)).await
     }
 
-    pub(crate) async fn push_turn(&self, user: &str) -> ApiResult<Permit> {
+    pub(crate) async fn push_permit(&self, user: &str) -> ApiResult<Permit> {
         self.pushes.take(Some(user)).await
     }
 
@@ -118,10 +101,10 @@ impl Program {
             let all =
                 [("command", &self.processes), ("fetch", &self.fetches), ("push", &self.pushes)];
             let rows = |count: fn(&Permits) -> &AtomicU64| {
-                all.map(|(kind, turns)| (kind, count(turns).load(Ordering::Relaxed)))
+                all.map(|(kind, permits)| (kind, count(permits).load(Ordering::Relaxed)))
             };
-            let begun = rows(|turns| &turns.given);
-            let refused = rows(|turns| &turns.refused);
+            let begun = rows(|permits| &permits.given);
+            let refused = rows(|permits| &permits.refused);
             families.counters(
                 "aspen_git_started_total",
                 "Git commands, fetches and pushes.",
@@ -170,15 +153,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn one_person_cannot_take_all_turns() {
+    async fn one_person_cannot_take_all_permits() {
         let program = Program::default();
         let mut held = Vec::new();
-        while let Ok(turn) = program.fetch_turn("eve").await {
-            held.push(turn);
+        while let Ok(permit) = program.fetch_permit("eve").await {
+            held.push(permit);
         }
         assert_eq!(held.len(), MAX_GIT_TRANSFERS_OF_PERSON);
-        program.fetch_turn("alice").await.unwrap();
+        drop(program.fetch_permit("alice").await.unwrap());
         held.pop();
-        program.fetch_turn("eve").await.unwrap();
+        drop(program.fetch_permit("eve").await.unwrap());
     }
 }

@@ -51,8 +51,11 @@ pub(crate) fn check_disk_space(path: &Path, bytes: u64) -> io::Result<()> {
 
 fn blob_error(error: BlobsError) -> ApiError {
     match error {
-        BlobsError::Request(ApiError { code: ErrorCode::DiskFull, .. })
-        | BlobsError::Blob(BlobError::DiskFull(_) | BlobError::ShareFull { .. }) => error.into(),
+        BlobsError::Request(ApiError {
+            code: ErrorCode::DiskFull | ErrorCode::QuotaExceeded,
+            ..
+        })
+        | BlobsError::Blob(BlobError::DiskFull(_) | BlobError::QuotaExceeded(_)) => error.into(),
         _ => unavailable(format!("the cluster cannot store the data: {error}")),
     }
 }

@@ -138,7 +138,7 @@ impl Forge {
                 "the cluster has {MAX_REPOS} repositories; remove one first"
             )));
         }
-        if self.site.room.has_shares() {
+        if self.site.room.has_quotas() {
             crate::shares::check_count(name, &all)?;
         }
         let repo = Repo {

@@ -12,16 +12,17 @@ use std::time::Duration;
 use std::{fs, io};
 
 use aspen_api::ApiError;
+use aspen_blobs::BlobsError;
 use aspen_forge::limits::MAX_REPOS;
 use aspen_forge::{Repo, RepoName};
 use aspen_part::Site;
 use net_blobs::BlobError;
 use net_blobs::limits::MAX_PIECE_BYTES;
-use net_disk::{Account, Growth, Pending, Room, ShareFull};
+use net_disk::{Account, DiskQuotas, Growth, OverQuota, Pending};
 use net_node::NodeId;
-use net_types::lock;
+use net_types::{QuotaExceeded, QuotaRule, lock};
 
-use crate::{ApiResult, on_disk, too_large};
+use crate::{ApiResult, on_disk};
 
 /// Time between two measurements of a folder that git writes. Git compresses a few MiB meanwhile.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
@@ -35,24 +36,25 @@ fn group(repo: &RepoName) -> &str {
     repo.as_str().split('/').next().unwrap_or_default()
 }
 
-/// `TOO_LARGE` if the group of a new repository has its share of all repositories.
+/// `QUOTA_EXCEEDED` if the group of a new repository has its share of all repositories.
 pub(crate) fn check_count(new: &RepoName, all: &[RepoName]) -> ApiResult<()> {
     let own = all.iter().filter(|other| group(other) == group(new)).count();
-    match Growth::New.left(own as u64, MAX_REPOS.saturating_sub(all.len()) as u64) {
-        0 if own > 0 => Err(too_large(format!(
-            "the group {} has {own} repositories, its share of the cluster's {MAX_REPOS}; remove one first",
-            group(new)
-        ))),
-        _ => Ok(()),
+    let limit = QuotaRule::FourFifths.limit(own as u64, MAX_REPOS.saturating_sub(all.len()) as u64);
+    if own > 0 && own as u64 >= limit {
+        let who = format_args!("the group {}", group(new));
+        return Err(
+            QuotaExceeded::count(who, "repositories", own, limit, "Remove one first").into()
+        );
     }
+    Ok(())
 }
 
-/// Raises an account to so many bytes. `TOO_LARGE` if its share is full.
+/// Raises an account to so many bytes. `QUOTA_EXCEEDED` if its share is full.
 fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
-    let full = |full| -> ApiError {
-        too_large(format!(
-            "a share of this node's disk is full: {full}. Use another member, remove repositories, or enlarge the disk"
-        ))
+    let advice = "Use another member, remove repositories, or enlarge the disk";
+    let full = |over: OverQuota| {
+        let who = format_args!("the team {}", account.team());
+        QuotaExceeded::bytes(who, "this node's disk", over.used_bytes, over.limit_bytes, advice)
     };
     account.check(bytes.saturating_sub(account.bytes()), Growth::Copy).map_err(full)?;
     Ok(account.set(bytes))
@@ -70,16 +72,14 @@ impl UploadShare {
         Self { account: team.map(|team| site.room.account(team)), node: site.mesh.node_id() }
     }
 
-    /// `TOO_LARGE` if the share has no room for the largest piece of an object. The whole object need not fit:
+    /// `QUOTA_EXCEEDED` if the share has no room for the largest piece of an object. The whole object need not fit:
     /// the node may have most of its pieces from an earlier version or attempt.
     pub(crate) fn check(&self, object_bytes: u64) -> ApiResult<()> {
         let Some(account) = &self.account else { return Ok(()) };
         let piece = net_blobs::on_disk(object_bytes.min(MAX_PIECE_BYTES as u64));
-        account.check(piece, Growth::New).map(drop).map_err(|full| {
-            let ShareFull { team, used_bytes, free_bytes } = full;
-            let node = self.node.to_string();
-            too_large(BlobError::ShareFull { team, node, used_bytes, free_bytes }.to_string())
-        })
+        let full = |over| BlobsError::from(BlobError::over_quota(over, account.team(), self.node));
+        account.check(piece, Growth::New).map_err(full)?;
+        Ok(())
     }
 }
 
@@ -91,12 +91,12 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    pub(crate) fn new(path: PathBuf, room: &Room, team: Option<&str>) -> Arc<Self> {
-        let account = team.filter(|_| room.has_shares()).map(|team| room.account(team).into());
+    pub(crate) fn new(path: PathBuf, room: &DiskQuotas, team: Option<&str>) -> Arc<Self> {
+        let account = team.filter(|_| room.has_quotas()).map(|team| room.account(team).into());
         Arc::new(Self { path, account })
     }
 
-    /// Notes that the folder has so many bytes. `TOO_LARGE` if its share is full.
+    /// Notes that the folder has so many bytes. `QUOTA_EXCEEDED` if its share is full.
     pub(crate) fn count(&self, bytes: u64) -> ApiResult<()> {
         self.account.as_ref().map_or(Ok(()), |account| grow(&mut lock(account), bytes).map(drop))
     }
@@ -126,12 +126,12 @@ fn folder_bytes(folder: &Path) -> u64 {
 
 /// The accounts of all caches, by their folders.
 pub(crate) struct Caches {
-    room: Room,
+    room: DiskQuotas,
     accounts: Mutex<HashMap<PathBuf, Account>>,
 }
 
 impl Caches {
-    pub(crate) fn new(room: Room) -> Self {
+    pub(crate) fn new(room: DiskQuotas) -> Self {
         Self { room, accounts: Mutex::default() }
     }
 
@@ -140,7 +140,7 @@ impl Caches {
         change(lock(&self.accounts).entry(cache.to_owned()).or_insert_with(new))
     }
 
-    /// Counts a cache that is about to get all packs of a repository. `TOO_LARGE` if its share is full.
+    /// Counts a cache that is about to get all packs of a repository. `QUOTA_EXCEEDED` if its share is full.
     pub(crate) fn reserve(&self, cache: &Path, repo: &Repo) -> ApiResult<Pending> {
         self.with(cache, repo, |account| grow(account, repo.bytes))
     }

@@ -89,7 +89,7 @@ impl Forge {
 
     /// Sends a blob, in the turn of a fetch.
     pub(crate) async fn send_blob(&self, data: Part, person: &Person) -> ApiResult<Response> {
-        let turn = self.program.fetch_turn(person.share()).await?;
+        let turn = self.program.fetch_permit(person.share()).await?;
         let mut rest = self.site.blobs.read_range(data, 0..data.bytes).boxed();
         // Until the first piece is sent, the client can still hear why there is none.
         let first = rest.next().await.transpose().map_err(|error| {

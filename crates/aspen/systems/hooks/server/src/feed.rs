@@ -54,7 +54,7 @@ pub(crate) fn backlog(stats: &JobStats, job_type: &JobType) -> u64 {
 
 /// Whether jobs were refused because the hook has no room for them.
 pub(crate) fn is_about_room(error: &ApiError) -> bool {
-    matches!(error.code, ErrorCode::RateLimited | ErrorCode::TooLarge)
+    matches!(error.code, ErrorCode::QuotaExceeded | ErrorCode::RateLimited | ErrorCode::TooLarge)
 }
 
 impl Feed {

@@ -270,7 +270,7 @@ async fn a_hook_has_room_in_a_full_cluster_and_waits_alone_at_its_share() {
     node.set("a", 1).await;
     node.set("a", 2).await;
     assert_eq!(node.jobs("other").await.len(), 2);
-    assert!(node.status("stuck").await.problem.unwrap().contains("has used its share"));
+    assert!(node.status("stuck").await.problem.unwrap().contains("would exceed its quota"));
 
     // A loss shows while the hook still waits, and counts once.
     let unread = node.set("a", 3).await;

@@ -111,6 +111,7 @@ pub(crate) fn page(site: Site) -> Web {
         page.trigger(&name, &secret, &body).await.map_err(|error| match error.code {
             ErrorCode::NotFound
             | ErrorCode::RateLimited
+            | ErrorCode::QuotaExceeded
             | ErrorCode::TooLarge
             | ErrorCode::InvalidRequest => Refusal(error),
             // Other errors name members and their addresses.

@@ -159,7 +159,7 @@ const READ: Kind = Kind::Read(Consistency::Linearizable);
 request! {
     /// Stores jobs, all or none, and numbers them in their order.
     ///
-    /// `RATE_LIMITED` if the caller's team has used its share of the limits; `NOT_FOUND` if a job waits for a
+    /// `QUOTA_EXCEEDED` if the caller's team would exceed a quota; `NOT_FOUND` if a job waits for a
     /// job that does not exist; `TOO_LARGE` above 4 MiB of data and files.
     pub struct SubmitJobs {
         /// The jobs.
@@ -290,7 +290,7 @@ request! {
 
     /// Changes the pause and the limits of a type, and returns them. Jobs that run continue.
     ///
-    /// `RATE_LIMITED` if the type is new and the caller's team has used its share of types.
+    /// `QUOTA_EXCEEDED` if the type is new and the caller's team has used its quota of types.
     pub struct SetJobRules {
         /// The type.
         pub job_type: JobType,
@@ -340,7 +340,7 @@ impl JobLog {
     pub fn gap(&self, asked: u64) -> Option<String> {
         let bytes = self.from.checked_sub(asked).filter(|bytes| *bytes > 0)?;
         let why = if self.from > first_within_limit(self.job.log_bytes) {
-            ": the team's share of the room for jobs was almost full. Remove finished jobs with aspen-cli \
+            ": the team's quota of stored jobs was almost full. Remove finished jobs with aspen-cli \
                  job rm, or ask for a higher --job-storage-mib"
         } else {
             ""

@@ -23,7 +23,7 @@ use net_disk::DiskUsage;
 use net_types::{Backoff, lock};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::Shares;
+use crate::JobQuota;
 use crate::indexes::HEADS;
 use crate::job_table::JobTable;
 use crate::limits::MAX_WAITING_JOB_REQUESTS;
@@ -61,20 +61,14 @@ struct Command {
     _slot: Slot,
 }
 
-type Waiting = Arc<Mutex<Shares<MAX_WAITING_JOB_REQUESTS>>>;
+type Waiting = Arc<Mutex<JobQuota<MAX_WAITING_JOB_REQUESTS>>>;
 
-/// Counts a request against its team's share until it is dropped.
+/// Counts a request against its team's quota until it is dropped.
 struct Slot(Waiting, Team);
 
 impl Slot {
     fn take(waiting: &Waiting, team: Team) -> Result<Self, ApiError> {
-        let mut shares = lock(waiting);
-        // Clients repeat a request after this code.
-        let busy = |error: ApiError| ApiError::new(ErrorCode::ServiceUnavailable, error.message);
-        shares
-            .check_quota(&team, 1, "waiting requests about jobs", "Send fewer at once")
-            .map_err(busy)?;
-        shares.count(&team, 1, true);
+        lock(waiting).acquire(&team, "waiting requests about jobs")?;
         Ok(Self(waiting.clone(), team))
     }
 }

@@ -15,7 +15,7 @@ mod hooks;
 mod log;
 mod parking;
 mod queue;
-mod room;
+mod quotas;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -36,7 +36,7 @@ pub(crate) use queue::{Times, lane_of};
 pub use storage::stored_bytes;
 
 use self::queue::Queue;
-use self::room::Quotas;
+use self::quotas::Quotas;
 use self::types::Cooldown;
 use crate::indexes::{END, Index, LOADED};
 use crate::rows::{self, Draft, Row};
@@ -70,7 +70,7 @@ pub(crate) struct JobTable {
     open: BTreeMap<u64, Box<Open>>,
     backlog: backlog::Backlog,
     live: log::LiveLogs,
-    room: Quotas,
+    quotas: Quotas,
     spares: hooks::Spares,
     queues: BTreeMap<JobType, Queue>,
     /// The types and keys that wait for their rate, each with the team whose job has started last.
@@ -265,9 +265,9 @@ impl JobTable {
     fn index(&mut self, open: &Open, is_in: bool) {
         let Row { job, lease, awaited, team, .. } = &open.row;
         let number = job.id.number;
-        self.room.jobs.count(team, 1, is_in);
-        self.room.bytes.count(team, open.bytes, is_in);
-        self.room.stored.count(team, storage::open_bytes(&open.row, open.bytes), is_in);
+        self.quotas.jobs.count(team, 1, is_in);
+        self.quotas.bytes.count(team, open.bytes, is_in);
+        self.quotas.stored.count(team, storage::open_bytes(&open.row, open.bytes), is_in);
         let queue = self.queue_of(&job.id.job_type, team);
         queue.count(&open.row, is_in);
         if let Some(key) = open.row.order_key() {

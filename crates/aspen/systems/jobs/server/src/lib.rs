@@ -13,11 +13,11 @@ mod loader;
 mod metrics;
 mod output;
 mod pages;
+mod quota;
 mod reads;
 mod rights;
 mod rows;
 mod service;
-mod shares;
 mod sweep;
 mod workers;
 
@@ -29,9 +29,9 @@ use clap::Args;
 
 pub use job_table::stored_bytes;
 pub use link::NodeLink;
+pub use quota::JobQuota;
 pub use rights::check_order_key;
 pub use rows::{finished_job, finished_jobs, type_key};
-pub use shares::Shares;
 
 use crate::service::JobService;
 

@@ -1,8 +1,8 @@
 //! Limits of jobs and workers.
 //!
 //! Teams share the limits on unfinished jobs, types, workers and waiting requests: see
-//! [`Shares`](crate::Shares). With the reserves for administrators and hooks, the leader holds up to 1.7 times
-//! these limits.
+//! [`JobQuota`](crate::JobQuota). With the reserves for administrators and hooks, the leader holds up to 1.7
+//! times these limits.
 
 use core::time::Duration;
 

@@ -43,7 +43,7 @@ impl Snapshot {
         families.summaries("aspen_jobs_wait_seconds", help, "type", rows);
         let rows = times().map(|(name, of)| (name, seconds(of.running.ms), of.running.count));
         families.summaries("aspen_jobs_run_seconds", "Time that attempts took.", "type", rows);
-        let help = "Submits that a limit or a team's share has refused.";
+        let help = "Submits that a limit or a team's quota has refused.";
         families.counter("aspen_jobs_refused_total", help, self.refused);
     }
 }

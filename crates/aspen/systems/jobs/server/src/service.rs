@@ -3,9 +3,9 @@
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 
-use aspen_api::cluster::{Done, HealthReason};
+use aspen_api::cluster::{Done, HealthReason, QuotaUsage};
 use aspen_api::codec::Wire;
-use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
+use aspen_api::service::{BoxFuture, Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, HOOK_JOBS, Key, Role, Scope, family, invalid};
 use aspen_jobs::limits::{
     MAX_JOB_DEPENDENCIES, MAX_JOB_LEASE, MAX_JOB_REQUEST_BYTES, MAX_WORKER_SLOTS, MIN_JOB_LEASE,
@@ -403,6 +403,12 @@ impl Service for JobService {
             .on(&self, Self::report)
             .on(&self, Self::reserve)
             .on(&self, Self::finish)
+    }
+
+    fn quotas(&self, only: Option<String>) -> BoxFuture<'_, ApiResult<Vec<QuotaUsage>>> {
+        let team = only.clone().map_or(Team::Administrators {}, |name| Team::Named { name });
+        let report = move |job_table: &mut JobTable, _: &mut _| Ok(job_table.storage_report(only));
+        Box::pin(self.engine.ask(team, Vec::new(), report))
     }
 
     fn health_problems(&self) -> Vec<HealthReason> {

@@ -13,7 +13,7 @@ use aspen_jobs::work::{Attempt, KeepJobs, Stop, TakeJobs, WorkerSpec};
 use aspen_jobs::{JobType, Team};
 use tokio::sync::oneshot;
 
-use crate::Shares;
+use crate::JobQuota;
 use crate::engine::{Reply, reply};
 use crate::job_table::{AssignedJob, JobTable};
 
@@ -43,7 +43,7 @@ struct Known {
 #[derive(Default)]
 pub(crate) struct Workers {
     workers: BTreeMap<u64, Known>,
-    shares: Shares<MAX_WORKERS>,
+    quota: JobQuota<MAX_WORKERS>,
     /// The places and ids of the workers that wait for each type. The worker that has waited longest is first.
     waiting: BTreeMap<JobType, BTreeSet<(u64, u64)>>,
     last_place: u64,
@@ -57,11 +57,10 @@ impl Workers {
     /// Notes that a worker lives. Fails if there is no room for it.
     fn meet(&mut self, team: Team, spec: WorkerSpec, now_ms: u64) -> Result<&mut Known, ApiError> {
         if !self.workers.contains_key(&spec.id) {
-            if !self.shares.allows(&team, 1) {
+            if !self.quota.allows(&team, 1) {
                 self.forget_lost(now_ms);
             }
-            self.shares.check_quota(&team, 1, "workers", "Use fewer workers, with more slots")?;
-            self.shares.count(&team, 1, true);
+            self.quota.acquire(&team, "workers")?;
         }
         let new = || Known {
             spec: spec.clone(),
@@ -93,7 +92,7 @@ impl Workers {
     pub(crate) fn forget(&mut self, worker: u64) {
         self.stop_waiting(worker);
         if let Some(known) = self.workers.remove(&worker) {
-            self.shares.count(&known.team, 1, false);
+            self.quota.count(&known.team, 1, false);
         }
     }
 

@@ -255,8 +255,8 @@ impl Task {
         read().await
     }
 
-    /// Counts a blob against the share of the job's team. Call it before you store a blob for the job, one call
-    /// at a time. Waits like [`Task::persist`]; `TOO_LARGE` if the share has no room.
+    /// Counts a blob against the quota of the job's team. Call it before you store a blob for the job, one call
+    /// at a time. Waits like [`Task::persist`]; `QUOTA_EXCEEDED` if it does not fit.
     pub async fn reserve(&self, link: &impl Link, bytes: u64) -> Result<(), ApiError> {
         self.shared.reserve(link, bytes, |_| true).await
     }

@@ -14,6 +14,7 @@ use aspen_nix::{
 };
 use aspen_secrets::GetNodeAuthority;
 use aspen_table::{KeyPart, Table, Txn};
+use net_types::{QuotaExceeded, QuotaRule};
 
 use crate::limits::NIX_BATCH_PATHS;
 use crate::rows::{self, CACHES, CacheRow, PATHS, UPLOADS, USES};
@@ -112,7 +113,7 @@ pub(crate) async fn change(
     request: ChangeNixCache,
 ) -> Result<NixCache, ApiError> {
     let ChangeNixCache { cache, changes } = &request;
-    let _turn = caches.turn(cache).await;
+    let _guard = caches.locks.lock(cache.to_owned()).await;
     let update = caches.site.update(caller.request_id, |txn| async move {
         let mut row = rows::cache(&txn, cache).await?;
         row.about.settings = changed(&row.about.settings, changes)?;
@@ -128,7 +129,7 @@ pub(crate) async fn rotate(
     request: RotateNixKey,
 ) -> Result<NixCache, ApiError> {
     let name = &request.cache;
-    let _turn = caches.turn(name).await;
+    let _guard = caches.locks.lock(name.to_owned()).await;
     let old = caches.read(name).await?.previous_key;
     let key = &caches.create_key(name).await?;
     let stored = caches.site.update(caller.request_id, |txn| async move {
@@ -202,14 +203,14 @@ pub(crate) async fn remove(
     request: RemoveNixCache,
 ) -> Result<Done, ApiError> {
     let name = &request.cache;
-    let turn = caches.turn(name).await;
+    let guard = caches.locks.lock(name.to_owned()).await;
     let marked = caches.site.update(caller.request_id, |txn| async move {
         let row = txn.get(&CACHES, name).await?.ok_or_else(|| rows::no_cache(name))?;
         txn.set(&CACHES, name, &CacheRow { is_removed: true, ..row });
         Ok(Done {})
     });
     marked.await?;
-    drop(turn);
+    drop(guard);
     caches.finish_removal(name).await.map(|()| Done {})
 }
 
@@ -221,13 +222,18 @@ impl Caches {
     async fn check_quota(&self, new: &CacheRow) -> Result<(), ApiError> {
         let all = CACHES.scan().all(&self.site.store).await?.rows;
         let own = all.iter().filter(|row| row.value.team == new.team).count();
-        if aspen_part::has_room(new.team.is_some().then_some(own), all.len(), MAX_NIX_CACHES) {
-            return Ok(());
+        let free = MAX_NIX_CACHES.saturating_sub(all.len()) as u64;
+        let own = own as u64;
+        let (who, limit) = match &new.team {
+            Some(team) => (format!("the team {team}"), QuotaRule::FourFifths.limit(own, free)),
+            None => ("the cluster".to_owned(), own + free),
+        };
+        if own >= limit {
+            return Err(
+                QuotaExceeded::count(who, "Nix caches", own, limit, "Remove a cache").into()
+            );
         }
-        let text = format!(
-            "your share of the cluster's {MAX_NIX_CACHES} Nix caches is used up; remove a cache"
-        );
-        Err(ApiError::new(ErrorCode::TooLarge, text))
+        Ok(())
     }
 
     /// Deletes the rows of a removed cache. Each step compares the cache's row, so a late step cannot harm a

@@ -92,7 +92,7 @@ impl Caches {
         &self,
         name: &str,
     ) -> Result<(NixSettings, Graph), ApiError> {
-        let turn = self.turn(name).await;
+        let guard = self.locks.lock(name.to_owned()).await;
         let transactor = self.site.transactor();
         let begun = transactor.run(|txn| async move {
             let row = rows::cache(&txn, name).await?;
@@ -100,7 +100,7 @@ impl Caches {
             Ok::<_, ApiError>((row.about.settings, txn))
         });
         let (settings, txn) = begun.await?;
-        drop(turn);
+        drop(guard);
         Ok((settings, Graph::read(&self.site.store, name, txn.revision()).await?))
     }
 
@@ -130,7 +130,7 @@ impl Caches {
         graph: &mut Graph,
         batch: &[usize],
     ) -> Result<bool, ApiError> {
-        let _turn = self.turn(name).await;
+        let _guard = self.locks.lock(name.to_owned()).await;
         let txn = self.site.transactor().begin();
         let mut cache = rows::cache(&txn, name).await?;
         let batch = batch.iter().copied().filter(|place| !graph.nodes[*place].is_kept);

@@ -19,7 +19,6 @@ mod unpack;
 mod upload;
 mod uses;
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use aspen_api::service::{Family, Routes, Service, Tier};
@@ -27,7 +26,8 @@ use aspen_api::{ApiError, ErrorCode, family};
 use aspen_door::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_transfers::Transfers;
-use tokio::sync::{Mutex, MutexGuard};
+use net_task::{KeyedMutex, WeakMap};
+use tokio::sync::Mutex;
 
 use crate::limits::{NIX_DOWNLOADS_MIB, NIX_PUBLIC_DOWNLOADS_MIB, NIX_UPLOADS_MIB};
 
@@ -35,12 +35,14 @@ use crate::limits::{NIX_DOWNLOADS_MIB, NIX_PUBLIC_DOWNLOADS_MIB, NIX_UPLOADS_MIB
 struct Caches {
     site: Site,
     uploads: Arc<Transfers>,
-    team_uploads: upload::Shares,
+    /// The memory of each team that uploads now. Stalled uploads give way, which a semaphore could not do.
+    team_uploads: WeakMap<String, Transfers>,
     downloads: Arc<Transfers>,
     /// For callers without a token, so that they cannot delay the others.
     public_downloads: Arc<Transfers>,
     uses: uses::Pending,
-    turns: ([Mutex<()>; 32], RandomState),
+    /// Held while a cache's row is written. It only avoids conflicts: transactions keep the rows right.
+    locks: KeyedMutex<String>,
     /// Held while caches are counted and one is added.
     creating: Mutex<()>,
     /// Held while the graph of a cache is in memory.
@@ -54,9 +56,9 @@ impl Caches {
             uploads: Transfers::new(NIX_UPLOADS_MIB).into(),
             downloads: Transfers::new(NIX_DOWNLOADS_MIB).into(),
             public_downloads: Transfers::new(NIX_PUBLIC_DOWNLOADS_MIB).into(),
-            team_uploads: upload::Shares::default(),
+            team_uploads: WeakMap::default(),
             uses: uses::Pending::default(),
-            turns: Default::default(),
+            locks: KeyedMutex::default(),
             creating: Mutex::default(),
             collecting: Arc::default(),
         }
@@ -64,12 +66,6 @@ impl Caches {
 
     fn now_ms(&self) -> u64 {
         self.site.member.wall().0
-    }
-
-    /// Waits for the turn to write a cache's row. It only avoids conflicts: transactions keep the rows right.
-    async fn turn(&self, cache: &str) -> MutexGuard<'_, ()> {
-        let (turns, hasher) = &self.turns;
-        turns[hasher.hash_one(cache) as usize % turns.len()].lock().await
     }
 }
 

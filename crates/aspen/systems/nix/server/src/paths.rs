@@ -24,7 +24,7 @@ pub(crate) async fn add(
 ) -> Result<Done, ApiError> {
     let (info, url) = NarInfo::parse(&request.narinfo)?;
     let by = uploader(&caches, caller).await;
-    let _turn = caches.turn(&request.cache).await;
+    let _guard = caches.locks.lock(request.cache.clone()).await;
     caches
         .site
         .transactor()

@@ -2,9 +2,7 @@
 //!
 //! Invariant: the name of an upload is the hash of its bytes, so one uploader cannot replace another's archive.
 
-use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
 
 use aspen_api::kv::Lifetime;
 use aspen_api::team::{self, TeamName};
@@ -41,22 +39,6 @@ fn parse_url(url: &str) -> Result<(Sha256, Compression), ApiError> {
     Ok((hash.parse()?, compression))
 }
 
-/// The budgets of the teams that upload now.
-#[derive(Default)]
-pub(crate) struct Shares(Mutex<HashMap<String, Weak<Transfers>>>);
-
-impl Shares {
-    fn of(&self, team: &str) -> Arc<Transfers> {
-        let mut all = net_types::lock(&self.0);
-        all.retain(|_, share| share.strong_count() > 0);
-        all.get(team).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let share = Arc::new(Transfers::new(NIX_TEAM_UPLOADS_MIB));
-            all.insert(team.to_owned(), Arc::downgrade(&share));
-            share
-        })
-    }
-}
-
 /// The memory of an upload, in the budgets of its team and of the member.
 struct Memory {
     team: Option<Reservation>,
@@ -76,8 +58,11 @@ impl Memory {
 
 impl Call {
     async fn reserve(&self, team: Option<&str>, mib: u32) -> Result<Memory, ApiError> {
-        let team = match team.map(|team| self.caches.team_uploads.of(team)) {
-            Some(share) => Some(self.transfer(&share).reserve(mib).await.map_err(unavailable)?),
+        let new = || Transfers::new(NIX_TEAM_UPLOADS_MIB);
+        let of_team =
+            |team: &str| self.caches.team_uploads.get_or_insert_with(team.to_owned(), new);
+        let team = match team.map(of_team) {
+            Some(budget) => Some(self.transfer(&budget).reserve(mib).await.map_err(unavailable)?),
             None => None,
         };
         let member = self.transfer(&self.caches.uploads).reserve(mib).await.map_err(unavailable)?;
@@ -91,7 +76,11 @@ impl Call {
         body: Body,
     ) -> Result<(), ApiError> {
         let mut body = body.into_data_stream().fuse();
-        let stored = self.store_archive(cache, team, &mut body).await;
+        let mut stored = self.store_archive(cache, team, &mut body).await;
+        // Nix repeats an upload after the status 507, but not after 413.
+        if let Err(ApiError { code: code @ ErrorCode::QuotaExceeded, .. }) = &mut stored {
+            *code = ErrorCode::TooLarge;
+        }
         if stored.as_ref().is_err_and(|error| error.code == ErrorCode::TooLarge) {
             // If the connection closes while Nix sends, Nix may never read the reason.
             let drain = async { while let Some(Ok(_)) = body.next().await {} };

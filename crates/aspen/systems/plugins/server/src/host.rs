@@ -109,10 +109,10 @@ fn refused(error: &ApiError) -> Reply {
     fault(error.code.name(), error.message.clone())
 }
 
-/// Why a blob was not stored. A retry does not help against a full share.
+/// Why a blob was not stored. A retry does not help against a full quota.
 fn unstored(error: &BlobError) -> Reply {
-    let is_full = matches!(error, BlobError::ShareFull { .. });
-    fault(if is_full { "TOO_LARGE" } else { "SERVICE_UNAVAILABLE" }, error.to_string())
+    let is_full = matches!(error, BlobError::QuotaExceeded(_));
+    fault(if is_full { "QUOTA_EXCEEDED" } else { "SERVICE_UNAVAILABLE" }, error.to_string())
 }
 
 fn done() -> Reply {
@@ -396,10 +396,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_share_is_no_outage() {
-        let team = String::new();
-        let node = String::new();
-        let full = BlobError::ShareFull { team, node, used_bytes: 1, free_bytes: 0 };
-        assert!(matches!(unstored(&full), Reply::Error { code, .. } if code == "TOO_LARGE"));
+    fn a_full_quota_is_no_outage() {
+        let full = BlobError::QuotaExceeded(String::new());
+        assert!(matches!(unstored(&full), Reply::Error { code, .. } if code == "QUOTA_EXCEEDED"));
     }
 }

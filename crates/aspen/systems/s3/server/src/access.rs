@@ -6,6 +6,7 @@
 //! Invariants: a request without a signature is refused, and so is a request with an option that the door does
 //! not support; a revoked key is refused as soon as the node has applied the revocation.
 
+use aspen_api::team::TeamName;
 use aspen_part::AnyStore;
 use std::sync::Arc;
 
@@ -35,10 +36,6 @@ pub(crate) struct Access(pub(crate) AnyStore);
 /// What an access key allows.
 #[derive(Clone, Debug)]
 struct Rights(Vec<Capability>);
-
-/// The team whose share of the room for blobs an access key uses: the key's name, or else its id.
-#[derive(Clone, Debug)]
-struct Team(String);
 
 impl Rights {
     fn ensure(&self, action: Action, name: &str) -> S3Result<()> {
@@ -103,7 +100,7 @@ fn rights<T>(request: &S3Request<T>) -> S3Result<&Rights> {
 
 /// The team that [`S3Access::check`] has found.
 pub(crate) fn team<T>(request: &S3Request<T>) -> Option<&str> {
-    request.extensions.get().map(|Team(name)| name.as_str())
+    request.extensions.get().map(TeamName::as_str)
 }
 
 fn listed(bucket: &str, prefix: Option<&String>) -> String {
@@ -145,7 +142,7 @@ impl S3Access for Access {
         operation.check(&options)?;
         cx.extensions_mut().insert(Arc::new(permit));
         cx.extensions_mut().insert(rights);
-        cx.extensions_mut().insert(Team(team));
+        cx.extensions_mut().insert(TeamName::new(&team));
         Ok(())
     }
 

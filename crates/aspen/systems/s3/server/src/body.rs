@@ -35,13 +35,7 @@ pub(crate) fn failed(error: BlobsError) -> S3Error {
         ) => {
             s3_error!(ServiceUnavailable, "{error}")
         }
-        // The code and the status of Ceph. Clients do not repeat the request.
-        BlobsError::Blob(BlobError::ShareFull { .. }) => {
-            let code = S3ErrorCode::Custom("QuotaExceeded".into());
-            let mut refusal = S3Error::with_message(code, error.to_string());
-            refusal.set_status_code(hyper::StatusCode::FORBIDDEN);
-            refusal
-        }
+        BlobsError::Blob(BlobError::QuotaExceeded(_)) => crate::catalog::failed(error.into()),
         error => s3_error!(InternalError, "{error}"),
     }
 }

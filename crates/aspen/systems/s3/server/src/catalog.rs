@@ -10,7 +10,7 @@ use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
 use aspen_blobs::RowBlobs;
 use aspen_table::{AnyStore, Transactor, Txn};
 use net_blobs::Blobs;
-use s3s::{S3Error, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::rows::{BUCKETS, BucketRow, OBJECTS, ObjectRow, object_key};
 
@@ -40,6 +40,13 @@ pub(crate) fn failed(error: ApiError) -> S3Error {
     match error.code {
         code if code.is_unavailable() => s3_error!(ServiceUnavailable, "{error}"),
         ErrorCode::RateLimited | ErrorCode::DiskFull => s3_error!(ServiceUnavailable, "{error}"),
+        // The code and the status of Ceph. Clients do not repeat the request.
+        ErrorCode::QuotaExceeded => {
+            let code = S3ErrorCode::Custom("QuotaExceeded".into());
+            let mut refusal = S3Error::with_message(code, error.message);
+            refusal.set_status_code(hyper::StatusCode::FORBIDDEN);
+            refusal
+        }
         // Clients also repeat requests that get a 500.
         ErrorCode::InvalidRequest | ErrorCode::TooLarge => s3_error!(InvalidRequest, "{error}"),
         _ => s3_error!(InternalError, "{error}"),

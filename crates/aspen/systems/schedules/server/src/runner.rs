@@ -109,7 +109,10 @@ async fn start_runs(site: &Site, name: &Tag) -> Result<(), ApiError> {
         Err(error)
             if matches!(
                 error.code,
-                ErrorCode::RateLimited | ErrorCode::InvalidRequest | ErrorCode::DiskFull
+                ErrorCode::RateLimited
+                    | ErrorCode::InvalidRequest
+                    | ErrorCode::DiskFull
+                    | ErrorCode::QuotaExceeded
             ) =>
         {
             Schedule { next_ms, error: Some(shortened(error.message)), ..stored.schedule.clone() }

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use aspen_api::cluster::Done;
+use aspen_api::cluster::{Done, QuotaUsage};
 use aspen_api::codec::Wire;
-use aspen_api::service::{Caller, Family, Routes, Service, Tier};
+use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, Role, Scope, family, invalid};
 use aspen_jobs::limits::{MAX_JOB_TAGS, MAX_JOB_TEXT_BYTES};
 use aspen_jobs::requests::{Admitted, GetJobStats};
 use aspen_jobs::{Tag, Team};
 use aspen_jobs_server::limits::{DEFAULT_JOB_STORAGE_BYTES, JOB_EXTRA_PARTS};
-use aspen_jobs_server::{Shares, check_order_key, stored_bytes};
+use aspen_jobs_server::{JobQuota, check_order_key, stored_bytes};
 use aspen_part::Site;
 use aspen_schedules::limits::MAX_LISTED_SCHEDULES;
 use aspen_schedules::{
@@ -71,24 +71,33 @@ async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Stored> {
 }
 
 impl ScheduleService {
-    /// Fails unless a team has room for a schedule of so many bytes, in place of one with the same name.
-    async fn check_quota(&self, team: &Team, name: &Tag, bytes: u64) -> ApiResult<()> {
-        let mut counts = Shares::<MAX_SCHEDULES>::default();
-        let mut sizes = Shares::<DEFAULT_JOB_STORAGE_BYTES>::default();
-        let limit = self.0.others.ask(&GetJobStats {}).await?.storage_limit_bytes;
-        sizes.set_limit(limit as usize / JOB_EXTRA_PARTS);
-        let mut is_new = true;
-        for row in SCHEDULES.scan().all(&self.0.store).await?.values() {
-            if row.schedule.spec.name == *name {
-                is_new = row.team != *team;
-                continue;
-            }
-            counts.count(&row.team, 1, true);
+    /// The bytes that teams use for these schedules. The capacity follows that of stored jobs.
+    async fn sizes(&self, schedules: &[Stored]) -> ApiResult<JobQuota<DEFAULT_JOB_STORAGE_BYTES>> {
+        let mut sizes = JobQuota::default();
+        let of_jobs = self.0.others.ask(&GetJobStats {}).await?.storage_limit_bytes;
+        sizes.set_capacity(of_jobs as usize / JOB_EXTRA_PARTS);
+        for row in schedules {
             sizes.count(&row.team, row.bytes as usize, true);
         }
-        counts.check_quota(team, is_new.into(), "schedules", "Remove one first")?;
+        Ok(sizes)
+    }
+
+    async fn all(&self) -> ApiResult<Vec<Stored>> {
+        Ok(SCHEDULES.scan().all(&self.0.store).await?.values().collect())
+    }
+
+    /// Fails unless a team may store a schedule of so many bytes, in place of one with the same name.
+    async fn check_quota(&self, team: &Team, name: &Tag, bytes: u64) -> ApiResult<()> {
+        let mut others = self.all().await?;
+        let is_new = !others.iter().any(|row| row.schedule.spec.name == *name && row.team == *team);
+        others.retain(|row| row.schedule.spec.name != *name);
+        let mut counts = JobQuota::<MAX_SCHEDULES>::default();
+        for row in &others {
+            counts.count(&row.team, 1, true);
+        }
+        counts.check_count(team, is_new.into(), "schedules", "Remove one first")?;
         let advice = "Remove a schedule, send less data, or ask for a higher --job-storage-mib";
-        sizes.check_quota(team, bytes as usize, "bytes in other schedules", advice)
+        Ok(self.sizes(&others).await?.check_bytes(team, bytes as usize, "schedules", advice)?)
     }
 
     async fn set(self: Arc<Self>, caller: Caller, set: SetSchedule) -> ApiResult<Schedule> {
@@ -211,6 +220,10 @@ impl Service for ScheduleService {
             .on(&self, Self::pause)
             .on(&self, Self::run)
             .on(&self, Self::remove)
+    }
+
+    fn quotas(&self, only: Option<String>) -> BoxFuture<'_, ApiResult<Vec<QuotaUsage>>> {
+        Box::pin(async { Ok(self.sizes(&self.all().await?).await?.report("schedules", only)) })
     }
 
     fn collectors(&self) -> Vec<Box<dyn Collector>> {

@@ -123,6 +123,7 @@ impl From<ApiError> for Failure {
         let status = match error.code {
             ErrorCode::InternalError | ErrorCode::Timeout => 500,
             ErrorCode::TooLarge | ErrorCode::InvalidRequest => 400,
+            ErrorCode::QuotaExceeded => 507,
             _ => 503,
         };
         Self { status, text: error.message }

@@ -209,6 +209,7 @@ fn status(error: &ApiError) -> StatusCode {
     match error.code {
         ErrorCode::InvalidRequest | ErrorCode::TooLarge => StatusCode::BAD_REQUEST,
         ErrorCode::InternalError => StatusCode::INTERNAL_SERVER_ERROR,
+        ErrorCode::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }

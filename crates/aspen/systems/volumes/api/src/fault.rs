@@ -40,7 +40,7 @@ faults! {
     NameTooLong: "ENAMETOOLONG", InvalidRequest, "a name has more than 255 bytes, or the folders are too deep";
     TooManyLinks: "EMLINK", Conflict, "the file has too many names";
     TooLarge: "EFBIG", InvalidRequest, "a file has at most 16 TiB";
-    OverQuota: "EDQUOT", Conflict, "the volume is full. Delete files, or run \"aspen-cli volume set NAME --quota SIZE\"";
+    OverQuota: "EDQUOT", QuotaExceeded, "the volume is full. Delete files, or run \"aspen-cli volume set NAME --quota SIZE\"";
     NoXattr: "ENODATA", NotFound, "the file lacks this extended attribute";
     XattrsFull: "ENOSPC", Conflict, "the file has no room for further extended attributes";
     TooManyLocks: "ENOLCK", Conflict, "too many mounts lock this file";

@@ -23,8 +23,8 @@ pub fn errno(error: &ApiError) -> Errno {
     }
     match error.code {
         ErrorCode::DiskFull => Errno::ENOSPC,
-        // Mounts check sizes themselves, so this is the team's full share of the blobs.
-        ErrorCode::TooLarge => Errno::EDQUOT,
+        ErrorCode::QuotaExceeded => Errno::EDQUOT,
+        ErrorCode::TooLarge => Errno::EFBIG,
         ErrorCode::Forbidden | ErrorCode::Unauthorized => Errno::EACCES,
         ErrorCode::InvalidRequest => Errno::EINVAL,
         _ => Errno::EIO,

@@ -31,7 +31,7 @@ impl Transaction<'_> {
             return Ok(extents);
         }
         // Each volume waits for one place at a time, so that it cannot take all. No inode has the number 0.
-        let _turn = self.volumes.turns.take(&self.request.volume.name, 0).await;
+        let _guard = self.volumes.inode_locks.lock((self.request.volume.name.clone(), 0)).await;
         let _place = self.volumes.compactions.acquire().await;
         let site = self.volumes.site.clone();
         let team = self.caller.team.clone();

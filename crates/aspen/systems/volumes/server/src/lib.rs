@@ -15,7 +15,6 @@ mod rows;
 mod tests;
 mod transaction;
 mod tree;
-mod turns;
 mod volumes;
 
 use std::sync::atomic::AtomicU64;
@@ -26,6 +25,7 @@ use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, LogTime, family};
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_table::Transactor;
+use net_task::KeyedMutex;
 use tokio::sync::Semaphore;
 
 /// The leader reads within its lease. A round to the followers would double the time of each `open`.
@@ -33,7 +33,9 @@ const READS: Consistency = Consistency::Lease;
 
 struct Volumes {
     site: Site,
-    turns: turns::Turns,
+    /// Queues the changes of one inode, so that they do not conflict and repeat. Safety does not depend on it.
+    /// The key has the volume's name, since a caller may state any id. Lock inodes in ascending order.
+    inode_locks: KeyedMutex<(String, u64)>,
     compactions: Semaphore,
     /// Begins at a random number, so that no leader and no restored cluster repeats a number.
     next_inode: AtomicU64,
@@ -45,7 +47,7 @@ impl Volumes {
     fn new(site: Site) -> Arc<Self> {
         Arc::new(Self {
             site,
-            turns: turns::Turns::default(),
+            inode_locks: KeyedMutex::default(),
             compactions: Semaphore::new(limits::MAX_COMPACTIONS),
             next_inode: AtomicU64::new((aspen_volumes::random() >> 12) + 2),
             serving_since: Mutex::default(),

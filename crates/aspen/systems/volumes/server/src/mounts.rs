@@ -126,7 +126,7 @@ pub(crate) async fn set_locks(
     caller: Caller,
     request: SetFileLocks,
 ) -> Result<Locked, ApiError> {
-    let _turn = volumes.turns.take(&request.volume.name, request.inode).await;
+    let _guard = volumes.inode_locks.lock((request.volume.name.clone(), request.inode)).await;
     // A delayed repetition must not bring back a lock. A repeated release is harmless, and needs no stored
     // reply.
     let id = caller.request_id.filter(|_| !request.locks.is_empty());

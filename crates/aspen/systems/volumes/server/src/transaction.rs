@@ -54,9 +54,9 @@ async fn carry_out(
         Change::Rename { from, to, .. } => [from.folder, to.folder],
         Change::Update { inode, .. } | Change::SetXattr { inode, .. } => [*inode; 2],
     };
-    let mut turns = Vec::new();
+    let mut guards = Vec::new();
     for inode in BTreeSet::from(contended) {
-        turns.push(volumes.turns.take(&request.volume.name, inode).await);
+        guards.push(volumes.inode_locks.lock((request.volume.name.clone(), inode)).await);
     }
     let attempt = |txn| async move {
         let rows = Rows::open(txn, &request.volume, request.fence).await?;

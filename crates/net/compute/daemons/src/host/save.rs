@@ -106,7 +106,7 @@ impl<W: World> Host<W> {
             self.note(events?)?;
         }
         if self.is_over() {
-            let line = "ended without saving its state, because the share of its team is full. Do not trim its \
+            let line = "ended without saving its state, because the quota of its team is full. Do not trim its \
                         inputs: the next start repeats the events since the last saved state";
             self.tell(vec![line.to_owned()]).await?;
             self.release().await?;

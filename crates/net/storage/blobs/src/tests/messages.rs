@@ -58,7 +58,7 @@ fn messages_keep_their_form() {
         Keep: &with_hash(r##"{"blob":#,"name":"a","replicas":3,"is_for_system":true}"##);
         Put: r#"{"is_node":true,"bytes":[1,2],"team":"a"}"#;
         Keep: &with_hash(r##"{"blob":#,"name":"a","replicas":3,"team":"a"}"##);
-        BlobError: r#"{"ShareFull":{"team":"a","node":"b","used_bytes":1,"free_bytes":2}}"#;
+        BlobError: r#"{"QuotaExceeded":"a"}"#;
         Get: &with_hash(&format!(r##"{{"blob":#,"piece":#,"is_routed":false,"shard":{shard}}}"##));
         Leave: &with_hash(&format!(r#"{{"record":{record},"layout":{{"Copies":3}},"others":[1],"into":{shard}}}"#));
         Policies: r#"{"a/":{"changed_ms":5,"policy":{"erasure":{"data":4,"parity":2},"after_ms":9}}}"#;

@@ -59,7 +59,7 @@ async fn fill(blobs: &Blobs, seed: u64) -> Vec<Part> {
     for at in 0..ROOM {
         match send(at).await {
             Ok(part) => sent.push(part),
-            Err(error) => assert!(matches!(error, BlobError::ShareFull { .. }), "{error}"),
+            Err(error) => assert!(matches!(error, BlobError::QuotaExceeded(_)), "{error}"),
         }
     }
     sent
@@ -94,7 +94,7 @@ async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_othe
         blobs.put(Cursor::new(noise(seed, PIECE)), &options).await
     };
     let refusal = put(Some("a"), 401).await.unwrap_err().to_string();
-    assert!(refusal.starts_with("the team a has used its share"), "{refusal}");
+    assert!(refusal.starts_with("the team a would exceed its quota"), "{refusal}");
     put(Some("b"), 403).await.unwrap();
     for team in 5..9 {
         fill(&storage.blobs().for_team(Some(&team.to_string())), team).await;

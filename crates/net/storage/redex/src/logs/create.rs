@@ -95,8 +95,8 @@ impl Logs {
         }
         if let Err(error) = self.place(&manifest, &members).await {
             self.decide(registry, &what, &Change::Removed { id: manifest.id }).await?;
-            if let LogsError::ShareFull(why) = error {
-                return Err(LogsError::ShareFull(format!("cannot {what}: {why}")));
+            if let LogsError::QuotaExceeded(why) = error {
+                return Err(LogsError::QuotaExceeded(format!("cannot {what}: {why}")));
             }
             return Err(LogsError::Unreachable(format!(
                 "cannot {what}: too few of the nodes that are to store it answer ({error}). Try again in a minute"

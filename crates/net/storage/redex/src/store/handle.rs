@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use net_disk::{FsDisk, Room};
+use net_disk::{DiskQuotas, FsDisk};
 use net_log::{Known, Log, LogError, LogOptions, Until, WriterDrive, WriterPool};
 use net_node::NodeId;
 use net_replica::{Config, Message, Replica, Role};
@@ -31,7 +31,7 @@ use crate::limits::{
 };
 use crate::names::Names;
 use crate::places::{count_events, first_event, locate, next_event};
-use crate::protocol::{Append, LogSummary, Position, ReplicaReport, SHARE_FULL};
+use crate::protocol::{Append, LogSummary, Position, QUOTA_FULL, ReplicaReport};
 use crate::{Appended, EntryCheck, LogsError, Manifest, admin};
 
 /// Time that a log has to write what is queued when it is closed.
@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     /// Whether the disk is almost full. What frees space still has room then.
     pub(crate) is_full: Arc<AtomicBool>,
     /// Counts the files of logs for their teams.
-    pub(crate) room: Room,
+    pub(crate) room: DiskQuotas,
     /// The list of names that the node follows.
     pub(crate) names: Arc<Mutex<Names>>,
     /// See [`crate::StorageOptions::entry_check`].
@@ -405,7 +405,7 @@ impl ReplicaHandle {
             (Some(_), _) => "failed".to_owned(),
             (None, _) if self.damage().is_some() => "damaged".to_owned(),
             (None, true) => "catching up".to_owned(),
-            (None, false) if view.share_fault.is_some() => SHARE_FULL.to_owned(),
+            (None, false) if view.share_fault.is_some() => QUOTA_FULL.to_owned(),
             (None, false) => view.role.name().to_owned(),
         }
     }

@@ -7,9 +7,10 @@
 //! Invariant: the mesh's own logs count for no team, and are never refused.
 
 use net_disk::limits::TEAM_RESERVE_PARTS;
-use net_disk::{Account, Growth, Pending, Room, ShareFull};
+use net_disk::{Account, DiskQuotas, Growth, OverQuota, Pending};
 use net_log::Log;
 use net_node::NodeId;
+use net_types::QuotaExceeded;
 
 use super::disk::Done;
 use crate::limits::{LOG_SEGMENT_BYTES, MAX_LOGS};
@@ -20,6 +21,9 @@ const SEGMENT_PARTS: u64 = 4;
 
 /// The share of all logs without a team.
 const ADMINISTRATORS: &str = "logs of administrators";
+
+const ADVICE: &str =
+    "Drop events with `log trim`, remove logs or blobs of the team, or enlarge the disk";
 
 /// The name of the share that a log counts for.
 fn owner(log: &Manifest) -> Option<String> {
@@ -32,30 +36,24 @@ fn owner(log: &Manifest) -> Option<String> {
 
 /// Fails unless a team has room for one more replica, if the node has `all` replicas, and the team has `own`.
 pub(super) fn check_new(
-    (room, node): (&Room, NodeId),
+    (room, node): (&DiskQuotas, NodeId),
     log: &Manifest,
     growth: Growth,
     (own, all): (usize, usize),
 ) -> Result<(), LogsError> {
-    let Some(team) = log.team.as_ref().filter(|_| room.has_shares()) else { return Ok(()) };
+    let Some(team) = log.team.as_ref().filter(|_| room.has_quotas()) else { return Ok(()) };
     let most = MAX_LOGS as u64;
     let free = (most - most / TEAM_RESERVE_PARTS).saturating_sub(all as u64);
-    if growth.left(own as u64, free) == 0 {
-        return Err(LogsError::ShareFull(format!(
-            "node {node} takes no more logs of {team}, which has {own} there. Remove logs with `log rm`"
-        )));
+    let limit = growth.rule().limit(own as u64, free);
+    if own as u64 >= limit {
+        let who = format_args!("the team {team}");
+        let resource = format!("logs on node {node}");
+        return Err(
+            QuotaExceeded::count(who, &resource, own, limit, "Remove logs with `log rm`").into()
+        );
     }
-    room.account(team)
-        .check(LOG_SEGMENT_BYTES, growth)
-        .map(drop)
-        .map_err(|full| refusal(node, &full))
-}
-
-fn refusal(node: NodeId, full: &ShareFull) -> LogsError {
-    LogsError::ShareFull(format!(
-        "a share of the disk of node {node} is full: {full}. Drop events with `log trim`, remove logs or blobs of \
-         the team, or enlarge the disk"
-    ))
+    let available = room.account(team).check(LOG_SEGMENT_BYTES, growth);
+    available.map(drop).map_err(|over| over.explain(team, node, ADVICE).into())
 }
 
 /// Counts the files of one replica.
@@ -73,7 +71,12 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    pub(super) fn new(room: &Room, node: NodeId, manifest: &Manifest, log: &Log<Done>) -> Self {
+    pub(super) fn new(
+        room: &DiskQuotas,
+        node: NodeId,
+        manifest: &Manifest,
+        log: &Log<Done>,
+    ) -> Self {
         let account = owner(manifest).map(|team| room.account(&team));
         let part = manifest.team.is_none().then(|| manifest.name.clone());
         let mut share = Self { account, node, part, granted: 0, segments: 0, pending: Vec::new() };
@@ -96,15 +99,14 @@ impl Share {
             return Ok(());
         }
         let bytes = overflow.unwrap_or(1);
-        let left = account.check(bytes, growth).and_then(|free_bytes| {
-            let (Some(name), used_bytes) = (&self.part, account.bytes()) else {
-                return Ok(free_bytes);
-            };
-            let full = || ShareFull { team: format!("the log {name}"), used_bytes, free_bytes };
-            Some(growth.left(used_bytes, free_bytes)).filter(|left| *left >= bytes).ok_or_else(full)
-        });
+        let explain = |over: OverQuota, team: &str| over.explain(team, self.node, ADVICE);
+        let mut left = account.check(bytes, growth).map_err(|over| explain(over, account.team()));
+        if let (Some(name), Ok(free_bytes)) = (&self.part, &left) {
+            let of_log = growth.check(account.bytes(), *free_bytes, bytes);
+            left = of_log.map_err(|over| explain(over, &format!("of the log {name}")));
+        }
         log.limit_segments(left.as_ref().map_or(0, |left| left / SEGMENT_PARTS));
-        left.map_err(|full| refusal(self.node, &full))?;
+        left?;
         self.granted = segments + u64::from(overflow.is_some());
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Logs within the shares of their teams.
 
 use bytes::Bytes;
-use net_disk::{Room, TeamId};
+use net_disk::{DiskQuotas, TeamId};
 use net_redex::{LogsError, Position, Settings};
 
 use crate::mesh::{Mesh, read, until};
@@ -10,9 +10,9 @@ use crate::mesh::{Mesh, read, until};
 const ALL: u64 = 1 << 60;
 
 /// Starts a member again with a room that has shares.
-async fn with_shares(mesh: &mut Mesh, at: usize) -> Room {
+async fn with_shares(mesh: &mut Mesh, at: usize) -> DiskQuotas {
     mesh.stop(at).await;
-    mesh.options.room = Room::with_shares(mesh.folder(at));
+    mesh.options.room = DiskQuotas::with_quotas(mesh.folder(at));
     mesh.start_member(at).await;
     std::mem::take(&mut mesh.options.room)
 }
@@ -34,8 +34,8 @@ async fn a_full_share_refuses_events_and_logs_of_its_team_alone() {
     assert!(room.used(team) > 5 << 20, "{}", room.used(team));
 
     room.count(team, 0, ALL);
-    assert!(matches!(own.append(large_event()).await, Err(LogsError::ShareFull(_))));
-    assert!(matches!(create(Some("a"), "more").await, Err(LogsError::ShareFull(_))));
+    assert!(matches!(own.append(large_event()).await, Err(LogsError::QuotaExceeded(_))));
+    assert!(matches!(create(Some("a"), "more").await, Err(LogsError::QuotaExceeded(_))));
     assert_eq!(read(&own, Position::Start).await.len(), 1);
     for (team, name) in [(Some("b"), "other"), (None, "of-no-team")] {
         create(team, name).await.unwrap().append(large_event()).await.unwrap();
@@ -47,7 +47,7 @@ async fn a_full_share_refuses_events_and_logs_of_its_team_alone() {
     mesh.options.room = room.clone();
     mesh.start_member(0).await;
     let own = mesh.log(0, "own").await;
-    assert!(matches!(own.append("small").await, Err(LogsError::ShareFull(_))));
+    assert!(matches!(own.append("small").await, Err(LogsError::QuotaExceeded(_))));
 
     room.count(team, ALL, 0);
     assert_eq!(own.append(large_event()).await, Ok(1));
@@ -65,14 +65,14 @@ async fn a_follower_with_a_full_share_stays_behind_says_so_and_catches_up() {
     mesh.stop(2).await;
     let log = mesh.log(0, "x").await;
     log.append(large_event()).await.unwrap();
-    mesh.options.room = Room::with_shares(mesh.folder(2));
+    mesh.options.room = DiskQuotas::with_quotas(mesh.folder(2));
     let room = mesh.options.room.clone();
     let team = TeamId::of("a");
     room.count(team, 0, ALL);
     mesh.start_member(2).await;
     until("the fault", async || mesh.has_fault(2, "this replica stays behind")).await;
     let status = log.status().await.unwrap();
-    assert!(status.replicas.iter().any(|replica| replica.role == "share full"), "{status:?}");
+    assert!(status.replicas.iter().any(|replica| replica.role == "quota full"), "{status:?}");
     assert_eq!(read(&mesh.log(2, "x").await, Position::Start).await.len(), 1);
 
     room.count(team, ALL, 0);

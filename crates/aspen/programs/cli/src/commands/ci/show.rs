@@ -87,7 +87,7 @@ pub(super) fn list(page: &RunList) -> Outcome {
     if page.has_waiting_events {
         return outcome.with_note(
             "a push or a patch still waits for its run. If that lasts, the group's pipelines may have used their \
-             share of the store; the leader's log says why",
+             quota of the store; the leader's log says why",
         );
     }
     let waits = |run: &&RunSummary| matches!(run.status, RunStatus::Queued | RunStatus::Blocked);

@@ -168,7 +168,7 @@ fn ending(last: EntryId, config: &ClusterConfig) -> Result<Vec<RaftEntry>, Start
         log_time_ms: 0,
         request_id: None,
         reach: None,
-        share: None,
+        quota: None,
         command,
     };
     Ok(vec![

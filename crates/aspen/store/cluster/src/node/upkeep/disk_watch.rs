@@ -96,7 +96,7 @@ impl Upkeep {
     async fn row_limit(&self, usage: DiskUsage) -> RowLimit {
         let Consensus { config, store, .. } = &*self.consensus;
         let last = self.condition.row_limits.get().own;
-        if !config.room.has_shares() {
+        if !config.room.has_quotas() {
             return last;
         }
         let Ok(view) = store.view() else { return last };

@@ -9,7 +9,7 @@ use aspen_api::codec::Wire;
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_api::team::TeamName;
 use aspen_api::{ApiError, ClusterTime, ErrorCode, KeySet, RequestId, UnixMillis};
-use aspen_kv::{Command, Proposal, Reply, Share};
+use aspen_kv::{Command, Proposal, Reply, TeamQuota};
 use net_disk::RowLimit;
 use net_types::{Backoff, Histogram, lock};
 use openraft::errors::{ClientWriteError, ForwardReason};
@@ -133,12 +133,12 @@ impl Proposer {
             return of_applied(Some(reply));
         }
         self.proposals.fetch_add(1, Ordering::Relaxed);
-        let team = team.filter(|_| self.consensus.config.room.has_shares());
-        let share = team.map(|team| {
+        let team = team.filter(|_| self.consensus.config.room.has_quotas());
+        let quota = team.map(|team| {
             let RowLimit { all_bytes, least_bytes } = self.condition.row_limits.get().quorum;
-            Share { team, limit_bytes: all_bytes, least_bytes }
+            TeamQuota { team, limit_bytes: all_bytes, least_bytes }
         });
-        let proposal = Proposal { wall: None, log_time_ms: 0, request_id, reach, share, command };
+        let proposal = Proposal { wall: None, log_time_ms: 0, request_id, reach, quota, command };
         let propose = async {
             self.hold_back(&proposal.command).await;
             self.propose_admitted(proposal).await

@@ -25,7 +25,7 @@ impl Interceptor for FullShare {
         _: Option<&KeySet>,
     ) -> Option<BoxFuture<'_, Result<TransactResult, ApiError>>> {
         team::current().filter(|team| team.as_str() == "full")?;
-        Some(Box::pin(async { Err(ApiError::new(ErrorCode::DiskFull, "full")) }))
+        Some(Box::pin(async { Err(ApiError::new(ErrorCode::QuotaExceeded, "full")) }))
     }
 }
 
@@ -39,7 +39,7 @@ async fn a_full_team_fails_no_operation_of_another_team_on_its_queue() {
     // All of them wait for the same turn of the queue.
     let (taken, first, refused, second) =
         tokio::join!(node.ask(dequeue(1, 5_000)), enqueue("a"), enqueue("full"), enqueue("b"));
-    assert_eq!(refused.unwrap_err().code, ErrorCode::DiskFull);
+    assert_eq!(refused.unwrap_err().code, ErrorCode::QuotaExceeded);
     assert!(first.is_ok() && second.is_ok());
     assert_eq!(taken.unwrap().items[0].item.payload, "a");
     let consume = team::scope(Some(TeamName::new("full")), Box::pin(node.ask(dequeue(9, 0))));

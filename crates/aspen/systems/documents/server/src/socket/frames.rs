@@ -13,12 +13,12 @@ use axum::http::header::{
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
+use net_task::Permit;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::budget::Charge;
 use crate::limits::{MAX_SKIPPED_MESSAGE_BYTES, SOCKET_MESSAGE_TIME, SOCKET_PATIENCE};
 
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -39,7 +39,7 @@ const READ_BYTES: usize = 8 << 10;
 const CLOSED: &str = "the client closed the connection";
 
 pub(super) enum Frame {
-    Binary { bytes: Vec<u8>, _charge: Charge },
+    Binary { bytes: Vec<u8>, _charge: Permit },
     Ping,
     Pong(Vec<u8>),
 }
@@ -91,7 +91,7 @@ pub(super) struct FrameReader<R> {
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads the next message, and grows `charge` to its size and a decoded copy.
-    pub(super) async fn message(&mut self, charge: &mut Charge) -> Result<Message, ApiError> {
+    pub(super) async fn message(&mut self, charge: &mut Permit) -> Result<Message, ApiError> {
         let mut message = Vec::new();
         let mut begun = None::<Instant>;
         let mut total = 0;

@@ -16,6 +16,7 @@ use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, ErrorCode, Role};
 use aspen_documents::{DocumentId, IfAbsent, ImportDocument};
 use automerge::Automerge;
+use net_task::Permit;
 use net_types::lock;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::sleep;
@@ -24,7 +25,6 @@ use super::Peer;
 use super::exchange::{Exchange, Step};
 use super::frames::oversized;
 use super::messages::{Incoming, Outgoing, SyncMessage};
-use crate::budget::Charge;
 use crate::library::Slot;
 use crate::limits::{MAX_EPHEMERAL_BYTES, SESSION_MEMORY, SOCKET_QUEUE};
 use crate::members::Ephemeral;
@@ -40,7 +40,7 @@ pub(super) struct Session {
     peer: Arc<Peer>,
     id: DocumentId,
     exchange: Arc<Mutex<Exchange>>,
-    charge: Charge,
+    charge: Permit,
     /// The document, once it exists and the client may read it.
     open: Option<Open>,
     /// Whether the client has a copy, which it may offer as a new document.
@@ -74,7 +74,7 @@ impl Session {
     /// An error ends the connection.
     pub(super) async fn run(
         mut self,
-        mut inbox: mpsc::Receiver<Box<(Incoming, Charge)>>,
+        mut inbox: mpsc::Receiver<Box<(Incoming, Permit)>>,
     ) -> Result<Infallible, ApiError> {
         let mut creations = self.peer.client.library.creations.subscribe();
         loop {
@@ -171,7 +171,8 @@ impl Session {
             Err(error) if error.code == ErrorCode::TooLarge => self.reject(&error).await?,
             Err(error) => return Err(error),
         }
-        self.charge.resize(lock(&self.exchange).memory()).map(|()| true)
+        self.charge.resize(lock(&self.exchange).memory())?;
+        Ok(true)
     }
 
     /// Takes no more changes of this document. The client still gets changes, and keeps its other documents.

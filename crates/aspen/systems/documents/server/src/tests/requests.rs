@@ -110,9 +110,9 @@ async fn documents_leave_memory_when_idle_or_crowded_but_not_for_a_greedy_team()
     node.create("a", "{}").await;
     node.get("a", "").await.unwrap();
     let greedy =
-        library.reserve(&mut library.memory.empty(&Some("team".into())), MAX_LOADED_MEMORY / 2 + 1);
+        library.reserve(&mut library.memory.empty(Some("team")), MAX_LOADED_MEMORY / 2 + 1);
     assert!(greedy.is_err() && library.memory.used() > 0);
-    library.reserve(&mut library.memory.empty(&None), MAX_LOADED_MEMORY).unwrap();
+    library.reserve(&mut library.memory.empty(None), MAX_LOADED_MEMORY).unwrap();
     assert_eq!(library.memory.used(), 0);
     node.get("a", "").await.unwrap();
     tokio::time::pause();
@@ -147,14 +147,4 @@ async fn only_an_administrator_of_a_removed_name_gives_its_id_a_new_name() {
         ErrorCode::Conflict
     );
     assert_eq!(Some(node.ask(import).await.unwrap().id), id);
-}
-
-#[test]
-fn a_team_takes_half_of_what_others_leave() {
-    let budget = crate::budget::Budget::with_headroom(100);
-    let take = |team: &str, bytes| budget.take(&Some(team.into()), bytes);
-    let mut first = take("a", 50).unwrap();
-    assert!(take("b", 26).is_err());
-    let _second = take("b", 25).unwrap();
-    assert!(take("c", 12).is_ok() && first.resize(49).is_ok());
 }

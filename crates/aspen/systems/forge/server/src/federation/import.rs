@@ -49,7 +49,7 @@ pub(super) async fn run(
     let SourceId { name: source, since } = source;
     let name = format!("cluster:{source}").parse::<Holder>().ok().filter(|_| !source.contains('/'));
     let name = name.ok_or_else(|| invalid("invalid name of a source"))?;
-    let _turn = forge.program.push_turn(name.as_str()).await?;
+    let _turn = forge.program.push_permit(name.as_str()).await?;
     let (header, pack) = Header::read(file).await?;
     let open = open_or_create(forge, &repo).await?;
     let push = Push {

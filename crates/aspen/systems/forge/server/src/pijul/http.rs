@@ -178,7 +178,7 @@ async fn answer(channel: Channel, person: &Person, query: &Query) -> ApiResult<R
             "only clone, pull and push are supported",
         ));
     };
-    let turn = channel.forge.program.fetch_turn(person.share()).await?;
+    let turn = channel.forge.program.fetch_permit(person.share()).await?;
     let answer = to_the_end(async move {
         let _turn = turn;
         channel.ask(verb, &arguments).await
@@ -218,7 +218,7 @@ async fn push(
     let channel = channel(forge.clone(), repo, &path.2, &query).await?;
     let change = query.get("apply").ok_or_else(|| invalid("only changes can be pushed"))?;
     let change: PijulHash = parse(change)?;
-    let turn = forge.program.push_turn(person.share()).await?;
+    let turn = forge.program.push_permit(person.share()).await?;
     let (data, hold) = forge.receive_blob(body, &person, checked_size, None).await?;
     let decided = to_the_end(async move {
         let _turn = turn;

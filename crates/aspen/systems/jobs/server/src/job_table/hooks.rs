@@ -58,7 +58,7 @@ impl JobTable {
             );
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
-        let room = if self.room.stored.allows_first_of_hook(team, bytes) {
+        let room = if self.quotas.stored.allows_first_of_hook(team, bytes) {
             Ok(())
         } else {
             self.ensure_storage(team, bytes)
@@ -72,7 +72,7 @@ impl JobTable {
     /// Whether a hook cannot grow by so many quarters of its use, or by the job that it waits with.
     fn is_tight(&self, team: &Team, quarters: usize) -> bool {
         let wanted = self.spares.hooks.get(team).map_or(0, |spare| spare.wanted);
-        !self.room.stored.allows(team, wanted.max(self.room.stored.used(team) / 4 * quarters))
+        !self.quotas.stored.allows(team, wanted.max(self.quotas.stored.used(team) / 4 * quarters))
     }
 
     /// The hooks that are to lose finished jobs.

@@ -20,7 +20,7 @@ use net_blobs::BlobHash;
 use tokio::sync::watch;
 
 use super::JobTable;
-use crate::Shares;
+use crate::JobQuota;
 use crate::limits::{
     MAX_INLINE_JOB_LOG_BYTES, MAX_LIVE_JOB_LOG_BYTES, MAX_LIVE_JOB_LOG_TIME,
     MAX_LIVE_JOB_LOGS_BYTES, MIN_JOB_LOG_BYTES,
@@ -63,7 +63,7 @@ impl LiveLog {
 #[derive(Default)]
 pub(super) struct LiveLogs {
     logs: BTreeMap<u64, watch::Sender<LiveLog>>,
-    bytes: Shares<MAX_LIVE_JOB_LOGS_BYTES>,
+    bytes: JobQuota<MAX_LIVE_JOB_LOGS_BYTES>,
 }
 
 /// Output that is to become a blob.
@@ -137,7 +137,7 @@ impl JobTable {
             && self.live.bytes.allows(&row.team, new.len());
         let has_blob = !may_wait
             && due > MAX_INLINE_JOB_LOG_BYTES
-            && self.room.log_blobs.allows(&row.team, due);
+            && self.quotas.log_blobs.allows(&row.team, due);
         let upload = has_blob.then(|| Upload {
             team: row.team.clone(),
             at: row.job.log_bytes,

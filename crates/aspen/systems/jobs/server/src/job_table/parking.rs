@@ -176,9 +176,9 @@ impl JobTable {
 
     fn count_parked(&mut self, job_type: &JobType, parked: &Parked, is_in: bool) {
         let Parked { team, counts, row_bytes, stored_bytes } = parked;
-        self.room.jobs.count(team, counts.iter().sum::<u64>() as usize, is_in);
-        self.room.bytes.count(team, *row_bytes as usize, is_in);
-        self.room.stored.count(team, *stored_bytes as usize, is_in);
+        self.quotas.jobs.count(team, counts.iter().sum::<u64>() as usize, is_in);
+        self.quotas.bytes.count(team, *row_bytes as usize, is_in);
+        self.quotas.stored.count(team, *stored_bytes as usize, is_in);
         let waiting = counts.get(JobStatus::Waiting as usize).copied().unwrap_or(0);
         add(&mut self.backlog.dependents, waiting, is_in);
         let queue = self.queue_of(job_type, team);

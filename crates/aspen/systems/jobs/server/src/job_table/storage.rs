@@ -3,19 +3,20 @@
 //! The sizes of unfinished jobs follow from their rows. For finished jobs each team has a row with the sum,
 //! which changes in the transaction that finishes, retries or removes a job.
 //!
-//! | Write | In a full share |
+//! | Write | In a full quota |
 //! |---|---|
 //! | a new job with its values and its idempotency key; a retry by a user | is refused |
 //! | an error, progress, the worker's name, the log's end, a small result | comes out of the job's reserve |
 //! | more log | replaces the job's oldest log |
 //! | a larger result | fails the job |
 //! | an archive, or a result in a blob | is refused before the worker stores it |
-//! | the answer for a repeated request | has a share of its own |
+//! | the answer for a repeated request | has a quota of its own |
 //!
-//! Invariants: no write takes a team above its share. A job that is stored can always run and end.
+//! Invariants: no write takes a team above its quota. A job that is stored can always run and end.
 
 use std::collections::BTreeMap;
 
+use aspen_api::cluster::QuotaUsage;
 use aspen_api::codec::Wire;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_blobs::large::Reference;
@@ -23,7 +24,7 @@ use aspen_jobs::limits::JOB_LOG_PAGE_BYTES;
 use aspen_jobs::{NewJob, Team};
 
 use super::JobTable;
-use crate::Shares;
+use crate::JobQuota;
 use crate::limits::{
     DEFAULT_JOB_STORAGE_BYTES, JOB_EXTRA_PARTS, JOB_RESERVE_BYTES, MAX_COUNTED_JOB_BLOB_BYTES,
     MIN_JOB_LOG_BYTES,
@@ -39,29 +40,29 @@ const KEY_BYTES: usize = 128;
 const ARCHIVE_MS: u64 = 86_400_000;
 const MINUTE_MS: u64 = 60_000;
 
-type Bytes = Shares<DEFAULT_JOB_STORAGE_BYTES>;
+type Bytes = JobQuota<DEFAULT_JOB_STORAGE_BYTES>;
 
 /// Bytes that count for a team until a minute, because they expire by themselves. A new leader forgets them.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Expiring(BTreeMap<(u64, Team), usize>);
 
 impl Expiring {
-    fn add(&mut self, shares: &mut Bytes, team: &Team, bytes: usize, ends_ms: u64) {
-        shares.count(team, bytes, true);
+    fn add(&mut self, quota: &mut Bytes, team: &Team, bytes: usize, ends_ms: u64) {
+        quota.count(team, bytes, true);
         *self.0.entry((ends_ms.div_ceil(MINUTE_MS), team.clone())).or_default() += bytes;
     }
 
     /// Takes back what has expired, and what was added while the clock was ahead.
-    fn expire(&mut self, shares: &mut Bytes, now_ms: u64, longest_ms: u64) {
+    fn expire(&mut self, quota: &mut Bytes, now_ms: u64, longest_ms: u64) {
         let valid = now_ms / MINUTE_MS + 1..=now_ms.saturating_add(longest_ms) / MINUTE_MS + 1;
         for ((_, team), bytes) in self.0.extract_if(.., |(minute, _), _| !valid.contains(minute)) {
-            shares.count(&team, bytes, false);
+            quota.count(&team, bytes, false);
         }
     }
 }
 
 /// The size in a reference to a blob; 0 for other values. The caller may understate it. That gains no room:
-/// members count the blob's real bytes for the team's share of blobs, and workers refuse to read it.
+/// members count the blob's real bytes for the team's quota of blobs, and workers refuse to read it.
 pub(super) fn blob_bytes(value: &[u8]) -> u32 {
     Reference::of(value).map_or(0, |blob| blob.bytes.min(MAX_COUNTED_JOB_BLOB_BYTES.into()) as u32)
 }
@@ -110,37 +111,41 @@ pub(super) fn open_bytes(row: &Row, row_bytes: usize) -> usize {
 impl JobTable {
     /// Takes over the sum of a team's finished jobs from the store.
     pub(crate) fn load_stored(&mut self, Stored { team, bytes }: Stored) {
-        self.room.stored.count(&team, bytes as usize, true);
+        self.quotas.stored.count(&team, bytes as usize, true);
         self.spares.note(&team, 0);
-        self.room.finished.insert(team, bytes as usize);
+        self.quotas.finished.insert(team, bytes as usize);
     }
 
     /// Sets the limit: `most` bytes, or less if the disk allows less. Forgets what has expired.
     pub(crate) fn limit_storage(&mut self, most: usize, of_disk: Option<u64>) {
         self.spares.most = Some(most);
-        let room = &mut self.room;
-        room.archives.expire(&mut room.stored, self.now_ms, ARCHIVE_MS);
-        room.answer_ends.expire(&mut room.answers, self.now_ms, rows::KEEP_ANSWER_MS);
-        room.stored.set_limit(of_disk.unwrap_or(u64::MAX).min(most as u64) as usize);
-        room.answers.set_limit(room.stored.limit() / JOB_EXTRA_PARTS);
-        room.log_blob_ends.expire(&mut room.log_blobs, self.now_ms, ARCHIVE_MS);
-        room.log_blobs.set_limit(room.stored.limit());
+        let quotas = &mut self.quotas;
+        quotas.archives.expire(&mut quotas.stored, self.now_ms, ARCHIVE_MS);
+        quotas.answer_ends.expire(&mut quotas.answers, self.now_ms, rows::KEEP_ANSWER_MS);
+        quotas.stored.set_capacity(of_disk.unwrap_or(u64::MAX).min(most as u64) as usize);
+        quotas.answers.set_capacity(quotas.stored.capacity() / JOB_EXTRA_PARTS);
+        quotas.log_blob_ends.expire(&mut quotas.log_blobs, self.now_ms, ARCHIVE_MS);
+        quotas.log_blobs.set_capacity(quotas.stored.capacity());
     }
 
     /// The bytes that all teams have stored.
     pub(crate) fn storage_used(&self) -> usize {
-        self.room.stored.sum()
+        self.quotas.stored.sum()
     }
 
     /// The bytes that teams share.
     pub(crate) fn storage_limit(&self) -> usize {
-        self.room.stored.limit()
+        self.quotas.stored.capacity()
+    }
+
+    /// The stored bytes of one team, or of all.
+    pub(crate) fn storage_report(&self, only: Option<String>) -> Vec<QuotaUsage> {
+        self.quotas.stored.report("jobs", only)
     }
 
     /// Fails unless a team may store so many bytes more.
     pub(super) fn ensure_storage(&mut self, team: &Team, bytes: usize) -> Result<(), ApiError> {
-        let room = self.room.stored.check_quota(team, bytes, "bytes in stored jobs", ADVICE);
-        room.inspect_err(|_| self.room.refused += 1)
+        self.ensure_output(team, bytes).inspect_err(|_| self.quotas.refused += 1)
     }
 
     /// Fails unless a team may make a finished job its own unfinished one.
@@ -150,10 +155,9 @@ impl JobTable {
         self.ensure_storage(team, open_bytes(row, row_bytes) - counted)
     }
 
-    /// Fails unless a running job may store so many bytes more. Workers do not retry after this code.
+    /// Fails unless a running job may store so many bytes more.
     pub(super) fn ensure_output(&self, team: &Team, bytes: usize) -> Result<(), ApiError> {
-        let room = self.room.stored.check_quota(team, bytes, "bytes in stored jobs", ADVICE);
-        room.map_err(|error| ApiError::new(ErrorCode::TooLarge, error.message))
+        Ok(self.quotas.stored.check_bytes(team, bytes, "stored jobs", ADVICE)?)
     }
 
     /// Fails unless a job that is in the job table has room for its result. The result replaces its input, its
@@ -166,9 +170,9 @@ impl JobTable {
     }
 
     /// How much of its log a job that is in the job table may keep when it logs so many bytes more. Logs leave
-    /// room in the share for results and new jobs.
+    /// room in the quota for results and new jobs.
     pub(super) fn log_room(&self, row: &Row, more: usize) -> usize {
-        let stored = &self.room.stored;
+        let stored = &self.quotas.stored;
         let kept = row.kept_log_bytes();
         if stored.allows(&row.team, more + stored.used(&row.team) / 4) {
             kept + more
@@ -184,29 +188,31 @@ impl JobTable {
     /// the disks with blobs that wait for their collection.
     pub(super) fn count_log_blob(&mut self, team: &Team, bytes: usize) {
         let ends_ms = self.now_ms.saturating_add(ARCHIVE_MS);
-        self.room.log_blob_ends.add(&mut self.room.log_blobs, team, bytes, ends_ms);
+        self.quotas.log_blob_ends.add(&mut self.quotas.log_blobs, team, bytes, ends_ms);
     }
 
     /// Fails unless a team has room for the answer to one more request.
     pub(crate) fn ensure_answer(&self, team: &Team) -> Result<(), ApiError> {
-        let what = "bytes in the answers to its requests of the last 15 minutes";
+        let what = "the answers to its requests of the last 15 minutes";
         let advice = "Try again in some minutes, or ask for a higher --job-storage-mib";
-        self.room.answers.check_quota(team, KEY_BYTES, what, advice)
+        // Answers expire, so waiting helps. Workers must repeat their requests.
+        let checked = self.quotas.answers.check_bytes(team, KEY_BYTES, what, advice);
+        checked.map_err(|error| ApiError::new(ErrorCode::RateLimited, error.0))
     }
 
     /// Counts an answer that is kept in case its request is repeated.
     pub(crate) fn count_answer(&mut self, team: &Team, bytes: usize) {
         let ends_ms = self.now_ms.saturating_add(rows::KEEP_ANSWER_MS);
-        self.room.answer_ends.add(&mut self.room.answers, team, bytes + KEY_BYTES, ends_ms);
+        self.quotas.answer_ends.add(&mut self.quotas.answers, team, bytes + KEY_BYTES, ends_ms);
     }
 
     /// Counts the blobs that workers have stored for a removed job, while the cluster still keeps them.
-    /// Otherwise one team could use up the share of blobs of a worker that all teams need.
+    /// Otherwise one team could use up the quota of blobs of a worker that all teams need.
     pub(super) fn count_archives(&mut self, row: &Row) {
         let ends_ms = row.job.finished_ms.unwrap_or(0).saturating_add(ARCHIVE_MS);
         let bytes = row.reserved_blob_bytes as usize + row.result_blob_bytes as usize;
         if bytes > 0 && ends_ms > self.now_ms {
-            self.room.archives.add(&mut self.room.stored, &row.team, bytes, ends_ms);
+            self.quotas.archives.add(&mut self.quotas.stored, &row.team, bytes, ends_ms);
         }
     }
 
@@ -214,9 +220,9 @@ impl JobTable {
     pub(super) fn count_finished(&mut self, row: &Row, is_kept: bool) {
         let team = &row.team;
         let bytes = finished_bytes(row, row.to_bytes().len());
-        let before = self.room.finished.remove(team).unwrap_or(0);
+        let before = self.quotas.finished.remove(team).unwrap_or(0);
         let after = if is_kept { before + bytes } else { before.saturating_sub(bytes) };
-        self.room.stored.count(team, after.abs_diff(before), is_kept);
+        self.quotas.stored.count(team, after.abs_diff(before), is_kept);
         if is_kept && row.job.status != aspen_jobs::JobStatus::Failed {
             self.spares.note(team, row.job.id.number);
         }
@@ -224,7 +230,7 @@ impl JobTable {
             self.spares.forget(team);
             return self.draft.delete(&rows::STORED, &rows::team_name(team), 0);
         }
-        self.room.finished.insert(team.clone(), after);
+        self.quotas.finished.insert(team.clone(), after);
         let stored = Stored { team: team.clone(), bytes: after as u64 };
         self.draft.set(&rows::STORED, &rows::team_name(team), &stored);
     }

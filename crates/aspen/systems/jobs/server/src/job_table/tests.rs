@@ -17,8 +17,8 @@ use crate::limits::JOB_HEAD_JOBS;
 
 mod backlog;
 mod damage;
+mod quotas;
 mod rules;
-mod shares;
 mod storage;
 
 const ADMIN: Team = Team::Administrators {};
@@ -356,7 +356,7 @@ impl World {
     fn check(&mut self) {
         self.catch_up();
         let all = self.open_rows();
-        assert_eq!(self.job_table.room.jobs.sum(), all.len());
+        assert_eq!(self.job_table.quotas.jobs.sum(), all.len());
         for counts in self.job_table.counts() {
             let with =
                 |status| all.values().map(|row| &row.job).filter(move |job| job.status == status);
@@ -377,7 +377,7 @@ impl World {
             let counts: Vec<_> = job_table.counts().collect();
             (ready, counts, job_table.held.clone(), job_table.dependents.clone())
         };
-        assert_eq!(self.job_table.room, loaded.room);
+        assert_eq!(self.job_table.quotas, loaded.quotas);
         assert_eq!(state(&self.job_table), state(&loaded));
     }
 }
@@ -411,7 +411,7 @@ proptest! {
         for _ in 0..4 * world.jobs.len() {
             world.job_table.now_ms += 60_000;
             world.catch_up();
-            if world.job_table.room.jobs.sum() == 0 {
+            if world.job_table.quotas.jobs.sum() == 0 {
                 break;
             }
             world.turn(|world| world.take(0, 1));
@@ -421,7 +421,7 @@ proptest! {
         (0..world.jobs.len()).for_each(|at| world.turn(|world| world.apply(Step::Remove(at))));
         prop_assert_eq!(world.store.keys().collect::<Vec<_>>(), Vec::<&Key>::new());
         prop_assert!(world.job_table.queues.is_empty() && world.job_table.timers.is_empty());
-        prop_assert_eq!(&world.job_table.room, &Quotas::default());
+        prop_assert_eq!(&world.job_table.quotas, &Quotas::default());
     }
 }
 

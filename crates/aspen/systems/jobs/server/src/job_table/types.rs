@@ -25,7 +25,7 @@ impl JobTable {
         let team = kept.team.clone();
         let ends_ms = kept.next_start_us.div_ceil(1_000);
         let has_rate = kept.rules.all.rate.is_some();
-        self.room.types.count(&team, 1, true);
+        self.quotas.types.count(&team, 1, true);
         self.queues.insert(job_type.clone(), Queue::load(kept));
         if has_rate {
             self.begin_cooldown(Cooldown { ends_ms, job_type, key: None }, team);
@@ -35,8 +35,8 @@ impl JobTable {
     /// The jobs of a type. A new type counts against a team.
     pub(super) fn queue_of(&mut self, job_type: &JobType, team: &Team) -> &mut Queue {
         self.queues.entry(job_type.clone()).or_insert_with(|| {
-            let team = self.room.payer_of_types(team, 1);
-            self.room.types.count(team, 1, true);
+            let team = self.quotas.payer_of_types(team, 1);
+            self.quotas.types.count(team, 1, true);
             Queue::new(team.clone())
         })
     }
@@ -49,7 +49,7 @@ impl JobTable {
         }
         if let Some(queue) = self.queues.remove(job_type) {
             self.draft.delete(&rows::TYPES, job_type, 0);
-            self.room.types.count(&queue.team, 1, false);
+            self.quotas.types.count(&queue.team, 1, false);
         }
     }
 
@@ -117,12 +117,12 @@ impl JobTable {
         let Some(queue) = self.queues.get_mut(&cooldown.job_type) else { return };
         queue.change_pace(cooldown.key.as_deref(), |pace| pace.is_cooling = true);
         // A key outlasts its jobs, so it takes the room of one.
-        self.room.jobs.count(&team, usize::from(cooldown.key.is_some()), true);
+        self.quotas.jobs.count(&team, usize::from(cooldown.key.is_some()), true);
         self.cooldowns.insert(cooldown, team);
     }
 
     fn end_cooldown(&mut self, cooldown: &Cooldown, team: &Team) {
-        self.room.jobs.count(team, usize::from(cooldown.key.is_some()), false);
+        self.quotas.jobs.count(team, usize::from(cooldown.key.is_some()), false);
         if let Some(queue) = self.queues.get_mut(&cooldown.job_type) {
             queue.change_pace(cooldown.key.as_deref(), |pace| pace.is_cooling = false);
         }

@@ -1,6 +1,6 @@
 //! Parked jobs behave like loaded jobs.
 
-use super::shares::team;
+use super::quotas::team;
 use super::*;
 
 /// A world with heads of four jobs, and twenty copies of each job.

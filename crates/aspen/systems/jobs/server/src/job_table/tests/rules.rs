@@ -76,7 +76,7 @@ fn a_key_at_its_rate_holds_up_no_other_key_and_is_remembered_without_jobs() {
     assert_eq!(world.work(0), [1, 3, 4, 5]);
     world.turn(|world| _ = world.job_table.submit(&ADMIN, vec![keyed("b")]).unwrap());
     assert_eq!([999, 1, 1_000].map(|ms| world.work(ms)), [vec![], vec![2, 6], vec![]]);
-    assert_eq!(world.job_table.room.jobs.used(&ADMIN), 0);
+    assert_eq!(world.job_table.quotas.jobs.used(&ADMIN), 0);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use aspen_jobs::Progress;
 use aspen_jobs::limits::MAX_JOB_TEXT_BYTES;
 use aspen_jobs::work::ReserveJobBytes;
 
-use super::shares::team;
+use super::quotas::team;
 use super::*;
 use crate::limits::MIN_JOB_LOG_BYTES;
 use crate::pages::LogPiece;
@@ -85,7 +85,7 @@ proptest! {
         for Attempt { id, .. } in &attempts {
             world.turn(|world| world.job_table.remove(id, u64::MAX).unwrap());
         }
-        prop_assert_eq!((world.stored_bytes(), world.job_table.room.stored.sum()), (0, 0));
+        prop_assert_eq!((world.stored_bytes(), world.job_table.quotas.stored.sum()), (0, 0));
     }
 }
 
@@ -96,12 +96,12 @@ fn in_a_full_share_a_small_result_is_kept_and_a_large_one_fails_its_job_for_good
     let small = world.end(&attempts[0], result(MIN_JOB_LOG_BYTES)).unwrap();
     let large = world.end(&attempts[1], result(20_000)).unwrap();
     assert_eq!((small.status, large.status), (JobStatus::Completed, JobStatus::Failed));
-    assert!(large.error.unwrap().contains("the team a has used its share"));
+    assert!(large.error.unwrap().contains("the team a would exceed its quota"));
     world.job_table.limit_storage(LIMIT / 2, None);
     world.turn(|World { job_table, .. }| {
         assert_eq!(
             job_table.retry(&team("a"), &large.id).unwrap_err().code,
-            ErrorCode::RateLimited
+            ErrorCode::QuotaExceeded
         );
     });
 }

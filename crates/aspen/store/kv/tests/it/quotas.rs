@@ -1,11 +1,11 @@
-//! The shares of teams. Each entry also checks that the sums are those of the rows.
+//! The quotas of teams. Each entry also checks that the sums are those of the rows.
 
 use aspen_api::kv::{Lifetime, Transact, TransactionOperation, WriteOperation};
 use aspen_api::lease::{LeaseGrant, LeaseRevoke};
 use aspen_api::team::TeamName;
 use aspen_api::{ClientId, ErrorCode, LeaseId, RequestId, Revision};
 use aspen_kv::limits::{DEDUP_WINDOW_AGE, MAX_TEAM_LEASES};
-use aspen_kv::{Command, Reply, Share, TableId, WriteTables};
+use aspen_kv::{Command, Reply, TableId, TeamQuota, WriteTables};
 
 use crate::store::{Store, key, put, write};
 
@@ -14,18 +14,18 @@ const LIMIT: u64 = 10 << 20;
 
 impl Store {
     fn of(&mut self, team: &str) -> &mut Self {
-        self.share =
-            Some(Share { team: TeamName::new(team), limit_bytes: LIMIT, least_bytes: 1 << 20 });
+        self.quota =
+            Some(TeamQuota { team: TeamName::new(team), limit_bytes: LIMIT, least_bytes: 1 << 20 });
         self
     }
 
-    /// Whether the share has room for a command.
+    /// Whether a command fits into the quota.
     fn has_room(&mut self, command: Command, id: Option<RequestId>) -> bool {
         match self.apply_named(command, id) {
             Reply::Refused { error } => {
-                assert_eq!(error.code, ErrorCode::DiskFull, "{error}");
-                let team = &self.share.as_ref().unwrap().team;
-                assert!(error.message.contains(&format!("\"{team}\"")), "{error}");
+                assert_eq!(error.code, ErrorCode::QuotaExceeded, "{error}");
+                let team = &self.quota.as_ref().unwrap().team;
+                assert!(error.message.contains(&format!("the team {team} ")), "{error}");
                 false
             }
             _ => true,
@@ -60,8 +60,8 @@ fn a_full_team_leaves_room_for_other_teams_and_for_administrators() {
     assert_eq!(store.of("a").fill("a/", 256 * KIB), 31, "four fifths");
     assert_eq!(store.item("a/31"), None);
     assert_eq!(store.of("b").fill("b/", 256 * KIB), 7, "four fifths of the rest");
-    assert_eq!(store.of("c").fill("c/", 256 * KIB), 3, "the least share");
-    store.share = None;
+    assert_eq!(store.of("c").fill("c/", 256 * KIB), 3, "the least quota");
+    store.quota = None;
     assert!(store.stores("admin", 1_000 * KIB));
 }
 
@@ -81,7 +81,7 @@ fn a_full_team_replaces_and_frees_its_rows() {
     assert!(store.has_room(write(vec![delete("a/1")]), None) && store.stores("new", 100 * KIB));
 
     // The disks have become smaller.
-    store.share.as_mut().unwrap().limit_bytes = 0;
+    store.quota.as_mut().unwrap().limit_bytes = 0;
     assert!(store.stores("a/2", 256 * KIB) && !store.stores("a/2", 256 * KIB + 1));
     assert!(store.has_room(write(vec![delete("a/2")]), id(1, 1)));
 }
@@ -95,7 +95,7 @@ fn a_row_counts_for_its_last_team_until_it_ends() {
     store.set("shared", "v");
     let bytes = store.team_bytes();
     store.of("b").set("shared", "w");
-    store.share = None;
+    store.quota = None;
     store.set("shared", "longer");
     assert_eq!(store.team_bytes(), bytes + 5, "the cluster's own write leaves the owner");
     store.delete("shared");
@@ -118,7 +118,8 @@ fn recorded_replies_have_a_share_and_a_refusal_is_not_recorded() {
     );
 
     // The disks have become so small that even these are too many.
-    store.share = Some(Share { team: TeamName::new("a"), limit_bytes: 0, least_bytes: 1 << 20 });
+    store.quota =
+        Some(TeamQuota { team: TeamName::new("a"), limit_bytes: 0, least_bytes: 1 << 20 });
     assert!(!store.has_room(read(), id(2, 1)) && !store.stores("new", 0));
     assert!(store.has_room(read(), id(1, 1)), "a repeated request gets its reply");
     assert!(!store.has_room(write(vec![delete("absent")]), id(2, 2)));
@@ -128,7 +129,7 @@ fn recorded_replies_have_a_share_and_a_refusal_is_not_recorded() {
     assert!(store.of("b").has_room(read(), id(3, 1)));
 
     store.now_ms += 2 * DEDUP_WINDOW_AGE.as_millis() as u64;
-    store.share = None;
+    store.quota = None;
     store.tick();
     assert_eq!(store.team_bytes(), 0);
     assert!(store.of("a").has_room(read(), id(2, 1)));
@@ -145,7 +146,7 @@ fn a_team_has_at_most_half_of_the_leases_of_teams() {
     sums.push(0);
     let team = xxhash_rust::xxh3::xxh3_64(b"a");
     for owner in [0, team] {
-        store.tables.insert(TableId::Shares, &u64::to_be_bytes(owner), &sums).unwrap();
+        store.tables.insert(TableId::Usage, &u64::to_be_bytes(owner), &sums).unwrap();
     }
     store.is_unchecked = true;
     assert!(!store.has_room(grant(), None) && store.of("b").has_room(grant(), None));

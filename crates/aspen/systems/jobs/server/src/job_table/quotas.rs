@@ -1,14 +1,15 @@
-//! Whether the job table has room for a team's jobs.
+//! Checks new jobs against the quotas of their team.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_api::{ApiError, ErrorCode, SHELL_JOBS};
+use aspen_api::{ApiError, SHELL_JOBS};
 use aspen_jobs::limits::{MAX_JOB_TYPES, MAX_OPEN_JOBS};
 use aspen_jobs::{JobType, Team};
+use net_types::QuotaExceeded;
 
 use super::JobTable;
 use super::storage::Expiring;
-use crate::Shares;
+use crate::JobQuota;
 use crate::limits::{DEFAULT_JOB_STORAGE_BYTES, MAX_OPEN_JOB_BYTES, MAX_OPEN_JOBS_OF_TYPE};
 
 const ADVICE: &str = "Start workers, or cancel jobs: aspen-cli job status";
@@ -17,22 +18,22 @@ const ADVICE: &str = "Start workers, or cancel jobs: aspen-cli job status";
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Quotas {
     /// Unfinished jobs, and keys that wait for their rate.
-    pub(super) jobs: Shares<MAX_OPEN_JOBS>,
-    pub(super) bytes: Shares<MAX_OPEN_JOB_BYTES>,
-    pub(super) types: Shares<MAX_JOB_TYPES>,
+    pub(super) jobs: JobQuota<MAX_OPEN_JOBS>,
+    pub(super) bytes: JobQuota<MAX_OPEN_JOB_BYTES>,
+    pub(super) types: JobQuota<MAX_JOB_TYPES>,
     /// Bytes of all jobs that are kept, with their values and logs.
-    pub(super) stored: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    pub(super) stored: JobQuota<DEFAULT_JOB_STORAGE_BYTES>,
     /// The part of these that belongs to finished jobs.
     pub(super) finished: BTreeMap<Team, usize>,
     /// The part that belongs to the archives of removed jobs.
     pub(super) archives: Expiring,
     /// Bytes of the answers that are kept for repeated requests.
-    pub(super) answers: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    pub(super) answers: JobQuota<DEFAULT_JOB_STORAGE_BYTES>,
     pub(super) answer_ends: Expiring,
     /// Bytes of logs that went into blobs within a day. Blobs outlast their pages by about that time.
-    pub(super) log_blobs: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    pub(super) log_blobs: JobQuota<DEFAULT_JOB_STORAGE_BYTES>,
     pub(super) log_blob_ends: Expiring,
-    /// Submits that found no room.
+    /// Submits that exceeded a quota.
     pub(super) refused: u64,
 }
 
@@ -48,46 +49,49 @@ impl Quotas {
 }
 
 impl JobTable {
-    /// Fails unless a team has room for one more unfinished job of each of these types.
+    /// Fails unless a team may add one more unfinished job of each of these types.
     pub(super) fn check_quota(&mut self, team: &Team, new: &[&JobType]) -> Result<(), ApiError> {
-        let room = self.ensure_jobs(team, new).and_then(|()| self.ensure_types(team, new));
-        room.inspect_err(|_| self.room.refused += 1)
+        let checked = self.ensure_jobs(team, new).and_then(|()| self.ensure_types(team, new));
+        checked.inspect_err(|_| self.quotas.refused += 1)
     }
 
     fn ensure_jobs(&self, team: &Team, new: &[&JobType]) -> Result<(), ApiError> {
-        self.room.jobs.check_quota(team, new.len(), "unfinished jobs", ADVICE)?;
+        self.quotas.jobs.check_count(team, new.len(), "unfinished jobs", ADVICE)?;
         // The last request may pass the limit on bytes by its own rows.
-        self.room.bytes.check_quota(team, new.len(), "bytes of unfinished jobs", ADVICE)?;
-        // Teams share types such as `shell`, so only their shares limit them.
+        self.quotas.bytes.check_bytes(team, new.len(), "rows of unfinished jobs", ADVICE)?;
+        // Teams share types such as `shell`, so only their quotas limit them.
         let limited = new.iter().filter(|_| matches!(team, Team::Administrators {}));
         for job_type in limited {
             let open = self.queues.get(job_type).map_or(0, |queue| queue.unfinished());
-            if open >= MAX_OPEN_JOBS_OF_TYPE && self.room.jobs.used(team) >= MAX_OPEN_JOBS / 5 {
-                let text = format!("{open} jobs of the type {job_type} are unfinished. {ADVICE}");
-                return Err(ApiError::new(ErrorCode::RateLimited, text));
+            if open >= MAX_OPEN_JOBS_OF_TYPE && self.quotas.jobs.used(team) >= MAX_OPEN_JOBS / 5 {
+                let who = format_args!("the type {job_type}");
+                let limit = MAX_OPEN_JOBS_OF_TYPE;
+                return Err(
+                    QuotaExceeded::count(who, "unfinished jobs", open, limit, ADVICE).into()
+                );
             }
         }
         Ok(())
     }
 
-    /// Fails unless a team has room for each new type among these types.
+    /// Fails unless a team may add each new type among these types.
     pub(super) fn ensure_types(&self, team: &Team, types: &[&JobType]) -> Result<(), ApiError> {
         let is_new = |of: &&&JobType| !self.queues.contains_key(of) && of.as_str() != SHELL_JOBS;
         let new: BTreeSet<_> = types.iter().filter(is_new).collect();
         let advice =
             "Put what varies into tags or data, and remove the jobs and limits of unused types";
-        let payer = self.room.payer_of_types(team, new.len());
-        self.room.types.check_quota(payer, new.len(), "types of jobs", advice)
+        let payer = self.quotas.payer_of_types(team, new.len());
+        Ok(self.quotas.types.check_count(payer, new.len(), "types of jobs", advice)?)
     }
 
-    /// Submits that found no room since the job table was loaded.
+    /// Submits that exceeded a quota since the job table was loaded.
     pub(crate) fn refused(&self) -> u64 {
-        self.room.refused
+        self.quotas.refused
     }
 
-    /// Says which limit is almost reached. One team at its share is no trouble of the cluster.
+    /// Says which limit is almost reached. One team at its quota is no trouble of the cluster.
     pub(crate) fn complaint(&self) -> Option<String> {
-        let Quotas { jobs, bytes, types, stored, .. } = &self.room;
+        let Quotas { jobs, bytes, types, stored, .. } = &self.quotas;
         let limits = [
             (jobs.is_crowded(), "unfinished jobs"),
             (bytes.is_crowded(), "the bytes of unfinished jobs"),

@@ -18,14 +18,14 @@ fn submit(job_table: &mut JobTable, team: &Team, job_type: &str) -> Result<(), E
 #[test]
 fn a_team_at_its_share_of_any_limit_is_refused_alone() {
     let fills: [fn(&mut Quotas); 3] = [
-        |room| room.jobs.count(&team("a"), MAX_OPEN_JOBS / 2, true),
-        |room| room.bytes.count(&team("a"), 2 * MAX_OPEN_JOB_BYTES, true),
-        |room| room.types.count(&team("a"), MAX_JOB_TYPES / 2, true),
+        |quotas| quotas.jobs.count(&team("a"), MAX_OPEN_JOBS / 2, true),
+        |quotas| quotas.bytes.count(&team("a"), 2 * MAX_OPEN_JOB_BYTES, true),
+        |quotas| quotas.types.count(&team("a"), MAX_JOB_TYPES / 2, true),
     ];
     for fill in fills {
         let mut job_table = JobTable::default();
-        fill(&mut job_table.room);
-        assert_eq!(submit(&mut job_table, &team("a"), "a.x"), Err(ErrorCode::RateLimited));
+        fill(&mut job_table.quotas);
+        assert_eq!(submit(&mut job_table, &team("a"), "a.x"), Err(ErrorCode::QuotaExceeded));
         for other in [team("b"), ADMIN, Team::Hook { name: "h".to_owned() }] {
             let job_type = format!("t{}", job_table.last_number);
             assert_eq!(submit(&mut job_table, &other, &job_type), Ok(()));
@@ -37,8 +37,8 @@ fn a_team_at_its_share_of_any_limit_is_refused_alone() {
 #[test]
 fn a_full_cluster_says_so_and_takes_the_jobs_of_hooks() {
     let mut job_table = JobTable::default();
-    job_table.room.jobs.count(&ADMIN, MAX_OPEN_JOBS, true);
-    assert_eq!(submit(&mut job_table, &ADMIN, "a"), Err(ErrorCode::RateLimited));
+    job_table.quotas.jobs.count(&ADMIN, MAX_OPEN_JOBS, true);
+    assert_eq!(submit(&mut job_table, &ADMIN, "a"), Err(ErrorCode::QuotaExceeded));
     assert_eq!(submit(&mut job_table, &Team::Hook { name: "h".to_owned() }, "a"), Ok(()));
     assert!(job_table.complaint().unwrap().contains("unfinished jobs"));
 }
@@ -46,13 +46,13 @@ fn a_full_cluster_says_so_and_takes_the_jobs_of_hooks() {
 #[test]
 fn one_backlog_leaves_room_for_other_types() {
     let mut job_table = JobTable::default();
-    job_table.room.jobs.count(&ADMIN, MAX_OPEN_JOBS_OF_TYPE as usize, true);
+    job_table.quotas.jobs.count(&ADMIN, MAX_OPEN_JOBS_OF_TYPE as usize, true);
     job_table.queue_of(&job_type(), &ADMIN).counts[JobStatus::Retrying as usize] =
         MAX_OPEN_JOBS_OF_TYPE;
     let other = NewJob::new("other".parse().unwrap(), "");
     let refused =
         job_table.submit(&ADMIN, vec![other.clone(), NewJob::new(job_type(), "")]).unwrap_err();
-    assert_eq!((refused.code, job_table.last_number), (ErrorCode::RateLimited, 0));
+    assert_eq!((refused.code, job_table.last_number), (ErrorCode::QuotaExceeded, 0));
     assert!(job_table.submit(&ADMIN, vec![other]).is_ok());
 }
 
@@ -82,7 +82,7 @@ fn stored_bytes_count_for_their_team_under_each_leader_until_the_job_is_removed(
         world.job_table = world.loaded();
         world.job_table.limit_storage(most, disk);
         let refused = world.job_table.submit(&team("a"), jobs.clone()).unwrap_err();
-        assert!(refused.code == ErrorCode::RateLimited && refused.message.contains("job rm"));
+        assert!(refused.code == ErrorCode::QuotaExceeded && refused.message.contains("job rm"));
         world.turn(|world| {
             for other in [team("b"), ADMIN, Team::Hook { name: "h".to_owned() }] {
                 assert_eq!(submit(&mut world.job_table, &other, "other"), Ok(()));
@@ -192,5 +192,5 @@ fn the_types_of_removed_hooks_block_no_new_hook() {
         let hook = Team::Hook { name: number.to_string() };
         assert_eq!(submit(&mut job_table, &hook, &format!("t{number}")), Ok(()));
     }
-    assert_eq!(job_table.room.types.used(&ADMIN), MAX_JOB_TYPES / 2);
+    assert_eq!(job_table.quotas.types.used(&ADMIN), MAX_JOB_TYPES / 2);
 }

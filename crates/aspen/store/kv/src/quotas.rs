@@ -1,31 +1,31 @@
-//! The shares of teams: each row counts for the team that wrote it last.
+//! The quotas of teams: each row counts for the team that wrote it last.
 //!
 //! An entry of a team carries the bytes that all teams may have together, which the leader derives from the
-//! disks. A team may grow until it has some times what stays free of them, as in "Dynamic queue length
-//! thresholds" (Choudhury and Hahne, 1998). A write without a team is never refused here, and leaves a row with
-//! its owner.
+//! disks. A [`QuotaRule`] divides them. A write without a team is never refused here, and leaves a row with its
+//! owner.
 //!
-//! Invariants: the table `Shares` has the sums of all owned keys, leases and recorded replies; a team can
-//! always free room; a refused entry changes nothing of the team, so it is not recorded either.
+//! Invariants: the table `Usage` has the sums of all owned keys, leases and recorded replies; a team can
+//! always free space; a refused entry changes nothing of the team, so it is not recorded either.
 
 use std::collections::BTreeMap;
 
 use aspen_api::codec::Wire;
 use aspen_api::team::TeamName;
-use aspen_api::{ApiError, ErrorCode, record};
+use aspen_api::{ApiError, record};
+use net_types::{QuotaExceeded, QuotaRule};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::applier::Applier;
 use crate::layout::{Lease, decode_record};
 use crate::limits::{
-    FULL_SHARE_FACTOR, FULL_SHARE_NEW_ROWS, FULL_SHARE_STEP_BYTES, MAX_TEAM_LEASES,
-    REPLY_SHARE_PARTS, ROW_OVERHEAD_BYTES, SHARE_FACTOR,
+    FULL_QUOTA_NEW_ROWS, FULL_QUOTA_STEP_BYTES, MAX_TEAM_LEASES, REPLY_QUOTA_PARTS,
+    ROW_OVERHEAD_BYTES,
 };
 use crate::{Command, Fault, Proposal, ReadTables, Reply, Rows, TableId, View, WriteTables};
 
 record! {
     /// The team that an entry counts for.
-    pub struct Share {
+    pub struct TeamQuota {
         /// The team.
         pub team: TeamName,
         /// Bytes that the rows of all teams may have together.
@@ -44,6 +44,15 @@ record! {
         /// Bytes of recorded replies.
         pub reply_bytes: u64,
     }
+
+    /// A row of the table `Usage`.
+    #[derive(Default)]
+    pub struct TeamUsage {
+        /// The sums.
+        pub usage: Usage,
+        /// The team's name, since other rows have only its hash. Absent in the row for all teams.
+        pub team: Option<TeamName> = None,
+    }
 }
 
 /// The hash of a team's name, as rows store it.
@@ -58,7 +67,7 @@ impl Owner {
         Self(xxh3_64(team.as_str().as_bytes()).max(1))
     }
 
-    /// The key of its row in `Shares`.
+    /// The key of its row in `Usage`.
     pub(crate) fn key(self) -> [u8; 8] {
         self.0.to_be_bytes()
     }
@@ -89,13 +98,14 @@ impl Usage {
     }
 }
 
-/// The changes of shares within one entry.
+/// The changes of usage within one entry.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     /// The team of the entry.
     pub(crate) payer: Option<Owner>,
+    payer_name: Option<TeamName>,
     /// The new sums.
-    changed: BTreeMap<Owner, Usage>,
+    changed: BTreeMap<Owner, TeamUsage>,
     /// Bytes by which keys and leases of all owners have grown.
     growth: i64,
     /// Keys that were removed.
@@ -104,24 +114,38 @@ pub(crate) struct Ledger {
     pub(crate) drops_values: bool,
 }
 
-fn stored<T: ReadTables>(tables: &T, owner: Owner) -> Result<Usage, Fault<T>> {
-    let Some(row) = tables.row(TableId::Shares, &owner.key())? else { return Ok(Usage::default()) };
-    Ok(decode_record(TableId::Shares, row.as_ref())?)
+fn stored<T: ReadTables>(tables: &T, owner: Owner) -> Result<TeamUsage, Fault<T>> {
+    let row = tables.row(TableId::Usage, &owner.key())?;
+    row.map_or(Ok(TeamUsage::default()), |row| Ok(decode_record(TableId::Usage, row.as_ref())?))
 }
 
 impl<T: ReadTables> View<'_, T> {
     /// Bytes of the keys, leases and recorded replies of all teams.
     pub fn team_bytes(&self) -> Result<u64, Fault<T>> {
-        stored(self.tables, Owner::ALL).map(|all| all.bytes.saturating_add(all.reply_bytes))
+        let all = stored(self.tables, Owner::ALL)?.usage;
+        Ok(all.bytes.saturating_add(all.reply_bytes))
+    }
+
+    /// The usage of each team that has rows.
+    pub fn team_usage(&self) -> Result<Vec<TeamUsage>, Fault<T>> {
+        let mut teams = Vec::new();
+        for row in self.tables.rows(TableId::Usage, &Owner(1).key(), None)? {
+            teams.push(decode_record(TableId::Usage, row?.1.as_ref())?);
+        }
+        Ok(teams)
     }
 }
 
-impl Share {
-    /// Whether the team may have `own`, of which all teams have `all`, within one of so many parts of its
-    /// limits.
-    fn fits(&self, [own, all]: [u64; 2], parts: u64, factor: u64) -> bool {
-        let free = (self.limit_bytes / parts).saturating_sub(all);
-        own <= self.least_bytes / parts || own <= free.saturating_mul(factor)
+impl TeamQuota {
+    /// The bytes of keys and leases that the team may have, if it has `own`, and all teams together have `all`.
+    pub fn limit(&self, own: u64, all: u64) -> u64 {
+        self.limit_of_part(QuotaRule::FourFifths, own, all, 1)
+    }
+
+    /// The same by any rule, for one of so many parts of the limits.
+    fn limit_of_part(&self, rule: QuotaRule, own: u64, all: u64, parts: u64) -> u64 {
+        let left_by_others = (self.limit_bytes / parts).saturating_sub(all.saturating_sub(own));
+        rule.limit(0, left_by_others).max(self.least_bytes / parts)
     }
 }
 
@@ -131,9 +155,9 @@ fn steps(command: &Command) -> u64 {
     request.then.len().max(request.otherwise.len()) as u64
 }
 
-/// The state of a share.
+/// The state of a quota.
 struct Standing<'s> {
-    share: &'s Share,
+    quota: &'s TeamQuota,
     own: Usage,
     all: Usage,
 }
@@ -150,8 +174,8 @@ struct Effect {
 }
 
 impl Standing<'_> {
-    /// Whether an entry stays within the share.
-    fn judge(&self, effect: &Effect) -> Result<(), ApiError> {
+    /// Whether an entry stays within the quota.
+    fn judge(&self, effect: &Effect) -> Result<(), QuotaExceeded> {
         if effect.growth.saturating_add_unsigned(effect.reply_bytes) <= 0 {
             return Ok(());
         }
@@ -159,58 +183,62 @@ impl Standing<'_> {
         self.ensure_replies()?;
         match u64::try_from(effect.growth) {
             Ok(0) | Err(_) => Ok(()),
-            Ok(growth) if effect.is_upkeep && growth <= effect.steps * FULL_SHARE_STEP_BYTES => {
-                self.ensure_bytes(growth, FULL_SHARE_FACTOR)
+            Ok(growth) if effect.is_upkeep && growth <= effect.steps * FULL_QUOTA_STEP_BYTES => {
+                self.ensure_bytes(growth, QuotaRule::NineTenths)
             }
-            Ok(growth) => self.ensure_bytes(growth, SHARE_FACTOR),
+            Ok(growth) => self.ensure_bytes(growth, QuotaRule::FourFifths),
         }
     }
 
-    fn full(&self, what: &str) -> ApiError {
-        let text = format!("the team \"{}\" has used its share of {what}", self.share.team);
-        ApiError::new(ErrorCode::DiskFull, text)
+    fn who(&self) -> String {
+        format!("the team {}", self.quota.team)
     }
 
-    fn ensure_bytes(&self, more: u64, factor: u64) -> Result<(), ApiError> {
-        let bytes = [self.own, self.all].map(|usage| usage.bytes.saturating_add(more));
-        let free = self.share.limit_bytes.saturating_sub(self.all.bytes);
-        self.share.fits(bytes, 1, factor).then_some(()).ok_or_else(|| {
-            self.full(&format!(
-                "the store: it has {} MiB, and {} MiB are free for all teams. Delete keys or other data of \
-                 this team, or make the data disks larger",
-                self.own.bytes >> 20,
-                free >> 20
-            ))
-        })
+    fn ensure_bytes(&self, more: u64, rule: QuotaRule) -> Result<(), QuotaExceeded> {
+        let used = self.own.bytes;
+        let limit = self.quota.limit_of_part(rule, used, self.all.bytes, 1);
+        if used.saturating_add(more) <= limit {
+            return Ok(());
+        }
+        let advice = "Delete keys or other data of this team, or make the data disks larger";
+        Err(QuotaExceeded::bytes(self.who(), "the store", used, limit, advice))
     }
 
-    /// Whether the team's replies are within so many times their share.
-    fn has_replies_within(&self, times: u64) -> bool {
-        let bytes = [self.own, self.all].map(|usage| usage.reply_bytes / times);
-        self.share.fits(bytes, REPLY_SHARE_PARTS, SHARE_FACTOR)
+    /// The bytes of replies that the team may have, if the limits are so many times as high.
+    fn reply_limit(&self, times: u64) -> u64 {
+        let [own, all] = [self.own, self.all].map(|usage| usage.reply_bytes / times);
+        let limit = self.quota.limit_of_part(QuotaRule::FourFifths, own, all, REPLY_QUOTA_PARTS);
+        limit.saturating_mul(times)
     }
 
     /// Replies without values are small, so a team may have as much again of them.
-    fn ensure_replies(&self) -> Result<(), ApiError> {
-        self.has_replies_within(2).then_some(()).ok_or_else(|| {
-            self.full(
-                "the replies that the cluster keeps for repeated requests. They end ten minutes after a \
-                 client's last write. Keep clients connected instead of starting one for each write",
-            )
-        })
+    fn ensure_replies(&self) -> Result<(), QuotaExceeded> {
+        let used = self.own.reply_bytes;
+        let limit = self.reply_limit(2);
+        if used <= limit {
+            return Ok(());
+        }
+        let resource = "the replies that the cluster keeps for repeated requests";
+        let advice = "They end ten minutes after a client's last write. Keep clients connected instead of \
+                      starting one for each write";
+        Err(QuotaExceeded::bytes(self.who(), resource, used, limit, advice))
     }
 
-    fn ensure_lease(&self) -> Result<(), ApiError> {
-        let fits = self.own.leases < MAX_TEAM_LEASES.saturating_sub(self.all.leases);
-        let text =
-            || format!("leases: it has {}. Revoke some, or let keys share one", self.own.leases);
-        fits.then_some(()).ok_or_else(|| self.full(&text()))
+    fn ensure_lease(&self) -> Result<(), QuotaExceeded> {
+        let used = self.own.leases;
+        let limit = QuotaRule::Half.limit(used, MAX_TEAM_LEASES.saturating_sub(self.all.leases));
+        if used < limit {
+            return Ok(());
+        }
+        let advice = "Revoke some, or attach several keys to one lease";
+        Err(QuotaExceeded::count(self.who(), "leases", used, limit, advice))
     }
 }
 
 impl<T: WriteTables> Applier<'_, T> {
-    fn usage(&self, owner: Owner) -> Result<Usage, Fault<T>> {
-        self.ledger.changed.get(&owner).map_or_else(|| stored(&*self.tables, owner), |own| Ok(*own))
+    fn usage(&self, owner: Owner) -> Result<TeamUsage, Fault<T>> {
+        let changed = self.ledger.changed.get(&owner).cloned();
+        changed.map_or_else(|| stored(&*self.tables, owner), Ok)
     }
 
     fn change(
@@ -220,8 +248,12 @@ impl<T: WriteTables> Applier<'_, T> {
         sum: fn(u64, u64) -> u64,
     ) -> Result<(), Fault<T>> {
         for owner in owner.into_iter().flat_map(|owner| [owner, Owner::ALL]) {
-            let usage = self.usage(owner)?.combine(by, sum);
-            self.ledger.changed.insert(owner, usage);
+            let mut row = self.usage(owner)?;
+            row.usage = row.usage.combine(by, sum);
+            if self.ledger.payer == Some(owner) {
+                row.team.clone_from(&self.ledger.payer_name);
+            }
+            self.ledger.changed.insert(owner, row);
         }
         Ok(())
     }
@@ -239,45 +271,47 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 
     /// Ends an entry.
-    pub(crate) fn put_shares(&mut self) -> Result<(), Fault<T>> {
-        for (owner, usage) in core::mem::take(&mut self.ledger).changed {
-            if usage == Usage::default() {
-                self.tables.delete_row(TableId::Shares, &owner.key())?
+    pub(crate) fn put_usage(&mut self) -> Result<(), Fault<T>> {
+        for (owner, row) in core::mem::take(&mut self.ledger).changed {
+            if row.usage == Usage::default() {
+                self.tables.delete_row(TableId::Usage, &owner.key())?
             } else {
-                self.tables.put_row(TableId::Shares, &owner.key(), &usage.to_bytes())?
+                self.tables.put_row(TableId::Usage, &owner.key(), &row.to_bytes())?
             }
         }
         Ok(())
     }
 
-    fn standing<'s>(&self, share: &'s Share) -> Result<Standing<'s>, Fault<T>> {
-        let own = self.usage(Owner::of(&share.team))?;
-        let all = self.usage(Owner::ALL)?;
-        Ok(Standing { share, own, all })
+    fn standing<'s>(&self, quota: &'s TeamQuota) -> Result<Standing<'s>, Fault<T>> {
+        let own = self.usage(Owner::of(&quota.team))?.usage;
+        let all = self.usage(Owner::ALL)?.usage;
+        Ok(Standing { quota, own, all })
     }
 
-    /// Carries out an entry of a team, or says why the team has no room for it.
-    pub(crate) fn execute_in_share(
+    /// Carries out an entry of a team, or says why it does not fit into the team's quota.
+    pub(crate) fn execute_in_quota(
         &mut self,
-        share: &Share,
+        quota: &TeamQuota,
         proposal: &Proposal,
         budget: &mut usize,
     ) -> Result<Result<Reply, ApiError>, Fault<T>> {
-        self.ledger.payer = Some(Owner::of(&share.team));
-        let before = self.standing(share)?;
+        self.ledger.payer = Some(Owner::of(&quota.team));
+        self.ledger.payer_name = Some(quota.team.clone());
+        let before = self.standing(quota)?;
         let command = &proposal.command;
         if matches!(command, Command::LeaseGrant { .. })
             && let Err(error) = before.ensure_lease()
         {
-            return Ok(Err(error));
+            return Ok(Err(error.into()));
         }
-        self.ledger.drops_values = !before.has_replies_within(1);
+        self.ledger.drops_values = before.own.reply_bytes > before.reply_limit(1);
         let most_bytes = steps(command) * 2 * ROW_OVERHEAD_BYTES + 2 * command.size_hint() as u64;
-        if before.ensure_replies().is_ok() && before.ensure_bytes(most_bytes, SHARE_FACTOR).is_ok()
+        if before.ensure_replies().is_ok()
+            && before.ensure_bytes(most_bytes, QuotaRule::FourFifths).is_ok()
         {
             return self.execute(proposal, budget).map(Ok);
         }
-        // Only its effect tells whether the entry needs room.
+        // Only its effect tells whether the entry needs space.
         let rows = |own: &Self| own.header.key_count + own.header.lease_count;
         let savepoint = self.savepoint();
         let rows_before = rows(self);
@@ -292,13 +326,13 @@ impl<T: WriteTables> Applier<'_, T> {
         let effect = Effect {
             growth,
             reply_bytes: recorded.map_or(0, |bytes| Usage::of_reply(bytes).reply_bytes),
-            is_upkeep: rows(self) + removed <= rows_before + removed * FULL_SHARE_NEW_ROWS,
+            is_upkeep: rows(self) + removed <= rows_before + removed * FULL_QUOTA_NEW_ROWS,
             steps: steps(command),
         };
         let verdict = before.judge(&effect);
         if verdict.is_err() {
             self.roll_back(savepoint);
         }
-        Ok(verdict.map(|()| reply))
+        Ok(verdict.map(|()| reply).map_err(ApiError::from))
     }
 }

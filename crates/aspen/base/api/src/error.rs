@@ -104,7 +104,8 @@ impl ErrorCode {
         }
     }
 
-    /// Whether a write was rejected for lack of space: on the disks, or in the team's quota. Deletions still work.
+    /// Whether a write was rejected for lack of space: on the disks, or in the team's quota. Deletions still
+    /// work.
     pub fn is_out_of_space(self) -> bool {
         matches!(self, Self::DiskFull | Self::QuotaExceeded)
     }

@@ -7,10 +7,11 @@ use futures_util::future::join_all;
 use crate::Client;
 
 impl Client {
-    /// What teams store, and their limits, sorted by resource, team and member. An administrator sees all teams,
-    /// and another caller sees its own team.
+    /// What teams store, and their limits, sorted by resource, team and member. An administrator sees all
+    /// teams, and another caller sees its own team.
     ///
-    /// What a member cannot tell is in [`QuotaReport::gaps`]. The call fails only if the members cannot be listed.
+    /// What a member cannot tell is in [`QuotaReport::gaps`]. The call fails only if the members cannot be
+    /// listed.
     #[net_task::boxed]
     pub async fn quotas(&self) -> Result<QuotaReport, ApiError> {
         let members = self.send(GetMembers { asker: None }).await?.state.nodes;

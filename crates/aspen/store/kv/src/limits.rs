@@ -24,7 +24,8 @@ pub const MAX_SCAN_PAGE_BYTES: usize = 4 << 20;
 pub const MAX_LEASES: u64 = 1_000_000;
 /// Leases of all teams; the rest is for administrators. A team may have half of what others leave.
 pub const MAX_TEAM_LEASES: u64 = MAX_LEASES / 5 * 4;
-/// Bytes that each step of a small change may add in a full quota. A team needs such changes to work its data off.
+/// Bytes that each step of a small change may add in a full quota. A team needs such changes to work its data
+/// off.
 pub const FULL_QUOTA_STEP_BYTES: u64 = 512;
 /// The recorded replies of teams have one of so many parts of the limit of their rows, on top of it.
 pub const REPLY_QUOTA_PARTS: u64 = 4;

@@ -42,8 +42,8 @@ impl TeamId {
 pub enum Growth {
     /// For data that it sends.
     New,
-    /// For a copy of data that another node has accepted. Copies have a higher quota, so that a team with a full
-    /// quota still gets lost copies replaced.
+    /// For a copy of data that another node has accepted. Copies have a higher quota, so that a team with a
+    /// full quota still gets lost copies replaced.
     Copy,
 }
 
@@ -56,8 +56,8 @@ impl Growth {
         }
     }
 
-    /// The bytes that a team may still take, if these are at least `more`. It has `used_bytes`, and `free_bytes`
-    /// are free for all teams.
+    /// The bytes that a team may still take, if these are at least `more`. It has `used_bytes`, and
+    /// `free_bytes` are free for all teams.
     pub fn check(self, used_bytes: u64, free_bytes: u64, more: u64) -> Result<u64, OverQuota> {
         let limit_bytes = self.rule().limit(used_bytes, free_bytes);
         let available = limit_bytes.saturating_sub(used_bytes);

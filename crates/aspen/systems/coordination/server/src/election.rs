@@ -1,4 +1,5 @@
-//! What the requests about elections do. [`aspen_coordination::election`] has the requests and their guarantees.
+//! What the requests about elections do. [`aspen_coordination::election`] has the requests and their
+//! guarantees.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! What the requests about rate limiters do. [`aspen_coordination::limiter`] has the requests and their guarantees.
+//! What the requests about rate limiters do. [`aspen_coordination::limiter`] has the requests and their
+//! guarantees.
 
 use std::sync::Arc;
 

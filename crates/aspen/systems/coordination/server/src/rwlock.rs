@@ -1,4 +1,5 @@
-//! What the requests about read-write locks do. [`aspen_coordination::rwlock`] has the requests and their guarantees.
+//! What the requests about read-write locks do. [`aspen_coordination::rwlock`] has the requests and their
+//! guarantees.
 
 use std::sync::Arc;
 

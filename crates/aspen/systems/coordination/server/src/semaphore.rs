@@ -1,4 +1,5 @@
-//! What the requests about semaphores do. [`aspen_coordination::semaphore`] has the requests and their guarantees.
+//! What the requests about semaphores do. [`aspen_coordination::semaphore`] has the requests and their
+//! guarantees.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! What the requests about sequences do. [`aspen_coordination::sequence`] has the requests and their guarantees.
+//! What the requests about sequences do. [`aspen_coordination::sequence`] has the requests and their
+//! guarantees.
 
 use std::sync::Arc;
 

@@ -72,8 +72,8 @@ impl UploadShare {
         Self { account: team.map(|team| site.room.account(team)), node: site.mesh.node_id() }
     }
 
-    /// `QUOTA_EXCEEDED` if the share has no room for the largest piece of an object. The whole object need not fit:
-    /// the node may have most of its pieces from an earlier version or attempt.
+    /// `QUOTA_EXCEEDED` if the share has no room for the largest piece of an object. The whole object need not
+    /// fit: the node may have most of its pieces from an earlier version or attempt.
     pub(crate) fn check(&self, object_bytes: u64) -> ApiResult<()> {
         let Some(account) = &self.account else { return Ok(()) };
         let piece = net_blobs::on_disk(object_bytes.min(MAX_PIECE_BYTES as u64));

@@ -1,7 +1,8 @@
-//! The quotas of jobs: a team may use half of what the others leave, and administrators and hooks have reserves.
+//! The quotas of jobs: a team may use half of what the others leave, and administrators and hooks have
+//! reserves.
 //!
-//! Invariants: whatever teams do, administrators have a fifth of the capacity; whatever anybody else does, hooks
-//! have half of it. One hook may use a tenth, and a five-hundredth once all hooks together use a fifth.
+//! Invariants: whatever teams do, administrators have a fifth of the capacity; whatever anybody else does,
+//! hooks have half of it. One hook may use a tenth, and a five-hundredth once all hooks together use a fifth.
 
 use aspen_api::cluster::QuotaUsage;
 use aspen_jobs::Team;

@@ -1,4 +1,5 @@
-//! A node's side of the TCP connections of [`aspen_proxy`]: it checks the target, connects, and carries the bytes.
+//! A node's side of the TCP connections of [`aspen_proxy`]: it checks the target, connects, and carries the
+//! bytes.
 
 mod service;
 mod targets;

@@ -3,9 +3,8 @@
 //! A client shows its token in a request. The node then accepts the client's identity for some time. Anyone can
 //! create identities, so each team has a quota of slots in the table.
 //!
-//! Invariants:
-//! - A team holds at most [`SHARE_FACTOR`] times the number of free slots.
-//! - A pass allows only what one token allowed, and ends when that token is revoked.
+//! Invariants: a team has at most four fifths of the slots that others leave; all that a pass allows was
+//! allowed by one token, and ends when that token is revoked.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -15,19 +14,16 @@ use aspen_api::service::{Caller, Origin, ShownToken};
 use aspen_api::{ApiError, ErrorCode, Prefix};
 use aspen_auth::REVOCATIONS;
 use aspen_table::Watch;
-use net_types::lock;
+use net_types::{QuotaRule, lock};
 use tokio::time::Instant;
 
 use crate::Site;
 
-/// A team alone gets four fifths of the slots.
-const SHARE_FACTOR: usize = 4;
-
-/// Whether a table with `used` of `capacity` slots takes another client. `own` counts the slots of its team;
+/// Whether a table with `used` of `capacity` places takes another client. `own` counts the places of its team;
 /// `None` for an administrator.
 pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
-    let free = capacity.checked_sub(used + 1);
-    free.is_some_and(|free| own.is_none_or(|own| own < free * SHARE_FACTOR))
+    let free = capacity.saturating_sub(used) as u64;
+    own.map_or(free, |own| QuotaRule::FourFifths.available(own as u64, free)) > 0
 }
 
 /// Who gets a pass.

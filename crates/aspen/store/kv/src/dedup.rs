@@ -9,8 +9,9 @@
 //! never runs twice, however many clients come, however far log time jumps and however late a duplicate
 //! arrives. At worst, the client loses the reply.
 //!
-//! Rejections and failed comparisons are stored too. A duplicate may still be in flight, and must not succeed
-//! after the client saw a failure. The exception is `DISK_FULL`, which clients do not treat as final.
+//! Refusals and failed comparisons are recorded as well: a copy of the request may still be on its
+//! way, and must not be carried out once its sender was told that it failed. The exception is
+//! `QUOTA_EXCEEDED`, which clients do not take as final.
 //!
 //! A client's last activity is rounded to the minute, so a busy client does not rewrite its row in the age
 //! table with each write. Eviction comes a minute later to make up for that.
@@ -27,7 +28,7 @@ use bytes::Bytes;
 use crate::applier::{Applier, refused};
 use crate::layout::{Damaged, client_age, reply_key, split_be, split_client_age, take_varint};
 use crate::limits::{DEDUP_WINDOW_AGE, MAX_DEDUP_CLIENTS, MAX_RECORDED_REPLY_BYTES};
-use crate::shares::{Owner, Usage};
+use crate::quotas::{Owner, Usage};
 use crate::{Fault, Header, ReadTables, Reply, Rows, StateError, TableId, View, WriteTables};
 
 /// Steps in which a client's age is kept.

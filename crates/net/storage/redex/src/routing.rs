@@ -291,7 +291,7 @@ impl Logs {
         let mut replicas = seen.into_iter().filter_map(|seen| Some(seen.ok()?.ok()??.1));
         LogsError::Timeout(match replicas.find(|replica| replica.role == QUOTA_FULL) {
             Some(full) => format!(
-                "the share of the log {name:?} is full on node {}, so too few replicas take events. Drop events \
+                "the quota of the log {name:?} is full on node {}, so too few replicas take events. Drop events \
                  with `log trim`, or enlarge that disk",
                 NodeId(full.node)
             ),

@@ -53,6 +53,7 @@ mod ports;
 mod process;
 mod proxy;
 mod queues;
+mod quotas;
 #[path = "../client/ran.rs"]
 mod ran;
 mod refusals;

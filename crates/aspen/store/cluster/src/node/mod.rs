@@ -20,6 +20,7 @@ mod key_revocation;
 mod maintenance;
 mod member;
 mod members;
+mod quotas;
 mod read;
 mod replica;
 mod report;

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 
 use aspen_api::Key;
 use aspen_api::team::TeamName;
+use net_types::QuotaRule;
 
 use crate::limits::{MAX_ACTIVE_OBJECTS, MAX_TEAM_OBJECTS};
 
@@ -37,7 +38,8 @@ impl<T> Active<T> {
         }
         if let Some(team) = &team {
             let own = self.counts.get(team.as_str()).copied().unwrap_or(0);
-            if own >= MAX_TEAM_OBJECTS.saturating_sub(self.objects.len()) {
+            let free = MAX_TEAM_OBJECTS.saturating_sub(self.objects.len());
+            if QuotaRule::Half.available(own as u64, free as u64) == 0 {
                 return Err(format!(
                     "the team \"{team}\" has reached its quota of objects of this kind in use: {own}"
                 ));

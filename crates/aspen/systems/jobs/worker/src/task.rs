@@ -256,7 +256,7 @@ impl Task {
     }
 
     /// Counts a blob against the quota of the job's team. Call it before you store a blob for the job, one call
-    /// at a time. Waits like [`Task::persist`]; `TOO_LARGE` if the quota is full.
+    /// at a time. Waits like [`Task::persist`]; `QUOTA_EXCEEDED` if it does not fit.
     pub async fn reserve(&self, link: &impl Link, bytes: u64) -> Result<(), ApiError> {
         self.shared.reserve(link, bytes, |_| true).await
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use net_disk::{FsDisk, Room};
+use net_disk::{DiskQuotas, FsDisk};
 use net_log::{Known, Log, LogError, LogOptions, Until, WriterDrive, WriterPool};
 use net_node::NodeId;
 use net_replica::{Config, Message, Replica, Role};
@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     /// Whether the disk is almost full. Writes that free space still succeed then.
     pub(crate) is_full: Arc<AtomicBool>,
     /// Counts the files of logs for their teams.
-    pub(crate) room: Room,
+    pub(crate) room: DiskQuotas,
     /// The list of names that the node follows.
     pub(crate) names: Arc<Mutex<Names>>,
     /// See [`crate::StorageOptions::entry_check`].

@@ -28,7 +28,7 @@ fuzz_target!(|input: &[u8]| {
     let addr = SocketAddr::from(([10, 0, 0, 1], 1));
     let params = SessionParams {
         subnet: Default::default(),
-        may_rest: true,
+        may_idle: true,
         id: victim.session_id,
         own: EntityId([2; 32]),
         peer: EntityId([1; 32]),

@@ -132,7 +132,7 @@ pub enum Origin {
     /// A peer, whose identity its session has authenticated.
     Mesh(EntityId),
     /// A client of a listener, who shows nothing but a token.
-    Door(&'static str),
+    Listener(&'static str),
 }
 
 /// Who asks, as far as the meaning of a request may depend on it.

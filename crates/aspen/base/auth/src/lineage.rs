@@ -14,7 +14,7 @@ pub fn lineage_of(token: Option<&Verified>, origin: Origin, own: EntityId) -> Li
     match (token, origin) {
         (Some(token), _) => token.lineage(),
         (None, Origin::Mesh(caller)) => Lineage::default().bound_to(caller),
-        (None, Origin::Process | Origin::Door(_)) => Lineage::default().bound_to(own),
+        (None, Origin::Process | Origin::Listener(_)) => Lineage::default().bound_to(own),
     }
 }
 

@@ -29,14 +29,14 @@ impl Drop for Access {
 }
 
 /// What to ask for, and how long it lasts after an answer.
-struct Asked<R: Request> {
+struct AccessRequest<R: Request> {
     client: Client,
     request: R,
     ttl_ms: fn(&R::Reply) -> u64,
 }
 
 // A derived one needs replies that can be cloned.
-impl<R: Request + Clone> Clone for Asked<R> {
+impl<R: Request + Clone> Clone for AccessRequest<R> {
     fn clone(&self) -> Self {
         let Self { client, request, ttl_ms } = self;
         Self { client: client.clone(), request: request.clone(), ttl_ms: *ttl_ms }
@@ -51,7 +51,7 @@ impl Access {
         request: R,
         ttl_ms: fn(&R::Reply) -> u64,
     ) -> Result<Self, ApiError> {
-        let asked = Asked { client: client.clone(), request, ttl_ms };
+        let asked = AccessRequest { client: client.clone(), request, ttl_ms };
         let (first, ttl) = asked.open().await?;
         let (tell, member) = watch::channel(first.entity_id.node_id());
         Ok(Self { member, renewal: net_task::spawn(asked.keep(first, ttl, tell)) })
@@ -68,7 +68,7 @@ impl Access {
     }
 }
 
-impl<R: Request + Clone> Asked<R> {
+impl<R: Request + Clone> AccessRequest<R> {
     async fn open(&self) -> Result<(PeerAddr, Duration), ApiError> {
         let members = self.client.send(GetMembers { asker: None }).await?.state.nodes;
         let mut answers = JoinSet::new();

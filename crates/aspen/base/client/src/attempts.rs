@@ -7,18 +7,18 @@ use std::time::Duration;
 use aspen_api::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
-use crate::judgement::is_definitive;
+use crate::classify::is_definitive;
 
 /// Ids that one write is given at most. More than one only if the store has forgotten answers since
 /// the last that this client has seen of it.
 const MAX_IDS: u32 = 4;
 
 /// Time for the others to do better than a member that cannot serve yet.
-const BETTER_WITHIN: Duration = Duration::from_secs(1);
+const FAILOVER_WINDOW: Duration = Duration::from_secs(1);
 
 /// Time for a member at its client limit to free a slot. Slots are free
 /// again within milliseconds, unless something is stuck.
-const PLACE_WITHIN: Duration = Duration::from_secs(10);
+const FREE_SLOT_WAIT: Duration = Duration::from_secs(10);
 
 /// Members that see no quorum. If the others cannot do better, there is
 /// nothing to wait for.
@@ -28,13 +28,13 @@ pub(crate) struct QuorumlessMembers {
     /// Until when the others may do better.
     until: Option<Instant>,
     /// Until when a member may have a slot for this client.
-    place_until: Option<Instant>,
+    slot_wait_until: Option<Instant>,
 }
 
 impl QuorumlessMembers {
     fn note(&mut self, peer: usize, now: Instant) {
         self.peers.push(peer);
-        self.until.get_or_insert(now + BETTER_WITHIN);
+        self.until.get_or_insert(now + FAILOVER_WINDOW);
     }
 
     /// A member sees enough voters, so a member that does not is isolated.
@@ -50,7 +50,7 @@ impl QuorumlessMembers {
     /// Whether nothing is to be hoped for from asking `next`.
     pub(crate) fn are_all(&self, next: usize, now: Instant) -> bool {
         self.peers.contains(&next)
-            || [self.until, self.place_until].iter().flatten().any(|until| *until <= now)
+            || [self.until, self.slot_wait_until].iter().flatten().any(|until| *until <= now)
     }
 }
 
@@ -77,7 +77,7 @@ impl Attempts {
             ErrorCode::NoQuorum => self.dead_ends.note(peer, now),
             ErrorCode::NotLeader => self.dead_ends.clear(),
             ErrorCode::AtCapacity => {
-                self.dead_ends.place_until.get_or_insert(now + PLACE_WITHIN);
+                self.dead_ends.slot_wait_until.get_or_insert(now + FREE_SLOT_WAIT);
             }
             _ => {}
         }
@@ -153,7 +153,7 @@ mod tests {
             attempts.note_refusal(1, ApiError::not_leader(None), now);
             assert!(!attempts.dead_ends.are_all(0, now), "after {seconds} s");
         }
-        assert!(attempts.dead_ends.are_all(0, begun + PLACE_WITHIN));
+        assert!(attempts.dead_ends.are_all(0, begun + FREE_SLOT_WAIT));
         assert_eq!(attempts.error(3), full);
     }
 }

@@ -13,8 +13,8 @@ use rand_core::{OsRng, RngCore};
 use thiserror::Error;
 use tokio::time::Instant;
 
+use crate::classify::unanswered;
 use crate::follow::follow_members;
-use crate::judgement::unanswered;
 use crate::requests::Requests;
 use crate::routing::Routing;
 

@@ -14,7 +14,7 @@ use aspen_api::codec::Wire;
 use net_types::lock;
 use tokio::time::Instant;
 
-use crate::judgement::Audience;
+use crate::classify::Audience;
 use crate::routing::Routing;
 
 /// Silence of a peer with a session after which the others are asked who leads: longer than a write
@@ -25,14 +25,14 @@ const ASK_NEXT_AFTER: Duration = Duration::from_millis(50);
 /// The same for a peer that is being dialled: the "connection attempt delay" of RFC 8305. A
 /// handshake is one round trip; where that takes longer, a session with another member is made too
 /// early, and nothing else happens. The RFC allows 10 ms and more.
-const DIAL_PATIENCE: Duration = Duration::from_millis(50);
+const DIAL_TIMEOUT: Duration = Duration::from_millis(50);
 /// Longest wait for the answer to that question.
 const PROBE_DEADLINE: Duration = Duration::from_millis(1_000);
 
 impl Routing {
     /// How long a peer that is about to be asked may be silent.
     pub(crate) fn patience(&self, peer: usize) -> Duration {
-        if lock(&self.peers).has_session(peer) { SUSPECT_AFTER } else { DIAL_PATIENCE }
+        if lock(&self.peers).has_session(peer) { SUSPECT_AFTER } else { DIAL_TIMEOUT }
     }
 
     /// Waits until `peer`, which does not answer, is known not to be the best one to ask: another

@@ -2,15 +2,15 @@
 //!
 //! [`Client`] sends any request of `aspen-api`. It finds the leader, fails over between members and retries, so
 //! the caller gets a reply or a final error. A retried write is applied once, because all attempts have the
-//! same request id. `rotation` holds the retry policy, without I/O.
+//! same request id. `retry_policy` holds the retry policy, without I/O.
 
 mod access;
 mod attempts;
+mod classify;
 mod client;
 mod contexts;
 mod dev_ticket;
 mod follow;
-mod judgement;
 mod leader_probe;
 pub mod limits;
 mod pages;
@@ -19,7 +19,7 @@ mod quotas;
 mod renewal;
 mod request_ids;
 mod requests;
-mod rotation;
+mod retry_policy;
 mod routing;
 mod shared_watches;
 mod store;

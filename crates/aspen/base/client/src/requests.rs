@@ -23,20 +23,20 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use crate::attempts::Attempts;
-use crate::judgement::{Audience, may_have_run};
+use crate::classify::{Audience, may_have_run};
 use crate::request_ids::RequestIds;
-use crate::rotation::{Failure, Rotation, Step};
+use crate::retry_policy::{Failure, Rotation, Step};
 use crate::routing::{Outgoing, Routing};
 use crate::shared_watches::SharedWatches;
 
 /// Time between two looks whether a request was sent.
-const LOOK_AFTER: Duration = Duration::from_millis(50);
+const SEND_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Makes the frame of a request, once the request has its id.
 type Encode = Box<dyn FnOnce(&Routing, RequestId) -> Bytes + Send>;
 
 /// Waits for a slot among so many requests.
-async fn take_turn(
+async fn acquire_permit(
     turns: &Semaphore,
     count: usize,
     until: Instant,
@@ -134,7 +134,7 @@ impl Requests {
             self.see_a_revision(deadline / 2).await;
         }
         let _turn = if does_wait {
-            take_turn(&self.waits, MAX_WAITS_PER_CLIENT, until).await?
+            acquire_permit(&self.waits, MAX_WAITS_PER_CLIENT, until).await?
         } else {
             self.turn(until).await?
         };
@@ -209,7 +209,7 @@ impl Requests {
     /// Waits until one more request may be under way. The questions about the leader need no permit:
     /// each is asked for a request that waits elsewhere.
     pub(crate) async fn turn(&self, until: Instant) -> Result<SemaphorePermit<'_>, ApiError> {
-        take_turn(&self.turns, MAX_REQUESTS_PER_CLIENT, until).await
+        acquire_permit(&self.turns, MAX_REQUESTS_PER_CLIENT, until).await
     }
 
     /// Asks one peer and, while it is silent, looks out for a better one.
@@ -279,7 +279,7 @@ impl Requests {
         // With a session the request is sent already, and this ends at once.
         let sent = async {
             while !was_sent.load(Ordering::Relaxed) {
-                tokio::time::sleep(LOOK_AFTER).await;
+                tokio::time::sleep(SEND_POLL_INTERVAL).await;
             }
         };
         tokio::select! {

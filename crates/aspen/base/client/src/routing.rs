@@ -16,7 +16,7 @@ use net_types::{NodeId, lock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::judgement::Audience;
+use crate::classify::Audience;
 use crate::peers::Peers;
 
 /// The members of a cluster as a client reaches them.

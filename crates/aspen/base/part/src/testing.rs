@@ -17,9 +17,9 @@ use crate::{AnyStore, Ports, Site, Tables, TokenPolicy};
 
 /// Leads in term 1. Its clock stands still.
 #[derive(Clone, Copy, Debug)]
-pub struct Alone;
+pub struct SingleNode;
 
-impl Member for Alone {
+impl Member for SingleNode {
     fn id(&self) -> MemberId {
         MemberId(7)
     }
@@ -88,7 +88,7 @@ pub async fn site(
         others: Others::default(),
         mesh,
         folder: folder.as_ref().to_owned(),
-        member: Arc::new(Alone),
+        member: Arc::new(SingleNode),
         sign: Arc::new(move |domain, statement| {
             let _kept = (&storage, &folder);
             key.sign(domain, statement)

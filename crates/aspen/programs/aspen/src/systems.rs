@@ -1,4 +1,5 @@
-//! The systems of the program. A system adds its commands to the first list, and its part of a node to the second.
+//! The systems of the program. A system adds its commands to the first list, and its part of a node to the
+//! second.
 
 #[cfg(feature = "server")]
 mod forge;
@@ -55,9 +56,9 @@ macro_rules! systems {
 
         impl SystemSettings {
             /// What all systems together add to a node.
-            pub(crate) fn part(self, site: &aspen_part::Site) -> Result<aspen_door::WebPart, aspen_part::InvalidSetting> {
+            pub(crate) fn part(self, site: &aspen_part::Site) -> Result<aspen_listener::WebPart, aspen_part::InvalidSetting> {
                 let store = aspen_part::Part::default().tables(aspen_cluster::TABLES);
-                let mut all = aspen_door::WebPart::from(store);
+                let mut all = aspen_listener::WebPart::from(store);
                 $($(#[$when])* all.join($system::part(site, self.$system)?.into());)*
                 Ok(all)
             }

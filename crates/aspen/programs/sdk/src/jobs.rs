@@ -13,7 +13,7 @@ use aspen_jobs::{
     shortened,
 };
 use aspen_schedules::{Missed, Overlap, RemoveSchedule, ScheduleSpec};
-use aspen_worker::{Link, WorkerOptions, persist};
+use aspen_worker::{Link, WorkerOptions, retry};
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use net_sdk::{Argument, Error, ErrorKind, Items, Json, Value, operations, record};
@@ -73,9 +73,9 @@ impl From<Job> for JobInfo {
 }
 
 /// A [`Policy`] as languages pass it.
-struct Tries(Policy);
+struct PolicyArgument(Policy);
 
-impl Argument for Tries {
+impl Argument for PolicyArgument {
     const EXPECTED: &'static str = "a whole number of retries, a timeout, two backoffs and a whole number of crashes, none of them negative";
 
     fn read(value: Value) -> Option<Self> {
@@ -186,7 +186,7 @@ impl Jobs {
             async move {
                 let Some(read) = read else { return Ok(None) };
                 let log = if should_follow {
-                    jobs.0.answer(persist(jobs.0.client(), read.clone())).await?
+                    jobs.0.answer(retry(jobs.0.client(), read.clone())).await?
                 } else {
                     jobs.send(read.clone()).await?
                 };
@@ -218,7 +218,7 @@ operations! {
         submit(
             job_type: String,
             data: Json,
-            policy: Tries,
+            policy: PolicyArgument,
             priority: Option<String>,
             delay: Option<Duration>,
             at: Option<Duration>,
@@ -275,7 +275,7 @@ operations! {
             schedule: String,
             job_type: String,
             data: Json,
-            policy: Tries,
+            policy: PolicyArgument,
             priority: Option<String>,
             cron: Option<String>,
             timezone: Option<String>,
@@ -296,13 +296,13 @@ operations! {
         };
         remove_schedule(schedule: String) => jobs.send(RemoveSchedule { name: name(&schedule)? }).await.map(drop);
         work(
-            offers: Vec<(String, Tries)>,
+            offers: Vec<(String, PolicyArgument)>,
             slots: u64,
             worker_name: Option<String>,
             lease: Option<Duration>,
             grace: Duration,
         ) => {
-            let offer = |(job_type, tries): (String, Tries)| {
+            let offer = |(job_type, tries): (String, PolicyArgument)| {
                 Ok(Offer { job_type: name(&job_type)?, policy: tries.0 })
             };
             let options = WorkerOptions {

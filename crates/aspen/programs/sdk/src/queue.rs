@@ -19,7 +19,7 @@ use crate::Cluster;
 use crate::cluster::key;
 use crate::error::of_cluster;
 use crate::lock::holder_name;
-use crate::worker::Kept;
+use crate::worker::InFlight;
 
 /// A queue of a cluster. It exists as soon as it has a message.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct Queue {
     cluster: Cluster,
     name: Key,
     consumer: String,
-    pub(crate) kept: Arc<Kept>,
+    pub(crate) kept: Arc<InFlight>,
 }
 
 /// A message that this program works on, until it acknowledges it or its time is over.

@@ -20,9 +20,9 @@ const VISIBILITY: Duration = Duration::from_secs(30);
 
 /// The messages that workers of a queue keep, by their receipts: one for each worker.
 #[derive(Debug, Default)]
-pub(crate) struct Kept(Mutex<BTreeMap<String, AbortHandle>>);
+pub(crate) struct InFlight(Mutex<BTreeMap<String, AbortHandle>>);
 
-impl Kept {
+impl InFlight {
     /// Keeps a message no longer.
     pub(crate) fn release(&self, receipt: &str) {
         if let Some(renewing) = lock(&self.0).remove(receipt) {

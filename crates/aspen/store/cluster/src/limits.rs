@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use aspen_api::limits::MAX_REQUESTS_PER_CLIENT;
 use net_types::limits::{
-    FREE_PLACES_PER_CALL, MAX_IN_FLIGHT_PER_CALLER, MAX_IN_FLIGHT_PER_SERVICE, MAX_SESSIONS,
+    FREE_SLOTS_PER_CALL, MAX_IN_FLIGHT_PER_CALLER, MAX_IN_FLIGHT_PER_SERVICE, MAX_SESSIONS,
     MAX_UNARY_BODY_BYTES,
 };
 use net_wire::limits::MAX_ENTRY_BYTES;
@@ -37,7 +37,7 @@ const _: () = assert!(DEFAULT_MAX_CLIENTS < MAX_SESSIONS);
 const _: () = assert!(MAX_UNARY_BODY_BYTES < MAX_REQUEST_BYTES_PER_CLIENT);
 // All clients with all of their requests leave a member as many slots as it may take, for forwarded requests.
 const _: () = assert!(
-    DEFAULT_MAX_CLIENTS * MAX_REQUESTS_PER_CLIENT + FREE_PLACES_PER_CALL * MAX_IN_FLIGHT_PER_CALLER
+    DEFAULT_MAX_CLIENTS * MAX_REQUESTS_PER_CLIENT + FREE_SLOTS_PER_CALL * MAX_IN_FLIGHT_PER_CALLER
         < MAX_IN_FLIGHT_PER_SERVICE
 );
 

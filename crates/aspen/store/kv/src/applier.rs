@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The feature level from which on a lease ends with all its keys in one entry.
-const WHOLE_LEASES: Level = Level::LEASE_OWNERS;
+const ATOMIC_LEASE_EXPIRY: Level = Level::LEASE_OWNERS;
 
 /// Reads the header; that of an empty store if there is none.
 pub fn load_header<T: ReadTables>(tables: &T) -> Result<Header, Fault<T>> {
@@ -63,7 +63,7 @@ pub struct Applier<'t, T> {
     /// Keys of ended leases that the entry may still delete beside its budget. `None` below the feature level
     /// that ends leases at once.
     pub(crate) lease_budget: Option<usize>,
-    /// The entry's changes of shares.
+    /// The entry's changes of quotas.
     pub(crate) ledger: Ledger,
 }
 
@@ -118,7 +118,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
             | Command::Compact { .. }
             | Command::Step { .. } => EXPIRED_PER_ENTRY,
         };
-        let ends_whole_leases = self.header.level >= WHOLE_LEASES;
+        let ends_whole_leases = self.header.level >= ATOMIC_LEASE_EXPIRY;
         self.lease_budget = ends_whole_leases.then_some(ENDED_PER_ENTRY);
         self.remove_due(&mut budget)?;
         self.removed_bytes = if ends_whole_leases { self.changes.len() } else { 0 };

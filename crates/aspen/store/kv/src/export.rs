@@ -11,7 +11,7 @@ use crate::rows::{Fault, Rows};
 use crate::{Header, ReadTables, TableId};
 
 /// The tables of the history. A restored store begins without one.
-const LEFT_OUT: [TableId; 3] = [TableId::History, TableId::Changes, TableId::Marks];
+const HISTORY_TABLES: [TableId; 3] = [TableId::History, TableId::Changes, TableId::Marks];
 
 /// A row of one of the store's own tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,8 @@ pub fn export<T: ReadTables>(
     let mut bytes = 0;
     for table in TableId::ALL[first..].iter().copied() {
         let from = std::mem::take(&mut from);
-        for row in tables.rows(table, &from, None)?.take_while(|_| !LEFT_OUT.contains(&table)) {
+        for row in tables.rows(table, &from, None)?.take_while(|_| !HISTORY_TABLES.contains(&table))
+        {
             let (key, value) = row?;
             let [key, value] = [key.as_ref(), value.as_ref()].map(Bytes::copy_from_slice);
             bytes += key.len() + value.len();

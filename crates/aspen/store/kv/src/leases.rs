@@ -10,10 +10,10 @@ use bytes::Bytes;
 
 use crate::applier::{Applier, no_lease, refused};
 use crate::layout::{Lease, expiry_lease, lease_key};
+use crate::lease_auth::{is_within, out_of_reach, owner};
 use crate::lifetime::load_lease;
 use crate::limits::MAX_LEASES;
 use crate::quotas::Usage;
-use crate::reach::{is_within, out_of_reach, owner};
 use crate::{Fault, Renewal, Reply, Rows, TableId, WriteTables};
 
 impl<T: WriteTables> Applier<'_, T> {

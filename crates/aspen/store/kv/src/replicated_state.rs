@@ -21,7 +21,7 @@ use aspen_api::{
 
 use crate::applier::no_lease;
 use crate::follow::read_changes;
-use crate::reach::out_of_reach;
+use crate::lease_auth::out_of_reach;
 use crate::{Command, Mutation, Query, Renewal, Reply, Watchers};
 
 /// A replica of the state machine, and the way to change all of them.

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::layout::{Damaged, ItemMeta, escape, history_end, split_history_key, unescape};
 use crate::limits::MAX_SCAN_PAGE_BYTES;
-use crate::token::{Token, TokenScope};
+use crate::page_token::{Token, TokenScope};
 use crate::{Fault, FaultRows, ReadError, ReadTables, Rows, StateError, TableId, View};
 
 /// Rows that one page looks at.

@@ -8,7 +8,7 @@ use aspen_api::service::{Caller, Family, Routes, Service, Tier};
 use aspen_api::{Action, ApiError, Key, family};
 
 use crate::follow::read_changes;
-use crate::reach::out_of_reach;
+use crate::lease_auth::out_of_reach;
 use crate::view::{QueryVisitor, key_queries, lease_queries};
 use crate::{Mutation, Query, ReplicatedState};
 

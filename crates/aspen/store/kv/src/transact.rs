@@ -28,7 +28,7 @@ const LIGHT_STEPS: usize = MAX_REPLACED_BYTES / (2 * MAX_VALUE_BYTES);
 
 /// What the steps of a transaction have used of its limits.
 #[derive(Default)]
-struct Used {
+struct TxnUsage {
     /// Bytes of keys and values that it returns.
     bytes: usize,
     /// Keys that its range reads return.
@@ -63,7 +63,7 @@ impl<T: WriteTables> Applier<'_, T> {
         }
         let before = is_refused_late(branch).then(|| self.savepoint());
         let history_bytes = self.header.history_bytes;
-        let mut used = Used::default();
+        let mut used = TxnUsage::default();
         let mut outcomes = Vec::with_capacity(branch.len());
         for step in branch {
             let outcome = self.step(step, &mut used)?;
@@ -108,7 +108,11 @@ impl<T: WriteTables> Applier<'_, T> {
         Ok(None)
     }
 
-    fn step(&mut self, step: &TransactionOperation, used: &mut Used) -> Result<Outcome, Fault<T>> {
+    fn step(
+        &mut self,
+        step: &TransactionOperation,
+        used: &mut TxnUsage,
+    ) -> Result<Outcome, Fault<T>> {
         match step {
             TransactionOperation::Write { operation, should_return_previous } => {
                 let previous =
@@ -153,7 +157,7 @@ impl<T: WriteTables> Applier<'_, T> {
         &mut self,
         range: &KeyRange,
         should_return_previous: bool,
-        used: &mut Used,
+        used: &mut TxnUsage,
     ) -> Result<Outcome, Fault<T>> {
         let limit = MAX_DELETED_KEYS - used.deleted_keys;
         let limits = (limit, MAX_REPLACED_BYTES);
@@ -208,7 +212,7 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 }
 
-impl Used {
+impl TxnUsage {
     fn take(&mut self, item: Option<&Item>) -> Result<(), ApiError> {
         self.take_bytes(item.map_or(0, |item| item.value.len()))
     }

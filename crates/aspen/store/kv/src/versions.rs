@@ -27,7 +27,7 @@ use crate::{Fault, Rows, StateError, TableId, WriteTables};
 const SECRETS: &[u8] = b"__secrets:";
 
 /// A live row.
-pub(crate) struct Found {
+pub(crate) struct LiveRow {
     pub(crate) meta: ItemMeta,
     /// Bytes of the row.
     pub(crate) bytes: usize,
@@ -62,11 +62,11 @@ impl ItemMeta {
 
 impl<T: WriteTables> Applier<'_, T> {
     /// Looks for the live row of `key`.
-    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Found>, Fault<T>> {
+    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<LiveRow>, Fault<T>> {
         let Some(row) = self.tables.row(TableId::Live, key)? else { return Ok(None) };
         let (meta, _) = ItemMeta::split(row.as_ref(), TableId::Live)?;
         let ended = end_of(&*self.tables, &meta, self.header.log_time_ms, self.revision)?;
-        Ok(Some(Found { meta, bytes: row.as_ref().len(), ended }))
+        Ok(Some(LiveRow { meta, bytes: row.as_ref().len(), ended }))
     }
 
     /// Sets a key. The lifetime has been checked.
@@ -150,12 +150,12 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 
     /// Removes a row that has ended by its deadline or its lease, and says so.
-    pub(crate) fn remove_ended(&mut self, key: &[u8], found: &Found) -> Result<(), Fault<T>> {
+    pub(crate) fn remove_ended(&mut self, key: &[u8], found: &LiveRow) -> Result<(), Fault<T>> {
         let bytes = self.remove_found(key, found)?;
         self.note_end(key, found, bytes)
     }
 
-    fn remove_found(&mut self, key: &[u8], found: &Found) -> Result<u64, Fault<T>> {
+    fn remove_found(&mut self, key: &[u8], found: &LiveRow) -> Result<u64, Fault<T>> {
         let bytes = self.keep_in_history(key, found)?;
         self.detach(key, &found.meta, false)?;
         self.tables.delete_row(TableId::Live, key)?;
@@ -166,7 +166,7 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 
     /// Notes that a value's time was over, or that its lease was revoked.
-    fn note_end(&mut self, key: &[u8], found: &Found, bytes: u64) -> Result<(), Fault<T>> {
+    fn note_end(&mut self, key: &[u8], found: &LiveRow, bytes: u64) -> Result<(), Fault<T>> {
         let is_revoked = match found.meta.lease_id {
             None => false,
             // The queue holds a revoked lease at time 0.
@@ -183,7 +183,7 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 
     /// Keeps the row found at `key` in the history; the bytes that it takes there.
-    fn keep_in_history(&mut self, key: &[u8], old: &Found) -> Result<u64, Fault<T>> {
+    fn keep_in_history(&mut self, key: &[u8], old: &LiveRow) -> Result<u64, Fault<T>> {
         let ended = old.ended.unwrap_or(self.revision);
         if old.meta.mod_revision >= ended {
             return Ok(0);

@@ -23,7 +23,9 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use futures_util::stream::iter;
-use net_door::{Door, DoorConfig, DoorLimits, Doors, Listener, Stop, serve_http};
+use net_listener::{
+    Acceptor, Listener, ListenerConfig, ListenerLimits, Listeners, Stop, serve_http,
+};
 use rmcp::model::{ErrorCode, ProtocolVersion};
 use rmcp::transport::StreamableHttpServerConfig;
 use rmcp::transport::streamable_http_server::StreamableHttpService;
@@ -60,13 +62,13 @@ pub struct HttpOptions {
 }
 
 /// An open port. Dropping it closes it.
-pub struct HttpDoor {
-    doors: Doors,
+pub struct HttpListener {
+    doors: Listeners,
     addr: SocketAddr,
 }
 
 /// What serves the port.
-struct McpDoor {
+struct McpListener {
     server: McpServer,
     options: HttpOptions,
 }
@@ -88,23 +90,23 @@ impl McpServer {
     ///
     /// If the port is in use, or the token is empty.
     #[net_task::boxed]
-    pub async fn http(&self, options: HttpOptions) -> io::Result<HttpDoor> {
+    pub async fn http(&self, options: HttpOptions) -> io::Result<HttpListener> {
         if options.token.is_empty() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the token is empty"));
         }
         self.shared.tool_list().await;
         // Calls are silent for as long as they take.
-        let limits = DoorLimits { connections: MAX_MCP_CONNECTIONS, idle: None };
+        let limits = ListenerLimits { connections: MAX_MCP_CONNECTIONS, idle: None };
         let addr = (Ipv4Addr::LOCALHOST, options.port).into();
-        let config = DoorConfig { limits, ..DoorConfig::new(addr) };
-        let mut doors = Doors::new();
-        let door = McpDoor { server: self.clone(), options };
+        let config = ListenerConfig { limits, ..ListenerConfig::new(addr) };
+        let mut doors = Listeners::new();
+        let door = McpListener { server: self.clone(), options };
         let addr = doors.open(door, config).await.map_err(|error| error.source)?;
-        Ok(HttpDoor { doors, addr })
+        Ok(HttpListener { doors, addr })
     }
 }
 
-impl HttpDoor {
+impl HttpListener {
     /// What clients are given, such as `http://127.0.0.1:4000/mcp`.
     pub fn url(&self) -> String {
         format!("http://{}/mcp", self.addr)
@@ -117,10 +119,10 @@ impl HttpDoor {
     }
 }
 
-impl Door for McpDoor {
+impl Listener for McpListener {
     const NAME: &'static str = "mcp";
 
-    async fn serve(self, listener: Listener, stop: Stop) -> io::Result<()> {
+    async fn serve(self, listener: Acceptor, stop: Stop) -> io::Result<()> {
         let state = Arc::new(Shared::new(self, listener.local_addr()?.port()));
         let streams = state.service.config.cancellation_token.clone();
         let mut ending = stop.clone();
@@ -149,7 +151,7 @@ async fn answer(State(state): State<Arc<Shared>>, request: Request) -> Response 
         state.server.shared.counts.foreign.fetch_add(1, Relaxed);
         return last(refusal);
     }
-    request.extensions().get().inspect(|client: &&net_door::Client| client.prove());
+    request.extensions().get().inspect(|client: &&net_listener::Client| client.prove());
     if path != "/mcp" {
         return last(StatusCode::NOT_FOUND);
     }
@@ -215,7 +217,7 @@ fn last(answer: impl IntoResponse) -> Response {
 }
 
 impl Shared {
-    fn new(McpDoor { server, options }: McpDoor, port: u16) -> Self {
+    fn new(McpListener { server, options }: McpListener, port: u16) -> Self {
         let mut hosts = options.hosts;
         hosts.extend(["127.0.0.1", "localhost"].map(|name| format!("{name}:{port}")));
         let mut sessions = LocalSessionManager::default();

@@ -28,7 +28,7 @@ use tokio::sync::{OnceCell, Semaphore};
 
 use crate::background_calls::Started;
 use crate::counts::Counts;
-pub use crate::http::{HttpDoor, HttpOptions};
+pub use crate::http::{HttpListener, HttpOptions};
 use crate::limits::MAX_MCP_CALLS;
 use crate::tool_list::ToolList;
 

@@ -20,8 +20,8 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::limits::{
-    MAX_MESH_TOOLS_ASKED, MAX_MESH_TOOLS_BYTES, MAX_NODE_TOOLS_BYTES, MESH_TOOLS_INTERVAL,
-    MESH_TOOLS_PATIENCE, MESH_TOOLS_TIMEOUT,
+    MAX_MESH_TOOLS_ASKED, MAX_MESH_TOOLS_BYTES, MAX_NODE_TOOLS_BYTES, MESH_TOOLS_FIRST_LIST_WAIT,
+    MESH_TOOLS_INTERVAL, MESH_TOOLS_TIMEOUT,
 };
 use crate::offer::{Call, Page, TOOLS};
 use crate::run::Run;
@@ -34,8 +34,8 @@ pub struct Selection {
     /// Texts of [`MeshTools::approvals`]. Other tools are not listed, and calls of them are refused. The set
     /// may change at any time.
     pub approved: Option<watch::Receiver<BTreeSet<String>>>,
-    /// Time for which the first list waits for nodes that are slow, if not [`MESH_TOOLS_PATIENCE`].
-    pub patience: Option<Duration>,
+    /// Time for which the first list waits for nodes that are slow, if not [`MESH_TOOLS_FIRST_LIST_WAIT`].
+    pub max_wait: Option<Duration>,
 }
 
 /// All tools that the other nodes of a mesh offer. Nodes that offer the same tool get its calls round robin.
@@ -153,7 +153,7 @@ impl Drop for MeshTools {
 /// Keeps the table as the mesh is. A node that is slow holds up no other: its tools come later.
 async fn scan_mesh(
     node: MeshNode,
-    Selection { publishers, mut approved, patience }: Selection,
+    Selection { publishers, mut approved, max_wait }: Selection,
     table: Arc<watch::Sender<Table>>,
 ) {
     let Ok(subject) = Subject::metadata(TOOLS) else {
@@ -162,7 +162,7 @@ async fn scan_mesh(
     let offers: Predicate = subject.exists();
     let mut known: BTreeMap<NodeId, Offered> = BTreeMap::new();
     let mut failures: BTreeMap<NodeId, Failures> = BTreeMap::new();
-    let first_wait = patience.unwrap_or(MESH_TOOLS_PATIENCE);
+    let first_wait = max_wait.unwrap_or(MESH_TOOLS_FIRST_LIST_WAIT);
     let mut asking = FuturesUnordered::new();
     loop {
         let begun = Instant::now();
@@ -184,7 +184,7 @@ async fn scan_mesh(
         // Nodes that never answer must not block the others.
         new.sort_by_key(|(id, _)| failures.get(id).map(|failures| failures.count));
         let mut new = new.into_iter();
-        let patience = if is_first { first_wait } else { MESH_TOOLS_INTERVAL };
+        let max_wait = if is_first { first_wait } else { MESH_TOOLS_INTERVAL };
         loop {
             while asking.len() < MAX_MESH_TOOLS_ASKED
                 && known.values().map(|offered| offered.bytes).sum::<usize>() + MAX_NODE_TOOLS_BYTES
@@ -195,7 +195,7 @@ async fn scan_mesh(
                 known.insert(id, Offered { owner, version: version.clone(), tools: None, bytes });
                 asking.push(fetch(&node, id, owner, version));
             }
-            match timeout(patience.saturating_sub(begun.elapsed()), asking.next()).await {
+            match timeout(max_wait.saturating_sub(begun.elapsed()), asking.next()).await {
                 Ok(Some((id, Ok(offered)))) => {
                     known.insert(id, offered);
                     failures.remove(&id);

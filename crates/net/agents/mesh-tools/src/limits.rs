@@ -7,7 +7,7 @@ pub const MESH_TOOLS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for a node to tell all its tools.
 pub const MESH_TOOLS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which the first list of a mesh's tools waits for nodes that are slow. It has their tools later.
-pub const MESH_TOOLS_PATIENCE: Duration = Duration::from_secs(3);
+pub const MESH_TOOLS_FIRST_LIST_WAIT: Duration = Duration::from_secs(3);
 /// Nodes that are asked for their tools at the same time; a part of an answer has up to 16 MiB.
 pub const MAX_MESH_TOOLS_ASKED: usize = 32;
 /// Bytes of descriptors in one such part, unless the first one has more.

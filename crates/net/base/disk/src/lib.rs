@@ -16,7 +16,7 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-use crate::limits::{DISK_LOW_BYTES, DISK_LOW_SHARE, DISK_RESERVE_BYTES, DISK_RESERVE_SHARE};
+use crate::limits::{DISK_LOW_BYTES, DISK_LOW_DIVISOR, DISK_RESERVE_BYTES, DISK_RESERVE_DIVISOR};
 
 pub use file_system::{FolderLock, FsDisk, LockError, private_folder, sync_file, sync_folder};
 pub use memory::MemoryDisk;
@@ -37,12 +37,12 @@ pub struct DiskUsage {
 impl DiskUsage {
     /// Bytes that are kept back for a full disk.
     pub fn reserve_bytes(&self) -> u64 {
-        DISK_RESERVE_BYTES.min(self.total_bytes / DISK_RESERVE_SHARE)
+        DISK_RESERVE_BYTES.min(self.total_bytes / DISK_RESERVE_DIVISOR)
     }
 
     /// Available bytes below which the medium counts as almost full.
     pub fn low_bytes(&self) -> u64 {
-        DISK_LOW_BYTES.min(self.total_bytes / DISK_LOW_SHARE)
+        DISK_LOW_BYTES.min(self.total_bytes / DISK_LOW_DIVISOR)
     }
 
     /// Bytes that blobs and caches may use. Logs and databases on the same medium refuse writes below

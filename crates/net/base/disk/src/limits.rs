@@ -4,14 +4,14 @@
 /// memory holds (32 MiB), a segment of the log (8 MiB), and files that are written again to free space.
 pub const DISK_RESERVE_BYTES: u64 = 64 << 20;
 /// The part of a small disk that is kept back at most.
-pub const DISK_RESERVE_SHARE: u64 = 8;
+pub const DISK_RESERVE_DIVISOR: u64 = 8;
 /// Pieces in which the reserve is given up. The last quarter is for the log alone, so that a node with
 /// a full disk can still start and vote.
 pub const DISK_RESERVE_PIECES: u64 = 8;
 /// Free bytes of the data disk, beside the reserve, below which writes that add data are refused.
 pub const DISK_LOW_BYTES: u64 = 1 << 30;
 /// The part of a small disk that counts as low at most.
-pub const DISK_LOW_SHARE: u64 = 20;
+pub const DISK_LOW_DIVISOR: u64 = 20;
 /// A database may store one of so many parts of the capacity that it shares with files.
 pub const DATABASE_ROOM_PARTS: u64 = 5;
 /// Bytes of a disk that files leave for the log and the history of such a database.
@@ -31,4 +31,4 @@ pub const SMALL_TEAM_PARTS: u64 = 6;
 pub const TEAM_RESERVE_PARTS: u64 = 10;
 
 // A reserve that is made again leaves enough free space to accept writes.
-const _: () = assert!(DISK_RESERVE_SHARE * DISK_RESERVE_PIECES > 2 * DISK_LOW_SHARE);
+const _: () = assert!(DISK_RESERVE_DIVISOR * DISK_RESERVE_PIECES > 2 * DISK_LOW_DIVISOR);

@@ -280,11 +280,11 @@ mod tests {
 
     use super::super::MemoryDisk;
     use super::*;
-    use crate::limits::DISK_RESERVE_SHARE;
+    use crate::limits::DISK_RESERVE_DIVISOR;
 
     const SIZE: u64 = 64_000;
     /// A piece of the reserve of such a disk.
-    const PIECE: u64 = SIZE / (DISK_RESERVE_SHARE * DISK_RESERVE_PIECES);
+    const PIECE: u64 = SIZE / (DISK_RESERVE_DIVISOR * DISK_RESERVE_PIECES);
 
     fn available(disk: &MemoryDisk) -> u64 {
         disk.usage().unwrap().available_bytes
@@ -297,7 +297,7 @@ mod tests {
         assert!(reserve.is_spent());
         assert!(reserve.restore().unwrap());
         assert!(!reserve.is_spent());
-        assert_eq!(available(&disk), SIZE - SIZE / DISK_RESERVE_SHARE);
+        assert_eq!(available(&disk), SIZE - SIZE / DISK_RESERVE_DIVISOR);
         let filler = disk.create("other program", available(&disk)).unwrap();
         assert!(is_full(&disk.create("a", 1).unwrap_err()));
         let most = reserve.behind(disk.folder("state").unwrap(), Claim::Most);
@@ -326,7 +326,7 @@ mod tests {
         folder.open("3").unwrap().set_len(0).unwrap();
         assert!(Reserve::open(&disk).unwrap().restore().unwrap());
         assert_eq!(folder.list().unwrap().len() as u64, DISK_RESERVE_PIECES);
-        assert_eq!(available(&disk), SIZE - SIZE / DISK_RESERVE_SHARE);
+        assert_eq!(available(&disk), SIZE - SIZE / DISK_RESERVE_DIVISOR);
     }
 
     #[test]

@@ -61,7 +61,7 @@ pub const MAX_RPC_HEADERS_BYTES: usize = 16 << 10;
 pub const MAX_IN_FLIGHT_PER_SERVICE: usize = 32_768;
 /// Free slots that a service must have for each open call of a caller: a few callers that take all that they
 /// get keep no further one out.
-pub const FREE_PLACES_PER_CALL: usize = 8;
+pub const FREE_SLOTS_PER_CALL: usize = 8;
 /// Calls one caller has open at this node.
 pub const MAX_IN_FLIGHT_PER_CALLER: usize = 1_024;
 /// Deadline of a call that names none.

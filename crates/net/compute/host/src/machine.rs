@@ -337,10 +337,7 @@ mod tests {
 
     use super::*;
 
-    fn machine(
-        folder: &Path,
-        config: &str,
-    ) -> Result<Machine, MachineError> {
+    fn machine(folder: &Path, config: &str) -> Result<Machine, MachineError> {
         fs::write(folder.join("config.toml"), config).unwrap();
         Machine::find(Some(folder.to_owned()), MachineSettings::default())
     }

@@ -11,6 +11,7 @@
 
 mod active;
 mod client;
+pub mod describe;
 mod follower;
 pub mod limits;
 mod orders;
@@ -20,7 +21,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod verdict;
-pub mod words;
 
 pub use client::{AdminLog, Notes};
 pub use orders::{Executor, Order};

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 pub use args::{AdminCommand, DrainOptions, MaintenanceOptions, NodeCommand};
 use net_daemons::DaemonsError;
 use net_node::NodeId;
-use net_operators::words::listed;
+use net_operators::describe::listed;
 use net_operators::{Admin, Command, Order, Remaining, STOPPING};
 use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
 use serde_json::{Value, json};
 
-use crate::audit::{self, Deed};
+use crate::audit::{self, AuditLine};
 use crate::input::parse_time;
 use crate::operators::{AdminSession, Signer};
 use crate::preview::{Consent, Preview};
@@ -66,7 +66,7 @@ pub async fn run(
     signer: &Signer,
     subject: Option<&str>,
     command: &AdminCommand,
-    deeds: impl AsyncFn() -> Result<Vec<Deed>, Failure>,
+    deeds: impl AsyncFn() -> Result<Vec<AuditLine>, Failure>,
     printer: &Printer,
 ) -> Result<(), Failure> {
     match command {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use net_node::NodeId;
-pub use net_operators::words::Deed;
-use net_operators::words::{self, NodeNames, describe};
+pub use net_operators::describe::AuditLine;
+use net_operators::describe::{self, NodeNames, describe};
 use net_operators::{AdminLog, Applied, Author, Command, Notes};
 use net_redex::{ADMIN_LOG, NOTES_LOG};
 use net_types::{UnixMillis, visible};
@@ -37,19 +37,19 @@ pub(crate) fn one_line(text: &str) -> String {
 
 /// A command in words that follow "wants to". Text that its author has chosen is in quotes.
 pub(crate) fn words(command: &Command, printer: &Printer) -> String {
-    one_line(&words::words(command, printer))
+    one_line(&describe::words(command, printer))
 }
 
 /// Reads all entries that the mesh has kept.
 pub(crate) async fn history(
     mesh: &Mesh,
     printer: &Printer,
-    mut each: impl FnMut(Deed),
+    mut each: impl FnMut(AuditLine),
 ) -> Result<(), Failure> {
     let (mut log, mut notes) = open(mesh).await?;
     log.audit(notes.as_mut().ok(), |entry| {
-        let deed = Deed::with_reason(&entry, printer);
-        each(Deed { what: one_line(&deed.what), ..deed });
+        let deed = AuditLine::with_reason(&entry, printer);
+        each(AuditLine { what: one_line(&deed.what), ..deed });
     })
     .await?;
     notes.map(drop)
@@ -70,7 +70,7 @@ async fn open(mesh: &Mesh) -> Result<(AdminLog, Result<Notes, Failure>), Failure
 
 /// One line of the audit, and the same as JSON.
 fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
-    let (Deed { by, what, effect, .. }, reason) = describe(entry, printer);
+    let (AuditLine { by, what, effect, .. }, reason) = describe(entry, printer);
     let at = clock(entry.at);
     let because = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     let text = one_line(&format!("{at}  {by}  {what}  [{effect}{because}]"));
@@ -122,7 +122,7 @@ impl NodeNames for Printer {
 }
 
 /// The line for something that the program knows of beside the logs, such as a change of a cluster's members.
-fn deed_line(Deed { at_ms, by, what, effect }: &Deed) -> (String, Value) {
+fn deed_line(AuditLine { at_ms, by, what, effect }: &AuditLine) -> (String, Value) {
     let at = clock(UnixMillis(*at_ms));
     let name = if by.is_empty() { "(no token)" } else { by };
     let value = json!({
@@ -136,7 +136,7 @@ fn deed_line(Deed { at_ms, by, what, effect }: &Deed) -> (String, Value) {
 struct Output<'o> {
     options: &'o AuditOptions,
     printer: &'o Printer,
-    deeds: VecDeque<Deed>,
+    deeds: VecDeque<AuditLine>,
     is_empty: bool,
     is_read: Result<bool, Failure>,
 }
@@ -168,7 +168,7 @@ impl Output<'_> {
 pub async fn run(
     mesh: &Mesh,
     options: &AuditOptions,
-    deeds: impl AsyncFn() -> Result<Vec<Deed>, Failure>,
+    deeds: impl AsyncFn() -> Result<Vec<AuditLine>, Failure>,
     printer: &Printer,
 ) -> Result<(), Failure> {
     let work = async {

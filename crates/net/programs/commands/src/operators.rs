@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use net_node::{EntityId, EntityKeypair, MeshNode, NodeId};
-use net_operators::words::listed;
+use net_operators::describe::listed;
 use net_operators::{Admin, AdminLog, Applied, Command, EntryId, Order, Refusal, Verdict};
 use net_redex::{ADMIN_LOG, LogsError};
 use serde_json::{Value, json};

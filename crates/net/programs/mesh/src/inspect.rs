@@ -101,7 +101,7 @@ impl Links {
         }
         faults.extend(clock_fault(behind_us(&peers)));
         let double = "another node uses the same key; start it with another --identity";
-        faults.extend(self.node.has_double().then(|| double.to_owned()));
+        faults.extend(self.node.has_duplicate_key().then(|| double.to_owned()));
         faults.extend(self.older());
         let parted = self.node.partition().borrow().clone();
         faults.extend(parted.first().map(|first| {

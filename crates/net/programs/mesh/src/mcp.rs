@@ -5,7 +5,7 @@ use net_commands::paths::Paths;
 use net_commands::stop_signal;
 use net_host::machine::new_seed;
 use net_mcp::{HttpOptions, McpServer};
-use net_mesh_tools::limits::MESH_TOOLS_PATIENCE;
+use net_mesh_tools::limits::MESH_TOOLS_FIRST_LIST_WAIT;
 use serde_json::json;
 
 use crate::approvals;
@@ -22,7 +22,7 @@ pub(crate) async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let approved = if options.approved { Some(approvals::follow(paths)?) } else { None };
-    let tools = tools(&attached.mesh, &options.from, approved, MESH_TOOLS_PATIENCE).await?;
+    let tools = tools(&attached.mesh, &options.from, approved, MESH_TOOLS_FIRST_LIST_WAIT).await?;
     let server = McpServer::new(tools.host, "aspen", env!("CARGO_PKG_VERSION"));
     let fail = |error: std::io::Error| Failure::other(format!("cannot serve: {error}"));
     let Some(port) = options.http else { return server.serve_stdio().await.map_err(fail) };

@@ -3,9 +3,9 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use net_door::{DoorConfig, DoorLimits, Doors, Hosts, MetricsDoor};
 use net_host::Host;
 use net_host::health::Monitor;
+use net_listener::{Hosts, ListenerConfig, ListenerLimits, Listeners, MetricsListener};
 use net_node::MeshNode;
 use net_portmap::PortMap;
 use prometheus::Registry;
@@ -21,7 +21,7 @@ pub(crate) async fn serve(
     node: &MeshNode,
     (host, monitor): (&Host, &Monitor),
     ports: Option<&PortMap>,
-) -> Result<(String, Doors), Failure> {
+) -> Result<(String, Listeners), Failure> {
     let fail = |why: String| Failure::other(format!("cannot serve metrics at {place}: {why}"));
     let fail_io = |error: io::Error| match error.kind() {
         io::ErrorKind::InvalidInput => Failure::usage(fail(error.to_string()).message),
@@ -42,11 +42,11 @@ pub(crate) async fn serve(
         Ok(port) => vec![SocketAddr::from((Ipv4Addr::LOCALHOST, port))],
         Err(_) => lookup_host(place).await.map_err(fail_io)?.collect(),
     };
-    let mut doors = Doors::new();
+    let mut doors = Listeners::new();
     registry.register(doors.collector()).map_err(|error| fail(error.to_string()))?;
     let mut last = fail("the name has no address".to_owned());
     for addr in addrs {
-        match doors.open(MetricsDoor(registry.clone()), config(addr, place)).await {
+        match doors.open(MetricsListener(registry.clone()), config(addr, place)).await {
             Ok(addr) => return Ok((format!("http://{addr}/metrics"), doors)),
             Err(error) => last = fail_io(error.source),
         }
@@ -54,12 +54,12 @@ pub(crate) async fn serve(
     Err(last)
 }
 
-fn config(addr: SocketAddr, place: &str) -> DoorConfig {
-    let limits = DoorLimits { idle: Some(METRICS_IDLE_TIMEOUT), ..DoorLimits::default() };
+fn config(addr: SocketAddr, place: &str) -> ListenerConfig {
+    let limits = ListenerLimits { idle: Some(METRICS_IDLE_TIMEOUT), ..ListenerLimits::default() };
     let hosts = if addr.ip().is_loopback() {
         Hosts::new(place.rsplit_once(':').map(|(name, _)| name.to_owned()))
     } else {
         Hosts::any()
     };
-    DoorConfig { limits, hosts, ..DoorConfig::new(addr) }
+    ListenerConfig { limits, hosts, ..ListenerConfig::new(addr) }
 }

@@ -189,7 +189,7 @@ fn bind(paths: &Paths, options: &Start) -> Result<MeshNode, Failure> {
         let identity = paths.load_identity(&paths.identity)?.keypair;
         let mut config = MeshConfig::new(identity, paths.secret(true)?, addr);
         config.discovers = true;
-        config.endpoint.may_rest = true;
+        config.endpoint.may_idle = true;
         config.calls_on_lan = !options.no_lan && !addr.ip().is_loopback();
         config.public_addrs = options.public_addr.clone();
         config.endpoint.subnet = options.subnet.unwrap_or_default();

@@ -11,7 +11,7 @@ use net_commands::input::text_of;
 use net_commands::paths::{Paths, create_folder};
 use net_commands::rpc::takes_calls;
 use net_commands::{Mesh, aborted_by_signal, stop_signal};
-use net_mesh_tools::limits::MESH_TOOLS_PATIENCE;
+use net_mesh_tools::limits::MESH_TOOLS_FIRST_LIST_WAIT;
 use net_mesh_tools::{MeshTools, Selection};
 use net_node::caps::Predicate;
 use net_node::{EntityId, NodeId};
@@ -42,12 +42,12 @@ pub(crate) struct Offered {
 }
 
 /// The tools of the nodes that the one that is asked knows, or of some of them alone. Nodes that are slow have
-/// `patience` to tell theirs, and no longer than --timeout.
+/// `max_wait` to tell theirs, and no longer than --timeout.
 pub(crate) async fn tools(
     mesh: &Mesh,
     from: &[String],
     approved: Option<Approved>,
-    patience: Duration,
+    max_wait: Duration,
 ) -> Result<Offered, Failure> {
     let begun = Instant::now();
     let timeout = mesh.timeout;
@@ -70,7 +70,7 @@ pub(crate) async fn tools(
     let selection = Selection {
         publishers: (!publishers.is_empty()).then_some(publishers),
         approved,
-        patience: Some(patience.min(left(begun, timeout))),
+        max_wait: Some(max_wait.min(left(begun, timeout))),
     };
     let host = MeshTools::new(mesh.node.clone(), selection);
     Ok(Offered { host, nodes, begun, timeout })
@@ -176,8 +176,8 @@ async fn call(
     printer: &Printer,
 ) -> Result<(), Failure> {
     // The call itself needs most of the time.
-    let patience = MESH_TOOLS_PATIENCE.min(mesh.timeout / 4);
-    let tools = tools(mesh, &options.from, None, patience).await?;
+    let max_wait = MESH_TOOLS_FIRST_LIST_WAIT.min(mesh.timeout / 4);
+    let tools = tools(mesh, &options.from, None, max_wait).await?;
     let id = tools.find(&options.tool).await?;
     let nodes = owners(&tools.host.approvals(&id)).join(" or ");
     let followed = follow(tools.host.call(&id, arguments), printer);
@@ -254,7 +254,7 @@ pub(crate) async fn run(
             approvals::change(paths, mesh, tools, remove, from, printer).await
         }
         ToolCommand::Watch { from } => {
-            let tools = tools(mesh, from, None, MESH_TOOLS_PATIENCE).await?;
+            let tools = tools(mesh, from, None, MESH_TOOLS_FIRST_LIST_WAIT).await?;
             tokio::select! {
                 ended = watch(&tools.host, printer) => ended,
                 stopped = stop_signal() => stopped,

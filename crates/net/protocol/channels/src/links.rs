@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use net_mesh_core::{
-    Class, CloseReason, Cx, OpenError, ResetReason, SendError, StreamConfig, StreamMode,
-    StreamRoom, Subprotocol,
+    Class, CloseReason, Cx, OpenError, ResetReason, SendError, StreamCapacity, StreamConfig,
+    StreamMode, Subprotocol,
 };
 use net_types::limits::DEFAULT_STREAM_WINDOW_BYTES;
 use net_types::{EntityId, IdMap, Instant, NodeId, SessionId, StreamId, TokenBucket};
@@ -224,14 +224,18 @@ impl Links {
 
     /// What waits on a stream.
     #[inline]
-    pub(crate) fn waiting(&self, cx: &Cx<'_>, (session, stream): StreamKey) -> Option<StreamRoom> {
+    pub(crate) fn waiting(
+        &self,
+        cx: &Cx<'_>,
+        (session, stream): StreamKey,
+    ) -> Option<StreamCapacity> {
         if session != OWN_SESSION {
-            return cx.stream_room(session, stream);
+            return cx.stream_capacity(session, stream);
         }
         let queued_bytes = *self.unread.get(&stream)?;
         let untaken_bytes = queued_bytes;
         let packet_bytes = MAX_PAYLOAD_BYTES;
-        Some(StreamRoom { queued_bytes, untaken_bytes, packet_bytes })
+        Some(StreamCapacity { queued_bytes, untaken_bytes, packet_bytes })
     }
 
     /// Sends a frame or a note; false if there is no space, or no stream.

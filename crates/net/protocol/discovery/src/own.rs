@@ -113,7 +113,7 @@ impl Own {
     }
 
     /// Whether another node seems to run with this one's key: it says something newer again and again.
-    pub(crate) fn has_double(&self, now: Instant) -> bool {
+    pub(crate) fn has_duplicate_key(&self, now: Instant) -> bool {
         self.recalled.iter().all(|at| at.is_some_and(|at| now.since(at) < DUPLICATE_KEY_WINDOW))
     }
 
@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(own.next_generation(100), 100);
         assert_eq!(own.next_generation(50), 101);
         own.recall(Instant::ZERO, 900);
-        assert!(!own.has_double(Instant::ZERO));
+        assert!(!own.has_duplicate_key(Instant::ZERO));
         assert_eq!(own.next_generation(60), 901);
     }
 }

@@ -128,8 +128,8 @@ impl Discovery {
 
     /// Whether another node seems to run with this one's key, as a copy of its machine would. Others then reach
     /// now the one and now the other.
-    pub fn has_double(&self, now: Instant) -> bool {
-        self.own.has_double(now)
+    pub fn has_duplicate_key(&self, now: Instant) -> bool {
+        self.own.has_duplicate_key(now)
     }
 
     /// Asserts what must hold of all that is known; for tests, since it looks at every node.

@@ -75,7 +75,7 @@ pub struct EndpointConfig {
     pub heartbeat_interval: Duration,
     /// Whether sessions that are not used become quiet, which saves packets. The loss of such a peer shows when
     /// it is used again, or after a minute or two.
-    pub may_rest: bool,
+    pub may_idle: bool,
     /// Whether AES-256-GCM is offered; it should be exactly when the CPU has AES instructions.
     pub offer_aes: bool,
     /// Epoch of this identity's signatures.
@@ -101,7 +101,7 @@ impl EndpointConfig {
             max_memory_bytes: MAX_NODE_MEMORY_BYTES,
             max_dialled_addrs: MAX_DIALLED_ADDRS,
             heartbeat_interval: HEARTBEAT_INTERVAL,
-            may_rest: false,
+            may_idle: false,
             offer_aes: net_crypto::has_hardware_aes(),
             generation: 0,
             created_at_us: 0,

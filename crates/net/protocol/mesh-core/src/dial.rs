@@ -422,7 +422,7 @@ impl Endpoint {
             peer_max_datagram_bytes: hello.max_datagram_bytes,
             first_rtt,
             heartbeat_interval: self.config.heartbeat_interval,
-            may_rest: self.config.may_rest,
+            may_idle: self.config.may_idle,
         };
         if self.live_entity(peer).is_some_and(|live| live != entity) {
             return self.end_dial(peer, DialError::NodeIdCollision);

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use net_crypto::{EntityKeypair, RngCore, Seeded};
 use net_session::{
     CloseReason, Counters, DropReason, Event as SessionEvent, Memory, OpenError, Path, Phase,
-    SendError, Stats, StreamConfig, StreamRoom, Undelivered,
+    SendError, Stats, StreamCapacity, StreamConfig, Undelivered,
 };
 use net_types::limits::{MAX_PEER_ADDRS, MAX_SESSIONS};
 use net_types::{EntityId, Instant, NodeId, PeerAddr, SessionId, StreamId, SubnetPath};
@@ -247,8 +247,8 @@ impl Endpoint {
     }
 
     /// How much a stream takes; `None` if it is not open.
-    pub fn stream_room(&self, session: SessionId, stream: StreamId) -> Option<StreamRoom> {
-        self.sessions.by_id(session)?.session.stream_room(stream)
+    pub fn stream_capacity(&self, session: SessionId, stream: StreamId) -> Option<StreamCapacity> {
+        self.sessions.by_id(session)?.session.stream_capacity(stream)
     }
 
     /// The session in use for a peer.

@@ -53,7 +53,7 @@ pub use transmit::Transmit;
 
 pub use net_session::{
     Class, CloseCause, CloseReason, Counters, DropReason, Event as SessionEvent, OpenError,
-    ResetReason, SendError, Stats, StreamConfig, StreamEvent, StreamMode, StreamRoom, Subprotocol,
-    Undelivered,
+    ResetReason, SendError, Stats, StreamCapacity, StreamConfig, StreamEvent, StreamMode,
+    Subprotocol, Undelivered,
 };
 pub use net_wire::Topic;

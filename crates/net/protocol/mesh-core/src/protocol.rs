@@ -17,8 +17,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use net_crypto::{EntityKeypair, RngCore, Seeded};
 use net_session::{
-    Class, CloseReason, DropReason, OpenError, ResetReason, SendError, StreamConfig, StreamEvent,
-    StreamRoom, Subprotocol,
+    Class, CloseReason, DropReason, OpenError, ResetReason, SendError, StreamCapacity,
+    StreamConfig, StreamEvent, Subprotocol,
 };
 use net_types::{EntityId, Instant, NodeId, PeerAddr, SessionId, StreamId, SubnetPath};
 use net_wire::Topic;
@@ -332,8 +332,8 @@ impl Cx<'_> {
     }
 
     /// How much a stream takes; `None` if it is not open.
-    pub fn stream_room(&self, session: SessionId, stream: StreamId) -> Option<StreamRoom> {
-        self.endpoint.stream_room(session, stream)
+    pub fn stream_capacity(&self, session: SessionId, stream: StreamId) -> Option<StreamCapacity> {
+        self.endpoint.stream_capacity(session, stream)
     }
 
     /// Queues a message; a long one is not copied.

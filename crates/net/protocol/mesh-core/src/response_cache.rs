@@ -251,7 +251,7 @@ impl Endpoint {
             peer_max_datagram_bytes: hello.max_datagram_bytes,
             first_rtt: FIRST_RTT,
             heartbeat_interval: self.config.heartbeat_interval,
-            may_rest: self.config.may_rest,
+            may_idle: self.config.may_idle,
         };
         let slot = self.insert(now, Session::provisional(now, params), Some(ephemeral), shown);
         self.sessions.get_mut(slot).into_iter().for_each(|entry| entry.is_guest = is_guest);

@@ -12,9 +12,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
-use net_types::limits::{
-    FREE_PLACES_PER_CALL, MAX_IN_FLIGHT_PER_CALLER, MAX_IN_FLIGHT_PER_SERVICE,
-};
+use net_types::limits::{FREE_SLOTS_PER_CALL, MAX_IN_FLIGHT_PER_CALLER, MAX_IN_FLIGHT_PER_SERVICE};
 use net_types::{CallId, ChannelHash, IdMap, Instant, SessionId};
 use net_wire::rpc::Status;
 use thiserror::Error;
@@ -143,7 +141,7 @@ impl Caller {
 
 /// Whether a further call gets a slot at its caller and at its service.
 fn availability(caller: Load, service: Option<Load>) -> SlotAvailability {
-    let left = FREE_PLACES_PER_CALL * caller.begun;
+    let left = FREE_SLOTS_PER_CALL * caller.begun;
     let of_service =
         service.map(|s| s.availability(MAX_IN_FLIGHT_PER_SERVICE.saturating_sub(left)));
     caller.availability(MAX_IN_FLIGHT_PER_CALLER).max(of_service.unwrap_or(SlotAvailability::Free))

@@ -38,7 +38,7 @@ mod timer;
 pub use counters::{Counters, DropReason};
 pub use event::{CloseCause, Context, Event, StreamEvent};
 pub use session::{
-    Memory, Outgoing, Path, Phase, SendError, Session, SessionParams, Stats, StreamRoom,
+    Memory, Outgoing, Path, Phase, SendError, Session, SessionParams, Stats, StreamCapacity,
     Undelivered,
 };
 pub use stream::{OpenError, StreamConfig};

@@ -38,7 +38,7 @@ use keepalive::Keepalive;
 use paths::PathState;
 
 pub use interface::{
-    Memory, Outgoing, Path, Phase, SendError, SessionParams, Stats, StreamRoom, Undelivered,
+    Memory, Outgoing, Path, Phase, SendError, SessionParams, Stats, StreamCapacity, Undelivered,
 };
 
 /// One encrypted session; see the crate's documentation for the order of calls.
@@ -121,7 +121,7 @@ impl Session {
             acks: AckDebt::default(),
             timers: TimerTable::default(),
             heartbeat_interval: p.heartbeat_interval,
-            rest: Keepalive::new(now, p.may_rest, p.heartbeat_interval),
+            rest: Keepalive::new(now, p.may_idle, p.heartbeat_interval),
             is_heartbeat_due: false,
             last_heartbeat: None,
             created: now,
@@ -203,10 +203,10 @@ impl Session {
     }
 
     /// How much a stream takes; `None` if it is not open.
-    pub fn stream_room(&self, id: StreamId) -> Option<StreamRoom> {
+    pub fn stream_capacity(&self, id: StreamId) -> Option<StreamCapacity> {
         let packet_bytes = whole_message_bytes(self.payload_cap());
         let (queued_bytes, untaken_bytes) = self.streams.waiting_on(id)?;
-        Some(StreamRoom { queued_bytes, untaken_bytes, packet_bytes })
+        Some(StreamCapacity { queued_bytes, untaken_bytes, packet_bytes })
     }
 
     fn payload_cap(&self) -> usize {

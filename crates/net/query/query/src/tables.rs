@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use net_blobs::{BlobHash, Blobs};
 use net_daemons::{DaemonInfo, Daemons};
 use net_node::NodeId;
-use net_operators::words::{Deed, PlainIds};
+use net_operators::describe::{AuditLine, PlainIds};
 use net_operators::{AdminLog, MeshKey, Notes};
 use net_sql_wire::ColumnType::{self, Flag, Integer, Text, Time};
 use net_sql_wire::{Cell, Notice, PageWriter, QueryResult, TableSchema};
@@ -218,7 +218,7 @@ impl MeshCursor {
             Notes::open(logs, LOG_READ_TIMEOUT)
         )?;
         let add = |entry| {
-            let Deed { at_ms, by, what, effect } = Deed::with_reason(&entry, &PlainIds);
+            let AuditLine { at_ms, by, what, effect } = AuditLine::with_reason(&entry, &PlainIds);
             page.row(&[at_ms.into(), Cell::Text(&by), Cell::Text(&what), Cell::Text(effect)]);
         };
         log.audit(Some(&mut notes), add).await

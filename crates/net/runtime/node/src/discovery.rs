@@ -95,8 +95,8 @@ impl MeshNode {
     }
 
     /// Whether another node seems to run with this one's key.
-    pub fn has_double(&self) -> bool {
-        self.with_discovery(|discovery, now| discovery.has_double(now)).unwrap_or_default()
+    pub fn has_duplicate_key(&self) -> bool {
+        self.with_discovery(|discovery, now| discovery.has_duplicate_key(now)).unwrap_or_default()
     }
 
     /// What neighbours did that no correct node does.

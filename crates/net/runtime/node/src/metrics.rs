@@ -128,7 +128,7 @@ fn collect_discovery(out: &mut Families, core: &Core, now: Instant) {
         ("unknown", c.unknown),
     ];
     let name = "net_duplicate_identity";
-    let is_duplicate = f64::from(u8::from(discovery.has_double(now)));
+    let is_duplicate = f64::from(u8::from(discovery.has_duplicate_key(now)));
     out.gauge(name, "Whether another node runs with this one's key.", is_duplicate);
     let name = "net_pingwaves_total";
     out.counters(name, "Announcements that neighbours told.", "result", rows);

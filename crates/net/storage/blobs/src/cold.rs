@@ -53,15 +53,15 @@ pub type Credentials = Arc<
 >;
 
 /// The servers that this node has used, and since when it has their credentials.
-pub(crate) type Servers = BTreeMap<ColdPlace, (Instant, Objects)>;
+pub(crate) type Servers = BTreeMap<ColdLocation, (Instant, Objects)>;
 
 /// The servers whose last probe has failed: when, and why.
-pub(crate) type Outages = BTreeMap<ColdPlace, (Instant, BlobError)>;
+pub(crate) type Outages = BTreeMap<ColdLocation, (Instant, BlobError)>;
 
 record! {
     /// Where cold blobs are.
     #[derive(PartialOrd, Ord, Serialize, Deserialize)]
-    pub struct ColdPlace {
+    pub struct ColdLocation {
         /// `s3://BUCKET/PREFIX`.
         pub location: String [MAX_BLOB_NAME_BYTES],
         /// The path of a secret with the credentials. Without it, each node has them in its environment.
@@ -74,7 +74,7 @@ record! {
     #[derive(Serialize, Deserialize)]
     pub struct Cold {
         /// Its server.
-        pub place: ColdPlace,
+        pub place: ColdLocation,
         /// When it began, Unix milliseconds.
         pub created_ms: u64,
         /// The key of its pieces.
@@ -99,7 +99,7 @@ impl From<ObjectsError> for BlobError {
     }
 }
 
-impl ColdPlace {
+impl ColdLocation {
     /// Other nodes send locations, and no path of theirs may reach this node's disk.
     pub(crate) fn validate(&self) -> BlobResult<()> {
         let is_sound = net_wire::schema::Wire::check(self).is_ok()
@@ -111,7 +111,7 @@ impl ColdPlace {
 }
 
 impl Cold {
-    fn new(place: ColdPlace) -> Self {
+    fn new(place: ColdLocation) -> Self {
         Self { place, created_ms: unix_ms(), key: Bytes::copy_from_slice(&random::<32>()) }
     }
 
@@ -154,7 +154,7 @@ impl Store {
                 })?;
             if missing.is_empty() { Ok(all) } else { Err(BlobError::Incomplete(record.hash)) }
         };
-        let any = Cold::new(ColdPlace {
+        let any = Cold::new(ColdLocation {
             location: String::new(),
             credentials: None,
             space: String::new(),
@@ -164,7 +164,7 @@ impl Store {
 }
 
 impl Peers {
-    async fn server(&self, place: &ColdPlace) -> BlobResult<Objects> {
+    async fn server(&self, place: &ColdLocation) -> BlobResult<Objects> {
         let known = lock(&self.servers).get(place).cloned();
         if let Some((_, objects)) = known.filter(|(since, _)| since.elapsed() < CREDENTIALS_TIME) {
             return Ok(objects);
@@ -192,7 +192,7 @@ impl Peers {
     }
 
     /// Whether a server has the folder of a location. Fails if it cannot be used.
-    async fn probe(&self, place: &ColdPlace) -> BlobResult<bool> {
+    async fn probe(&self, place: &ColdLocation) -> BlobResult<bool> {
         let server = self.server(place).await?;
         let name = format!("{}/{PROBE}", place.space);
         let found = match timeout(PROBE_TIME, server.get(&name, 0..1)).await {
@@ -208,7 +208,7 @@ impl Peers {
     }
 
     /// Checks that this node can write to a server. Returns the location with its `space`.
-    pub(crate) async fn open_location(&self, place: ColdPlace) -> BlobResult<ColdPlace> {
+    pub(crate) async fn open_location(&self, place: ColdLocation) -> BlobResult<ColdLocation> {
         let known = self
             .store
             .policies()
@@ -216,7 +216,7 @@ impl Peers {
             .find(|it| it.location == place.location)
             .cloned();
         let space = known.map_or_else(|| HEXLOWER.encode(&random::<8>()), |known| known.space);
-        let place = ColdPlace { space, ..place };
+        let place = ColdLocation { space, ..place };
         let probe = random::<32>();
         lock(&self.servers).remove(&place);
         self.server(&place)

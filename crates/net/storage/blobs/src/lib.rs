@@ -76,7 +76,7 @@ mod uploads;
 pub use access::{Access, Admission, Members, Reserved};
 pub use blobs::{Blobs, KeepOptions, Stored};
 pub use catalog::{Catalog, CatalogChange};
-pub use cold::{ColdPlace, Credentials};
+pub use cold::{ColdLocation, Credentials};
 pub use dataset::Inventory;
 pub use erasure::{Erasure, Shard};
 pub use error::BlobError;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::gateway::USUAL_REPLICAS;
 use crate::limits::{LEAST_ERASURE_BYTES, MAX_BLOB_NAME_BYTES, MAX_BLOB_POLICIES};
 use crate::record::Record;
-use crate::{BlobError, ColdPlace, Erasure};
+use crate::{BlobError, ColdLocation, Erasure};
 
 /// How the blobs are stored whose names begin with some prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub enum Tier {
     Shards(Erasure),
     /// One encrypted copy on an outside S3 server.
     #[serde(rename = "cold")]
-    Cold(ColdPlace),
+    Cold(ColdLocation),
 }
 
 impl Policy {
@@ -41,7 +41,7 @@ impl Policy {
         }
     }
 
-    fn cold_place(&self) -> Option<&ColdPlace> {
+    fn cold_place(&self) -> Option<&ColdLocation> {
         match &self.tier {
             Tier::Cold(place) => Some(place),
             Tier::Shards(_) => None,
@@ -57,7 +57,7 @@ struct Version {
     policy: Option<Policy>,
     /// The last cold tier of the prefix before this policy. Its blobs are deleted once they have come back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    former: Option<ColdPlace>,
+    former: Option<ColdLocation>,
 }
 
 /// The policies by their prefixes.
@@ -69,12 +69,12 @@ impl Policies {
         self.0.iter().filter_map(|(prefix, version)| Some((&prefix[..], version.policy.as_ref()?)))
     }
 
-    pub(crate) fn live_cold_locations(&self) -> BTreeSet<&ColdPlace> {
+    pub(crate) fn live_cold_locations(&self) -> BTreeSet<&ColdLocation> {
         self.live().filter_map(|(_, policy)| policy.cold_place()).collect()
     }
 
     /// The same, and then the locations of earlier policies.
-    pub(crate) fn cold_locations(&self) -> impl Iterator<Item = &ColdPlace> {
+    pub(crate) fn cold_locations(&self) -> impl Iterator<Item = &ColdLocation> {
         let former: BTreeSet<_> = self.0.values().filter_map(|it| it.former.as_ref()).collect();
         self.live_cold_locations().into_iter().chain(former)
     }

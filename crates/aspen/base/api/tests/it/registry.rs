@@ -190,7 +190,7 @@ fn registry(gate: Gate, log: &Arc<Mutex<Vec<String>>>) -> Registry {
 fn ask<R: Request>(registry: &Registry, request: &R, counter: u64) -> Response<R::Reply> {
     let id = RequestId { client: ClientId([1; 16]), counter, since: Revision(0) };
     let frame = RequestFrame::of(request, id, None);
-    Response::decode(now(registry.dispatch(Origin::Door("test"), frame))).unwrap()
+    Response::decode(now(registry.dispatch(Origin::Listener("test"), frame))).unwrap()
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn a_request_reaches_its_meaning_and_the_reply_comes_with_the_applied_revision()
     let response = ask(&registry, &Double { number: 21 }, 5);
     assert_eq!(response, Response { applied: Revision(7), result: Ok(Doubled { number: 42 }) });
     ask(&registry, &Double { number: 1 }, 0).result.unwrap();
-    assert_eq!(*log.lock().unwrap(), ["Door(\"test\") 5", "Door(\"test\") 0"]);
+    assert_eq!(*log.lock().unwrap(), ["Listener(\"test\") 5", "Listener(\"test\") 0"]);
     let error = ask(&registry, &Double { number: u64::MAX }, 0).result.unwrap_err();
     assert_eq!((error.code, &error.message[..]), (ErrorCode::InvalidRequest, "too large!"));
     let counts: Vec<_> = registry.counts().map(|c| (c.name, c.requests(), c.errors())).collect();
@@ -299,7 +299,7 @@ fn services_start_tier_by_tier_and_stop_in_reverse() {
 fn a_door_calls_services_by_type() {
     let log = Arc::default();
     let registry = Arc::new(registry(open_gate(), &log));
-    let services = Services::new(registry, Origin::Door("http"));
+    let services = Services::new(registry, Origin::Listener("http"));
     let doubled = now(services.call(None, Double { number: 4 })).unwrap();
     assert_eq!(doubled.number, 8);
     let revoked = Bytes::from_static(b"revoked");
@@ -377,7 +377,7 @@ fn a_request_that_waits_gets_no_answer_after_its_token_has_ended() {
         let revoker = Arc::new(Revoker { tells: !is_answered, ..Revoker::default() });
         let registry = Registry::new(revoker.clone()).with_shared(revoker).unwrap();
         let frame = RequestFrame::of(&Wait { is_answered }, RequestId::NONE, None);
-        let mut answer = registry.dispatch(Origin::Door("test"), frame);
+        let mut answer = registry.dispatch(Origin::Listener("test"), frame);
         if !is_answered {
             assert!(answer.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         }

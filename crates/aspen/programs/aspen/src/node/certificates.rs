@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_door::Tls;
+use aspen_listener::Tls;
 use aspen_part::{Site, write_private};
 use aspen_secrets::{HostName, SignNodeCertificate};
 use net_types::Backoff;

@@ -9,7 +9,7 @@ use aspen_api::cluster::{
 use aspen_api::service::Services;
 use aspen_blobs_server::{Contents, MissingPins};
 use aspen_cluster::ClusterNode;
-use aspen_door::Tls;
+use aspen_listener::Tls;
 use aspen_part::Site;
 use net_blobs::Inventory;
 use net_health::{Dataset, Fault, Holder, Listing, Names, Page, Status, Unit};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::service::Services;
 use aspen_cluster::ClusterNode;
-use aspen_door::Tls;
+use aspen_listener::Tls;
 use aspen_logs_server::{ListId, LogService};
 use aspen_part::{Part, Site};
 use data_encoding::HEXLOWER;

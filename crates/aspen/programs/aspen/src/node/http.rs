@@ -15,14 +15,14 @@ use std::sync::Arc;
 use aspen_api::cluster::{GetHealth, GetMetrics, HealthCheck};
 use aspen_api::service::{Origin, Services};
 use aspen_cluster::RequestServer;
-use aspen_door::{Access, Credentials, HttpDoor, Refusal, Tls, Web, WebServices};
+use aspen_listener::{Access, Credentials, HttpListener, Refusal, Tls, Web, WebServices};
 use aspen_part::{TokenCheck, write_private};
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use net_door::{Door, DoorConfig, DoorLimits, Encrypt, Hosts};
+use net_listener::{Encrypt, Hosts, Listener, ListenerConfig, ListenerLimits};
 
 /// The port of HTTP, unless another one is asked for.
 pub(crate) const HTTP_PORT: u16 = 7080;
@@ -55,7 +55,11 @@ pub(crate) struct HttpSettings {
 impl HttpSettings {
     /// What requests count as that come through the door.
     pub(crate) fn origin(&self) -> Origin {
-        if self.addr.ip().is_loopback() { Origin::Process } else { Origin::Door(HttpDoor::NAME) }
+        if self.addr.ip().is_loopback() {
+            Origin::Process
+        } else {
+            Origin::Listener(HttpListener::NAME)
+        }
     }
 
     /// The services as callers of the port have them. `needs_tokens`: whether the node requires tokens.
@@ -66,7 +70,7 @@ impl HttpSettings {
         check_token: &TokenCheck,
     ) -> WebServices {
         let machine = self.origin();
-        let callers = if needs_tokens { Origin::Door(HttpDoor::NAME) } else { machine };
+        let callers = if needs_tokens { Origin::Listener(HttpListener::NAME) } else { machine };
         let check_token = (callers != Origin::Process).then(|| check_token.clone());
         WebServices {
             callers: server.services(callers),
@@ -83,17 +87,17 @@ impl HttpSettings {
     }
 
     /// How the HTTP door listens.
-    pub(crate) fn config(&self) -> DoorConfig {
-        DoorConfig { may_move: self.may_move, ..self.config_of(self.addr.port()) }
+    pub(crate) fn config(&self) -> ListenerConfig {
+        ListenerConfig { may_move: self.may_move, ..self.config_of(self.addr.port()) }
     }
 
     /// How another door listens, at the same address with the same TLS.
-    pub(crate) fn config_of(&self, port: u16) -> DoorConfig {
+    pub(crate) fn config_of(&self, port: u16) -> ListenerConfig {
         let tls = self.tls.clone().map(|tls| Arc::new(tls) as Arc<dyn Encrypt>);
         let addr = SocketAddr::new(self.addr.ip(), port);
-        let mut limits = DoorLimits::default();
+        let mut limits = ListenerLimits::default();
         limits.connections = self.max_connections.unwrap_or(limits.connections);
-        DoorConfig { tls, limits, hosts: self.hosts(None), ..DoorConfig::new(addr) }
+        ListenerConfig { tls, limits, hosts: self.hosts(None), ..ListenerConfig::new(addr) }
     }
 
     /// The names to which the doors answer. With TLS, browsers compare the name with the certificate.

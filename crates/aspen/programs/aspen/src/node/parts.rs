@@ -12,15 +12,15 @@ use std::time::Duration;
 use aspen_api::ClusterTicket;
 use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
 use aspen_cluster::{ClusterNode, ClusterServices, RequestServer, core_services};
-use aspen_door::{HttpDoor, Opening, PartDoor, WebPart};
 use aspen_kv::Intercepted;
+use aspen_listener::{HttpListener, ListenerContext, PartListener, WebPart};
 use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables};
 pub(crate) use member::ensure_readable;
 use member::{NodeDisk, form, open_folder, remember_tokens, say_what_it_is_in, start_node};
 use net_blobs::{BlobKey, Blobs};
 use net_detect::Watch;
-use net_door::Doors;
 use net_host::Host;
+use net_listener::Listeners;
 use net_node::{MeshNode, PeerAddr, StopSignals, set_wall_clock};
 use net_portmap::PortMap;
 use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
@@ -69,7 +69,7 @@ pub(crate) struct Parts {
     // 5. The logs, blobs and daemons that members have together.
     host: Host,
     // 6. The doors for foreign protocols.
-    doors: Doors,
+    listeners: Listeners,
     // 7. What systems do in the background.
     work: JoinSet<()>,
     // 8. The ticket file, which tells others that the node can be reached.
@@ -89,7 +89,7 @@ impl Parts {
         Self::outlive_file_limits()?;
         let invited = joining::ticket(&settings.data_dir)?;
         settings.ticket = invited.clone().or(settings.ticket);
-        let mut doors = doors(&settings.http)?.on(pool.clone());
+        let mut listeners = listeners(&settings.http)?.on(pool.clone());
         let rebuild = restore::open(&settings).await?;
         let folder = settings.data_dir.clone();
         let (disk, identity) = open_folder(&settings, rebuild.as_ref())?;
@@ -114,14 +114,14 @@ impl Parts {
         let naming = net_task::spawn(machines.keep(node.clone()));
         let moved_from = known.filter(|known| *known != own);
         ensure_only(&node, &identity, moved_from, own).await?;
-        let around = ports.iter().map(PortMap::collector).chain([doors.collector()]).collect();
+        let around = ports.iter().map(PortMap::collector).chain([listeners.collector()]).collect();
         let clients = Clients::default();
         let site = site(&settings, &identity, &mesh, &node, pool);
         let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
         all.part.join(clients.part(&site));
         all.part.join(crate::node::tables::part(&site));
         all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
-        let WebPart { part, pages: part_pages, doors: part_doors } = all;
+        let WebPart { part, pages: part_pages, listeners: part_doors } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
         let whole = Arc::new(StatusService::default());
@@ -152,8 +152,8 @@ impl Parts {
         let mut pages = http::pages(settings.http.origin() == Origin::Process);
         pages.push(status::web(callers.clone()));
         pages.extend(part_pages);
-        let door = HttpDoor::new(pages, &callers)?;
-        let http = doors.open(door, settings.http.config()).await?;
+        let door = HttpListener::new(pages, &callers)?;
+        let http = listeners.open(door, settings.http.config()).await?;
         http::publish_address(&folder, http);
         metrics.register(machine::collector(settings.http.page(http, own)))?;
         metrics.register(monitor.collector())?;
@@ -165,7 +165,7 @@ impl Parts {
         guard.begin(&member);
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
-        open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
+        open_doors(&mut listeners, part_doors, &settings.http, own, own_services).await?;
         remember_tokens(&folder, &settings.tokens)?;
         let mut work = JoinSet::new();
         for task in part.work {
@@ -197,7 +197,7 @@ impl Parts {
             server,
             services,
             host,
-            doors,
+            listeners,
             work,
             ticket,
             moving,
@@ -255,7 +255,7 @@ impl Parts {
         if !self.server.drain(DRAIN).await {
             tracing::warn!("stopped before some requests had finished");
         }
-        if !self.doors.close(CLOSE_DOORS).await {
+        if !self.listeners.close(CLOSE_DOORS).await {
             tracing::warn!("some connections of doors were still open");
         }
         self.work.shutdown().await;
@@ -320,23 +320,23 @@ fn site(
 }
 
 /// The node's doors, all closed. Fails if the node cannot keep as many connections as the user asks for.
-fn doors(http: &HttpSettings) -> Result<Doors, SettingsError> {
-    let doors = Doors::new();
-    if http.max_connections.is_some_and(|wanted| wanted > doors.capacity()) {
+fn listeners(http: &HttpSettings) -> Result<Listeners, SettingsError> {
+    let listeners = Listeners::new();
+    if http.max_connections.is_some_and(|wanted| wanted > listeners.capacity()) {
         let text = format!(
             "the limit of open files leaves room for {} connections. Raise it with `ulimit -Hn`, or with \
              LimitNOFILE in a service unit",
-            doors.capacity()
+            listeners.capacity()
         );
         return Err(InvalidSetting::new("--max-connections", text).into());
     }
-    Ok(doors)
+    Ok(listeners)
 }
 
 /// Opens the doors of systems at the address of the HTTP door. `own` is where others reach the node.
 async fn open_doors(
-    doors: &mut Doors,
-    closed: Vec<PartDoor>,
+    listeners: &mut Listeners,
+    closed: Vec<PartListener>,
     http: &HttpSettings,
     own: SocketAddr,
     services: Services,
@@ -351,7 +351,8 @@ async fn open_doors(
         let config = http.config_of(door.port);
         let tls = http.tls.clone();
         let services = services.clone();
-        let addr = door.open(doors, Opening { config, tls, outer_host, services }).await?;
+        let addr =
+            door.open(listeners, ListenerContext { config, tls, outer_host, services }).await?;
         tracing::info!("a door is open: {name}={addr}");
     }
     Ok(())

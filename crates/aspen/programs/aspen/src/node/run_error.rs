@@ -9,9 +9,9 @@ use aspen_api::service::RegistryError;
 use aspen_cluster::disk::LockError;
 use aspen_cluster::log::LogError;
 use aspen_cluster::{Refused, StartError};
-use aspen_door::WebError;
-use net_door::OpenError;
+use aspen_listener::WebError;
 use net_host::HostError;
+use net_listener::OpenError;
 use net_node::{BindError, ServeError};
 use thiserror::Error;
 
@@ -82,9 +82,9 @@ pub(crate) enum RunError {
     /// The pages of the HTTP port do not fit together.
     #[error(transparent)]
     Web(#[from] WebError),
-    /// A door cannot listen on its address.
+    /// A server cannot listen on its address.
     #[error(transparent)]
-    Door(#[from] OpenError),
+    Listener(#[from] OpenError),
     /// The new cluster did not form.
     #[error("cannot create the new cluster: {0}")]
     Init(aspen_api::ApiError),
@@ -123,7 +123,7 @@ impl RunError {
         match self {
             Self::Start { node, source } if is_lost(source) => replace(*node).into(),
             Self::Refused { node, why: Refused::Outdated(_) } => replace(*node).into(),
-            Self::Door(error) => match self.reason() {
+            Self::Listener(error) => match self.reason() {
                 Some(kind) => about_door(error.name, kind),
                 None => "".into(),
             },
@@ -156,7 +156,7 @@ impl RunError {
             Self::KnownPort(_)
             | Self::Backup(_)
             | Self::Settings(_)
-            | Self::Door(_)
+            | Self::Listener(_)
             | Self::Serve(_)
             | Self::Registry(_)
             | Self::Web(_)
@@ -267,7 +267,7 @@ mod tests {
         let addr = "10.0.0.1:7000".parse().unwrap();
         let bind = |kind| RunError::Bind(BindError::Socket { addr, source: io(kind) });
         let folder = |kind| RunError::Folder { path: path(), source: io(kind) };
-        let of = |name, kind| RunError::Door(OpenError { name, addr, source: io(kind) });
+        let of = |name, kind| RunError::Listener(OpenError { name, addr, source: io(kind) });
         let door = |kind| of("http", kind);
         let lock = |source| RunError::Locked { path: path(), source };
         for (error, advice) in [

@@ -15,7 +15,7 @@ use aspen_api::{ClusterTicket, Level, MemberId};
 use aspen_client::ticket_from;
 use aspen_cluster::limits::DEFAULT_MAX_CLIENTS;
 use aspen_cluster::{HistoryPolicy, Timing};
-use aspen_door::{Tls, TlsError};
+use aspen_listener::{Tls, TlsError};
 use aspen_part::InvalidSetting;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, ValueEnum};

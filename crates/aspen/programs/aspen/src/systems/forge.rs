@@ -1,8 +1,8 @@
 //! The forge, its pipelines and its pages. They share the node's caches of repositories, so they are one
 //! system.
 
-use aspen_door::WebPart;
 use aspen_forge_server::Forge;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Site};
 
 pub(super) type Settings = ();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aspen_api::service::{Caller, Family, Routes, Service, Services, Tier};
 use aspen_api::{ApiError, Kind, Needs, Role, Scope, request};
-use aspen_door::{Credentials, Refusal, Web, WebPart};
+use aspen_listener::{Credentials, Refusal, Web, WebPart};
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_table::{Column, Table};
 use axum::Router;

@@ -83,8 +83,10 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
     assert!(refused.message.contains("aspen kv delete"), "{refused}");
     assert!(count > 300, "{count} values of 64 KiB on 80 MiB");
     until("a node that says why it takes no writes", || {
-        let mut doors = nodes.iter().map(|node| ask(&node.field("http"), "/writablez"));
-        doors.any(|answer| answer.contains("503") && answer.contains("almost full")).then_some(())
+        let mut listeners = nodes.iter().map(|node| ask(&node.field("http"), "/writablez"));
+        listeners
+            .any(|answer| answer.contains("503") && answer.contains("almost full"))
+            .then_some(())
     });
 
     disks.iter().for_each(SmallDisk::fill);

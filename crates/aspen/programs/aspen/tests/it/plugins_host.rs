@@ -130,10 +130,7 @@ fn use_services(cli: &Cli) {
     assert_eq!(ask("counter", "get", json!({ "stale": true })), "INVALID_REQUEST");
     assert_eq!(ask("hook:try", "get", json!({})), "INVALID_REQUEST");
     assert_eq!(ask("secrets", "get", json!({})), "PERMISSION_DENIED");
-    assert_eq!(
-        [1, 2].map(|_| ask("sequence", "next", json!({}))["value"].clone()),
-        [1, 2]
-    );
+    assert_eq!([1, 2].map(|_| ask("sequence", "next", json!({}))["value"].clone()), [1, 2]);
     let rate = json!({ "capacity": 1, "refill": 1, "interval_ms": 3_600_000 });
     for is_success in [true, false] {
         assert_eq!(ask("ratelimit", "acquire", rate.clone())["is_success"], is_success);

@@ -1,7 +1,7 @@
 //! `operator`, `ice`, `admin` and `audit`, with real nodes.
 
 use std::path::Path;
-use std::process::{Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;

@@ -33,7 +33,7 @@ impl ClusterNode {
                 verified.map(|token| token.holder).unwrap_or_default()
             }
             (None, Origin::Process) => "(the cluster)".to_owned(),
-            (None, Origin::Mesh(_) | Origin::Door(_)) => String::new(),
+            (None, Origin::Mesh(_) | Origin::Listener(_)) => String::new(),
         };
         let key = self.audit_key();
         let line = AuditLine::new(self.wall().0, by, what);

@@ -122,8 +122,8 @@ impl Authorizer for TrustMesh {
                 ))
             }
             Origin::Process | Origin::Mesh(_) => Ok(Permit::default()),
-            Origin::Door(_) if needs() == Needs::Open => Ok(Permit::default()),
-            Origin::Door(_) => Err(unauthorized("this node checks no tokens")),
+            Origin::Listener(_) if needs() == Needs::Open => Ok(Permit::default()),
+            Origin::Listener(_) => Err(unauthorized("this node checks no tokens")),
         }
     }
 
@@ -214,7 +214,7 @@ impl Authorizer for CheckTokens {
             Origin::Mesh(caller) if call.is_member(caller) && call.token.is_some() => None,
             Origin::Mesh(caller) if call.is_member(caller) => return Ok(Permit::default()),
             Origin::Mesh(caller) => Some(caller),
-            Origin::Door(_) => None,
+            Origin::Listener(_) => None,
         };
         let needs = needs();
         match (&needs, call.token) {
@@ -254,7 +254,7 @@ impl AuthContext<'_> {
     fn caller(&self) -> Option<EntityId> {
         match self.origin {
             Origin::Mesh(caller) => Some(caller),
-            Origin::Process | Origin::Door(_) => None,
+            Origin::Process | Origin::Listener(_) => None,
         }
     }
 
@@ -319,7 +319,7 @@ impl AuthContext<'_> {
                 let text = "the node that passes this request on is no member";
                 ensure(self.is_member(from), || unavailable(text)).map(|()| true)
             }
-            Origin::Process | Origin::Mesh(_) | Origin::Door(_) => Ok(false),
+            Origin::Process | Origin::Mesh(_) | Origin::Listener(_) => Ok(false),
         }
     }
 
@@ -335,7 +335,9 @@ impl AuthContext<'_> {
             Origin::Process => (0, [0; 32]),
             Origin::Mesh(entity) => (1, entity.0),
             // Who comes through a listener is known by the token alone.
-            Origin::Door(_) => (2, self.token.map_or([0; 32], |token| blake3::hash(token).into())),
+            Origin::Listener(_) => {
+                (2, self.token.map_or([0; 32], |token| blake3::hash(token).into()))
+            }
         };
         let mut name = [0; 16];
         let mut hasher = blake3::Hasher::new();

@@ -15,7 +15,7 @@ use std::time::Duration;
 use aspen_api::Level;
 use aspen_kv::{Header, View, Watchers, load_header};
 use net_disk::Disk;
-use net_disk::limits::DISK_RESERVE_SHARE;
+use net_disk::limits::DISK_RESERVE_DIVISOR;
 use net_log::EntryId;
 use net_lsm::{Tree, TreeOptions, WrittenBytes};
 use net_types::lock;
@@ -115,7 +115,7 @@ impl Current {
 const DELETED_MEMORY_FACTOR: usize = 4;
 /// The part of a disk that is less than what a checkpoint may take of its reserve.
 const SAFE_CHECKPOINT_DISK_PARTS: u64 = 12;
-const _: () = assert!(SAFE_CHECKPOINT_DISK_PARTS * 3 > DISK_RESERVE_SHARE * 4);
+const _: () = assert!(SAFE_CHECKPOINT_DISK_PARTS * 3 > DISK_RESERVE_DIVISOR * 4);
 
 /// The state of a node.
 pub(crate) struct Store {

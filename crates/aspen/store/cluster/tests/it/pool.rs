@@ -52,18 +52,19 @@ async fn requests_from_the_mesh_finish_wherever_the_requests_of_doors_stand_stil
     services.call(None, LeaseGrant { lease_id: Some(LEASE), ttl_seconds: 3_600 }).await.unwrap();
     // No thread runs this pool, as if all its threads were busy. Only the test moves its requests on.
     let pool = Builder::new_current_thread().enable_time().build().unwrap();
-    let mut of_doors: Vec<_> = (0..2 * MAX_READS_APART).flat_map(|_| calls(&services)).collect();
+    let mut of_listeners: Vec<_> =
+        (0..2 * MAX_READS_APART).flat_map(|_| calls(&services)).collect();
     for _ in 0..4 {
         {
             let _pool = pool.enter();
-            for call in &mut of_doors {
+            for call in &mut of_listeners {
                 unconstrained(call).now_or_never();
             }
         }
         let of_mesh = tokio::time::timeout(PATIENCE, join_all(calls(&services)));
         of_mesh.await.expect("a request from the mesh waits for the pool");
     }
-    spawn_blocking(move || drop(pool.block_on(join_all(of_doors)))).await.unwrap();
+    spawn_blocking(move || drop(pool.block_on(join_all(of_listeners)))).await.unwrap();
     running.node.shutdown().await;
     running.mesh.shutdown().await;
 }

@@ -287,7 +287,7 @@ async fn verdict(node: &ClusterNode, issuer: &EntityKeypair) -> Result<(), Error
     let all = vec![Capability::ClusterAdmin {}];
     let claims = Claims::root(issuer.entity_id(), Audience::Bearer {}, all, now, now + 3_600);
     let token = Token::sign(issuer, claims).unwrap();
-    let origin = aspen_api::service::Origin::Door("http");
+    let origin = aspen_api::service::Origin::Listener("http");
     node.verify_token(origin, token.record().clone()).await.map(drop).map_err(|error| error.code)
 }
 

@@ -39,7 +39,8 @@ async fn a_member_that_crashes_and_restarts_without_a_quorum_remembers_a_revocat
         let alone = ClusterNode::start(settings, Mesh::default().end(*n)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;
         let verdict = async |token: &Token| {
-            let verified = alone.verify_token(Origin::Door("http"), token.record().clone()).await;
+            let verified =
+                alone.verify_token(Origin::Listener("http"), token.record().clone()).await;
             verified.map(drop).map_err(|error| error.code)
         };
         assert_eq!(verdict(&valid).await, Ok(()), "node {n}");

@@ -20,7 +20,7 @@ use net_types::{Failure, Progress};
 use rand_core::{OsRng, RngCore};
 use tokio::time::{sleep, timeout};
 
-use crate::limits::PAUSE_TIME;
+use crate::limits::SWEEP_PAUSE_TTL;
 use crate::requests::{BackupRow, PauseSweep, ReadBackup, RowCursor};
 
 /// Attempts of a step that fails because a member was lost, and the time between them.
@@ -28,20 +28,20 @@ const ATTEMPTS: (usize, Duration) = (5, Duration::from_secs(1));
 /// Time for the end of a pause, which also ends by itself.
 const END_TIME: Duration = Duration::from_secs(2);
 /// What no backup has.
-const LEFT_OUT: [&str; 2] = [
+const EXCLUDED: [&str; 2] = [
     "the seal key, without which no secret can be read",
     "each node's keys, settings and audit files",
 ];
 
 /// The way to a cluster.
-pub enum Door<'a> {
+pub enum ClusterAccess<'a> {
     /// From a client.
     Client(&'a Client),
     /// From a node, for a scheduled backup.
     Node(&'a Others),
 }
 
-impl Door<'_> {
+impl ClusterAccess<'_> {
     pub(crate) async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, ApiError> {
         match self {
             Self::Client(client) => client.send(request).await,
@@ -58,7 +58,7 @@ impl Door<'_> {
         self.ask(PauseSweep { id, is_over: false }).await?;
         let renew = async {
             loop {
-                sleep(PAUSE_TIME / 10).await;
+                sleep(SWEEP_PAUSE_TTL / 10).await;
                 // If the pause ends for that, a blob that goes is reported as missing.
                 let _ = self.ask(PauseSweep { id, is_over: false }).await;
             }
@@ -114,7 +114,7 @@ impl Door<'_> {
                 requires_tokens: page.requires_tokens,
             }),
             needed,
-            left_out: LEFT_OUT.map(str::to_owned).into(),
+            left_out: EXCLUDED.map(str::to_owned).into(),
             is_scheduled: matches!(self, Self::Node(_)),
         }))
     }
@@ -145,12 +145,12 @@ pub async fn create(
     archive: &Archive,
     progress: Arc<Progress>,
 ) -> Result<Manifest, Failure> {
-    let door = Door::Client(client);
+    let access = ClusterAccess::Client(client);
     let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
     let backup = Backup::begin(archive, progress).await?;
     let copy = async {
         let mut blobs = ClusterBlobs::open(client, Rights::Manage).await?;
-        let mut source = door.source(&backup, (&logs, &blobs)).await?;
+        let mut source = access.source(&backup, (&logs, &blobs)).await?;
         for _ in 1..ATTEMPTS.0 {
             match backup.copy(&source).await {
                 // A member that has restarted no longer knows this client.
@@ -167,7 +167,7 @@ pub async fn create(
         }
         Ok(backup.copy(&source).await?)
     };
-    let manifest = door.paused(copy).await?;
+    let manifest = access.paused(copy).await?;
     Ok(backup.commit(manifest).await?)
 }
 

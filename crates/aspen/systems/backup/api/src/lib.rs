@@ -8,9 +8,9 @@
 
 mod create;
 pub mod limits;
-mod only;
+mod partial_restore;
 mod requests;
 
-pub use create::{Door, create, next_rows};
-pub use only::{Changes, Only, restore_only};
+pub use create::{ClusterAccess, create, next_rows};
+pub use partial_restore::{Changes, Only, restore_only};
 pub use requests::*;

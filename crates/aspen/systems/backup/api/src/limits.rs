@@ -7,7 +7,7 @@ pub const MAX_PAGE_ROWS: usize = 4_096;
 /// See [`MAX_PAGE_ROWS`].
 pub const PAGE_BYTES: usize = 1 << 20;
 /// Time for which blobs are kept for a backup that has fallen silent.
-pub const PAUSE_TIME: Duration = Duration::from_secs(1_800);
+pub const SWEEP_PAUSE_TTL: Duration = Duration::from_secs(1_800);
 /// Schedules, each for another location.
 pub const MAX_BACKUP_SCHEDULES: usize = 16;
 /// Bytes of a location, a cron expression, the path of a secret, and the reason of a failure.

@@ -5,6 +5,6 @@ use std::time::Duration;
 /// Backups that read rows at once. Each keeps files of the store on the leader's disk.
 pub const MAX_READINGS: usize = 4;
 /// Time in which a backup must ask for its next rows.
-pub const READING_TIME: Duration = Duration::from_secs(300);
+pub const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time after its start by which a scheduled backup must have ended, or health reports it.
-pub const LATE_TIME: Duration = Duration::from_secs(2 * 3_600);
+pub const OVERDUE_AFTER: Duration = Duration::from_secs(2 * 3_600);

@@ -20,7 +20,7 @@ use data_encoding::HEXLOWER;
 use net_types::lock;
 use tokio::time::{Instant, sleep};
 
-use crate::limits::{MAX_READINGS, READING_TIME};
+use crate::limits::{MAX_READINGS, READ_IDLE_TIMEOUT};
 use crate::service::Backups;
 
 /// The rows of a backup under way, and when it has last asked.
@@ -42,8 +42,8 @@ fn with_blobs(tables: &Tables, row: RawRow) -> BackupRow {
 impl Backups {
     pub(crate) async fn end_idle_readings(self: Arc<Self>) {
         loop {
-            sleep(READING_TIME).await;
-            lock(&self.readings).retain(|_, (_, asked)| asked.elapsed() < READING_TIME);
+            sleep(READ_IDLE_TIMEOUT).await;
+            lock(&self.readings).retain(|_, (_, asked)| asked.elapsed() < READ_IDLE_TIMEOUT);
         }
     }
 

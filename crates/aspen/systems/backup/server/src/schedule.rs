@@ -13,7 +13,7 @@ use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, Lineage, invalid};
 use aspen_backup::limits::{MAX_BACKUP_SCHEDULES, MAX_TEXT_BYTES};
 use aspen_backup::{
-    BackupSchedule, BackupSchedules, Door, ListBackupSchedules, RemoveBackupSchedule,
+    BackupSchedule, BackupSchedules, ClusterAccess, ListBackupSchedules, RemoveBackupSchedule,
     SetBackupSchedule,
 };
 use aspen_part::{Site, has_ended};
@@ -27,12 +27,12 @@ use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::limits::LATE_TIME;
+use crate::limits::OVERDUE_AFTER;
 use crate::service::Backups;
 
 const DOMAIN: &[u8] = b"aspen-backup-key-v1";
 /// Longest time between two looks at the clock.
-const LOOK: Duration = Duration::from_secs(10);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest pause after a failed backup, in milliseconds.
 const RETRY_MS: (u64, u64) = (30_000, 3_600_000);
 /// Time for which backups with gaps are repeated. Gaps that last longer are losses, and no outage.
@@ -76,7 +76,8 @@ fn next_ms(schedule: &BackupSchedule, now_ms: u64) -> u64 {
 /// A time beyond the next run was set by a clock that was ahead.
 fn is_due(schedule: &BackupSchedule, now_ms: u64) -> bool {
     schedule.due_ms <= now_ms
-        || schedule.due_ms > next_ms(schedule, now_ms.saturating_add(LATE_TIME.as_millis() as u64))
+        || schedule.due_ms
+            > next_ms(schedule, now_ms.saturating_add(OVERDUE_AFTER.as_millis() as u64))
 }
 
 /// What health says of a schedule.
@@ -87,7 +88,7 @@ pub(crate) fn fault(schedule: &BackupSchedule, now_ms: u64) -> Option<String> {
         Some(why) => Some(format!(
             "the backup to {location} has failed (see `aspen backup schedule`): {why}"
         )),
-        None if Duration::from_millis(late_ms) > LATE_TIME => Some(format!(
+        None if Duration::from_millis(late_ms) > OVERDUE_AFTER => Some(format!(
             "the backup to {location} is {} hours late. See the leader's log",
             late_ms / 3_600_000
         )),
@@ -266,11 +267,12 @@ async fn back_up(
     let key =
         key_of(key).ok_or_else(|| Failure::other("its key is damaged; set the schedule again"))?;
     let archive = Archive::open(objects(&schedule, site).await?, key).await?;
-    let door = Door::Node(&site.others);
+    let access = ClusterAccess::Node(&site.others);
     let logs = Logs::through(&site.mesh, site.mesh.node_id());
     let backup = Backup::begin(&archive, Arc::default()).await?;
-    let copy = async { Ok(backup.copy(&door.source(&backup, (&logs, &site.blobs)).await?).await?) };
-    let manifest = door.paused(copy).await?;
+    let copy =
+        async { Ok(backup.copy(&access.source(&backup, (&logs, &site.blobs)).await?).await?) };
+    let manifest = access.paused(copy).await?;
     Ok((archive, backup.commit(manifest).await?))
 }
 
@@ -320,7 +322,7 @@ async fn step(site: &Site) -> Result<Duration, ApiError> {
     let mut all: Vec<Stored> = rows.into_iter().map(|row| row.value).collect();
     all.sort_by_key(|it| it.schedule.due_ms);
     let next = all.first().map_or(Duration::MAX, |it| {
-        LOOK.min(Duration::from_millis(it.schedule.due_ms.saturating_sub(now_ms)))
+        CLOCK_POLL_INTERVAL.min(Duration::from_millis(it.schedule.due_ms.saturating_sub(now_ms)))
     });
     match all.into_iter().find(|it| is_due(&it.schedule, now_ms)) {
         Some(due) => Box::pin(run(site, due)).await.map(|()| Duration::ZERO),
@@ -337,7 +339,7 @@ impl Backups {
             loop {
                 match step(site).await {
                     Ok(pause) => drop(timeout(pause, watch.changed()).await),
-                    Err(_) => sleep(LOOK).await,
+                    Err(_) => sleep(CLOCK_POLL_INTERVAL).await,
                 }
             }
         };

@@ -8,7 +8,7 @@ use aspen_api::cluster::{Done, HealthReason};
 use aspen_api::kv::Consistency;
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
 use aspen_api::{ApiError, family};
-use aspen_backup::limits::PAUSE_TIME;
+use aspen_backup::limits::SWEEP_PAUSE_TTL;
 use aspen_backup::{BackupSchedule, PauseSweep, ReleaseCluster};
 use aspen_part::{QUIET, Site};
 use aspen_table::Only;
@@ -64,7 +64,7 @@ impl Backups {
 }
 
 async fn pause(site: Arc<Site>, _: Caller, request: PauseSweep) -> Result<Done, ApiError> {
-    let time = if request.is_over { Duration::ZERO } else { PAUSE_TIME };
+    let time = if request.is_over { Duration::ZERO } else { SWEEP_PAUSE_TTL };
     aspen_blobs_server::pause_sweep(&site.store, request.id, time).await.map(|()| Done {})
 }
 

@@ -12,14 +12,17 @@ use tokio::time::Instant;
 use crate::{BlobsError, OpenBlobs, Rights};
 
 /// Longest time that a member has for an answer, before the work fails and can be repeated with another member.
-const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Members that are tried for one piece of work.
 const ATTEMPTS: u32 = 3;
 
 /// The time that a member has for an answer: an equal part of the client's deadline.
 fn patience(deadline: Duration) -> Duration {
-    (1..=ATTEMPTS).map(|parts| deadline / parts).find(|part| *part <= PATIENCE).unwrap_or(PATIENCE)
+    (1..=ATTEMPTS)
+        .map(|parts| deadline / parts)
+        .find(|part| *part <= REQUEST_TIMEOUT)
+        .unwrap_or(REQUEST_TIMEOUT)
 }
 
 /// Limits the attempts of one piece of work. The client's deadline applies to the waits for silent members,

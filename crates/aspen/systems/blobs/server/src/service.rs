@@ -61,7 +61,7 @@ async fn open(
         Origin::Mesh(entity) => {
             clients.admit(site, entity.node_id(), request.rights.into(), &caller).await
         }
-        Origin::Process | Origin::Door(_) => {
+        Origin::Process | Origin::Listener(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use blobs"))
         }
     }

@@ -14,7 +14,7 @@ use net_blobs::{BlobHash, Needed, Sweep};
 /// Time between two looks at all keys.
 const INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Lost blobs that one sweep names in the log.
-const LOGGED: usize = 20;
+const MAX_LOGGED_BLOBS: usize = 20;
 
 /// Empty rows with a time to live, by a random number. No blob is released while there is one.
 pub(crate) const PAUSES: Table<Hex, Bytes> = Table::raw("blob_pauses", "_sys:blob-pause/{}");
@@ -66,7 +66,7 @@ pub(crate) async fn run(site: Site) {
 pub(crate) async fn release(site: &Site, due: Sweep) -> Result<u64, ApiError> {
     let read = async { needed(site).await.map_err(BlobsError::from) };
     let lost = due.release(&site.blobs, read).await?;
-    for (name, blob) in lost.iter().take(LOGGED) {
+    for (name, blob) in lost.iter().take(MAX_LOGGED_BLOBS) {
         tracing::error!(name, %blob, all = lost.len(), "a row needs a blob that no member has");
     }
     Ok(lost.len() as u64)

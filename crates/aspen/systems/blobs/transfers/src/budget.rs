@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use net_door::Client;
+use net_listener::Client;
 use net_types::lock;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

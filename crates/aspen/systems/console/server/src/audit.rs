@@ -16,7 +16,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use maud::{Markup, html};
 pub(crate) use mesh::MeshAudit;
-use net_operators::words::Deed;
+use net_operators::describe::AuditLine;
 
 use crate::limits::{LATEST_ACTIONS, MAX_SEARCHED_AUDIT_ENTRIES};
 
@@ -36,7 +36,7 @@ struct Filter {
 }
 
 impl Filter {
-    fn takes(&self, deed: &Deed) -> bool {
+    fn takes(&self, deed: &AuditLine) -> bool {
         // A delegated token is called `alice/ci`, and an operator's name may follow.
         let is_by = deed
             .by
@@ -48,7 +48,7 @@ impl Filter {
 }
 
 struct Found {
-    deeds: Vec<Arc<Deed>>,
+    deeds: Vec<Arc<AuditLine>>,
     /// Where the rows and the mesh continue.
     next: Option<[Position; 2]>,
     /// What may be missing, and why.
@@ -60,7 +60,7 @@ async fn rows(
     visit: &Visit,
     before: Position,
     most: usize,
-) -> Result<(Vec<(Position, Arc<Deed>)>, bool), ApiError> {
+) -> Result<(Vec<(Position, Arc<AuditLine>)>, bool), ApiError> {
     let Some(range) = AUDIT.scan().before(&(Hex(before.0), Hex(before.1))).range()? else {
         return Ok((Vec::new(), false));
     };
@@ -72,7 +72,10 @@ async fn rows(
     let rows = page.entries.into_iter().map(|entry| {
         let row = AUDIT.row(&entry.key, entry.item)?;
         let AuditLine { at_ms, by, what, effect } = row.value;
-        Ok(((row.key.0.0, row.key.1.0), Arc::new(Deed { at_ms, by, what, effect: effect.word() })))
+        Ok((
+            (row.key.0.0, row.key.1.0),
+            Arc::new(AuditLine { at_ms, by, what, effect: effect.word() }),
+        ))
     });
     Ok((rows.collect::<Result<_, ApiError>>()?, has_more))
 }
@@ -127,14 +130,14 @@ async fn find(
     Ok(Found { deeds, next, gap })
 }
 
-fn author(deed: &Deed) -> Markup {
+fn author(deed: &AuditLine) -> Markup {
     html! {
         @if deed.by.is_empty() { span.soft { "(no token)" } }
         @else { a href=(link("/audit", &[("who", deed.by.as_bytes())])) { (visible(&deed.by)) } }
     }
 }
 
-fn effect(deed: &Deed) -> Markup {
+fn effect(deed: &AuditLine) -> Markup {
     let tone = match deed.effect {
         "done" => "good",
         "failed" | "refused" => "bad",

@@ -16,7 +16,7 @@ use axum::{Extension, Router};
 use data_encoding::HEXLOWER;
 use maud::{Markup, html};
 use net_console::{age, size};
-use net_door::Client;
+use net_listener::Client;
 
 use crate::limits::{MAX_LISTED_CELL_CHARS, MAX_LISTED_VERSIONS};
 use crate::values::{boxed, excerpt, in_folders};

@@ -18,7 +18,7 @@ mod values;
 
 use aspen_console_ui::session::SESSIONS;
 use aspen_console_ui::{assets, open_pages, pages};
-use aspen_door::WebPart;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 
 pub use files::is_reserved_blob_name;

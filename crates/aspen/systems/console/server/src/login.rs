@@ -8,7 +8,7 @@ use aspen_console::{ConsoleLink, CreateConsoleLink};
 use aspen_console_ui::limits::LINK_LIFE;
 use aspen_console_ui::session::{Pass, is_local};
 use aspen_console_ui::{Form, PageResult, Person, Visit, done};
-use aspen_door::Credentials;
+use aspen_listener::Credentials;
 use aspen_part::Site;
 use axum::Router;
 use axum::http::header::SET_COOKIE;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use aspen_door::{Access, Web};
+use aspen_listener::{Access, Web};
 use axum::Router;
 use axum::http::{HeaderValue, header};
 use axum::routing::get;

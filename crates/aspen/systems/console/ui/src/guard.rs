@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode};
-use aspen_door::{Access, Credentials, Web};
+use aspen_listener::{Access, Credentials, Web};
 use aspen_part::Site;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
-use net_door::Client;
+use net_listener::Client;
 use percent_encoding::percent_decode_str;
 
 use crate::limits::SESSION_LIFE;

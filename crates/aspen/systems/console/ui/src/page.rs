@@ -1,7 +1,7 @@
 //! The response type of page handlers. The middleware adds the layout.
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_door::Refusal;
+use aspen_listener::Refusal;
 use axum::Extension;
 use axum::body::Body;
 use axum::http::header;

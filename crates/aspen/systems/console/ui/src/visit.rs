@@ -5,16 +5,16 @@ use std::sync::Arc;
 use aspen_api::service::{BoxFuture, Origin, Services};
 use aspen_api::{ApiError, ErrorCode, Needs, Request};
 use aspen_auth::Verified;
-use aspen_door::HttpDoor;
+use aspen_listener::HttpListener;
 use aspen_part::{Site, TokenPolicy};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use net_door::Door;
+use net_listener::Listener;
 
 use crate::{Fields, Stop};
 
-const DOOR: Origin = Origin::Door(HttpDoor::NAME);
+const HTTP_ORIGIN: Origin = Origin::Listener(HttpListener::NAME);
 
 /// The caller of a page.
 #[derive(Clone)]
@@ -32,9 +32,10 @@ impl Person {
     #[net_task::boxed]
     pub async fn of(site: &Site, token: Option<Bytes>) -> Result<Self, ApiError> {
         match (token, site.ports.tokens.at(site.ports.host)) {
-            (Some(token), _) => {
-                Ok(Self::Holder(token.clone(), Arc::new((site.check_token)(DOOR, token).await?)))
-            }
+            (Some(token), _) => Ok(Self::Holder(
+                token.clone(),
+                Arc::new((site.check_token)(HTTP_ORIGIN, token).await?),
+            )),
             (None, Some(TokenPolicy::Ignored | TokenPolicy::Optional)) => Ok(Self::Trusted),
             (None, _) => Err(ApiError::new(
                 ErrorCode::Unauthorized,
@@ -161,7 +162,7 @@ impl Visit {
         self.person.require(needs)?;
         match self.person.token() {
             Some(token) if self.site.ports.tokens != TokenPolicy::Ignored => {
-                Ok((DOOR, Some(token)))
+                Ok((HTTP_ORIGIN, Some(token)))
             }
             // The forge still knows people there by their tokens.
             Some(token) if needs.obeys_any_token() => Ok((Origin::Process, Some(token))),

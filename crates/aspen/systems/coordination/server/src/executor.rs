@@ -32,10 +32,10 @@ use crate::reply_cache::ReplyCache;
 /// Time after which an object that is not used has no task any more.
 const IDLE: Duration = Duration::from_secs(10);
 /// Longest time between two looks at operations that wait: callers may be gone, or another node may lead.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An operation and who waits for its answer.
-pub(crate) struct Asked<M: Machine> {
+pub(crate) struct PendingOperation<M: Machine> {
     pub(crate) operation: M::Operation,
     pub(crate) id: Option<RequestId>,
     /// The team of its caller.
@@ -53,7 +53,7 @@ pub(crate) struct Executor<S, M: Machine> {
     pub(crate) member: Arc<dyn Member>,
     pub(crate) mark: Arc<LeaderMark>,
     pub(crate) answers: Mutex<ReplyCache<M::Reply>>,
-    objects: Mutex<Active<mpsc::Sender<Asked<M>>>>,
+    objects: Mutex<Active<mpsc::Sender<PendingOperation<M>>>>,
     /// Runs the tasks of objects. All callers share a task, so it must not stay on the runtime of the first.
     runtime: Handle,
 }
@@ -81,7 +81,14 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
         let (reply, answer) = oneshot::channel();
         self.submit(
             key,
-            Asked { operation, id, team: team::current(), is_checked: false, until_ms, reply },
+            PendingOperation {
+                operation,
+                id,
+                team: team::current(),
+                is_checked: false,
+                until_ms,
+                reply,
+            },
         )?;
         answer.await.unwrap_or_else(|_| {
             Err(ApiError::new(ErrorCode::Timeout, "the node stopped before it had an answer"))
@@ -97,7 +104,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
         }
     }
 
-    fn submit(self: &Arc<Self>, key: Key, asked: Asked<M>) -> Result<(), ApiError> {
+    fn submit(self: &Arc<Self>, key: Key, asked: PendingOperation<M>) -> Result<(), ApiError> {
         let mut objects = lock(&self.objects);
         if let Some(object) = objects.get(&key) {
             return object.try_send(asked).map_err(|_| {
@@ -113,7 +120,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
     }
 
     /// Ends the task of an object, unless an operation has just come.
-    fn retire(&self, key: &Key, arriving: &mpsc::Receiver<Asked<M>>) -> bool {
+    fn retire(&self, key: &Key, arriving: &mpsc::Receiver<PendingOperation<M>>) -> bool {
         let mut objects = lock(&self.objects);
         let is_over = arriving.is_empty();
         if is_over {
@@ -127,11 +134,12 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
 async fn serve<S: KeyValueStore + Clone, M: Machine>(
     executor: Arc<Executor<S, M>>,
     key: Key,
-    mut arriving: mpsc::Receiver<Asked<M>>,
+    mut arriving: mpsc::Receiver<PendingOperation<M>>,
 ) {
     let mut object = Object::new(executor.clone(), key.clone());
     loop {
-        let pause = if object.is_idle() { IDLE } else { object.next_change_in().min(LOOK) };
+        let pause =
+            if object.is_idle() { IDLE } else { object.next_change_in().min(POLL_INTERVAL) };
         match tokio::time::timeout(pause, arriving.recv()).await {
             Ok(Some(asked)) => object.push(asked),
             Ok(None) => return,

@@ -18,8 +18,8 @@ use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
 use bytes::Bytes;
 use net_types::lock;
 
-use self::payer::{FullShare, Payer};
-use crate::executor::{Asked, Executor};
+use self::payer::{Payer, QuotaExceeded};
+use crate::executor::{Executor, PendingOperation};
 use crate::leader_mark::LeaderMark;
 use crate::limits::{
     MAX_GROUPED_BYTES, MAX_GROUPED_FREED_BYTES, MAX_GROUPED_OPERATIONS, MAX_GROUPED_ROWS,
@@ -51,7 +51,7 @@ pub(crate) struct Object<S, M: Machine> {
     key: Key,
     loaded: Option<Loaded<M>>,
     /// Operations in the order in which they came.
-    pub(crate) waiting: VecDeque<Asked<M>>,
+    pub(crate) waiting: VecDeque<PendingOperation<M>>,
     /// The log time up to which they were looked at.
     looked_ms: LogTime,
     /// Whether the last transaction had no room for all that could be carried out.
@@ -59,7 +59,7 @@ pub(crate) struct Object<S, M: Machine> {
     /// Who pays for the last transaction.
     payer: Payer,
     /// The last refusal of a team's data.
-    full_share: Option<FullShare>,
+    full_share: Option<QuotaExceeded>,
 }
 
 /// Where an answer comes from.
@@ -122,8 +122,8 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     }
 
     /// Adds an operation. A repeated operation replaces its first copy.
-    pub(crate) fn push(&mut self, asked: Asked<M>) {
-        let is_same = |other: &&mut Asked<M>| asked.id.is_some() && other.id == asked.id;
+    pub(crate) fn push(&mut self, asked: PendingOperation<M>) {
+        let is_same = |other: &&mut PendingOperation<M>| asked.id.is_some() && other.id == asked.id;
         match self.waiting.iter_mut().find(is_same) {
             Some(first) => *first = asked,
             None => self.waiting.push_back(asked),
@@ -150,7 +150,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     /// Carries out what can be carried out now.
     pub(crate) async fn turn(&mut self) {
         self.waiting.retain(|asked| !asked.reply.is_closed());
-        self.refuse_full_share();
+        self.refuse_over_quota();
         if self.waiting.is_empty() {
             return;
         }

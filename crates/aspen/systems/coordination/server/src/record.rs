@@ -33,22 +33,22 @@ record! {
 }
 
 /// The name of a request in the memory of answers.
-pub(crate) type Asked = (ClientId, u64);
+pub(crate) type PendingOperation = (ClientId, u64);
 
 /// The name of a request.
-pub(crate) fn asked(id: RequestId) -> Asked {
+pub(crate) fn asked(id: RequestId) -> PendingOperation {
     (id.client, id.counter)
 }
 
 impl StoredReply {
-    pub(crate) fn new((client, counter): Asked, answer: &impl Wire) -> Self {
+    pub(crate) fn new((client, counter): PendingOperation, answer: &impl Wire) -> Self {
         let client = Bytes::copy_from_slice(&client.0);
         Self { client, counter, answer: answer.to_bytes() }
     }
 }
 
 /// The answers that a transaction gave.
-pub(crate) type Replies<M> = Vec<(Asked, <M as Machine>::Reply)>;
+pub(crate) type Replies<M> = Vec<(PendingOperation, <M as Machine>::Reply)>;
 
 /// Reads an object and the answers that its last transaction gave.
 pub(crate) fn read<M: Machine>(item: &Item) -> Result<(M, Replies<M>), DecodeError> {

@@ -5,13 +5,13 @@ use std::collections::{HashMap, VecDeque};
 use aspen_api::Revision;
 
 use crate::limits::MAX_REMEMBERED_ANSWERS;
-use crate::record::Asked;
+use crate::record::PendingOperation;
 
 /// The newest answers of one primitive. The oldest is forgotten first.
 pub(crate) struct ReplyCache<A> {
-    by_request: HashMap<Asked, A>,
+    by_request: HashMap<PendingOperation, A>,
     /// With the revision that the answer is of.
-    order: VecDeque<(Asked, Revision)>,
+    order: VecDeque<(PendingOperation, Revision)>,
     /// The newest revision of which an answer was forgotten.
     forgotten: Revision,
 }
@@ -23,7 +23,7 @@ impl<A> Default for ReplyCache<A> {
 }
 
 impl<A: Clone> ReplyCache<A> {
-    pub(crate) fn get(&self, asked: &Asked) -> Option<A> {
+    pub(crate) fn get(&self, asked: &PendingOperation) -> Option<A> {
         self.by_request.get(asked).cloned()
     }
 
@@ -32,7 +32,7 @@ impl<A: Clone> ReplyCache<A> {
         self.forgotten
     }
 
-    pub(crate) fn note(&mut self, asked: Asked, answer: A, revision: Revision) {
+    pub(crate) fn note(&mut self, asked: PendingOperation, answer: A, revision: Revision) {
         if self.by_request.insert(asked, answer).is_none() {
             self.order.push_back((asked, revision));
         }

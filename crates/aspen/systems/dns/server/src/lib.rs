@@ -5,9 +5,9 @@
 
 mod cluster_names;
 mod counts;
-mod door;
 mod forward;
 pub mod limits;
+mod listener;
 mod mirror;
 mod packet;
 mod part;

@@ -4,15 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use aspen_dns::{DnsService, TABLES};
-use aspen_door::WebPart;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 use clap::Args;
 
 use crate::cluster_names::ClusterNames;
 use crate::counts::{CountedService, Counts};
-use crate::door::DnsDoor;
 use crate::forward::{Forwarder, Resolvers};
 use crate::limits::DNS_IDLE_TIMEOUT;
+use crate::listener::DnsListener;
 use crate::mirror::Mirror;
 use crate::responder::Responder;
 
@@ -51,7 +51,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     let forwarder = settings.dns_forward.map(Forwarder::new);
     let counts = Arc::<Counts>::default();
     let service = CountedService { service, counts: counts.clone() };
-    Ok(WebPart::from(Part::service(service).tables(&TABLES)).door(port, move |opening| {
+    Ok(WebPart::from(Part::service(service).tables(&TABLES)).listener(port, move |opening| {
         // Clients of this port speak plain DNS.
         opening.config.tls = None;
         opening.config.limits.idle = Some(DNS_IDLE_TIMEOUT);
@@ -63,6 +63,6 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         let cluster = ClusterNames { store: store.clone(), services, known };
         let responder =
             Arc::new(Responder { mirror: Mirror::default(), cluster, forwarder, counts });
-        DnsDoor { responder, store, udp: None }
+        DnsListener { responder, store, udp: None }
     }))
 }

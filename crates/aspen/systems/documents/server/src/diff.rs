@@ -13,7 +13,7 @@ use crate::limits::{MAX_DIFF_EDITS, MAX_DIFF_STEPS};
 
 /// A range of the old side, and the range of the new side that replaces it.
 pub(crate) type Hunk = (Range<usize>, Range<usize>);
-/// Places of equal items on both sides, in ascending order.
+/// Positions of equal items on both sides, in ascending order.
 type Matches = Vec<(usize, usize)>;
 
 /// All comparisons of one request, which share a limit.
@@ -60,9 +60,9 @@ impl Differ {
         if old.is_empty() || new.is_empty() {
             return Some(Vec::new());
         }
-        // `rows[edits][deleted]` is the furthest place in `old` after so many edits and deletions.
+        // `rows[edits][deleted]` is the furthest position in `old` after so many edits and deletions.
         let mut rows: Vec<Vec<usize>> = Vec::new();
-        // The place right after the last edit, and the deletions before that edit.
+        // The position right after the last edit, and the deletions before that edit.
         let enter = |rows: &[Vec<usize>], deleted: usize| match rows.last() {
             None => (0, 0),
             Some(row) if deleted == 0 || row.get(deleted) > row.get(deleted - 1) => {
@@ -113,7 +113,7 @@ fn trim<T: Eq>(old: &[T], new: &[T], (mut a, mut b): Hunk) -> Hunk {
     (a, b)
 }
 
-/// Splits a hunk at matches, whose places count from its start.
+/// Splits a hunk at matches, whose positions count from its start.
 fn gaps((a, b): &Hunk, matches: Matches) -> Vec<Hunk> {
     let mut hunks = Vec::new();
     let mut next = (0, 0);

@@ -8,6 +8,7 @@
 
 mod advance;
 mod diff;
+mod federation;
 mod json;
 mod library;
 pub mod limits;
@@ -16,7 +17,6 @@ mod members;
 mod presence;
 mod rows;
 mod service;
-mod share;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -25,7 +25,7 @@ mod write;
 
 use std::sync::Arc;
 
-use aspen_door::WebPart;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 
 use crate::library::Library;

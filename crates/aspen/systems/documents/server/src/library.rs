@@ -41,7 +41,7 @@ pub(crate) struct Library {
     pub(crate) presence: Presence,
 }
 
-/// The place of a document in memory. It exists while the document is loaded or in use.
+/// The slot of a document in memory. It exists while the document is loaded or in use.
 pub(crate) struct Slot {
     pub(crate) name: String,
     pub(crate) loaded: tokio::sync::Mutex<Option<Box<Loaded>>>,

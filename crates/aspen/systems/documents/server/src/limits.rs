@@ -43,7 +43,7 @@ pub const MAX_FORWARDED_IMPORTS: usize = 64;
 /// Time between two pings of a client.
 pub const SOCKET_PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Time after which a client that sends nothing, or reads less than 64 KiB, is disconnected.
-pub const SOCKET_PATIENCE: Duration = Duration::from_secs(60);
+pub const SOCKET_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time in which a client must finish a message.
 pub const SOCKET_MESSAGE_TIME: Duration = Duration::from_secs(300);
 /// Bytes of an oversized message that the node skips, to reject only its document. More end the connection.

@@ -64,7 +64,7 @@ request! {
 
     /// An import whose rights the member has checked.
     pub struct ForwardImport {
-        /// The team whose shares it uses.
+        /// The team whose quotas it uses.
         pub team: Option<String> [aspen_api::limits::MAX_TOKEN_BYTES],
         /// The import.
         pub import: ImportDocument,

@@ -29,7 +29,7 @@ record! {
     pub struct DocumentRow {
         /// What clients see.
         pub about: Document,
-        /// The team of its creator, whose shares of disks and memory it uses.
+        /// The team of its creator, whose quotas of disks and memory it uses.
         pub team: Option<String> [MAX_TOKEN_BYTES],
         /// The number of its snapshot.
         pub first: u64,
@@ -91,14 +91,14 @@ pub(crate) const SEGMENTS: Table<(String, Hex), Segment> =
 record! {
     /// A staged piece of an import. As a raw value, a client's bytes could pose as a reference to a blob.
     pub struct Piece {
-        /// Its place in the import.
+        /// Its position in the import.
         pub index: u64,
         /// The client's bytes.
         pub bytes: Bytes [aspen_documents::limits::MAX_PIECE_BYTES],
     }
 }
 
-/// By document, upload and place.
+/// By document, upload and position.
 pub(crate) const PIECES: Table<(String, Hex, Hex), Piece> =
     Table::new("document_pieces", "_sys:doc/piece/{}:{}:{}");
 

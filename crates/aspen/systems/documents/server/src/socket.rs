@@ -17,7 +17,7 @@ use std::time::Duration;
 use aspen_api::service::{Caller, Origin};
 use aspen_api::{ApiError, ErrorCode, NamedRight, Role, Scope, invalid};
 use aspen_documents::{DocumentId, check_name};
-use aspen_door::{Credentials, Refusal, Web};
+use aspen_listener::{Credentials, Refusal, Web};
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
@@ -37,7 +37,7 @@ use crate::library::Library;
 use crate::limits::*;
 use crate::rows::try_again;
 
-const ORIGIN: Origin = Origin::Door("http");
+const ORIGIN: Origin = Origin::Listener("http");
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A client, as its URL describes it.
@@ -92,7 +92,7 @@ pub(crate) fn default_prefix(rights: &[&NamedRight]) -> Option<String> {
 }
 
 impl Client {
-    /// The door lets a client without a token pass only where it needs none.
+    /// The listener lets a client without a token pass only where it needs none.
     pub(crate) async fn new(
         library: Arc<Library>,
         token: Option<Bytes>,

@@ -63,7 +63,7 @@ pub(crate) fn validate(doc: &Automerge, new: &[Chunk], operations: u64) -> Resul
     check_needs(&changes, &authors, needs)
 }
 
-/// The change at a place must depend on an actor's operation.
+/// The change at a position must depend on an actor's operation.
 struct Need {
     actor: usize,
     counter: u64,

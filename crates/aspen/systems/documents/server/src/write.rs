@@ -133,7 +133,7 @@ impl Library {
         .await
     }
 
-    /// Writes a document's row and one segment, in the shares of its team. `prepare` adds the conditions.
+    /// Writes a document's row and one segment, in the quotas of its team. `prepare` adds the conditions.
     async fn store<F: Future<Output = Result<(), ApiError>>>(
         &self,
         request: Option<RequestId>,

@@ -5,7 +5,7 @@ use aspen_api::cluster::{
 };
 use aspen_api::kv::{HashKeys, ScanKeys};
 use aspen_api::{ErrorCode, KeyRange, MemberId, Prefix, Revision};
-use aspen_door::Credentials;
+use aspen_listener::Credentials;
 use aspen_part::TokenPolicy;
 use aspen_table::{AnyTable, Table};
 use bytes::Bytes;

@@ -10,11 +10,11 @@
 mod admin;
 mod answer;
 mod coordination;
-mod door;
 mod json;
 mod kv;
 mod lease;
 pub mod limits;
+mod listener;
 mod methods;
 mod part;
 mod proto;
@@ -26,5 +26,5 @@ mod upload;
 mod watch;
 mod wire;
 
-pub use door::EtcdDoor;
+pub use listener::EtcdListener;
 pub use part::{Settings, part};

@@ -6,15 +6,15 @@ use std::path::PathBuf;
 use aspen_api::ErrorCode;
 use aspen_api::service::Origin;
 use aspen_auth::{Audience, Capability, Claims, Token};
-use aspen_door::{ClientAuthority, Opening, WebPart};
+use aspen_listener::{ClientAuthority, ListenerContext, WebPart};
 use aspen_part::{InvalidSetting, Site, TokenPolicy};
 use bytes::Bytes;
 use clap::Args;
 use futures_util::FutureExt;
 use hyper::Uri;
-use net_door::Door;
+use net_listener::Listener;
 
-use crate::door::EtcdDoor;
+use crate::listener::EtcdListener;
 
 const CLIENT_CA: &str = "--etcd-client-ca";
 const NEEDS_TLS: &str = "add --cluster-tls, or --http-tls-cert and --http-tls-key";
@@ -85,9 +85,9 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     let certified = certified(site, &settings)?;
     // Otherwise a client would gain rights by hiding its certificate.
     let tokens = if certified.is_some() { TokenPolicy::Required } else { tokens };
-    Ok(part.door(port, move |opening| {
+    Ok(part.listener(port, move |opening| {
         opening.config.addr.set_ip(host);
-        door(opening, tokens, certified, settings.etcd_advertise)
+        server(opening, tokens, certified, settings.etcd_advertise)
     }))
 }
 
@@ -132,12 +132,12 @@ fn certified(
     }
 }
 
-fn door(
-    opening: &mut Opening,
+fn server(
+    opening: &mut ListenerContext,
     tokens: TokenPolicy,
     certified: Option<CertificateClients>,
     advertised: Option<String>,
-) -> EtcdDoor {
+) -> EtcdListener {
     // Watches are silent while nothing changes. The server finds out by itself which clients are gone.
     opening.config.limits.idle = None;
     opening.speak(&["h2", "http/1.1"], certified.as_ref().map(|clients| &clients.authority));
@@ -150,8 +150,8 @@ fn door(
     let scheme = if opening.tls.is_some() { "https" } else { "http" };
     let own =
         move |listens: SocketAddr| format!("{scheme}://{}", SocketAddr::new(host, listens.port()));
-    EtcdDoor {
-        judged: opening.services.of(Origin::Door(EtcdDoor::NAME)),
+    EtcdListener {
+        judged: opening.services.of(Origin::Listener(EtcdListener::NAME)),
         own: opening.services.clone(),
         tokens,
         certified: certified.map(|clients| clients.token),

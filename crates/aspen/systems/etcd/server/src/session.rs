@@ -13,7 +13,7 @@ use aspen_api::service::Services;
 use aspen_api::{ApiError, ClusterTicket, ErrorCode, Request, Revision};
 use aspen_part::TokenPolicy;
 use bytes::Bytes;
-use net_door::Stop;
+use net_listener::Stop;
 use net_types::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

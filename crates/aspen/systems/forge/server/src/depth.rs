@@ -25,7 +25,7 @@ const BATCH: usize = 1_000;
 /// Bytes of an id with its line end.
 const LINE_BYTES: usize = 41;
 
-/// Checks the commits that no ref reaches yet, and further trees. The caller has a turn.
+/// Checks the commits that no ref reaches yet, and further trees. The caller has a permit.
 pub(crate) async fn check(git: &Git, commits: &[Oid], trees: &[Oid]) -> ApiResult<()> {
     if commits.is_empty() && trees.is_empty() {
         return Ok(());

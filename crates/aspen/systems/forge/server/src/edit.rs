@@ -97,7 +97,7 @@ impl Forge {
     ) -> ApiResult<(RepoRow, Txn)> {
         let txn = self.site.transactor().begin();
         let key = REPOS.key(name)?;
-        // The transaction does not read the rows that it replaces, so it cannot tell whether it frees room.
+        // The transaction does not read the rows that it replaces, so it cannot tell whether it frees space.
         // Packs, new reviews and comments have checks of their own.
         txn.allow_on_full_disk();
         until(deadline, || txn.load(vec![key.clone()])).await?;
@@ -109,7 +109,7 @@ impl Forge {
 }
 
 impl Edit {
-    /// Waits for the repository's turn and reads its row. `nonce` names the request, in all of its attempts.
+    /// Waits for the repository's lock and reads its row. `nonce` names the request, in all of its attempts.
     pub(crate) async fn begin(forge: &Arc<Forge>, name: &RepoName, nonce: u64) -> ApiResult<Self> {
         // Callers that wait in line while the cluster has no leader give up together.
         let deadline = Instant::now() + FORGE_RETRY_TIME;

@@ -11,7 +11,7 @@ use aspen_table::{Hex, Table};
 pub const PIPELINE_FILE: &str = ".aspen/ci.json";
 
 /// The events that pipelines have not seen yet. A key has the repository, the revision of its row before the
-/// transaction, and the place in the transaction. So the events of a repository sort in their order.
+/// transaction, and the position in the transaction. So the events of a repository sort in their order.
 pub const EVENTS: Table<(RepoId, Hex, Hex), Event> =
     Table::new("repo_events", "forge:event/{}/{}/{}");
 

@@ -75,7 +75,7 @@ fn repo_name(name: &str) -> ApiResult<RepoName> {
 }
 
 impl Header {
-    /// Starts an export. Returns its file, at the place for the pack.
+    /// Starts an export. Returns its file, at the offset for the pack.
     async fn write(&self, path: &Path) -> ApiResult<File> {
         let bytes = self.to_bytes();
         let path = path.to_owned();

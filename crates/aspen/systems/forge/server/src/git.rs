@@ -25,7 +25,7 @@ use crate::limits::{
     GIT_COMMAND_TIME, GIT_PACK_TIME, MAX_GIT_ALLOCATION_BYTES, MAX_GIT_MEMORY_BYTES,
     MAX_GIT_OUTPUT_BYTES, MAX_GIT_PACK_MEMORY_BYTES,
 };
-use crate::process::{Allowance, Process, read_up_to};
+use crate::process::{Process, ProcessLimits, read_up_to};
 use crate::program::Program;
 use crate::scrub::Reason;
 use crate::shares::Scratch;
@@ -38,7 +38,7 @@ pub struct Git {
     pub(crate) folder: PathBuf,
     /// The folder that gets new objects in place of the repository.
     pub(crate) quarantine: Option<Arc<Scratch>>,
-    /// The share that temporary files of the repository count for.
+    /// The quota that temporary files of the repository count for.
     pub(crate) team: Option<Arc<str>>,
 }
 
@@ -51,8 +51,8 @@ pub struct GitCall {
     files: (Option<File>, Option<File>),
     limit: usize,
     time: Duration,
-    allowance: Allowance,
-    /// Whether the caller has a turn that covers it.
+    allowance: ProcessLimits,
+    /// Whether the caller has a permit that covers it.
     has_turn: bool,
 }
 
@@ -81,7 +81,7 @@ impl Git {
             files: (None, None),
             limit: MAX_GIT_OUTPUT_BYTES,
             time: GIT_COMMAND_TIME,
-            allowance: Allowance { memory: MAX_GIT_MEMORY_BYTES, file: None },
+            allowance: ProcessLimits { memory: MAX_GIT_MEMORY_BYTES, file: None },
             has_turn: false,
         }
     }
@@ -212,7 +212,7 @@ impl GitCall {
     /// `TOO_LARGE`. A few small trees can name a billion files, and a diff keeps all names in memory.
     #[must_use]
     pub fn memory(self, memory: u64) -> Self {
-        Self { allowance: Allowance { memory, ..self.allowance }, ..self }
+        Self { allowance: ProcessLimits { memory, ..self.allowance }, ..self }
     }
 
     /// Gives the command the time and the memory to check or build a large pack.
@@ -220,23 +220,23 @@ impl GitCall {
         self.within(GIT_PACK_TIME).memory(MAX_GIT_PACK_MEMORY_BYTES)
     }
 
-    /// For checking or exporting a pack, which may write a file of so many bytes. The caller has a turn, so it
-    /// takes none from pages and fetches.
+    /// For checking or exporting a pack, which may write a file of so many bytes. The caller has a permit, so
+    /// it takes none from pages and fetches.
     pub(crate) fn for_new_pack(self, bytes: u64) -> Self {
         let call = self.for_packs();
         Self {
-            allowance: Allowance { file: Some(bytes), ..call.allowance },
+            allowance: ProcessLimits { file: Some(bytes), ..call.allowance },
             has_turn: true,
             ..call
         }
     }
 
-    /// For a further check of a push, which has a turn.
+    /// For a further check of a push, which has a permit.
     pub(crate) fn in_push(self) -> Self {
         Self { has_turn: true, ..self.for_packs() }
     }
 
-    /// Starts the command. It takes no turn, and has no limit on its time.
+    /// Starts the command. It takes no permit, and has no limit on its time.
     pub(crate) async fn spawn(&mut self) -> ApiResult<Process> {
         let Git { program, folder, quarantine, .. } = &self.git;
         let mut command = Command::new(program.path().await?);
@@ -263,7 +263,7 @@ impl GitCall {
         Ok(process)
     }
 
-    /// Runs the command. Its failure is no error. `TOO_LARGE` if its time or its share runs out; `AT_CAPACITY`
+    /// Runs the command. Its failure is no error. `TOO_LARGE` if its time or its quota runs out; `AT_CAPACITY`
     /// if too many others run.
     #[net_task::boxed]
     pub async fn run(mut self) -> ApiResult<GitOutput> {
@@ -319,7 +319,7 @@ impl GitCall {
         self.stream_in(turn).await
     }
 
-    /// The same in a turn that the caller has.
+    /// The same in a permit that the caller has.
     pub(crate) async fn stream_in(
         mut self,
         turn: Permit,

@@ -9,8 +9,8 @@ use std::io::Read;
 use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_door::{Access, OwnAddress, Refusal, Web};
 use aspen_forge::{RepoName, Role};
+use aspen_listener::{Access, OwnAddress, Refusal, Web};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, RawQuery, State};

@@ -13,8 +13,8 @@ mod transfer;
 use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_door::OwnAddress;
 use aspen_forge::{RepoId, RepoName, Role};
+use aspen_listener::OwnAddress;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};

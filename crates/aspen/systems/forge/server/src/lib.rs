@@ -24,6 +24,7 @@ mod git;
 mod http;
 mod lfs;
 pub mod limits;
+mod maintenance;
 mod merge;
 mod mesh;
 mod options;
@@ -37,25 +38,24 @@ mod push;
 mod quarantine;
 mod receive;
 mod repos;
+mod reviewed_diff;
 mod reviews;
 mod rows;
 mod rules;
 mod scrub;
-mod seen;
 mod service;
 mod shares;
 mod steps;
 mod tags;
 mod transfer;
-mod upkeep;
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode, invalid};
-use aspen_door::WebPart;
 use aspen_forge::{Repo, RepoName};
+use aspen_listener::WebPart;
 use aspen_part::{Part, Site};
 use net_task::KeyedMutex;
 use rand_core::{OsRng, RngCore};
@@ -88,7 +88,7 @@ pub struct Forge {
     /// Held while repositories or tokens are counted and one is added.
     creating: tokio::sync::Mutex<()>,
     caches: shares::Caches,
-    chores: upkeep::MaintenanceQueue,
+    chores: maintenance::MaintenanceQueue,
     grants: mesh::Grants,
 }
 
@@ -112,7 +112,7 @@ impl Forge {
             locks: KeyedMutex::default(),
             creating: tokio::sync::Mutex::default(),
             caches: shares::Caches::new(site.room.clone()),
-            chores: upkeep::MaintenanceQueue::default(),
+            chores: maintenance::MaintenanceQueue::default(),
             grants: mesh::Grants::default(),
         })
     }
@@ -124,7 +124,7 @@ impl Forge {
         let shared = Arc::new(federation::SharedRepos(self.clone()));
         self.site.shareables.add(&shared);
         // The work holds `shared`, and so keeps it registered.
-        let work = async move { upkeep::run(shared.0.clone()).await };
+        let work = async move { maintenance::run(shared.0.clone()).await };
         WebPart::from(part.work(work))
             .page(http::page(self.clone()))
             .page(pijul::page(self.clone()))

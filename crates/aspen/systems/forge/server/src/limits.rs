@@ -22,7 +22,7 @@ pub const MAX_GIT_TRANSFERS: usize = 24;
 pub const MAX_GIT_TRANSFERS_OF_PERSON: usize = 8;
 /// Other git processes of a node.
 pub const MAX_GIT_PROCESSES: usize = 16;
-/// Time that work waits for its turn among these; it then fails with `AT_CAPACITY`.
+/// Time that work waits for its permit among these; it then fails with `AT_CAPACITY`.
 pub const GIT_QUEUE_TIME: Duration = Duration::from_secs(45);
 /// Bytes that a git process may allocate at once. It bounds the size of a file that is stored as a delta.
 pub const MAX_GIT_ALLOCATION_BYTES: u64 = 1 << 30;

@@ -97,7 +97,7 @@ async fn session(
     }
     let refs = receive::advertise(&forge, &repo).await?;
     send(&mut output, stream::iter([Ok(refs.into())])).await?;
-    // The client's hooks run now, perhaps for minutes, and need no turn.
+    // The client's hooks run now, perhaps for minutes, and need no permit.
     let Some(first) = input.try_next().await? else { return Ok(()) };
     let input = stream::iter([Ok(first)]).chain(input);
     let turn = forge.program.push_permit(person.share()).await?;

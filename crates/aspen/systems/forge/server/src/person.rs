@@ -3,8 +3,8 @@
 use aspen_api::service::{Caller, Origin};
 use aspen_api::{ApiError, ErrorCode, Scope, record};
 use aspen_auth::Grant;
-use aspen_door::Credentials;
 use aspen_forge::{Credential, Holder, RepoName, Role};
+use aspen_listener::Credentials;
 use aspen_part::TokenPolicy;
 use axum::http::HeaderMap;
 use bytes::Bytes;
@@ -73,12 +73,12 @@ impl Person {
         }
     }
 
-    /// Whose share of the node's turns the person uses.
+    /// Whose quota of the node's permits the person uses.
     pub(crate) fn share(&self) -> &str {
         self.holder().map_or("", Holder::person)
     }
 
-    /// The team whose share of the room for blobs the person uses.
+    /// The team whose blob quota the person uses.
     pub(crate) fn team(&self) -> Option<&str> {
         match self {
             Self::Holder(.., team) => team.as_deref(),
@@ -117,7 +117,7 @@ impl Forge {
     #[net_task::boxed]
     pub async fn visitor(&self, headers: &HeaderMap) -> ApiResult<Person> {
         if let Some(token) = Credentials::or_password(headers)?.token() {
-            return self.holder(Origin::Door("http"), token.clone()).await;
+            return self.holder(Origin::Listener("http"), token.clone()).await;
         }
         let is_proxied = ["forwarded", "x-forwarded-for", "x-real-ip", "via"]
             .iter()

@@ -118,7 +118,7 @@ impl Channel {
         channel_id(self.repo.content_id, &self.name)
     }
 
-    /// Takes the repository's turn. Also returns the state of the channel, if it exists.
+    /// Takes the repository's lock. Also returns the state of the channel, if it exists.
     async fn begin(&self, nonce: u64) -> ApiResult<(Edit, Option<ChannelState>)> {
         let edit = Edit::begin(&self.forge, &self.repo.name, nonce).await?;
         if edit.row.repo.content_id != self.repo.content_id {

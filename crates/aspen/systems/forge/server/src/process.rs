@@ -14,7 +14,7 @@ const ERROR_BYTES: usize = 4 << 10;
 
 /// What a process and each of its children may use, in bytes. Only Linux enforces it.
 #[derive(Clone, Copy)]
-pub(crate) struct Allowance {
+pub(crate) struct ProcessLimits {
     pub(crate) memory: u64,
     /// The size of each file that it writes.
     pub(crate) file: Option<u64>,
@@ -30,7 +30,7 @@ impl Process {
     /// Starts a command. Its error output will not name the folder that has `repository`.
     pub(crate) fn start(
         command: &mut Command,
-        allowance: Allowance,
+        allowance: ProcessLimits,
         repository: &Path,
     ) -> io::Result<Self> {
         let mut child = command.stderr(Stdio::piped()).process_group(0).spawn()?;
@@ -69,7 +69,7 @@ impl Drop for Process {
 }
 
 #[cfg(target_os = "linux")]
-fn limit(child: &Child, allowance: Allowance) {
+fn limit(child: &Child, allowance: ProcessLimits) {
     use rustix::process::{Resource, Rlimit, prlimit};
     let limits = [
         (Resource::Data, Some(allowance.memory)),
@@ -86,7 +86,7 @@ fn limit(child: &Child, allowance: Allowance) {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn limit(_: &Child, _: Allowance) {}
+fn limit(_: &Child, _: ProcessLimits) {}
 
 pub(crate) async fn read_up_to(
     pipe: Option<impl AsyncRead + Unpin>,
@@ -111,7 +111,7 @@ mod tests {
         command
             .args(["-c", "(echo started; sleep 60; echo survived) & wait"])
             .stdout(Stdio::piped());
-        let allowance = Allowance { memory: 1 << 30, file: None };
+        let allowance = ProcessLimits { memory: 1 << 30, file: None };
         let mut process = Process::start(&mut command, allowance, Path::new("/a/b")).unwrap();
         let mut output = process.child.stdout.take().unwrap();
         output.read_exact(&mut [0; 8]).await.unwrap();

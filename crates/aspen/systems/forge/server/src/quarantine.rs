@@ -80,7 +80,7 @@ impl Quarantine {
         Ok(Self { folder, git })
     }
 
-    /// The place for a file that git ignores.
+    /// The path for a file that git ignores.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }

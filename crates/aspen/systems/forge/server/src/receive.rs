@@ -22,11 +22,11 @@ use crate::{ApiResult, Forge, Git, Person, file_error, invalid, random, too_larg
 
 const CAPABILITIES: &str = "report-status delete-refs side-band-64k quiet atomic ofs-delta push-options object-format=sha1 agent=aspen";
 /// Stands for a ref that does not exist.
-const NOTHING: Oid = Oid([0; 20]);
-/// Time between two signs of life while a pack is checked. Doors and proxies close silent connections.
+const ZERO_OID: Oid = Oid([0; 20]);
+/// Time between two signs of life while a pack is checked. Listeners and proxies close silent connections.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 /// Bytes of a pack between two looks at the free space of the disk.
-const ROOM_STEP: u64 = 4 << 20;
+const DISK_CHECK_BYTES: u64 = 4 << 20;
 /// Bytes of a pack without objects.
 const EMPTY_PACK: u64 = 32;
 
@@ -36,7 +36,8 @@ pub(crate) async fn advertise(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<
     edit.load_refs().await?;
     // `git push --mirror` would try to delete the refs of patches.
     let mut refs = edit.refs.iter().filter(|(name, _)| !name.starts_with("refs/patches/"));
-    let (first, oid) = refs.next().map_or(("capabilities^{}", NOTHING), |(name, oid)| (name, *oid));
+    let (first, oid) =
+        refs.next().map_or(("capabilities^{}", ZERO_OID), |(name, oid)| (name, *oid));
     let mut out = Vec::new();
     packet::put(&mut out, &format!("{oid} {first}\0{CAPABILITIES}"));
     refs.for_each(|(name, oid)| packet::put(&mut out, &format!("{oid} {name}")));
@@ -92,7 +93,7 @@ impl Head {
 /// Reads `OLD NEW NAME`.
 fn command(line: &str) -> Option<Command> {
     let mut words = line.splitn(3, ' ');
-    let mut oid = || words.next()?.parse().ok().map(|oid| Some(oid).filter(|oid| *oid != NOTHING));
+    let mut oid = || words.next()?.parse().ok().map(|oid| Some(oid).filter(|oid| *oid != ZERO_OID));
     let old = oid()?;
     let new = oid()?;
     Some(Command { old, new, name: words.next()?.to_owned() })
@@ -117,7 +118,7 @@ async fn spool(
             return Err(too_large("a push has at most 2 GiB; push older commits first"));
         }
         if bytes > checked {
-            checked = bytes + ROOM_STEP;
+            checked = bytes + DISK_CHECK_BYTES;
             // Git writes the pack once more.
             check_disk_space(&path, checked).map_err(file_error)?;
             objects.git.quarantine.iter().try_for_each(|scratch| scratch.count(bytes))?;
@@ -237,8 +238,8 @@ mod tests {
         let mut request = Vec::new();
         let one = Oid([1; 20]);
         packet::put(&mut request, &format!("shallow {one}"));
-        packet::put(&mut request, &format!("{NOTHING} {one} refs/heads/a\0 atomic push-options"));
-        packet::put(&mut request, &format!("{one} {NOTHING} refs/tags/b"));
+        packet::put(&mut request, &format!("{ZERO_OID} {one} refs/heads/a\0 atomic push-options"));
+        packet::put(&mut request, &format!("{one} {ZERO_OID} refs/tags/b"));
         request.extend(FLUSH);
         packet::put(&mut request, "patch=A title");
         [&request, FLUSH, b"PACK"].concat()

@@ -212,7 +212,7 @@ impl Forge {
         Err(too_many_conflicts())
     }
 
-    /// Ends a repository at once. The leader deletes its other rows afterwards (`upkeep.rs`).
+    /// Ends a repository at once. The leader deletes its other rows afterwards (`maintenance.rs`).
     pub(crate) async fn remove(self: &Arc<Self>, name: &RepoName) -> ApiResult<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, name, random()).await?;

@@ -9,7 +9,7 @@ use aspen_ci::requests::{GetRun, ListRuns};
 use aspen_forge::requests::{GetPatchStatus, PatchStatus, Remark};
 use aspen_forge::{Branch, Oid, Patch, Repo, RepoName, Review, State};
 
-use crate::seen::has_new_fork;
+use crate::reviewed_diff::has_new_fork;
 use crate::steps::open_patch;
 use crate::{ApiResult, Forge, PIPELINE_FILE, Preview};
 

@@ -26,7 +26,7 @@ use crate::{Forge, Git, GitOutput, on_disk};
 /// The shortest time between two checks of a cache.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The folders of a cache whose files end with the SHA-1 of their content, and how these files start.
-const SUMMED: [(&str, &str); 2] =
+const CHECKSUMMED_FOLDERS: [(&str, &str); 2] =
     [("objects/pack", "pack-"), ("objects/info/commit-graphs", "graph-")];
 
 /// Why a cache is checked.
@@ -128,7 +128,7 @@ async fn remove(forge: &Forge, cache: PathBuf, damage: &str) {
 }
 
 fn damaged_file(cache: &Path) -> Option<PathBuf> {
-    let files = SUMMED.iter().flat_map(|(folder, start)| {
+    let files = CHECKSUMMED_FOLDERS.iter().flat_map(|(folder, start)| {
         let all = fs::read_dir(cache.join(folder)).into_iter().flatten().flatten();
         all.filter(|file| file.file_name().as_encoded_bytes().starts_with(start.as_bytes()))
     });

@@ -60,8 +60,8 @@ fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
     Ok(account.set(bytes))
 }
 
-/// The share that the LFS objects of a caller count for. Git-lfs does not hear a refusal while it sends an
-/// object. It starts again with a batch, so the answer to the batch must tell that the share is full.
+/// The quota that the LFS objects of a caller count for. Git-lfs does not hear a refusal while it sends an
+/// object. It starts again with a batch, so the answer to the batch must tell that the quota is full.
 pub(crate) struct UploadShare {
     account: Option<Account>,
     node: NodeId,
@@ -101,7 +101,7 @@ impl Scratch {
         self.account.as_ref().map_or(Ok(()), |account| grow(&mut lock(account), bytes).map(drop))
     }
 
-    /// Measures the folder until its share is full, and returns that error.
+    /// Measures the folder until its quota is full, and returns that error.
     pub(crate) async fn overflow(&self) -> ApiError {
         while self.account.is_some() {
             tokio::time::sleep(MEASURE_INTERVAL).await;

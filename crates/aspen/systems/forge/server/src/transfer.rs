@@ -68,7 +68,7 @@ async fn pass(
 }
 
 impl Forge {
-    /// Stores a body as a blob. An LFS object must have the SHA-256 `oid`. The caller has the turn of a push.
+    /// Stores a body as a blob. An LFS object must have the SHA-256 `oid`. The caller has the permit of a push.
     pub(crate) async fn receive_blob(
         &self,
         body: Body,
@@ -87,7 +87,7 @@ impl Forge {
         passed.and(stored)
     }
 
-    /// Sends a blob, in the turn of a fetch.
+    /// Sends a blob, with the permit of a fetch.
     pub(crate) async fn send_blob(&self, data: Part, person: &Person) -> ApiResult<Response> {
         let turn = self.program.fetch_permit(person.share()).await?;
         let mut rest = self.site.blobs.read_range(data, 0..data.bytes).boxed();

@@ -25,8 +25,8 @@ use std::sync::Arc;
 
 use aspen_api::service::Caller;
 use aspen_console_ui::{self as console, Stop, open_pages, text};
-use aspen_door::{OwnAddress, Web};
 use aspen_forge_server::{ApiResult, Forge};
+use aspen_listener::{OwnAddress, Web};
 use axum::Router;
 use axum::http::request::Parts;
 use axum::response::Response;

@@ -6,7 +6,7 @@ use core::time::Duration;
 pub const MAX_PAGES_AT_ONCE: usize = 6;
 /// Threads that write HTML at once; each keeps a core busy.
 pub const MAX_PAGE_RENDERERS: usize = 2;
-/// Time that a page waits for its turn; it then fails with `AT_CAPACITY`.
+/// Time that a page waits for its permit; it then fails with `AT_CAPACITY`.
 pub const PAGE_QUEUE_TIME: Duration = Duration::from_secs(30);
 /// Time for a git command that searches the history or compares trees.
 pub const PAGE_GIT_TIME: Duration = Duration::from_secs(10);

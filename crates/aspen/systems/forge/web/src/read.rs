@@ -80,7 +80,8 @@ fn candidates(text: &[u8]) -> Vec<(usize, String)> {
     names
 }
 
-/// The place that the words of an address name. No words name the default branch: `None` if it does not exist.
+/// The location that the words of an address name. No words name the default branch: `None` if it does not
+/// exist.
 pub(crate) async fn place(open: &OpenRepo, words: &[&str]) -> ApiResult<Option<Location>> {
     let branch = &open.repo.settings.default_branch;
     let (text, candidates) = match words {

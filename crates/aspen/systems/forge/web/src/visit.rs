@@ -57,7 +57,7 @@ impl Pages {
     ) -> ApiResult<T> {
         let turn = turn(&self.renderers).await?;
         let done = net_task::spawn_blocking(move || {
-            // The thread has the turn, since it continues if the browser leaves.
+            // The thread has the permit, since it continues if the browser leaves.
             let _turn = turn;
             work()
         });
@@ -140,7 +140,7 @@ impl Visit {
     }
 
     /// Brings the node's cache of the repository up to date. That can take minutes, so other pages get the
-    /// turn.
+    /// permit.
     pub(crate) async fn open(&mut self) -> ApiResult<OpenRepo> {
         self.turn = None;
         let open = self.pages.forge.open(&self.repo.name).await?;

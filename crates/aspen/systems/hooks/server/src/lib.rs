@@ -29,8 +29,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::{ApiError, ErrorCode, invalid};
-use aspen_door::WebPart;
 use aspen_hooks::HookName;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 use clap::Args;
 use net_types::Backoff;
@@ -77,7 +77,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         site: site.clone(),
         webhooks: Webhooks::new(
             settings.webhook_allow,
-            aspen_door::certificate_clock(site.member.clone()),
+            aspen_listener::certificate_clock(site.member.clone()),
         ),
         retry_time: settings.hook_retry_time,
         health: Mutex::default(),

@@ -13,7 +13,7 @@ use crate::service::Identities;
 /// Time between two looks at the tokens.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// Warnings that name their tokens; one more counts the others.
-const NAMED: usize = 10;
+const MAX_NAMED_WARNINGS: usize = 10;
 const HOUR_MS: u64 = 3_600_000;
 
 fn warnings(tokens: &[ListedToken], now_ms: u64) -> Vec<String> {
@@ -42,8 +42,8 @@ fn warnings(tokens: &[ListedToken], now_ms: u64) -> Vec<String> {
         )
     };
     let mut all: Vec<_> = tokens.iter().filter(ends_soon).filter(is_last).map(warn).collect();
-    if let more @ 1.. = all.len().saturating_sub(NAMED) {
-        all.truncate(NAMED);
+    if let more @ 1.. = all.len().saturating_sub(MAX_NAMED_WARNINGS) {
+        all.truncate(MAX_NAMED_WARNINGS);
         all.push(format!("{more} more tokens expire soon. See `aspen token ls`"));
     }
     all

@@ -112,7 +112,7 @@ record! {
     pub struct JobId {
         /// Its type.
         pub job_type: JobType,
-        /// Its place among all jobs of the cluster, from 1.
+        /// Its position among all jobs of the cluster, from 1.
         pub number: u64,
     }
 }

@@ -157,7 +157,7 @@ record! {
         pub idempotency_key: Option<String> [MAX_JOB_KEY_BYTES],
         /// Whether the submit is skipped while a job with its order key is unfinished.
         pub should_skip_if_busy: bool,
-        /// Whose share of the limits it uses. Absent is the caller's team; only an administrator names another.
+        /// Whose quotas it uses. Absent is the caller's team; only an administrator names another.
         pub team: Option<Team>,
     }
 

@@ -78,7 +78,7 @@ record! {
 
     /// The answer to [`ReadJobLog`].
     pub struct JobLog {
-        /// The place of the first byte. It is above the place that was asked for if older bytes were dropped.
+        /// The offset of the first byte. It is above the offset that was asked for if older bytes were dropped.
         pub from: u64,
         /// What the job has logged there.
         pub bytes: Bytes [MAX_JOB_LOG_PART_BYTES],
@@ -118,7 +118,7 @@ record! {
         pub types: Vec<TypeCounts> [MAX_LISTED_JOB_TYPES],
         /// The workers, by name.
         pub workers: Vec<WorkerInfo> [with_reserves(MAX_WORKERS)],
-        /// The room that teams share for jobs.
+        /// The job storage that teams share.
         pub storage_limit_bytes: u64,
     }
 
@@ -211,7 +211,7 @@ request! {
     pub struct ReadJobLog {
         /// The job.
         pub id: JobId,
-        /// The place of the first byte, from 0.
+        /// The offset of the first byte, from 0.
         pub from: u64,
         /// How long to wait if the job is unfinished and has logged nothing there, at most 20 seconds.
         pub wait_ms: u64,
@@ -336,7 +336,7 @@ pub fn first_within_limit(end: u64) -> u64 {
 }
 
 impl JobLog {
-    /// A line for people, if the answer begins after the place that was asked for.
+    /// A line for people, if the answer begins after the offset that was asked for.
     pub fn gap(&self, asked: u64) -> Option<String> {
         let bytes = self.from.checked_sub(asked).filter(|bytes| *bytes > 0)?;
         let why = if self.from > first_within_limit(self.job.log_bytes) {

@@ -176,7 +176,7 @@ request! {
         /// The worker raises this number when an answer had jobs. A request with the same number returns the
         /// jobs that were assigned under it, so that a lost answer loses no job.
         pub round: u64,
-        /// Jobs that the worker has room for.
+        /// Jobs that the worker has capacity for.
         pub count: u32,
         /// How long to wait, at most 20 seconds.
         pub wait_ms: u64,
@@ -227,7 +227,7 @@ request! {
     kind: |_| Kind::Write;
     needs: |report| needs([&report.attempt.id.job_type]);
 
-    /// Ends an attempt. The job fails if its team has no room for its result.
+    /// Ends an attempt. The job fails if its team has no capacity for its result.
     pub struct FinishJob {
         /// The id of the worker.
         pub worker: u64,
@@ -241,8 +241,8 @@ request! {
     kind: |_| Kind::Write;
     needs: |finish| needs([&finish.attempt.id.job_type]);
 
-    /// Counts blobs against the share of a job's team, before its worker stores them. `TOO_LARGE` if the share
-    /// has no room.
+    /// Counts blobs against the quota of a job's team, before its worker stores them. `TOO_LARGE` if the quota
+    /// is full.
     pub struct ReserveJobBytes {
         /// The id of the worker.
         pub worker: u64,

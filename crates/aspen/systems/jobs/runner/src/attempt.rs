@@ -112,7 +112,7 @@ impl Runner {
         let secrets = if shell.secrets.is_empty() {
             Variables::new()
         } else {
-            task.persist(|| secrets(&shell.secrets)).await.map_err(|error| {
+            task.retry(|| secrets(&shell.secrets)).await.map_err(|error| {
                 failed(format!("the worker cannot read its secrets: {}", error.message))
             })?
         };
@@ -191,7 +191,7 @@ async fn log(task: &Task, mut output: ChildStdout, mut mask: Mask, limit: u64) -
         if bytes > limit {
             break;
         }
-        task.log_room().await;
+        task.log_space().await;
     }
     task.log(&mask.rest());
     bytes

@@ -50,7 +50,7 @@ pub(crate) async fn fetch(
     };
     let get = || async { with_blobs(client, Rights::Read, &get).await.map_err(ApiError::from) };
     // A job does not wait for its cache, which may be lost permanently.
-    let get = || async { if is_cache { get().await } else { task.persist(&get).await } };
+    let get = || async { if is_cache { get().await } else { task.retry(&get).await } };
     task.read_with_retry(get).await.map(|_| file).map_err(|error| error.message)
 }
 
@@ -125,7 +125,7 @@ impl Files {
                 if *is_cache {
                     store_archive(client, task.team().name(), file).await
                 } else {
-                    task.persist(|| store_archive(client, task.team().name(), file)).await
+                    task.retry(|| store_archive(client, task.team().name(), file)).await
                 }
             };
             match store.await.map_err(|error| error.message) {

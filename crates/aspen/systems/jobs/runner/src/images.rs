@@ -82,7 +82,7 @@ impl Images {
         };
         // The time limit stands still also for a job that waits while another job fetches the image.
         let wait = || async { Ok(image.unpacked.get_or_try_init(&unpack).await.map(drop)) };
-        let unpacked = task.persist(wait).await.map_err(|error| error.message)?;
+        let unpacked = task.retry(wait).await.map_err(|error| error.message)?;
         unpacked.map_err(|error| explained("cannot get its image", &error).to_string())?;
         Ok(image)
     }

@@ -33,14 +33,14 @@ use crate::rows::{self, HEAD};
 use crate::workers::Workers;
 
 /// Requests of one turn, and rows that are read for them before no further request is added.
-const TURN: (usize, usize) = (1_024, 400);
+const MAX_TURN_REQUESTS: (usize, usize) = (1_024, 400);
 /// Jobs of one turn that other jobs wait for.
 const SETTLED: usize = 100;
 /// The first and the longest pause after a failure.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// A turn that ends this much later than planned means that the leader stood still, or that its clock was set.
 const STALL_MS: u64 = 2_000;
-/// Time after which the leader looks at the room on its disk again.
+/// Time after which the leader looks at the space on its disk again.
 const DISK_CHECK_MS: u64 = 5_000;
 
 /// Sends an answer once the transaction is stored, or the error that kept it from that.
@@ -89,7 +89,7 @@ pub(crate) struct Engine {
     waiting: Waiting,
     /// The job table after the last turn, for metrics and health.
     pub(crate) snapshot: Mutex<Snapshot>,
-    /// Rings after each turn that leaves a hook short of room.
+    /// Rings after each turn that leaves a hook short of capacity.
     pub(crate) hook_is_tight: tokio::sync::Notify,
 }
 
@@ -267,8 +267,8 @@ impl<'s> Term<'s> {
     async fn read(&mut self) -> Result<Vec<u64>, ApiError> {
         let mut keys: Vec<Key> =
             self.queued.iter().flat_map(|queued| queued.reads.clone()).collect();
-        while self.queued.len() < TURN.0
-            && keys.len() < TURN.1
+        while self.queued.len() < MAX_TURN_REQUESTS.0
+            && keys.len() < MAX_TURN_REQUESTS.1
             && let Ok(command) = self.commands.try_recv()
         {
             keys.extend_from_slice(&command.reads);

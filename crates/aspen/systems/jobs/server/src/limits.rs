@@ -16,16 +16,16 @@ use net_types::limits::MAX_COMMAND_BYTES;
 /// Ready jobs of one type and team that the leader keeps in memory, about 600 bytes each. Jobs with one limit
 /// key count as one, and a quarter as many of them stay. A type also keeps so many jobs of each other status.
 pub const JOB_HEAD_JOBS: usize = 128;
-/// Unfinished jobs of one type, so that one backlog leaves room for the other types.
+/// Unfinished jobs of one type, so that one backlog leaves capacity for the other types.
 pub const MAX_OPEN_JOBS_OF_TYPE: u64 = 250_000;
 /// Bytes of the rows of unfinished jobs, without their data, above which no job is submitted.
 pub const MAX_OPEN_JOB_BYTES: usize = 256 << 20;
 /// Bytes of all jobs that are kept, with their values and logs, unless the node has another setting.
 pub const DEFAULT_JOB_STORAGE_BYTES: usize = 8 << 30;
-/// Schedules get one of so many parts of the room for jobs on top of it, and so do the answers that are kept
+/// Schedules get one of so many parts of the job storage on top of it, and so do the answers that are kept
 /// for repeated requests.
 pub const JOB_EXTRA_PARTS: usize = 4;
-/// Bytes that each unfinished job reserves, so that it can run and end in a full share: for its error, its
+/// Bytes that each unfinished job reserves, so that it can run and end in a full quota: for its error, its
 /// progress, the name of its worker and the end of its log, or for a small result.
 pub const JOB_RESERVE_BYTES: usize = 5 << 10;
 /// Bytes that every log keeps. Twice as many come out of the reserve, since a stored page goes as a whole.
@@ -43,7 +43,7 @@ pub const MAX_SEARCHED_OPEN_JOBS: usize = 10_000;
 pub const MAX_LIVE_JOB_LOG_BYTES: usize = 64 << 10;
 /// Time after which the next report stores them even if they are fewer.
 pub const MAX_LIVE_JOB_LOG_TIME: Duration = Duration::from_secs(10);
-/// Bytes of output that all teams have in the leader's memory. Output above a share is stored at once.
+/// Bytes of output that all teams have in the leader's memory. Output above a quota is stored at once.
 pub const MAX_LIVE_JOB_LOGS_BYTES: usize = 64 << 20;
 /// Bytes of output that get no blob. The rows that hold and name a blob would cost Raft as much.
 pub const MAX_INLINE_JOB_LOG_BYTES: usize = 256;

@@ -12,13 +12,13 @@ pub(crate) struct Snapshot {
     types: Vec<(TypeCounts, Times)>,
     refused: u64,
     /// Why the cluster is about to refuse everybody's jobs.
-    pub(crate) complaint: Option<String>,
+    pub(crate) quota_warning: Option<String>,
 }
 
 impl Snapshot {
     pub(crate) fn of(job_table: &JobTable) -> Self {
         let types = job_table.counts().zip(job_table.times()).collect();
-        Self { types, refused: job_table.refused(), complaint: job_table.complaint() }
+        Self { types, refused: job_table.refused(), quota_warning: job_table.quota_warning() }
     }
 
     pub(crate) fn collect(&self, families: &mut Families, now_ms: u64) {

@@ -149,7 +149,7 @@ record! {
         pub log_tail: Bytes [JOB_LOG_PAGE_BYTES],
         /// When the delay before its next attempt began; 0 if its user has named a date.
         pub delayed_ms: u64,
-        /// Whose share of the limits it uses. In a shared type, this team owns the job, and never changes.
+        /// Whose quotas it uses. In a shared type, this team owns the job, and never changes.
         pub team: Team,
         /// The limit on crashes in the policy of its last attempt.
         pub max_crashes: u32,

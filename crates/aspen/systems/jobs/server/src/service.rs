@@ -44,13 +44,13 @@ pub(crate) struct JobService {
 
 type ApiResult<T> = Result<T, ApiError>;
 
-/// What a request does to its team's shares.
+/// What a request does to its team's quotas.
 #[derive(Clone, Copy)]
 enum Effect {
-    /// It fails if the team has no room for its answer.
-    UsesRoom,
-    /// It is the way out of a full share, so it also works if its answer cannot be kept.
-    FreesRoom,
+    /// It fails if the team has no capacity for its answer.
+    UsesQuota,
+    /// It is the way out of a full quota, so it also works if its answer cannot be kept.
+    FreesQuota,
 }
 
 /// The team of a worker. Only an administrator works for hooks.
@@ -122,7 +122,7 @@ impl JobService {
                 return Ok(T::from_newer(first)?);
             }
             match (job_table.ensure_answer(&own), effect) {
-                (Err(_), Effect::FreesRoom) => return change(job_table, &own),
+                (Err(_), Effect::FreesQuota) => return change(job_table, &own),
                 (room, _) => room?,
             }
             let answer = change(job_table, &own)?;
@@ -182,7 +182,7 @@ impl JobService {
         let jobs = submit.jobs;
         let (team, keys) = self.validate(&caller, &jobs).await?;
         let room = self.site.member.check_disk_space();
-        self.once((&caller, team), Effect::UsesRoom, keys, |job_table, team| {
+        self.once((&caller, team), Effect::UsesQuota, keys, |job_table, team| {
             Ok(Submitted { jobs: room.and_then(|()| job_table.submit(team, jobs))? })
         })
         .await
@@ -206,7 +206,7 @@ impl JobService {
             job_table.ensure_owner(team, &cancel.id)?;
             job_table.cancel(&cancel.id, cancel.reason)
         };
-        self.once((&caller, Team::of(&caller)), Effect::FreesRoom, reads, apply).await
+        self.once((&caller, Team::of(&caller)), Effect::FreesQuota, reads, apply).await
     }
 
     async fn cancel_many(
@@ -227,21 +227,21 @@ impl JobService {
         let apply = move |job_table: &mut JobTable, _: &Team| {
             Ok(job_table.cancel_many(&own, &cancel, found))
         };
-        self.once((&caller, Team::of(&caller)), Effect::FreesRoom, reads, apply).await
+        self.once((&caller, Team::of(&caller)), Effect::FreesQuota, reads, apply).await
     }
 
     async fn set_rules(self: Arc<Self>, caller: Caller, set: SetJobRules) -> ApiResult<Rules> {
         set.all.iter().chain(&set.per_key).try_for_each(|limit| limit.validate())?;
         rights::check_rules(&Team::of(&caller), &set)?;
         let apply = move |job_table: &mut JobTable, team: &Team| job_table.set_rules(team, &set);
-        self.once((&caller, Team::of(&caller)), Effect::UsesRoom, Vec::new(), apply).await
+        self.once((&caller, Team::of(&caller)), Effect::UsesQuota, Vec::new(), apply).await
     }
 
     async fn retry(self: Arc<Self>, caller: Caller, RetryJob { id }: RetryJob) -> ApiResult<Job> {
         let team = Team::of(&caller);
         let after = reads::find(&self.site.store, &team, &id, 0, |_| true).await?.row.job.after;
         let reads = after.iter().chain([&id]).flat_map(|id| rows::places(id.number)).collect();
-        self.once((&caller, team), Effect::UsesRoom, reads, move |job_table, team| {
+        self.once((&caller, team), Effect::UsesQuota, reads, move |job_table, team| {
             job_table.retry(team, &id)
         })
         .await
@@ -257,7 +257,7 @@ impl JobService {
             job_table.ensure_owner(team, &id)?;
             job_table.remove(&id, u64::MAX).map(|()| Done {})
         };
-        self.once((&caller, Team::of(&caller)), Effect::FreesRoom, reads, apply).await
+        self.once((&caller, Team::of(&caller)), Effect::FreesQuota, reads, apply).await
     }
 
     async fn stats(self: Arc<Self>, caller: Caller, _: GetJobStats) -> ApiResult<JobStats> {
@@ -286,7 +286,7 @@ impl JobService {
         let silence = async {
             match caller.origin {
                 Origin::Mesh(peer) => self.site.mesh.silence(peer.node_id()).await,
-                Origin::Process | Origin::Door(_) => pending().await,
+                Origin::Process | Origin::Listener(_) => pending().await,
             }
         };
         tokio::select! {
@@ -412,7 +412,7 @@ impl Service for JobService {
     }
 
     fn health_problems(&self) -> Vec<HealthReason> {
-        let text = lock(&self.engine.snapshot).complaint.clone();
+        let text = lock(&self.engine.snapshot).quota_warning.clone();
         let text = text.filter(|_| self.engine.is_running());
         text.map(|text| HealthReason { prevents: None, text }).into_iter().collect()
     }

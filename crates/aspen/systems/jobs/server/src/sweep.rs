@@ -37,7 +37,7 @@ pub(crate) async fn run(service: &JobService, settings: &Settings) {
     }
 }
 
-/// Removes the oldest jobs of hooks that are short of room, until it is dropped.
+/// Removes the oldest jobs of hooks that are short of capacity, until it is dropped.
 pub(crate) async fn trim_hooks(service: &JobService) {
     loop {
         service.engine.hook_is_tight.notified().await;

@@ -24,7 +24,7 @@ type Sender<T> = oneshot::Sender<Result<T, ApiError>>;
 
 /// A request for jobs.
 struct TakeRequest {
-    /// Its place among all that wait.
+    /// Its position among all that wait.
     place: u64,
     count: usize,
     sender: Sender<Vec<AssignedJob>>,
@@ -44,7 +44,8 @@ struct Known {
 pub(crate) struct Workers {
     workers: BTreeMap<u64, Known>,
     quota: JobQuota<MAX_WORKERS>,
-    /// The places and ids of the workers that wait for each type. The worker that has waited longest is first.
+    /// The positions and ids of the workers that wait for each type. The worker that has waited longest is
+    /// first.
     waiting: BTreeMap<JobType, BTreeSet<(u64, u64)>>,
     last_place: u64,
     /// Whether the cluster was restored and is not released yet. No worker gets a job then.
@@ -54,7 +55,7 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
-    /// Notes that a worker lives. Fails if there is no room for it.
+    /// Notes that a worker lives. Fails if there is no capacity for it.
     fn meet(&mut self, team: Team, spec: WorkerSpec, now_ms: u64) -> Result<&mut Known, ApiError> {
         if !self.workers.contains_key(&spec.id) {
             if !self.quota.allows(&team, 1) {

@@ -7,7 +7,7 @@ use aspen_jobs::requests::{Admitted, CheckSubmit, GetJob, JobDetails, SubmitJobs
 use aspen_jobs::{JobId, NewJob, Team};
 use bytes::Bytes;
 
-use crate::{Link, persist};
+use crate::{Link, retry};
 
 /// Submits a job. Its data and its file may have up to 256 MiB.
 pub async fn submit(link: &impl Link, job: NewJob) -> Result<Admitted, ApiError> {
@@ -35,7 +35,7 @@ pub async fn submit(link: &impl Link, job: NewJob) -> Result<Admitted, ApiError>
 pub async fn wait(link: &impl Link, id: JobId) -> Result<JobDetails, ApiError> {
     let get = GetJob { wait_ms: MAX_JOB_WAIT.as_millis() as u64, ..GetJob::now(id) };
     loop {
-        let details = persist(link, get.clone()).await?;
+        let details = retry(link, get.clone()).await?;
         if details.job.status.is_final() {
             return Ok(JobDetails { result: link.load(details.result).await?, ..details });
         }

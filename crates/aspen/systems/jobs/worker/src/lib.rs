@@ -31,7 +31,7 @@ mod worker;
 
 pub use archives::{store_archive, store_image};
 pub use jobs::{submit, wait};
-pub use link::{Link, persist};
+pub use link::{Link, retry};
 pub use packer::{Packer, explained};
 pub use task::{Interruption, Task};
 pub use worker::{Worker, WorkerOptions};

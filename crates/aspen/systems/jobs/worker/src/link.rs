@@ -44,12 +44,12 @@ impl Link for Client {
 }
 
 /// Repeats a request, which must be harmless to repeat, until it has an answer or an error that lasts.
-pub async fn persist<R: Request>(link: &impl Link, request: R) -> Result<R::Reply, ApiError> {
-    persist_and_tell(link, request, |_| {}).await
+pub async fn retry<R: Request>(link: &impl Link, request: R) -> Result<R::Reply, ApiError> {
+    retry_and_report(link, request, |_| {}).await
 }
 
 /// The same, and tells of each error that passes.
-pub(crate) async fn persist_and_tell<R: Request>(
+pub(crate) async fn retry_and_report<R: Request>(
     link: &impl Link,
     request: R,
     tell: impl Fn(ApiError),

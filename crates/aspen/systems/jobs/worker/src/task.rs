@@ -16,9 +16,9 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
 
 use crate::clock::Clock;
 use crate::limits::MAX_UNSENT_LOG_BYTES;
-use crate::link::{PAUSES, persist_and_tell};
+use crate::link::{PAUSES, retry_and_report};
 use crate::worker::State;
-use crate::{Link, persist};
+use crate::{Link, retry};
 
 /// Time between two reports of a log that grows slowly.
 const REPORT_PAUSE: Duration = Duration::from_millis(200);
@@ -26,10 +26,10 @@ const REPORT_PAUSE: Duration = Duration::from_millis(200);
 const REPEAT_PAUSE: Duration = Duration::from_secs(3);
 /// Time for which a job waits for space in its log. After that its output is dropped, so that an outage of the
 /// cluster stops no job.
-const ROOM_TIME: Duration = Duration::from_secs(5);
+const LOG_SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time after which a blob that no member seems to have is looked for once more.
-const SECOND_LOOK: Duration = Duration::from_secs(5);
+const BLOB_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Why a job is to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,8 +82,8 @@ impl Shared {
         });
     }
 
-    /// See [`Task::persist`]. Only an interruption that `ends_it` counts.
-    async fn persist<T, F: Future<Output = Result<T, ApiError>>>(
+    /// See [`Task::retry`]. Only an interruption that `ends_it` counts.
+    async fn retry<T, F: Future<Output = Result<T, ApiError>>>(
         &self,
         mut operation: impl FnMut() -> F,
         ends_it: fn(Interruption) -> bool,
@@ -114,7 +114,7 @@ impl Shared {
     ) -> Result<(), ApiError> {
         let bytes = lock(&self.reserved_bytes).saturating_add(more);
         let reserve = ReserveJobBytes { worker: self.worker, attempt: self.attempt.clone(), bytes };
-        if !self.persist(|| link.send(reserve.clone()), ends_it).await?.is_accepted {
+        if !self.retry(|| link.send(reserve.clone()), ends_it).await?.is_accepted {
             self.interrupt(Interruption::Replaced);
             return Err(ApiError::new(ErrorCode::Conflict, "the cluster has ended the attempt"));
         }
@@ -190,7 +190,7 @@ impl Task {
     }
 
     /// Waits until the log has space for 512 KiB, unless the cluster takes nothing for five seconds.
-    pub async fn log_room(&self) {
+    pub async fn log_space(&self) {
         loop {
             let sent = self.shared.has_room.notified();
             let may_log =
@@ -198,7 +198,7 @@ impl Task {
             if may_log(&lock(&self.shared.unsent)) {
                 return;
             }
-            if tokio::time::timeout(ROOM_TIME, sent).await.is_err() {
+            if tokio::time::timeout(LOG_SPACE_TIMEOUT, sent).await.is_err() {
                 lock(&self.shared.unsent).is_stuck = true;
             }
         }
@@ -232,11 +232,11 @@ impl Task {
     ///
     /// Returns an error that lasts, or the last error once the job is [interrupted](Task::interrupted). Finish
     /// the task as failed in both cases: the interruption then decides what becomes of the job.
-    pub async fn persist<T, F: Future<Output = Result<T, ApiError>>>(
+    pub async fn retry<T, F: Future<Output = Result<T, ApiError>>>(
         &self,
         operation: impl FnMut() -> F,
     ) -> Result<T, ApiError> {
-        self.shared.persist(operation, |_| true).await
+        self.shared.retry(operation, |_| true).await
     }
 
     /// Reads a blob, and once more after a pause if no member seems to have it: a member that has just started
@@ -250,13 +250,13 @@ impl Task {
             answer => return answer,
         }
         let pause = self.shared.clock.pause();
-        tokio::time::sleep(SECOND_LOOK).await;
+        tokio::time::sleep(BLOB_RETRY_DELAY).await;
         drop(pause);
         read().await
     }
 
     /// Counts a blob against the quota of the job's team. Call it before you store a blob for the job, one call
-    /// at a time. Waits like [`Task::persist`]; `QUOTA_EXCEEDED` if it does not fit.
+    /// at a time. Waits like [`Task::retry`]; `QUOTA_EXCEEDED` if it does not fit.
     pub async fn reserve(&self, link: &impl Link, bytes: u64) -> Result<(), ApiError> {
         self.shared.reserve(link, bytes, |_| true).await
     }
@@ -358,7 +358,7 @@ impl<L: Link> Reporter<L> {
         if Reference::of(held).is_none() {
             return Ok(held.clone());
         }
-        task.read_with_retry(|| task.persist(|| self.link.load(held.clone()))).await
+        task.read_with_retry(|| task.retry(|| self.link.load(held.clone()))).await
     }
 
     /// Reports the log until the program has finished the attempt, and the rest of the log afterwards.
@@ -438,7 +438,7 @@ impl<L: Link> Reporter<L> {
                 }
             };
             let answer = tokio::select! {
-                answer = persist_and_tell(&self.link, report, tell) => answer,
+                answer = retry_and_report(&self.link, report, tell) => answer,
                 // The outcome must not wait for space for the log: finishing jobs frees space.
                 () = is_full.notified() => return,
             };
@@ -469,7 +469,7 @@ impl<L: Link> Reporter<L> {
         };
         let worker = self.shared.worker;
         let attempt = self.shared.attempt.clone();
-        let receipt = persist(&self.link, FinishJob { worker, attempt, outcome }).await;
+        let receipt = retry(&self.link, FinishJob { worker, attempt, outcome }).await;
         if receipt.is_ok() {
             hold.end().await;
         }
@@ -492,7 +492,7 @@ impl<L: Link> Reporter<L> {
         if let Err(error) = self.shared.reserve(&self.link, result.len() as u64, ends_it).await {
             return Outcome::without_result(&error);
         }
-        match self.shared.persist(store, ends_it).await {
+        match self.shared.retry(store, ends_it).await {
             Ok((result, held)) => {
                 hold.add(held);
                 Outcome::Completed { result }

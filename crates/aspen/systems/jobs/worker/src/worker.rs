@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::Link;
-use crate::link::persist_and_tell;
+use crate::link::retry_and_report;
 use crate::task::{self, Interruption, Shared, Task};
 
 /// Time between two heartbeats at least. A job that ends sooner needs none.
@@ -191,7 +191,7 @@ async fn take(
             drop(slots.acquire().await);
             let count = slots.available_permits() as u32;
             let tell = |error| drop(state.outage.send_replace(Some(error)));
-            let answer = persist_and_tell(&link, TakeJobs { count, ..request.clone() }, tell).await;
+            let answer = retry_and_report(&link, TakeJobs { count, ..request.clone() }, tell).await;
             state.outage.send_if_modified(|outage| outage.take().is_some());
             answer
         };

@@ -41,7 +41,7 @@ async fn open(
             let holder = PassHolder::named(&service.site, &caller).await?;
             service.clients.admit(entity.node_id(), holder, request.wants)
         }
-        Origin::Process | Origin::Door(_) => {
+        Origin::Process | Origin::Listener(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use logs"))
         }
     }

@@ -9,9 +9,9 @@ use crate::file::MESH_KEY_FILE;
 use crate::rows::{self, Keys};
 
 /// Time after which a failed attempt is repeated.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for the answer to who ended the old secret, and whose session ends with it.
-const LAST_ANSWERS: Duration = Duration::from_secs(1);
+const FINAL_REPLY_GRACE: Duration = Duration::from_secs(1);
 
 /// Fails until this node has the first secret of its cluster, from which the keys of daemons and the list of
 /// logs derive. A node that joins with a new ticket reads it from the store.
@@ -40,7 +40,7 @@ pub(crate) async fn run(site: Site) {
                 tracing::warn!("the mesh secret is not followed: {}", error.message);
                 complaint = Some(error.message);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }
@@ -56,7 +56,7 @@ async fn adopt(site: &Site) -> Result<(), ApiError> {
         let path = site.folder.join(MESH_KEY_FILE);
         write_private(&path, &stored.lines.to_string()).map_err(failed)?;
         if ends_old {
-            tokio::time::sleep(LAST_ANSWERS).await;
+            tokio::time::sleep(FINAL_REPLY_GRACE).await;
         }
         let set = site.mesh.set_secrets(stored.secrets);
         set.map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))?;

@@ -38,7 +38,7 @@ async fn note_loss(caches: &Caches, key: &PathKey) {
     }
 }
 
-/// Tries once to write a row, in the share of its uploader.
+/// Tries once to write a row, in the quota of its uploader.
 async fn store(txn: &aspen_table::Txn, key: &PathKey, row: &PathRow) {
     txn.set(&PATHS, key, row);
     let team = row.team.as_deref().map(TeamName::new);
@@ -172,7 +172,7 @@ impl Call {
             Err(SendError::Lost(_)) => return Ok(None),
             Err(error) => return Err(unavailable(error)),
         };
-        // The door charges a stranger less for a small body whose size it knows.
+        // The listener charges an unauthenticated client less for a small body whose size it knows.
         Ok(Some(if is_small {
             to_bytes(body, MAX_SMALL_TRANSFER_BYTES).await.map_err(unavailable)?.into()
         } else {

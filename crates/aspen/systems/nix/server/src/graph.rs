@@ -16,7 +16,7 @@ use crate::rows::{PATHS, USES};
 pub(crate) struct Node {
     pub(crate) hash: PathHash,
     pub(crate) bytes: u64,
-    /// Places in the graph.
+    /// Positions in the graph.
     pub(crate) dependencies: Box<[usize]>,
     /// The revision that wrote its row of uses.
     pub(crate) revision: Revision,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aspen_api::kv::Consistency;
 use aspen_api::service::{Origin, Services};
 use aspen_api::{ApiError, ErrorCode, invalid};
-use aspen_door::{Access, Credentials, HttpDoor, Refusal, Web};
+use aspen_listener::{Access, Credentials, HttpListener, Refusal, Web};
 use aspen_nix::limits::MAX_NARINFO_BYTES;
 use aspen_nix::{AddNixPath, CheckNixAccess, NarInfo, NixAccess, PathHash, STORE_DIR, Sha256};
 use aspen_part::TokenPolicy;
@@ -22,10 +22,10 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use net_door::Door;
+use net_listener::Listener;
 use tokio::time::timeout;
 
-use crate::limits::{NIX_LOOKUP_PATIENCE, NIX_RIGHT_CHECK_INTERVAL};
+use crate::limits::{NIX_LOOKUP_TIMEOUT, NIX_RIGHT_CHECK_INTERVAL};
 use crate::rows::{self, CACHES, CacheRow, PATHS, USES};
 use crate::{Caches, unavailable};
 
@@ -109,7 +109,7 @@ impl Call {
         crate::caches::check_name(&self.cache)?;
         let file = File::parse(&self.url)?;
         let late = |_| unavailable("the cluster's leader does not answer");
-        let opened = timeout(NIX_LOOKUP_PATIENCE, self.open(file)).await.map_err(late)??;
+        let opened = timeout(NIX_LOOKUP_TIMEOUT, self.open(file)).await.map_err(late)??;
         if self.head.method == Method::PUT {
             return Box::pin(self.put(opened, file, body)).await.map(IntoResponse::into_response);
         }
@@ -138,7 +138,12 @@ impl Call {
             (Some(TokenPolicy::Ignored), _) | (Some(TokenPolicy::Optional), true) => {
                 self.services.call(None, request).await
             }
-            _ => self.services.of(Origin::Door(HttpDoor::NAME)).call(shown?.token(), request).await,
+            _ => {
+                self.services
+                    .of(Origin::Listener(HttpListener::NAME))
+                    .call(shown?.token(), request)
+                    .await
+            }
         }
     }
 

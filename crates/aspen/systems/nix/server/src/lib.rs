@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
-use aspen_door::WebPart;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_transfers::Transfers;
 use net_task::{KeyedMutex, WeakMap};

@@ -12,7 +12,7 @@ pub const NIX_BATCH_PATHS: usize = 400;
 pub const MAX_NIX_WINDOW_MIB: u32 = 16;
 /// Memory of all uploads, in MiB. A compressed upload reserves 40 MiB, and another upload 8 MiB.
 pub const NIX_UPLOADS_MIB: u32 = 640;
-/// The part of that memory that one team gets. It is below the share of one address.
+/// The part of that memory that one team gets. It is below the quota of one address.
 pub const NIX_TEAM_UPLOADS_MIB: u32 = 440;
 /// Time for which the rest of a rejected upload is read and dropped.
 pub const NIX_DRAIN_TIME: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub const NIX_PUBLIC_DOWNLOADS_MIB: u32 = 128;
 /// Time for which an uploaded archive waits for its narinfo, in milliseconds.
 pub const NIX_UPLOAD_LIFE_MS: u64 = 3_600_000;
 /// Time for the leader's answer to a lookup. Nix then gets a 503, and retries.
-pub const NIX_LOOKUP_PATIENCE: Duration = Duration::from_secs(5);
+pub const NIX_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Uses of one cache's paths that a member has yet to write, 20 bytes each. It drops further uses.
 pub const MAX_NIX_PENDING_USES: usize = 4_096;
 /// Time between two collections of all caches.

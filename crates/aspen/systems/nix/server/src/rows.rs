@@ -37,7 +37,7 @@ record! {
         pub info: NarInfo,
         /// Its unpacked archive.
         pub data: Part,
-        /// Its place in the order of uploads.
+        /// Its position in the order of uploads.
         pub number: u64,
         /// The key of its newest signature.
         pub key: u64,
@@ -45,7 +45,7 @@ record! {
         pub signatures: Vec<Signature> [2],
         /// Whether a download has found its archive lost since its last upload.
         pub is_lost: bool,
-        /// The team whose share the row uses.
+        /// The team whose quota the row uses.
         pub team: Option<String> [MAX_TEAM_BYTES],
         /// That team, or the name of an administrator.
         pub uploaded_by: Option<String> [MAX_TEAM_BYTES],

@@ -15,7 +15,7 @@ use crate::limits::{MAX_NIX_PENDING_USES, NIX_BATCH_PATHS};
 use crate::rows::{PathKey, USES};
 
 /// Time for which uses gather, so that they share a transaction.
-const GATHER: Duration = Duration::from_millis(250);
+const BATCH_WINDOW: Duration = Duration::from_millis(250);
 
 /// Uses that are not written yet, by cache. Downloads do not wait for them.
 #[derive(Default)]
@@ -63,7 +63,7 @@ pub(crate) async fn write_pending(caches: Arc<Caches>) {
     let transactor = caches.site.transactor();
     loop {
         caches.uses.added.notified().await;
-        tokio::time::sleep(GATHER).await;
+        tokio::time::sleep(BATCH_WINDOW).await;
         let all = std::mem::take(&mut *lock(&caches.uses.paths));
         for (cache, hashes) in all {
             for batch in hashes.chunks(NIX_BATCH_PATHS) {

@@ -22,7 +22,7 @@ use crate::{OpenTunnel, SERVICE, TUNNEL};
 /// Time for a node to open a connection, or to say why it cannot.
 const OPEN: Duration = Duration::from_secs(15);
 /// Longest life of a connection.
-const LIFE: Duration = Duration::from_secs(30 * 86_400);
+const MAX_CONNECTION_TIME: Duration = Duration::from_secs(30 * 86_400);
 /// Pause after a connection could not be accepted, as for want of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -139,7 +139,7 @@ impl Forwarder {
                 }
             };
             let caller = self.client.node().client(SERVICE).at(node.entity_id.node_id());
-            let (mut out, into) = caller.deadline(LIFE).duplex(TUNNEL).await?;
+            let (mut out, into) = caller.deadline(MAX_CONNECTION_TIME).duplex(TUNNEL).await?;
             out.send(&Bytes::copy_from_slice(&opened.ticket.to_be_bytes())).await?;
             *lock(&self.last) = Some(node);
             return Ok(Tunnel { out, into });

@@ -14,7 +14,7 @@ use crate::forward::{ForwardError, Forwarder};
 
 /// What a client asks a proxy for.
 #[derive(Debug, PartialEq, Eq)]
-struct Asked {
+struct ProxyRequest {
     target: String,
     /// The head to send to the target; `None` for `CONNECT`.
     head: Option<String>,
@@ -88,14 +88,14 @@ async fn read_head(connection: &mut TcpStream) -> io::Result<Option<(String, Byt
     }
 }
 
-fn parse(head: &str) -> Option<Asked> {
+fn parse(head: &str) -> Option<ProxyRequest> {
     let (line, headers) = head.split_once("\r\n")?;
     let mut words = line.split(' ');
     let method = words.next()?;
     let url = words.next()?;
     let version = words.next()?;
     if method == "CONNECT" {
-        return url.contains(':').then(|| Asked { target: url.to_owned(), head: None });
+        return url.contains(':').then(|| ProxyRequest { target: url.to_owned(), head: None });
     }
     let rest = url.strip_prefix("http://")?;
     let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -113,7 +113,7 @@ fn parse(head: &str) -> Option<Asked> {
         "{method} {slash}{path} {version}\r\n{}\r\nConnection: close\r\n\r\n",
         kept.join("\r\n")
     );
-    (!host.is_empty()).then_some(Asked { target, head: Some(head) })
+    (!host.is_empty()).then_some(ProxyRequest { target, head: Some(head) })
 }
 
 #[cfg(test)]
@@ -123,11 +123,14 @@ mod tests {
     #[test]
     fn a_request_names_its_target() {
         let connect = parse("CONNECT db:5432 HTTP/1.1\r\nHost: db:5432\r\n\r\n");
-        assert_eq!(connect, Some(Asked { target: "db:5432".into(), head: None }));
+        assert_eq!(connect, Some(ProxyRequest { target: "db:5432".into(), head: None }));
         let get =
             "GET http://web/a?b HTTP/1.1\r\nHost: web\r\nProxy-Connection: keep-alive\r\n\r\n";
         let head = "GET /a?b HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n";
-        assert_eq!(parse(get), Some(Asked { target: "web:80".into(), head: Some(head.into()) }));
+        assert_eq!(
+            parse(get),
+            Some(ProxyRequest { target: "web:80".into(), head: Some(head.into()) })
+        );
         let port = parse("GET http://[::1]:8080 HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
         assert_eq!(port.target, "[::1]:8080");
         assert!(port.head.unwrap().starts_with("GET / HTTP/1.1\r\n"));

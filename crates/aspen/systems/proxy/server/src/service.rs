@@ -24,7 +24,7 @@ use crate::Targets;
 /// Time for a target to answer.
 const CONNECT: Duration = Duration::from_secs(10);
 /// Time for the client to take a connection.
-const TAKE: Duration = Duration::from_secs(10);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Which connections a node opens for clients.
 #[derive(Clone, Debug, Default, Args)]
@@ -164,7 +164,7 @@ async fn open(
     proxy.waiting().insert(ticket, Connection { client: client.node_id(), socket, place });
     let waiting = proxy.clone();
     net_task::spawn(async move {
-        tokio::time::sleep(TAKE).await;
+        tokio::time::sleep(ACCEPT_TIMEOUT).await;
         waiting.waiting().remove(&ticket);
     });
     Ok(TunnelOpened { ticket })

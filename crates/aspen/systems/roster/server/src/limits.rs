@@ -7,7 +7,7 @@ use std::time::Duration;
 pub const MAX_PROGRAMS: usize = 4_096;
 /// Time in which running programs find a new leader. A new program would miss subscribers and reservations
 /// before.
-pub const FILL_TIME: Duration = Duration::from_secs(3);
+pub const WARM_UP_TIME: Duration = Duration::from_secs(3);
 /// Time without a request after which the leader drops a program.
 pub const PROGRAM_TTL: Duration = Duration::from_secs(20);
 /// Time between two checks of all tokens and sessions.

@@ -19,7 +19,7 @@ use rand_core::{OsRng, RngCore};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::limits::{FILL_TIME, PROGRAM_TTL, SWEEP_INTERVAL};
+use crate::limits::{PROGRAM_TTL, SWEEP_INTERVAL, WARM_UP_TIME};
 use crate::roster::{Registration, Roster};
 
 /// The roster has no settings.
@@ -80,7 +80,7 @@ impl Keeper {
     }
 
     async fn lead(&self, term: u64) {
-        *lock(&self.filled_at) = (term > 1).then(|| Instant::now() + FILL_TIME);
+        *lock(&self.filled_at) = (term > 1).then(|| Instant::now() + WARM_UP_TIME);
         // Random, since a restored cluster repeats terms.
         *lock(&self.roster) = Some(Roster::new(OsRng.next_u64(), self.site.mesh.node_id()));
         let _term = Term(self);

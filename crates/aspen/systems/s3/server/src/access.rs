@@ -15,7 +15,7 @@ use aspen_api::{Action, ErrorCode};
 use aspen_auth::s3::S3Key;
 use aspen_auth::{Capability, has_ended};
 use async_trait::async_trait;
-use net_door::Client;
+use net_listener::Client;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::dto::{

@@ -121,7 +121,7 @@ mod tests {
 
     use aspen_api::KeyValueStore;
     use aspen_kv::{MemoryStore, Store};
-    use aspen_part::testing::Alone;
+    use aspen_part::testing::SingleNode;
     use aspen_table::AnyStore;
 
     use super::*;
@@ -130,7 +130,8 @@ mod tests {
 
     #[tokio::test]
     async fn pages_of_any_size_have_each_name_and_shared_part_once() {
-        let catalog = Catalog(AnyStore::new(Store(Arc::new(MemoryStore::new()))), Arc::new(Alone));
+        let catalog =
+            Catalog(AnyStore::new(Store(Arc::new(MemoryStore::new()))), Arc::new(SingleNode));
         let names = ["a", "b/", "b/1", "b/2", "b/3/x", "b0", "c/1", "d/1", "d/2", "é"];
         let keys = names.map(|name| ("b", name)).into_iter().chain([("b0", "other")]);
         let rows = keys.map(|(bucket, name)| NAMES.set(&(bucket.into(), name.into()), &0).unwrap());

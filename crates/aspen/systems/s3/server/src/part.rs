@@ -1,15 +1,15 @@
 //! The settings of the S3 API, and the function that adds it to a node.
 
-use aspen_door::WebPart;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_transfers::Transfers;
 use clap::Args;
 
 use crate::catalog::Catalog;
 use crate::cleanup;
-use crate::door::S3Door;
 use crate::keys::KeyService;
 use crate::limits::DEFAULT_S3_MEMORY_MIB;
+use crate::listener::S3Listener;
 use crate::names::Names;
 use crate::origins::Origins;
 use crate::rows::TABLES;
@@ -68,6 +68,6 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         )
     })?;
     let transfers = Transfers::new(settings.s3_memory_mib.unwrap_or(DEFAULT_S3_MEMORY_MIB)).into();
-    let door = S3Door { catalog: rows, transfers, blobs: site.blobs.clone(), names, origins };
-    Ok(WebPart::from(part).door(port, |_| door))
+    let server = S3Listener { catalog: rows, transfers, blobs: site.blobs.clone(), names, origins };
+    Ok(WebPart::from(part).listener(port, |_| server))
 }

@@ -34,7 +34,7 @@ record! {
         pub schedule: Schedule,
         /// Its `next_ms` before the clock was set back, until the schedule reaches that time again; else 0.
         pub rewound_from_ms: u64,
-        /// The team that has set it last. The schedule and its jobs use this team's share of the limits.
+        /// The team that has set it last. The schedule and its jobs use this team's quotas.
         pub team: Team,
         /// Bytes of its settings, its data and its file, with their blobs.
         pub bytes: u64,

@@ -1,4 +1,4 @@
-//! A file of the audit log, and the thread that writes it. `trail.rs` says which lines a call has.
+//! A file of the audit log, and the thread that writes it. `audit_trail.rs` says which lines a call has.
 //!
 //! Invariant: the file has only whole lines.
 

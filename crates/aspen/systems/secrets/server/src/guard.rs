@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aspen_api::service::BoxFuture;
 
-use crate::trail::AuditTrail;
+use crate::audit_trail::AuditTrail;
 use crate::{CallArguments, Failure};
 
 /// Runs before each write of a call.

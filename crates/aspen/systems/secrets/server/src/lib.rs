@@ -7,6 +7,7 @@
 mod accesses;
 mod arguments;
 mod audit;
+mod audit_trail;
 mod call_arguments;
 mod cipher;
 mod engine;
@@ -36,7 +37,6 @@ mod state;
 mod status;
 mod system;
 mod token;
-mod trail;
 mod transit;
 mod unsealer;
 

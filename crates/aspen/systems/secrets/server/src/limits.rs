@@ -5,7 +5,7 @@ pub const MAX_MOUNT_PATH_BYTES: usize = 128;
 /// Bytes of the name of a secret or an encryption key.
 pub const MAX_NAME_BYTES: usize = 512;
 /// Bytes of the JSON of a call without a valid token. Decoded, it needs up to 30 times as much memory.
-pub const MAX_STRANGERS_JSON_BYTES: usize = 16 << 10;
+pub const MAX_UNAUTHENTICATED_JSON_BYTES: usize = 16 << 10;
 /// Calls with valid credentials that run at the same time, each with its JSON. More calls wait. A call whose
 /// caller has hung up counts until it ends.
 pub const MAX_RUNNING_CALLS: usize = 1_024;

@@ -15,7 +15,7 @@ use crate::cipher::SecretKey;
 use crate::unsealer::Members;
 
 /// Time for a member to answer.
-const ANSWER: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Members that are asked at the same time.
 const AT_ONCE: usize = 8;
 
@@ -31,7 +31,7 @@ impl MeshMembers {
         let service = ServiceName::new(CLIENT).ok()?;
         // The frame says that a member asks, and the other one checks that.
         let frame = RequestFrame::passed_on(request, RequestId::NONE);
-        let options = CallOptions { deadline: ANSWER, ..CallOptions::default() };
+        let options = CallOptions { deadline: REPLY_TIMEOUT, ..CallOptions::default() };
         let reply = self.mesh.call(member, &service, frame, options).await.ok()?;
         Response::<R::Reply>::decode(reply.body).ok()?.result.ok()
     }

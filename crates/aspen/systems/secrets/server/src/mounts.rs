@@ -13,7 +13,7 @@ use crate::random::{hex_id, uuid};
 use crate::{Failure, Lifetimes};
 
 /// First parts of paths that belong to the system.
-const TAKEN: [&str; 5] = ["sys", "auth", "identity", "cubbyhole", "token"];
+const RESERVED_PATHS: [&str; 5] = ["sys", "auth", "identity", "cubbyhole", "token"];
 
 /// The mounts by their path, which ends with a slash.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -110,7 +110,7 @@ impl Mounts {
     /// Checks the path of a new mount, which ends with a slash.
     pub(crate) fn check_free(&self, path: &str) -> Result<(), Failure> {
         let first = path.split('/').next().unwrap_or_default();
-        if first.is_empty() || TAKEN.contains(&first) {
+        if first.is_empty() || RESERVED_PATHS.contains(&first) {
             return Err(invalid(format!("cannot mount at {path:?}: choose another path")));
         }
         if path.trim_end_matches('/').len() > MAX_MOUNT_PATH_BYTES {

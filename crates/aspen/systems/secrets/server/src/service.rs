@@ -17,14 +17,14 @@ use aspen_secrets::{
 };
 use aspen_table::Only;
 
+use crate::audit_trail::{AuditTrail, Logs};
 use crate::key_file::KeyFile;
-use crate::limits::MAX_STRANGERS_JSON_BYTES;
+use crate::limits::MAX_UNAUTHENTICATED_JSON_BYTES;
 use crate::members::MeshMembers;
 use crate::node_authority::{NODE_AUTHORITY, NodeAuthority};
 use crate::reply::failed;
 use crate::status::{Status, is_status};
 use crate::system::{Engines, System, TABLES, plain_path};
-use crate::trail::{AuditTrail, Logs};
 use crate::unsealer::{Known, Sealed, Unsealed, Unsealer};
 use crate::{CallArguments, Failure, audit, engines, revocation};
 
@@ -176,7 +176,7 @@ async fn check_token(
     let is_known = match (caller.origin, secrets.system().await) {
         // The audit log has no line for this request.
         (Origin::Mesh(_), _) | (_, Err(_)) => false,
-        (origin @ (Origin::Process | Origin::Door(_)), Ok(system)) => {
+        (origin @ (Origin::Process | Origin::Listener(_)), Ok(system)) => {
             system.is_known(Some(&request.token), origin, secrets.now_ms()).await.unwrap_or(false)
         }
     };
@@ -370,7 +370,8 @@ impl Secrets {
 
     async fn status(&self, call: &SecretsCall) -> Result<SecretsReply, Failure> {
         let path = plain_path(&call.path)?;
-        let given = CallArguments::parse(path, call.arguments.expose(), MAX_STRANGERS_JSON_BYTES)?;
+        let given =
+            CallArguments::parse(path, call.arguments.expose(), MAX_UNAUTHENTICATED_JSON_BYTES)?;
         let sealed = self.system().await.err();
         let health = self.others.ask(&GetHealth {}).await;
         let status = Status {

@@ -23,11 +23,12 @@ use aspen_secrets::limits::MAX_JSON_BYTES;
 use aspen_secrets::{Operation, SecretsCall, SecretsReply};
 use serde_json::Value;
 
+use crate::audit_trail::AuditTrail;
 use crate::failure::{internal, invalid, missing, unknown_path};
 use crate::guard::CallGuard;
 use crate::identity::{Identity, denied};
 use crate::keyring::SEAL;
-use crate::limits::MAX_STRANGERS_JSON_BYTES;
+use crate::limits::MAX_UNAUTHENTICATED_JSON_BYTES;
 use crate::mounts::Mount;
 use crate::policy::{self, Acl, Rights};
 use crate::reply::{Outcome, reply};
@@ -35,7 +36,6 @@ use crate::revocation::REVOKED_TOKENS;
 use crate::rows::Tables;
 use crate::state::{MOUNTS, POLICIES, State, View};
 use crate::token::{DEFAULT, TOKENS};
-use crate::trail::AuditTrail;
 use crate::{Arguments, Call, CallArguments, Engine, Failure, Rows};
 
 /// The tables that belong to no engine.
@@ -127,7 +127,7 @@ impl<'c> Task<'c> {
     }
 
     /// Runs work within the quota of the caller's team.
-    fn in_share<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
+    fn within_quota<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
         team::scope(self.team.get().cloned().flatten(), Box::pin(work))
     }
 
@@ -158,7 +158,7 @@ impl System {
         let text = call.arguments.expose();
         let token = call.token.as_ref();
         let now_ms = trail.now_ms;
-        if text.len() > MAX_STRANGERS_JSON_BYTES
+        if text.len() > MAX_UNAUTHENTICATED_JSON_BYTES
             && !self.is_known(token, trail.origin, now_ms).await?
         {
             return Err(denied());
@@ -181,7 +181,7 @@ impl System {
         guard.given.check()?;
         // A wrapped answer is stored. Callers without a token store nothing but what they log in with.
         match call.wrap_seconds.filter(|_| guard.trail.is_authenticated()) {
-            Some(seconds) => task.in_share(self.wrap(&task, outcome, seconds)).await,
+            Some(seconds) => task.within_quota(self.wrap(&task, outcome, seconds)).await,
             None if path == "sys/wrapping/wrap" => {
                 Err(invalid("endpoint requires response wrapping to be used"))
             }
@@ -257,7 +257,7 @@ impl System {
         let allowed = Allowed { task, who: &who, view: &view };
         let parts: Vec<_> = task.path.split('/').collect();
         task.set_team(&who, &view);
-        task.in_share(async {
+        task.within_quota(async {
             match parts[..] {
                 ["sys", ref path @ ..] => endpoints.sys(&allowed, path).await,
                 ["auth", "token", ref path @ ..] => endpoints.tokens(&allowed, path).await,

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use bytes::Bytes;
 use data_encoding::BASE64;
-use net_door::{BodyPermit, Client, has_large_body};
+use net_listener::{BodyPermit, Client, has_large_body};
 use serde_json::{Map, Value, json};
 
 /// Arguments in a query.

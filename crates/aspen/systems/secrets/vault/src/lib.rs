@@ -9,11 +9,11 @@ use std::io;
 use std::path::PathBuf;
 
 use aspen_api::service::Services;
-use aspen_door::{Access, Web, WebPart};
+use aspen_listener::{Access, Web, WebPart};
 use aspen_part::{InvalidSetting, Site};
 use axum::Router;
 use clap::Args;
-use net_door::{Door, Listener, Stop, serve_http};
+use net_listener::{Acceptor, Listener, Stop, serve_http};
 
 /// Where a node keeps the seal key, and where it serves Vault's clients.
 #[derive(Clone, Debug, Default, Args)]
@@ -36,16 +36,16 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     let page = Web::new("/v1", http::routes()).open_to(Access::Everyone);
     let part = WebPart::from(secrets).page(page);
     let Some(port) = settings.vault_port else { return Ok(part) };
-    Ok(part.door(port, |opening| VaultDoor(opening.services.clone())))
+    Ok(part.listener(port, |opening| VaultListener(opening.services.clone())))
 }
 
 /// The port for clients of Vault.
-struct VaultDoor(Services);
+struct VaultListener(Services);
 
-impl Door for VaultDoor {
+impl Listener for VaultListener {
     const NAME: &'static str = "vault";
 
-    async fn serve(self, listener: Listener, stop: Stop) -> io::Result<()> {
+    async fn serve(self, listener: Acceptor, stop: Stop) -> io::Result<()> {
         let routes = Router::new().nest("/v1", http::routes()).with_state(self.0);
         let routes = listener.hosts().clone().guard(routes);
         serve_http(listener, routes, stop).await;

@@ -5,12 +5,12 @@
 //! reads through other requests; an index changes the cost of a query and never its rows.
 
 mod confined;
-mod door;
 mod history;
 mod index;
 mod indexes;
 mod keys;
 pub mod limits;
+mod listener;
 mod service;
 mod snapshot;
 mod tables;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aspen_api::cluster::HealthReason;
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, KeyRange, RESERVED_PREFIXES, family, invalid};
-use aspen_door::WebPart;
+use aspen_listener::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_sql::limits::MAX_INDEXES;
 use aspen_sql::{CreateIndex, Done, IndexList, IndexSpec, ListIndexes, OpenSql, RemoveIndex};
@@ -14,8 +14,8 @@ use clap::Args;
 use net_query::Queries;
 use tokio::sync::SetOnce;
 
-use crate::door::SqlDoor;
 use crate::indexes::Indexes;
+use crate::listener::SqlListener;
 use crate::view::Cluster;
 
 pub(crate) const INDEXES: Table<String, IndexSpec> =
@@ -55,7 +55,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         .tokens
         .at(site.ports.host)
         .ok_or_else(|| InvalidSetting::new("--sql-port", text))?;
-    Ok(part.door(port, move |opening| SqlDoor::new(sql, tokens, opening)))
+    Ok(part.listener(port, move |opening| SqlListener::new(sql, tokens, opening)))
 }
 
 #[derive(Clone)]

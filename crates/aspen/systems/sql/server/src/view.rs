@@ -44,7 +44,7 @@ pub(crate) struct Cluster {
 impl Catalog for Cluster {
     async fn view(&self, caller: &Credentials) -> QueryResult<Arc<dyn View>> {
         let origin =
-            caller.entity.map_or(Origin::Door("sql"), |entity| Origin::Mesh(EntityId(entity)));
+            caller.entity.map_or(Origin::Listener("sql"), |entity| Origin::Mesh(EntityId(entity)));
         let mut view = ClusterView {
             cluster: self.clone(),
             caller: Caller::process(),

@@ -31,7 +31,7 @@ impl Transaction<'_> {
         if is_small && !is_fragmented {
             return Ok(extents);
         }
-        // Each volume waits for one place at a time, so that it cannot take all. No inode has the number 0.
+        // Each volume waits for one slot at a time, so that it cannot take all. No inode has the number 0.
         let _guard = self.volumes.inode_locks.lock((self.request.volume.name.clone(), 0)).await;
         let _place = self.volumes.compactions.acquire().await;
         let site = self.volumes.site.clone();

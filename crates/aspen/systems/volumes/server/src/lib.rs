@@ -85,7 +85,7 @@ fn stopped(_: tokio::task::JoinError) -> ApiError {
     ApiError::new(ErrorCode::Timeout, "the node has stopped during the request")
 }
 
-/// Runs work whose rows count for no team. A team with a full share can so mount its volume and make room.
+/// Runs work whose rows count for no team. A team with a full quota can so mount its volume and make space.
 async fn outside_share<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {

@@ -10,7 +10,7 @@ pub const MAX_COMPACTIONS: usize = 4;
 pub const MAX_CHUNK_BLOB_BYTES: u64 = 2 * CHUNK_BYTES;
 /// Chunks that one transaction deletes; up to 90 KiB each.
 pub const MAX_DELETED_CHUNKS: usize = 128;
-/// Folders above the new place of a moved folder. Each is a read.
+/// Folders above the new location of a moved folder. Each is a read.
 pub const MAX_MOVE_DEPTH: usize = 900;
 /// Sessions of one volume; up to 150 KiB each. Tokens that only read may begin the first half.
 pub const MAX_VOLUME_MOUNTS: usize = 2_000;

@@ -7,7 +7,7 @@ use aspen_api::kv::ScanKeys;
 use aspen_api::service::{BoxFuture, Caller, Member};
 use aspen_api::{KeyValueStore, MemberId, Prefix, UnixMillis};
 use aspen_kv::{MemoryStore, Store};
-use aspen_part::testing::{Alone, site};
+use aspen_part::testing::{SingleNode, site};
 use aspen_table::Hex;
 use aspen_volumes::limits::{CHUNK_BYTES, MAX_CHUNK_EXTENTS};
 use aspen_volumes::*;
@@ -20,11 +20,11 @@ struct Clock(AtomicU64);
 
 impl Member for Clock {
     fn id(&self) -> MemberId {
-        Alone.id()
+        SingleNode.id()
     }
 
     fn leader_id(&self) -> Option<MemberId> {
-        Alone.leader_id()
+        SingleNode.leader_id()
     }
 
     fn log_time(&self) -> LogTime {
@@ -32,11 +32,11 @@ impl Member for Clock {
     }
 
     fn wall(&self) -> UnixMillis {
-        Alone.wall()
+        SingleNode.wall()
     }
 
     fn leadership(&self, known: Option<u64>) -> BoxFuture<'static, Option<u64>> {
-        Alone.leadership(known)
+        SingleNode.leadership(known)
     }
 }
 

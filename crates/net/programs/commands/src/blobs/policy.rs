@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_blobs::{Blobs, ColdPlace, Policy, Tier};
+use net_blobs::{Blobs, ColdLocation, Policy, Tier};
 use serde_json::json;
 
 use super::{PolicyOptions, names};
@@ -19,8 +19,11 @@ pub(super) async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let PolicyOptions { prefix, erasure, cold, credentials, after, remove } = options;
-    let place =
-        |location| ColdPlace { location, credentials: credentials.clone(), space: String::new() };
+    let place = |location| ColdLocation {
+        location,
+        credentials: credentials.clone(),
+        space: String::new(),
+    };
     let tier = erasure.map(Tier::Shards).or(cold.clone().map(place).map(Tier::Cold));
     if let Some(prefix) = prefix.as_ref().filter(|_| tier.is_some() || *remove) {
         let after_ms = u64::try_from(after.unwrap_or(AFTER).as_millis()).unwrap_or(u64::MAX);

@@ -51,9 +51,9 @@ fn a_node_that_restarts_with_an_earlier_clock_is_believed_again_soon() {
     act(&mut net, 0, |node, now| {
         let known = node.discovery().node(id(1)).unwrap();
         assert!(now.since(known.heard_at) < secs(10));
-        assert!(!node.discovery().has_double(now));
+        assert!(!node.discovery().has_duplicate_key(now));
     });
-    act(&mut net, 1, |node, now| assert!(!node.discovery().has_double(now)));
+    act(&mut net, 1, |node, now| assert!(!node.discovery().has_duplicate_key(now)));
 }
 
 #[test]
@@ -101,7 +101,8 @@ fn a_copy_of_a_node_that_runs_elsewhere_is_noticed_by_both() {
     }
     net.run_for(secs(300)).unwrap();
     let now = net.local_now(copy);
-    let has_noticed = [HostId(3), copy].map(|host| net.host(host).discovery().has_double(now));
+    let has_noticed =
+        [HostId(3), copy].map(|host| net.host(host).discovery().has_duplicate_key(now));
     assert!(has_noticed.contains(&true), "{has_noticed:?}");
 }
 
@@ -117,6 +118,6 @@ fn two_that_share_a_key_and_one_peer_alone_learn_of_each_other() {
     net.host_mut(copy).mesh.endpoint_mut().dial(local, &peer).unwrap();
     net.run_for(secs(600)).unwrap();
     let now = net.local_now(copy);
-    let has_double = |host| net.host(host).discovery().has_double(now);
-    assert_eq!([HostId(1), copy, HostId(0)].map(has_double), [true, true, false]);
+    let has_duplicate_key = |host| net.host(host).discovery().has_duplicate_key(now);
+    assert_eq!([HostId(1), copy, HostId(0)].map(has_duplicate_key), [true, true, false]);
 }

@@ -12,7 +12,7 @@ fn resting() -> Net {
     for i in 0..11u16 {
         let now = net.now();
         let rests = |config| EndpointConfig {
-            may_rest: true,
+            may_idle: true,
             heartbeat_interval: HEARTBEAT_INTERVAL,
             ..config
         };

@@ -287,7 +287,7 @@ fn a_session_crosses_several_relays_by_their_routes() {
 fn a_relay_that_hangs_at_rest_is_passed_by_by_the_one_before_it() {
     let mut net = empty(1, LinkConfig::with_latency(millis(5)));
     for i in 1..=5 {
-        let config = EndpointConfig { may_rest: true, ..config(i) };
+        let config = EndpointConfig { may_idle: true, ..config(i) };
         add(&mut net, i, |now| SimNode::with_config(now, u64::from(i), config));
     }
     // Node 1 reaches node 3 alone, and that node 2 by nodes 4 and 5.

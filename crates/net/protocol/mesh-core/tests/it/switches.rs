@@ -99,7 +99,7 @@ fn a_peer_that_moves_to_a_much_slower_path_is_followed() {
 fn at_rest() -> Net {
     let mut net = empty(1, LinkConfig::with_latency(millis(5)));
     for i in [1, 2] {
-        let config = EndpointConfig { may_rest: true, ..config(i) };
+        let config = EndpointConfig { may_idle: true, ..config(i) };
         add(&mut net, i, |now| SimNode::with_config(now, u64::from(i), config));
     }
     connect(&mut net);

@@ -216,7 +216,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             self.own_space(id.other())
         } else {
             // A session may have closed since the last turn of the driver, which tells its calls.
-            cx.stream_room(session, stream).ok_or(RpcError::Transport)?.packet_bytes
+            cx.stream_capacity(session, stream).ok_or(RpcError::Transport)?.packet_bytes
         };
         let (count, chunks) = unsent.front(credit, room.saturating_sub(FRAME_OVERHEAD_BYTES));
         let len = chunks.len();

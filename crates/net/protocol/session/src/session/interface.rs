@@ -53,7 +53,7 @@ pub struct SessionParams {
     /// Silence after which a heartbeat is sent.
     pub heartbeat_interval: Duration,
     /// Whether heartbeats become rare while the session is not used.
-    pub may_rest: bool,
+    pub may_idle: bool,
 }
 
 /// Where a session is in its life.
@@ -139,7 +139,7 @@ impl Undelivered {
 
 /// How much a stream takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StreamRoom {
+pub struct StreamCapacity {
     /// Bytes that wait on it to be sent.
     pub queued_bytes: usize,
     /// Those, and what was sent on a reliable stream and the peer's application has not taken. Of a message

@@ -173,7 +173,7 @@ impl Pair {
             };
             let params = SessionParams {
                 subnet: SubnetPath::default(),
-                may_rest: false,
+                may_idle: false,
                 id: SessionId(7),
                 own: keys[who as usize].entity_id(),
                 peer: keys[who.peer() as usize].entity_id(),

@@ -21,11 +21,11 @@ const COUNT: u64 = 200;
 type Numbers = RpcStream<(u64, u64)>;
 
 /// Counts, behind what the caller has, and fails after so many numbers; the first call of all pauses after ten
-/// if it `may_rest`.
-fn serve(node: &MeshNode, may_rest: Arc<AtomicBool>, most: u64) -> Served {
+/// if it `may_idle`.
+fn serve(node: &MeshNode, may_idle: Arc<AtomicBool>, most: u64) -> Served {
     let id = node.node_id().0;
     let count = move |context: CallContext, (), mut out: RpcSender<(u64, u64)>| {
-        let rests = may_rest.swap(false, Ordering::Relaxed);
+        let rests = may_idle.swap(false, Ordering::Relaxed);
         async move {
             let first = context.resumes_at();
             let end = context.resumes_at().saturating_add(most);
@@ -110,13 +110,13 @@ async fn an_idempotent_call_whose_node_is_killed_is_answered_by_another_one() {
     let caller = member(1);
     let mut hosts = vec![Apart::new(2), Apart::new(3)];
     let (tell, mut told) = mpsc::unbounded_channel();
-    let may_rest = Arc::new(AtomicBool::new(true));
+    let may_idle = Arc::new(AtomicBool::new(true));
     let serve = |host: &Apart| {
         let tell = tell.clone();
-        let may_rest = may_rest.clone();
+        let may_idle = may_idle.clone();
         let id = host.id();
         let wait = move |_, ()| {
-            let rests = may_rest.swap(false, Ordering::Relaxed);
+            let rests = may_idle.swap(false, Ordering::Relaxed);
             tell.send(id).unwrap();
             async move {
                 if rests {
@@ -145,8 +145,8 @@ async fn an_idempotent_call_whose_node_is_killed_is_answered_by_another_one() {
 #[tokio::test]
 async fn a_stream_continues_when_its_node_rests_and_only_if_the_service_can() {
     let nodes = mesh::<3>().await;
-    let may_rest = Arc::new(AtomicBool::new(true));
-    let served = [&nodes[0], &nodes[1]].map(|node| serve(node, may_rest.clone(), COUNT));
+    let may_idle = Arc::new(AtomicBool::new(true));
+    let served = [&nodes[0], &nodes[1]].map(|node| serve(node, may_idle.clone(), COUNT));
     until("both are found", || nodes[2].providers("numbers.count").len() == 2).await;
     let hedge_after = Some(Duration::from_millis(200));
     let options =
@@ -154,7 +154,7 @@ async fn a_stream_continues_when_its_node_rests_and_only_if_the_service_can() {
     let client = nodes[2].client("numbers").window(4).with(options);
     let (all, last, error) = read(&mut start(&client.clone().resumes()).await, 0, COUNT).await;
     assert_eq!((all, error), (COUNT, None));
-    assert!(!may_rest.load(Ordering::Relaxed) && last != 0);
+    assert!(!may_idle.load(Ordering::Relaxed) && last != 0);
 
     let mut numbers = start(&client).await;
     let (had, at, _) = read(&mut numbers, 0, 20).await;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use net_objects::{Listed, Objects};
 
-use super::{ColdPlace, UPLOAD_MS};
+use super::{ColdLocation, UPLOAD_MS};
 use crate::peers::Peers;
 use crate::protocol::{BlobResult, NodeResults, PAGE};
 use crate::record::Record;
@@ -59,7 +59,7 @@ impl Upload {
 impl Peers {
     /// Marks and deletes the unused uploads of a location. While a node is silent, it only removes marks, and
     /// fails.
-    pub(crate) async fn collect_cold(&self, place: &ColdPlace, now_ms: u64) -> BlobResult<()> {
+    pub(crate) async fn collect_cold(&self, place: &ColdLocation, now_ms: u64) -> BlobResult<()> {
         let server = self.server(place).await?;
         let mut doubt = None;
         for page in Upload::all(server.list(&place.space).await?).chunks(PAGE) {

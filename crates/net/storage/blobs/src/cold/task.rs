@@ -14,7 +14,7 @@ use net_reconcile::Task;
 use net_types::{Backoff, lock};
 use tokio::time::Instant;
 
-use super::{Cold, ColdPlace, UPLOAD_MS};
+use super::{Cold, ColdLocation, UPLOAD_MS};
 use crate::limits::MAX_PIECE_BYTES;
 use crate::peers::Peers;
 use crate::policy::{Policies, Tier};
@@ -75,7 +75,7 @@ impl Task for ColdTierTask {
 }
 
 /// The location of a blob now, and whether its time has come.
-fn location_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
+fn location_of(policies: &Policies, record: &Record) -> Option<(ColdLocation, bool)> {
     match policies.of(record)? {
         (Tier::Cold(place), due_ms) => Some((place, due_ms <= unix_ms())),
         (Tier::Shards(_), _) => None,
@@ -167,7 +167,11 @@ impl Peers {
     }
 
     /// The uploads of a blob that other holders have, and whether this node is to make one.
-    async fn uploads_of(&self, blob: BlobHash, place: &ColdPlace) -> BlobResult<(Vec<Cold>, bool)> {
+    async fn uploads_of(
+        &self,
+        blob: BlobHash,
+        place: &ColdLocation,
+    ) -> BlobResult<(Vec<Cold>, bool)> {
         let known: NodeResults<Vec<Option<Record>>> = self.ask_present("known", &vec![blob]).await;
         let known =
             known.into_iter().filter_map(|(node, it)| Some((NodeId(node), it.ok()?.pop()??)));
@@ -184,7 +188,7 @@ impl Peers {
     async fn cool(
         &self,
         record: Record,
-        place: ColdPlace,
+        place: ColdLocation,
         mut uploads: Vec<Cold>,
     ) -> BlobResult<()> {
         let cold = match uploads.pop() {

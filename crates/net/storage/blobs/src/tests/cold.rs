@@ -3,7 +3,7 @@
 use super::rig::{MIB, Rig, noise};
 use crate::cold::ColdTierTask;
 use crate::store::unix_ms;
-use crate::{BlobError, ColdPlace, Policy, Tier};
+use crate::{BlobError, ColdLocation, Policy, Tier};
 
 async fn pass(rig: &Rig, nodes: std::ops::Range<usize>) {
     // One holder uploads, and the others follow.
@@ -30,7 +30,7 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
     let large = noise(1, 3 * MIB);
     let small = noise(2, 99_000);
     let blobs = [rig.put(0, "old/a", 0, &large).await, rig.put(0, "old/b", 0, &small).await];
-    let place = ColdPlace {
+    let place = ColdLocation {
         location: server.path().display().to_string(),
         credentials: None,
         space: String::new(),

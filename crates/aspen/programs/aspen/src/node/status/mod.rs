@@ -19,7 +19,7 @@ use aspen_api::status::{
     ClusterStatus, GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
 };
 use aspen_api::{ApiError, ErrorCode, MemberId, family};
-use aspen_door::{Access, Credentials, Refusal, Web, WebServices};
+use aspen_listener::{Access, Credentials, Refusal, Web, WebServices};
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderName, header};

@@ -167,11 +167,12 @@ impl Cluster {
         let running = self.running();
         let open: Vec<_> = running.values().filter(|running| running.takes_clients).collect();
         let node = &open[turn.checked_rem(open.len())?].node;
-        let doors = node
+        let listeners = node
             .log
             .lines()
             .filter_map(|line| line.split_once("a door is open: ")?.1.split_once('='));
-        let mut all: Addresses = doors.map(|(name, at)| (name.to_uppercase(), at.into())).collect();
+        let mut all: Addresses =
+            listeners.map(|(name, at)| (name.to_uppercase(), at.into())).collect();
         all.push(("HTTP".into(), node.field("http")));
         let of_member = ticket_path(node.folder());
         let (scheme, of_client) = if self.has_guests() {

@@ -9,9 +9,9 @@ use crate::process::until;
 use crate::ran::Ran;
 
 /// The ports of a node, with their TLS.
-struct Doors<'m>(&'m Machine);
+struct Listeners<'m>(&'m Machine);
 
-impl Doors<'_> {
+impl Listeners<'_> {
     fn status(&self, port: u16, path: &str, more: &[&str]) -> u16 {
         let mut curl = self.0.command(Path::new("curl"));
         curl.args(["-qsS", "--cacert", "ca.pem", "-o", "body", "-w", "%{http_code}"]);
@@ -54,16 +54,16 @@ fn cluster() -> (Machine, String) {
     node.json("secret put app password=x");
     let policy = r#"{"policy": "path \"secret/*\" { capabilities = [\"read\"] }"}"#;
     let more = ["-H", &format!("X-Vault-Token: {login}"), "-X", "PUT", "-d", policy];
-    assert_eq!(Doors(&node).status(7080, "/v1/sys/policies/acl/developer", &more), 204);
+    assert_eq!(Listeners(&node).status(7080, "/v1/sys/policies/acl/developer", &more), 204);
     (node, login)
 }
 
 #[test]
 fn each_role_opens_its_doors_until_its_name_is_removed() {
     let (node, admin) = cluster();
-    let doors = Doors(&node);
+    let listeners = Listeners(&node);
     let all = "browse clone push etcd-get etcd-put vault";
-    assert_eq!([doors.opened_by(&admin), doors.opened_by("")], [all, ""]);
+    assert_eq!([listeners.opened_by(&admin), listeners.opened_by("")], [all, ""]);
     for (rights, open) in [
         ("--role admin", all),
         ("--role developer", all),
@@ -71,9 +71,9 @@ fn each_role_opens_its_doors_until_its_name_is_removed() {
         ("--capability full:other/ --capability repo-admin:other/", ""),
     ] {
         let token = node.text(&format!("user add alice {rights}"), "token");
-        assert_eq!(doors.opened_by(&token), open, "{rights}");
+        assert_eq!(listeners.opened_by(&token), open, "{rights}");
         node.json("user rm alice");
-        assert_eq!(doors.opened_by(&token), "", "{rights}");
+        assert_eq!(listeners.opened_by(&token), "", "{rights}");
     }
 }
 
@@ -108,7 +108,7 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
         let values: Vec<_> = key.lines().filter_map(|line| Some(line.split_once('=')?.1)).collect();
         let more = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &values[..2].join(":")];
         let more = [&more[..], &["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]].concat();
-        Doors(&node).status(9000, "/", &more) == 200
+        Listeners(&node).status(9000, "/", &more) == 200
     };
     let own = key("own");
     let of_billing = key("billing");
@@ -163,15 +163,19 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
     let role = r#"{"bound_subject": "probe", "user_claim": "sub", "policies": "developer"}"#;
     let (node, admin) = cluster();
     let login = format!(r#"{{"role": "ci", "jwt": "{jwt}"}}"#);
-    let doors = Doors(&node);
-    let log_in = || doors.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
+    let listeners = Listeners(&node);
+    let log_in = || listeners.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
     for of_alice in ["config", "role/ci"] {
         let alice = node.text("user add alice --role admin", "token");
         for (path, body) in [("config", config), ("role/ci", role)] {
             let token =
                 format!("X-Vault-Token: {}", if path == of_alice { &alice } else { &admin });
             assert_eq!(
-                doors.status(7080, &format!("/v1/auth/jwt/{path}"), &["-H", &token, "-d", body]),
+                listeners.status(
+                    7080,
+                    &format!("/v1/auth/jwt/{path}"),
+                    &["-H", &token, "-d", body]
+                ),
                 204
             );
         }
@@ -180,9 +184,9 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
         let answer: serde_json::Value =
             serde_json::from_slice(&fs::read(node.path("body")).unwrap()).unwrap();
         let token = answer["auth"]["client_token"].as_str().unwrap();
-        assert_eq!(doors.opened_by(token), "vault");
+        assert_eq!(listeners.opened_by(token), "vault");
         assert!(node.json("user rm alice")["ended"].to_string().contains("JWT"));
-        assert_eq!((log_in(), &*doors.opened_by(token)), (400, ""), "{of_alice}");
+        assert_eq!((log_in(), &*listeners.opened_by(token)), (400, ""), "{of_alice}");
     }
     until("the audit", || {
         node.cli("admin audit").text().contains(r#"login" as "probe""#).then_some(())

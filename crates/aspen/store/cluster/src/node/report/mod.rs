@@ -227,7 +227,7 @@ impl ClusterNode {
         let config = &self.0.consensus.config;
         let is_guest = match caller {
             Origin::Process => false,
-            Origin::Door(_) => true,
+            Origin::Listener(_) => true,
             Origin::Mesh(caller) if (config.is_guest)(caller.node_id()) => true,
             Origin::Mesh(caller) => {
                 ensure(!(config.lacks_new_secret)(caller.node_id()), old_ticket).map(|()| false)?

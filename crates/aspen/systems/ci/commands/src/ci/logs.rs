@@ -11,7 +11,7 @@ use aspen_client::Client;
 use aspen_command::values::json_value;
 use aspen_command::{Exit, Failure, Outcome, ended_with};
 use aspen_forge_commands::forge::failed;
-use aspen_worker::persist;
+use aspen_worker::retry;
 use futures_util::future::try_join_all;
 use net_commands::process::Signals;
 use net_commands::{output_closed, say};
@@ -51,7 +51,7 @@ impl Logs<'_> {
     async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, Halt> {
         let answer = match self.client.send(request.clone()).await {
             Err(error) if self.should_follow && error.code.is_retryable() => {
-                persist(self.client, request).await
+                retry(self.client, request).await
             }
             answer => answer,
         };

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::try_join;
 use net_blobs::{BlobError, BlobHash, KeepOptions, Part};
-use net_door::Client;
+use net_listener::Client;
 use tokio::sync::mpsc::Sender;
 
 use super::{check_name, file_link, info};

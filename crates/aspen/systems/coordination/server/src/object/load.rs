@@ -13,7 +13,7 @@ use crate::record::{Replies, asked, read};
 /// First byte of the names of rows that are not loaded.
 const PAYLOADS: u8 = 0x80;
 /// Revisions in which answers are looked for to requests of clients that have seen no revision.
-const LOOK_BACK: u64 = 1_000;
+const REPLY_SEARCH_REVISIONS: u64 = 1_000;
 
 impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     /// Reads the state, and the answers that its last transaction gave.
@@ -81,7 +81,8 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         match since {
             // A client that has seen no revision yet may have asked at any time.
             Some(Revision(0)) => {
-                self.load_replies(Revision(before.0.saturating_sub(LOOK_BACK)), before).await
+                self.load_replies(Revision(before.0.saturating_sub(REPLY_SEARCH_REVISIONS)), before)
+                    .await
             }
             Some(since) => self.load_replies(since, before).await,
             None => Ok(()),

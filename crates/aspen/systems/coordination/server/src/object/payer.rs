@@ -7,7 +7,7 @@ use aspen_api::team::TeamName;
 use aspen_api::{ApiError, KeyValueStore, LogTime};
 
 use super::Object;
-use crate::executor::Asked;
+use crate::executor::PendingOperation;
 use crate::machine::Machine;
 
 /// Time for which further data of a full team is refused at once. Each failed transaction makes the object load
@@ -24,7 +24,7 @@ pub(super) enum Payer {
 }
 
 /// A team whose data the store has refused.
-pub(super) struct FullShare {
+pub(super) struct QuotaExceeded {
     team: Option<TeamName>,
     until_ms: LogTime,
     error: ApiError,
@@ -39,7 +39,7 @@ impl Payer {
     }
 
     /// Whether an operation may join the transaction.
-    pub(super) fn covers<M: Machine>(&self, asked: &Asked<M>) -> bool {
+    pub(super) fn covers<M: Machine>(&self, asked: &PendingOperation<M>) -> bool {
         match self {
             Self::OfData(team) => *team == asked.team || !M::adds_data(&asked.operation),
             Self::Open | Self::First(_) => true,
@@ -47,7 +47,7 @@ impl Payer {
     }
 
     /// Notes an operation of the transaction.
-    pub(super) fn add<M: Machine>(&mut self, asked: &Asked<M>) {
+    pub(super) fn add<M: Machine>(&mut self, asked: &PendingOperation<M>) {
         if M::adds_data(&asked.operation) {
             *self = Self::OfData(asked.team.clone());
         } else if matches!(self, Self::Open) && !M::consumes(&asked.operation) {
@@ -67,24 +67,29 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             }
             Payer::OfData(team) => {
                 let until_ms = self.executor.member.log_time().plus_ms(REFUSE_MS);
-                self.full_share = Some(FullShare { team, until_ms, error });
-                self.refuse_full_share();
+                self.full_share = Some(QuotaExceeded { team, until_ms, error });
+                self.refuse_over_quota();
             }
         }
     }
 
     /// Fails the operations that add data of a team which was just refused.
-    pub(super) fn refuse_full_share(&mut self) {
+    pub(super) fn refuse_over_quota(&mut self) {
         let Some(full) = self.full_share.take() else { return };
         if self.executor.member.log_time() < full.until_ms {
-            let is_refused =
-                |asked: &Asked<M>| asked.team == full.team && M::adds_data(&asked.operation);
+            let is_refused = |asked: &PendingOperation<M>| {
+                asked.team == full.team && M::adds_data(&asked.operation)
+            };
             self.fail_if(&full.error, is_refused);
             self.full_share = Some(full);
         }
     }
 
-    pub(super) fn fail_if(&mut self, error: &ApiError, is_refused: impl Fn(&Asked<M>) -> bool) {
+    pub(super) fn fail_if(
+        &mut self,
+        error: &ApiError,
+        is_refused: impl Fn(&PendingOperation<M>) -> bool,
+    ) {
         for asked in std::mem::take(&mut self.waiting) {
             if is_refused(&asked) {
                 // Its caller may be gone.

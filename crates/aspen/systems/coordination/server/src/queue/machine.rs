@@ -19,7 +19,7 @@ use crate::machine::{Machine, Moment, RowChange};
 use crate::rows::{Objects, QUEUES};
 
 /// Items that an operation cleans away beside what it does, if few wait for it.
-const CLEANED: usize = 4;
+const CLEANUP_BATCH: usize = 4;
 /// Items that may wait for it before operations do as much as they can.
 const MAX_UNCLEAN: usize = 10_000;
 /// Time for which the record of a deleted queue outlives the rows of its deduplication ids.
@@ -207,7 +207,7 @@ impl Machine for Queue {
             return None;
         }
         let answer = self.carry_out(operation, moment.now_ms);
-        self.clean(if self.unclean.len() > MAX_UNCLEAN { MAX_ROWS } else { CLEANED });
+        self.clean(if self.unclean.len() > MAX_UNCLEAN { MAX_ROWS } else { CLEANUP_BATCH });
         Some(answer)
     }
 

@@ -128,10 +128,10 @@ async fn release(node: &Node, kind: Kind, holder: u64, fencing_token: u64) -> bo
 }
 
 /// Asks the node that leads, as a client does, until one answers.
-async fn persist(leader: Arc<Mutex<Node>>, wish: (Kind, u64, u64), counter: u64) -> Option<u64> {
+async fn retry(leader: Arc<Mutex<Node>>, request: (Kind, u64, u64), counter: u64) -> Option<u64> {
     loop {
         let node = leader.lock().unwrap().clone();
-        match acquire(&node, wish, counter).await {
+        match acquire(&node, request, counter).await {
             Ok(answer) => return answer,
             Err(error) => assert_eq!(error.code, ErrorCode::NotLeader, "{error}"),
         }
@@ -183,7 +183,7 @@ impl World {
                 self.requests += 1;
                 // Away from the numbers that the node chooses.
                 let counter = 1_000_000 + self.requests;
-                let asking = persist(self.leader.clone(), (kind, holder, size), counter);
+                let asking = retry(self.leader.clone(), (kind, holder, size), counter);
                 self.waiting.insert(holder, (size, tokio::spawn(asking)));
             }
             Step::GiveUp(holder) => {

@@ -12,9 +12,9 @@ use crate::node::{Node, name};
 use crate::queue::dequeue;
 
 /// Refuses all transactions of the team `full`.
-struct FullShare;
+struct QuotaExceeded;
 
-impl Interceptor for FullShare {
+impl Interceptor for QuotaExceeded {
     fn read(&self, _: &ReadKey) -> Option<BoxFuture<'_, Result<ReadResult, ApiError>>> {
         None
     }
@@ -31,7 +31,7 @@ impl Interceptor for FullShare {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_team_fails_no_operation_of_another_team_on_its_queue() {
-    let node = Node::start().behind(Arc::new(FullShare));
+    let node = Node::start().behind(Arc::new(QuotaExceeded));
     let enqueue = |team: &'static str| {
         let request = QueueEnqueue { name: name("mail"), items: vec![NewItem::new(team)] };
         team::scope(Some(TeamName::new(team)), Box::pin(node.ask(request)))

@@ -8,12 +8,12 @@ use aspen_api::service::{Origin, Registry, Services};
 use aspen_api::testing::OpenGuard;
 use aspen_dns::{DnsSetRecord, DnsSetZone, RecordData, RecordType};
 use aspen_dns_server::{Settings, part};
-use aspen_door::Opening;
 use aspen_kv::{MemoryStore, Store};
+use aspen_listener::ListenerContext;
 use aspen_part::testing::site;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RecordType as WireType};
-use net_door::{DoorConfig, Doors};
+use net_listener::{ListenerConfig, Listeners};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
@@ -24,7 +24,7 @@ const LAST: u16 = 0xabcd;
 pub(crate) struct Server {
     pub(crate) addr: SocketAddr,
     services: Services,
-    doors: Doors,
+    listeners: Listeners,
 }
 
 impl Server {
@@ -40,12 +40,13 @@ impl Server {
             registry.with_shared(service).unwrap()
         });
         let services = Services::new(Arc::new(registry), Origin::Process);
-        let config = DoorConfig::new("127.0.0.1:0".parse().unwrap());
+        let config = ListenerConfig::new("127.0.0.1:0".parse().unwrap());
         let host = config.addr.ip();
-        let opening = Opening { config, tls: None, outer_host: host, services: services.clone() };
-        let mut doors = Doors::new();
-        let addr = part.doors.remove(0).open(&mut doors, opening).await.unwrap();
-        let server = Self { addr, services, doors };
+        let opening =
+            ListenerContext { config, tls: None, outer_host: host, services: services.clone() };
+        let mut listeners = Listeners::new();
+        let addr = part.listeners.remove(0).open(&mut listeners, opening).await.unwrap();
+        let server = Self { addr, services, listeners };
         let is_enabled = None;
         let default_ttl_seconds = None;
         let description = None;
@@ -106,7 +107,7 @@ impl Server {
     }
 
     pub(crate) async fn stop(self) -> bool {
-        self.doors.close(Duration::from_secs(5)).await
+        self.listeners.close(Duration::from_secs(5)).await
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::limits::{MAX_SKIPPED_MESSAGE_BYTES, SOCKET_MESSAGE_TIME, SOCKET_PATIENCE};
+use crate::limits::{MAX_SKIPPED_MESSAGE_BYTES, SOCKET_IDLE_TIMEOUT, SOCKET_MESSAGE_TIME};
 
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The bits of a frame's first byte.
@@ -32,7 +32,7 @@ const PONG: u8 = FINAL | 10;
 /// The bit of a frame's second byte.
 const MASKED: u8 = 0x80;
 const CONTROL_BYTES: u64 = 125;
-/// Bytes that a client must read within [`SOCKET_PATIENCE`].
+/// Bytes that a client must read within [`SOCKET_IDLE_TIMEOUT`].
 const WRITE_BYTES: usize = 64 << 10;
 /// Bytes that are charged and read at once. A multiple of the length of a mask.
 const READ_BYTES: usize = 8 << 10;
@@ -96,7 +96,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut begun = None::<Instant>;
         let mut total = 0;
         loop {
-            let (first, len, mask) = within(SOCKET_PATIENCE, self.head()).await?;
+            let (first, len, mask) = within(SOCKET_IDLE_TIMEOUT, self.head()).await?;
             let mask = mask.ok_or_else(|| invalid("a client must mask its frames"))?;
             let spent = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
             let left = SOCKET_MESSAGE_TIME.checked_sub(spent).ok_or_else(too_slow)?;
@@ -125,7 +125,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 let piece = (len - start).min(READ_BYTES as u64);
                 charge.resize(2 * (message.len() as u64 + piece))?;
                 let left = SOCKET_MESSAGE_TIME.saturating_sub(begun.elapsed());
-                within(left.min(SOCKET_PATIENCE), self.payload(piece, mask, &mut message)).await?;
+                within(left.min(SOCKET_IDLE_TIMEOUT), self.payload(piece, mask, &mut message))
+                    .await?;
             }
             if first & FINAL != 0 {
                 return Ok(if fits {
@@ -190,7 +191,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         if !self.is_writing {
             self.frame(CLOSE, &[&status.to_be_bytes(), reason.as_bytes()].concat()).await?;
         }
-        within(SOCKET_PATIENCE, self.output.shutdown()).await
+        within(SOCKET_IDLE_TIMEOUT, self.output.shutdown()).await
     }
 
     async fn frame(&mut self, first: u8, payload: &[u8]) -> Result<(), ApiError> {
@@ -201,9 +202,9 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         };
         self.is_writing = true;
         for piece in [&head[..]].into_iter().chain(payload.chunks(WRITE_BYTES)) {
-            within(SOCKET_PATIENCE, self.output.write_all(piece)).await?;
+            within(SOCKET_IDLE_TIMEOUT, self.output.write_all(piece)).await?;
         }
         self.is_writing = false;
-        within(SOCKET_PATIENCE, self.output.flush()).await
+        within(SOCKET_IDLE_TIMEOUT, self.output.flush()).await
     }
 }

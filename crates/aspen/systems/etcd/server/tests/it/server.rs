@@ -7,10 +7,10 @@ use aspen_api::cluster::{GetRaftMetrics, RaftMetricsResult, RaftState};
 use aspen_api::service::{Caller, Family, Origin, Registry, Routes, Service, Services, Tier};
 use aspen_api::testing::OpenGuard;
 use aspen_api::{ApiError, MemberId, family};
-use aspen_etcd::EtcdDoor;
+use aspen_etcd::EtcdListener;
 use aspen_kv::{KvService, LeaseService, MemoryStore};
 use aspen_part::TokenPolicy;
-use net_door::{DoorConfig, DoorLimits, Doors, Hosts};
+use net_listener::{Hosts, ListenerConfig, ListenerLimits, Listeners};
 use serde_json::Value;
 
 use crate::http::{Stream, ask};
@@ -50,7 +50,7 @@ impl Service for Node {
 /// An open server and its store.
 pub(crate) struct Server {
     pub(crate) store: Arc<MemoryStore>,
-    _doors: Doors,
+    _listeners: Listeners,
     pub(crate) addr: SocketAddr,
 }
 
@@ -67,20 +67,23 @@ impl Server {
             .and_then(|all| all.with(KvService { clients: store.clone(), services: store.clone() }))
             .and_then(|all| all.with(LeaseService(store.clone())));
         let services = Services::new(Arc::new(registry.unwrap()), Origin::Process);
-        let door = EtcdDoor {
+        let server = EtcdListener {
             judged: services.clone(),
             own: services,
             tokens,
             certified: None,
             url: Box::new(|addr| format!("http://{addr}")),
         };
-        let limits = DoorLimits { idle: None, ..DoorLimits::default() };
+        let limits = ListenerLimits { idle: None, ..ListenerLimits::default() };
         let addr = "127.0.0.1:0".parse().unwrap();
-        let config =
-            DoorConfig { limits, hosts: Hosts::new(["known".to_owned()]), ..DoorConfig::new(addr) };
-        let mut doors = Doors::new();
-        let addr = doors.open(door, config).await.unwrap();
-        Self { store, _doors: doors, addr }
+        let config = ListenerConfig {
+            limits,
+            hosts: Hosts::new(["known".to_owned()]),
+            ..ListenerConfig::new(addr)
+        };
+        let mut listeners = Listeners::new();
+        let addr = listeners.open(server, config).await.unwrap();
+        Self { store, _listeners: listeners, addr }
     }
 
     /// The status and the answer of a call.

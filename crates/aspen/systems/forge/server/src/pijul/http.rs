@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use aspen_api::team::{TeamName, scope};
 use aspen_api::{ApiError, ErrorCode};
-use aspen_door::{Access, Web};
 use aspen_forge::{Branch, InvalidName, PijulHash, RepoName, Role};
+use aspen_listener::{Access, Web};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, State};
@@ -20,7 +20,7 @@ use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use net_door::Client;
+use net_listener::Client;
 use tokio::time::Instant;
 
 use super::{Channel, password};
@@ -95,7 +95,7 @@ async fn admit(
     if matches!(person, Person::Visitor) && role == Role::Write {
         return Err(password::missing(&repo));
     }
-    // The door recognizes only tokens.
+    // The listener recognizes only tokens.
     if let (Person::Holder(..), Some(client)) = (&person, request.extensions.get::<Client>()) {
         client.prove();
     }

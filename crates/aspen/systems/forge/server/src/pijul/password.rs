@@ -115,6 +115,6 @@ impl Forge {
             .iter()
             .map(|sealed| cipher(&password, &sealed.bytes))
             .find(|token| password_of(id, token) == password);
-        self.holder(Origin::Door("http"), token.ok_or_else(|| missing(name))?).await
+        self.holder(Origin::Listener("http"), token.ok_or_else(|| missing(name))?).await
     }
 }

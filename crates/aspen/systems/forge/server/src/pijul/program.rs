@@ -17,7 +17,7 @@ use crate::limits::{
     GIT_COMMAND_TIME, GIT_PACK_TIME, MAX_GIT_OUTPUT_BYTES, MAX_PIJUL_DATABASE_BYTES,
     MAX_PIJUL_MEMORY_BYTES, PIJUL_CHECK_TIME,
 };
-use crate::process::{Allowance, Process, read_up_to};
+use crate::process::{Process, ProcessLimits, read_up_to};
 use crate::{ApiResult, file_error, too_large, unavailable};
 
 /// Pijul is in beta. Members must compute equal states, and checks rely on how this version ends a session.
@@ -47,7 +47,7 @@ pub(super) struct Call {
     command: Command,
     folder: PathBuf,
     time: Duration,
-    allowance: Allowance,
+    allowance: ProcessLimits,
 }
 
 /// What a command did.
@@ -76,7 +76,7 @@ impl Call {
         // The stack of each thread counts as memory.
         command.env("TOKIO_WORKER_THREADS", "2").stdin(Stdio::null()).stdout(Stdio::null());
         let allowance =
-            Allowance { memory: MAX_PIJUL_MEMORY_BYTES, file: Some(MAX_PIJUL_DATABASE_BYTES) };
+            ProcessLimits { memory: MAX_PIJUL_MEMORY_BYTES, file: Some(MAX_PIJUL_DATABASE_BYTES) };
         Self { command, folder: folder.to_owned(), time: PIJUL_CHECK_TIME, allowance }
     }
 
@@ -89,7 +89,7 @@ impl Call {
 
     /// Raises the limits, so that changes that have passed their checks always fit.
     pub(super) fn for_replay(self) -> Self {
-        let allowance = Allowance { memory: 2 * MAX_PIJUL_MEMORY_BYTES, file: None };
+        let allowance = ProcessLimits { memory: 2 * MAX_PIJUL_MEMORY_BYTES, file: None };
         Self { time: GIT_PACK_TIME, allowance, ..self }
     }
 

@@ -55,7 +55,7 @@ pub(crate) async fn file(mut visit: Visit, words: &[&str]) -> ApiResult<Response
     if !start.is_cut {
         return Ok(respond(&place.path, kind, start.bytes.into()));
     }
-    // The download may wait for its turn among the node's fetches. Other pages need not wait for it.
+    // The download may wait for its permit among the node's fetches. Other pages need not wait for it.
     drop((visit, start));
     let stream =
         open.git.call(["cat-file", "blob", &entry.id.to_string()]).stream("raw files").await?;

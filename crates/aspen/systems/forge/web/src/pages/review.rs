@@ -227,7 +227,7 @@ struct Conversation<'a> {
     visit: &'a Visit,
     review: &'a Review,
     markdown: Markdown<'a>,
-    /// The comments on each line of the patch's head, with their places in the timeline.
+    /// The comments on each line of the patch's head, with their positions in the timeline.
     threads: BTreeMap<(Vec<u8>, u32), Thread<'a>>,
     in_diff: BTreeSet<usize>,
     /// The form for a new comment, with its line.
@@ -333,5 +333,5 @@ fn event(visit: &Visit, index: usize, action: &Action) -> Markup {
     }
 }
 
-/// The comments on one line: their places in the timeline, their entries and their texts.
+/// The comments on one line: their positions in the timeline, their entries and their texts.
 type Thread<'a> = Vec<(usize, &'a Entry, &'a str)>;

@@ -14,7 +14,7 @@ use aspen_jobs::requests::{
 };
 use aspen_jobs::shell::exit_code_in;
 use aspen_jobs::{Job, JobId, JobStatus, JobType};
-use aspen_worker::{Link, persist};
+use aspen_worker::{Link, retry};
 use net_commands::process::Signals;
 use net_commands::{output_closed, say};
 use net_types::visible;
@@ -71,7 +71,7 @@ impl Follow<'_> {
                     "the cluster does not answer, still waiting: {}",
                     error.message
                 ));
-                persist(self.client, request).await
+                retry(self.client, request).await
             }
             answer => answer,
         }

@@ -47,7 +47,8 @@ impl Spares {
 }
 
 impl JobTable {
-    /// Fails unless a team has room for one new job of this size. A hook gets `TOO_LARGE` if waiting is futile.
+    /// Fails unless a team has capacity for one new job of this size. A hook gets `TOO_LARGE` if waiting is
+    /// futile.
     pub(super) fn ensure_single(&mut self, team: &Team, bytes: usize) -> Result<(), ApiError> {
         if !matches!(team, Team::Hook { .. }) {
             return self.ensure_storage(team, bytes);
@@ -91,7 +92,8 @@ impl JobTable {
         tight.into_iter().filter_map(begin).collect()
     }
 
-    /// Removes a job that the search has found, unless its hook has room again. Its finished rows were read.
+    /// Removes a job that the search has found, unless its hook has capacity again. Its finished rows were
+    /// read.
     pub(crate) fn trim(&mut self, team: &Team, id: &JobId) {
         // A user may have retried the job since the search, which also skips damaged rows.
         let Ok(Some(row)) = self.draft.finished(id.number) else { return };

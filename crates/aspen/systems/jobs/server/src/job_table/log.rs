@@ -37,10 +37,10 @@ const LOSS_NOTE: &[u8] =
 /// The end of a running job's log.
 #[derive(Clone, Default)]
 pub(crate) struct LiveLog {
-    /// The place of its first byte.
+    /// The offset of its first byte.
     at: u64,
     bytes: Bytes,
-    /// When it began at that place.
+    /// When it began at that offset.
     since_ms: u64,
     /// Whether the attempt began under an earlier leader, and this leader has got none of its output.
     is_inherited: bool,
@@ -69,7 +69,7 @@ pub(super) struct LiveLogs {
 /// Output that is to become a blob.
 pub(crate) struct Upload {
     pub(crate) team: Team,
-    /// The place of the first byte.
+    /// The offset of the first byte.
     pub(crate) at: u64,
     pub(crate) bytes: Vec<u8>,
 }
@@ -175,7 +175,7 @@ impl JobTable {
         let Some(row) = self.held_by(report.worker, &report.attempt) else { return Ok(()) };
         let (new, due) = self.unstored(row, report)?;
         let (stored, live) = new.split_at(due);
-        let room = self.log_room(row, stored.len());
+        let room = self.log_space(row, stored.len());
         if !stored.is_empty()
             && let Some(mut open) = self.take_out(number)
         {
@@ -240,7 +240,7 @@ impl JobTable {
     /// Appends to the log of a job without a blob. The caller saves the job.
     pub(super) fn append_unsaved(&mut self, number: u64, bytes: &[u8]) {
         let Some(open) = self.open.get(&number) else { return };
-        let room = self.log_room(&open.row, bytes.len());
+        let room = self.log_space(&open.row, bytes.len());
         let Some(mut open) = self.take_out(number) else { return };
         self.append(&mut open.row, bytes, room, None);
         open.bytes = open.row.to_bytes().len();

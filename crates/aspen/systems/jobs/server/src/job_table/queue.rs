@@ -80,10 +80,10 @@ struct Lane {
 
 /// The unfinished jobs of one team.
 #[derive(Default)]
-pub(super) struct Turn {
+pub(super) struct TeamQueue {
     jobs: u64,
     running: u64,
-    /// Its place in the line of teams. A start moves it to the end.
+    /// Its position in the line of teams. A start moves it to the end.
     place: u64,
     /// The jobs that can start unless the type is held back, the suspects apart: see [`is_suspect`].
     pub(super) candidates: [BTreeSet<Rank>; 2],
@@ -116,7 +116,7 @@ pub(super) struct Queue {
     rules: Rules,
     pace: Pace,
     is_shared: bool,
-    pub(super) turns: BTreeMap<Team, Turn>,
+    pub(super) turns: BTreeMap<Team, TeamQueue>,
     lanes: BTreeMap<String, Lane>,
     pub(super) lines: BTreeMap<String, Line>,
     /// Jobs for each status, by its number.
@@ -125,7 +125,7 @@ pub(super) struct Queue {
     pub(super) parked: [u64; JobStatus::ALL.len()],
     /// When each pending job became due, and its number.
     pub(super) pending: BTreeSet<(u64, u64)>,
-    /// The place of its last start among all starts.
+    /// The position of its last start among all starts.
     pub(super) last_start: u64,
     pub(super) times: Times,
 }
@@ -137,7 +137,7 @@ pub(crate) fn lane_of(row: &Row) -> Option<Cow<'_, str>> {
 }
 
 fn set_candidate(
-    turns: &mut BTreeMap<Team, Turn>,
+    turns: &mut BTreeMap<Team, TeamQueue>,
     ((rank, is_suspect), team): (&(Rank, bool), &Team),
     is_in: bool,
 ) {
@@ -248,7 +248,7 @@ impl Queue {
         if self.rules.is_paused || !self.pace.allows(self.rules.all, self.running()) {
             return None;
         }
-        let first = |turn: &Turn| {
+        let first = |turn: &TeamQueue| {
             let [others, suspects] = &turn.candidates;
             let firsts =
                 others.first().into_iter().chain(suspects.first().filter(|_| may_be_suspect));
@@ -281,8 +281,10 @@ impl Queue {
                 self.is_shared = row.job.id.job_type.is_shared();
                 // A new team goes second to last: only the team of the latest start waits longer.
                 let place = (2 * self.last_start).saturating_sub(1);
-                self.turns
-                    .insert(row.team.clone(), Turn { jobs: 1, running, place, ..Turn::default() });
+                self.turns.insert(
+                    row.team.clone(),
+                    TeamQueue { jobs: 1, running, place, ..TeamQueue::default() },
+                );
             }
         }
     }

@@ -90,7 +90,7 @@ impl JobTable {
     }
 
     /// Says which limit is almost reached. One team at its quota is no trouble of the cluster.
-    pub(crate) fn complaint(&self) -> Option<String> {
+    pub(crate) fn quota_warning(&self) -> Option<String> {
         let Quotas { jobs, bytes, types, stored, .. } = &self.quotas;
         let limits = [
             (jobs.is_crowded(), "unfinished jobs"),

@@ -61,7 +61,7 @@ impl Expiring {
     }
 }
 
-/// The size in a reference to a blob; 0 for other values. The caller may understate it. That gains no room:
+/// The size in a reference to a blob; 0 for other values. The caller may understate it. That gains no space:
 /// members count the blob's real bytes for the team's quota of blobs, and workers refuse to read it.
 pub(super) fn blob_bytes(value: &[u8]) -> u32 {
     Reference::of(value).map_or(0, |blob| blob.bytes.min(MAX_COUNTED_JOB_BLOB_BYTES.into()) as u32)
@@ -171,7 +171,7 @@ impl JobTable {
 
     /// How much of its log a job that is in the job table may keep when it logs so many bytes more. Logs leave
     /// room in the quota for results and new jobs.
-    pub(super) fn log_room(&self, row: &Row, more: usize) -> usize {
+    pub(super) fn log_space(&self, row: &Row, more: usize) -> usize {
         let stored = &self.quotas.stored;
         let kept = row.kept_log_bytes();
         if stored.allows(&row.team, more + stored.used(&row.team) / 4) {
@@ -191,7 +191,7 @@ impl JobTable {
         self.quotas.log_blob_ends.add(&mut self.quotas.log_blobs, team, bytes, ends_ms);
     }
 
-    /// Fails unless a team has room for the answer to one more request.
+    /// Fails unless a team has capacity for the answer to one more request.
     pub(crate) fn ensure_answer(&self, team: &Team) -> Result<(), ApiError> {
         let what = "the answers to its requests of the last 15 minutes";
         let advice = "Try again in some minutes, or ask for a higher --job-storage-mib";

@@ -208,7 +208,7 @@ async fn trouble_with_large_values_uses_up_neither_an_attempt_nor_its_time() {
     let task = next(&worker).await;
     assert_eq!(task.data(), "loaded");
     sleep(seconds(4)).await;
-    let (_, secret) = tokio::join!(outage(), task.persist(|| async { link.blobs("secret") }));
+    let (_, secret) = tokio::join!(outage(), task.retry(|| async { link.blobs("secret") }));
     sleep(seconds(4)).await;
     assert_eq!((&secret.unwrap()[..], task.interruption()), (&b"secret"[..], None));
     let other = node.submit(new_job()).await;

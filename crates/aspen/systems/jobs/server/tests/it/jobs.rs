@@ -149,7 +149,7 @@ async fn the_end_of_a_long_log_is_kept_and_goes_with_the_job() {
     let text: Vec<u8> = (0..700_000).flat_map(|line| format!("{line}\n").into_bytes()).collect();
     for part in text.chunks(50_001) {
         task.log(part);
-        task.log_room().await;
+        task.log_space().await;
     }
     task.progress(200, "almost");
     task.finish(completed("result")).await;

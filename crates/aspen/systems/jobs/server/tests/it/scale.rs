@@ -175,7 +175,7 @@ async fn a_long_log_writes_little_to_the_store() {
     let text: Vec<u8> = (0..300_000).flat_map(|line| format!("{line}\n").into_bytes()).collect();
     for part in text.chunks(50_001) {
         task.log(part);
-        task.log_room().await;
+        task.log_space().await;
     }
     assert!(task.finish(completed("")).await);
     assert!(whole_log(&node, &id).await.1 == text);

@@ -64,7 +64,7 @@ impl System {
     ) -> Result<Outcome, Failure> {
         // Logins have a quota of their own, so that a team with too many secrets can log in and delete some.
         task.team.get_or_init(|| Some(TeamName::new(&format!("of the logins of {name}"))));
-        task.in_share(self.issue(token, task)).await
+        task.within_quota(self.issue(token, task)).await
     }
 
     /// Counts a use of a secret id. The last use deletes it.

@@ -13,9 +13,9 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
+use crate::audit_trail::Logs;
 use crate::cipher::SecretKey;
 use crate::key_file::KeyFile;
-use crate::trail::Logs;
 use crate::unsealer::{Members, Unsealer};
 
 mod arguments;
@@ -70,7 +70,7 @@ impl World {
         let rows = unsealer.unseal(1).await.unwrap().rows.clone();
         let root = std::fs::read_to_string(&unsealer.root_token).unwrap().trim().to_owned();
         let system = System {
-            member: Arc::new(aspen_part::testing::Alone),
+            member: Arc::new(aspen_part::testing::SingleNode),
             rows,
             engines: crate::engines().into(),
             check_token: Arc::new(|_, _| {

@@ -30,7 +30,7 @@ fn a_team_at_its_share_of_any_limit_is_refused_alone() {
             let job_type = format!("t{}", job_table.last_number);
             assert_eq!(submit(&mut job_table, &other, &job_type), Ok(()));
         }
-        assert_eq!((job_table.refused(), job_table.complaint()), (1, None));
+        assert_eq!((job_table.refused(), job_table.quota_warning()), (1, None));
     }
 }
 
@@ -40,7 +40,7 @@ fn a_full_cluster_says_so_and_takes_the_jobs_of_hooks() {
     job_table.quotas.jobs.count(&ADMIN, MAX_OPEN_JOBS, true);
     assert_eq!(submit(&mut job_table, &ADMIN, "a"), Err(ErrorCode::QuotaExceeded));
     assert_eq!(submit(&mut job_table, &Team::Hook { name: "h".to_owned() }, "a"), Ok(()));
-    assert!(job_table.complaint().unwrap().contains("unfinished jobs"));
+    assert!(job_table.quota_warning().unwrap().contains("unfinished jobs"));
 }
 
 #[test]

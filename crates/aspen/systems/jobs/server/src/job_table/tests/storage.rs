@@ -1,4 +1,4 @@
-//! Nothing that a job writes takes its team above its share.
+//! Nothing that a job writes takes its team above its quota.
 
 use aspen_api::ErrorCode;
 use aspen_jobs::Progress;

@@ -2,6 +2,8 @@
 //!
 //! Cargo compiles a package again for each set of features, with everything that depends on it. One feature of
 //! a small package such as `slab` makes `cargo test -p net-types` compile most of the workspace a second time.
+//!
+//! Also, clients link no server: each server crate uses one of [`SERVER_ONLY`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -20,6 +22,9 @@ const ALONE: [&str; 7] = [
     "mesh-sdk-typescript",
 ];
 
+/// Crates that only a node of a cluster needs.
+const SERVER_ONLY: [&str; 2] = ["aspen-part", "aspen-cluster"];
+
 /// Judges the repository.
 pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
     // The event bus is no part of `cargo test`. Its client for NATS adds features to a few small packages.
@@ -33,7 +38,18 @@ pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
             Violation::new(name, what, fix)
         }));
     }
+    let clients = tree(repo, &["-p", "aspen", "-p", "aspen-sdk", "--no-default-features"])?;
+    found.extend(servers(&clients).map(|name| {
+        let fix = format!("see `cargo tree -p aspen --no-default-features -i {name}`; use the system's `api` crate");
+        Violation::new("clients", format!("they link {name}"), fix)
+    }));
     Ok(found)
+}
+
+fn servers(tree: &str) -> impl Iterator<Item = &'static str> {
+    SERVER_ONLY
+        .into_iter()
+        .filter(|name| tree.lines().any(|line| line.split(' ').next() == Some(name)))
 }
 
 fn tree(repo: &Repo, package: &[&str]) -> Result<String, String> {
@@ -77,6 +93,12 @@ fn features(tree: &str) -> BTreeMap<String, BTreeSet<&str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_crate_in_a_client_is_found() {
+        let tree = "aspen v0.1.0 (/a)\naspen-partner v0.1.0 (/b)\naspen-cluster v0.1.0 (/c)";
+        assert_eq!(servers(tree).collect::<Vec<_>>(), ["aspen-cluster"]);
+    }
 
     #[test]
     fn a_package_with_other_features_is_found() {

@@ -1,8 +1,9 @@
-//! The commands for keys, leases and the members of the cluster.
+//! The commands for keys, leases, quotas and the members of the cluster.
 
 mod cluster;
 pub mod kv;
 mod lease;
+mod quota;
 
 use aspen_command::{Entry, Section};
 
@@ -30,6 +31,12 @@ pub fn entries() -> Vec<Entry> {
                 cluster::check(&command.command)?;
                 cluster::run(session.client()?, command).await
             },
+        )
+        .section(Section::Operation),
+        Entry::subcommands(
+            "quota",
+            "Show what each team stores, and its limit",
+            async |session, command| quota::run(session.client()?, command).await,
         )
         .section(Section::Operation),
     ]

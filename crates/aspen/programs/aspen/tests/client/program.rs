@@ -154,6 +154,34 @@ fn completions_need_no_cluster() {
 }
 
 #[test]
+fn links_only_choose_a_command() {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, usage) in [
+        ("aspen-cli", "Usage: aspen [OPTIONS] <COMMAND>"),
+        ("aspen-node", "Usage: aspen start"),
+        ("aspen-fuse", "Usage: aspen mount"),
+        ("net-mesh", "Usage: aspen mesh"),
+    ] {
+        let link = folder.path().join(name);
+        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_aspen"), &link).unwrap();
+        let mut command = crate::ran::isolated(&link);
+        command.arg("--help");
+        let help = Ran::finish(command, b"");
+        assert!(help.code == 0 && help.text().contains(usage), "{name}: {}", help.text());
+    }
+}
+
+#[test]
+fn an_unknown_command_names_the_group_that_has_it() {
+    let refused = run(&["semaphore", "acquire", "a"]);
+    assert!(
+        refused.code == 2 && refused.stderr.contains("aspen coord semaphore"),
+        "{}",
+        refused.stderr
+    );
+}
+
+#[test]
 fn a_result_that_cannot_be_written_is_said() {
     let member = Member::start(absent());
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();

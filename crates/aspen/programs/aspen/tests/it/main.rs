@@ -9,6 +9,7 @@ mod blobs;
 mod cli;
 mod clocks;
 mod cluster;
+mod contexts;
 mod counters;
 mod daemons;
 mod dev;

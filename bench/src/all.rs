@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::catalog::{self, Measurement};
-use crate::places;
+use crate::paths;
 use crate::report::results::{Attempt, Figure, Record, Results};
 
 const QUICK_DEADLINE: Duration = Duration::from_secs(3 * 60);
@@ -75,7 +75,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         files::save(&runner.results)?;
         eprintln!("  took {} s", begun.elapsed().as_secs());
     }
-    eprintln!("The results are in {}", places::root().join(files::PAGE).display());
+    eprintln!("The results are in {}", paths::root().join(files::PAGE).display());
     match runner.failed.join(" ").as_str() {
         "" => Ok(()),
         names => Err(format!("some rows are not measured. Repeat them with `bench all {names}`")),
@@ -84,7 +84,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
 
 impl Runner {
     fn new(is_quick: bool) -> Result<Self, String> {
-        if places::programs().ends_with("debug") {
+        if paths::programs().ends_with("debug") {
             return Err("the page shows only release builds. Pass --release to cargo".into());
         }
         let date = Command::new("date").args(["-u", "+%F"]).output();
@@ -115,7 +115,7 @@ impl Runner {
             let prepared = self.prepared.entry(need).or_insert_with(|| {
                 eprintln!("  preparing {need}");
                 logged(
-                    places::script("bench/prepare", need),
+                    paths::script("bench/prepare", need),
                     &format!("prepare-{need}"),
                     SLOW_DEADLINE,
                 )
@@ -162,7 +162,7 @@ impl Runner {
 }
 
 fn logged(command: Command, name: &str, deadline: Duration) -> Result<String, String> {
-    let folder = places::target().join("bench-logs");
+    let folder = paths::target().join("bench-logs");
     std::fs::create_dir_all(&folder)
         .map_err(|error| format!("cannot create bench-logs: {error}"))?;
     let log = folder.join(format!("{name}.log"));

@@ -112,7 +112,7 @@ pub(crate) fn in_memory(plan: &Plan) -> Outcome {
 
 /// The program that `crates/net/events/bus-durable/tests/servers` installed, or that of the path.
 pub(crate) fn nats_server() -> PathBuf {
-    crate::places::peer_program("nats-server")
+    crate::paths::peer_program("nats-server")
 }
 
 pub(crate) fn free_port() -> String {

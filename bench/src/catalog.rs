@@ -131,7 +131,7 @@ mod tests {
         for (_, it) in measurements() {
             assert!(names.insert(it.name), "{}", it.name);
             if let Run::Script(path) = it.source().run {
-                assert!(crate::places::root().join(path).is_file(), "{path}");
+                assert!(crate::paths::root().join(path).is_file(), "{path}");
             }
         }
         for name in HEADLINES.iter().map(|(name, _)| name).chain(SLOW) {

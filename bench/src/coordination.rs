@@ -1,4 +1,4 @@
-//! Watches, locks, queues and the etcd door, beside etcd.
+//! Watches, locks, queues and the etcd listener, beside etcd.
 
 mod etcd;
 

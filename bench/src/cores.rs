@@ -1,4 +1,4 @@
-//! The cores that one node uses under load at a door, and how long small calls of the mesh take meanwhile.
+//! The cores that one node uses under load at a listener, and how long small calls of the mesh take meanwhile.
 //!
 //! The clients run on the same machine, so the node cannot have all of its cores. They also wait for a core
 //! themselves, so the limit for a small call is a bare UDP echo in another process, under the same load.

@@ -62,7 +62,7 @@ impl Server {
     fn dnsmasq() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let port = free_port();
-        let mut dnsmasq = Command::new(crate::places::peer_program("dnsmasq"));
+        let mut dnsmasq = Command::new(crate::paths::peer_program("dnsmasq"));
         dnsmasq.args([
             "--keep-in-foreground",
             "--conf-file=/dev/null",

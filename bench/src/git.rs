@@ -118,7 +118,7 @@ impl Servers {
         let folder = tempfile::tempdir().unwrap();
         let (cluster, ours) = start_ours(folder.path());
         let (backend, base) = start_backend(folder.path());
-        let project = git(&crate::places::root(), &["rev-parse", "--show-toplevel"]);
+        let project = git(&crate::paths::root(), &["rev-parse", "--show-toplevel"]);
         git(folder.path(), &["clone", "--no-local", &project, "work"]);
         let work = folder.path().join("work");
         let urls = [ours, base];

@@ -250,7 +250,7 @@ pub(crate) fn write_512(plan: &Plan) -> Outcome {
     against_etcd(plan, 512, Operation::Put)
 }
 
-/// The same gRPC clients at our door and at etcd.
+/// The same gRPC clients at our listener and at etcd.
 fn at_the_door(plan: &Plan, operation: Operation) -> Outcome {
     crate::rpc::runtime().block_on(async {
         let folder = TempDir::new().unwrap();

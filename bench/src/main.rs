@@ -29,8 +29,8 @@ mod limits;
 mod logs;
 mod measure;
 mod objects;
+mod paths;
 mod peers;
-mod places;
 mod plugins;
 mod publish;
 mod relay;
@@ -121,13 +121,13 @@ fn run_one(name: &str, arguments: &Arguments) -> Result<(), String> {
     let measurement = catalog::find(name)?;
     println!("{name}: {}", measurement.about);
     for need in measurement.needs.iter().filter(|_| !arguments.prepared) {
-        run_script(places::script("bench/prepare", need))?;
+        run_script(paths::script("bench/prepare", need))?;
     }
     match measurement.run {
         Run::Code(run) => run(&Plan::new(arguments.quick)).print(name),
         Run::With(source) => run_one(source, arguments)?,
         Run::Script(path) => {
-            let mut script = places::script(path, "bench");
+            let mut script = paths::script(path, "bench");
             if arguments.quick {
                 script.envs([("BENCH_SECONDS", "10"), ("BENCH_MIB", "256")]);
             }

@@ -1,4 +1,4 @@
-//! The S3 door with 16 clients, beside SeaweedFS for small uploads, and else beside s3s-fs, which keeps objects
+//! The S3 listener with 16 clients, beside SeaweedFS for small uploads, and else beside s3s-fs, which keeps objects
 //! as plain files.
 //!
 //! Each object of ours is synced to the disk before the answer; both peers leave that to the system.
@@ -16,8 +16,8 @@ use tempfile::TempDir;
 
 use crate::bus::free_port;
 use crate::measure::{Outcome, Plan, Series};
+use crate::paths::peer_program;
 use crate::peers::node_program;
-use crate::places::peer_program;
 
 const CLIENTS: usize = 16;
 const TINY: usize = 1 << 10;
@@ -52,7 +52,7 @@ fn field(line: &str, name: &str) -> Option<String> {
     Some(rest.split_whitespace().next()?.to_owned())
 }
 
-/// Starts a node, and returns it with the address of its S3 door.
+/// Starts a node, and returns it with the address of its S3 listener.
 fn start_node(folder: &Path) -> (Child, String) {
     let mut node = Command::new(node_program());
     node.arg("start");

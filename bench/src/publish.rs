@@ -15,7 +15,7 @@ use crate::stream::on_its_thread;
 
 const EVENT_BYTES: usize = 64;
 const CHANNEL: &str = "bench/events";
-/// Events between two looks at what the subscriber has room for.
+/// Events between two looks at what the subscriber has space for.
 const STEP: usize = 512;
 
 /// Counts the events that come.

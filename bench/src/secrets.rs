@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::bus::free_port;
 use crate::measure::{Outcome, Plan, Series};
+use crate::paths::peer_program;
 use crate::peers::node_program;
-use crate::places::peer_program;
 
 const SECRET: &str = "secret/data/bench";
 const START_DEADLINE: Duration = Duration::from_secs(60);

@@ -21,7 +21,7 @@ pub(crate) struct Arrivals {
     latencies_ns: Mutex<Vec<u64>>,
 }
 
-/// What carries events: publishes one, and waits for room if it must.
+/// What carries events: publishes one, and waits for space if it must.
 pub(crate) trait Carrier {
     async fn publish(&mut self, event: Bytes);
 }

@@ -33,10 +33,10 @@ class Cluster(Nodes):
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
                 self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
-        eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["nodes"]) == self.count)
+        eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["items"]) == self.count)
 
     def leader(self):
-        found = eventually(lambda: [node for node in self.json("cluster", "status")["nodes"] if node["is_leader"]])
+        found = eventually(lambda: [node for node in self.json("cluster", "status")["items"] if node["is_leader"]])
         return int(re.search(r"127\.0\.0\.1:470(\d)", json.dumps(found))[1])
 
     def await_writes(self):

@@ -1,4 +1,4 @@
-# The programs, and the service unit of the Debian package.
+# The program with its links, and the service unit of the Debian package.
 { lib, rustPlatform, coreutils }:
 
 rustPlatform.buildRustPackage {
@@ -12,6 +12,7 @@ rustPlatform.buildRustPackage {
   doCheck = false;
 
   postInstall = ''
+    for link in aspen-cli aspen-fuse aspen-node net-mesh; do ln -s aspen $out/bin/$link; done
     install -Dm644 -t $out/lib/systemd/system packaging/files/aspen.service
     substituteInPlace $out/lib/systemd/system/aspen.service \
       --replace-fail /usr/bin/ $out/bin/ --replace-fail /bin/kill ${coreutils}/bin/kill

@@ -18,7 +18,7 @@ type Cluster struct {
 // ConnectOptions say which cluster to connect to.
 type ConnectOptions struct {
 	// Ticket is the text of a ticket, or a file with it that only you can read. Without it, Connect uses ASPEN_TICKET
-	// or finds the cluster of this machine.
+	// or the current context.
 	Ticket string
 	// Token is an access token, for a cluster that requires tokens: its text, or a file with it that only you can
 	// read. Without it, Connect uses ASPEN_TOKEN.

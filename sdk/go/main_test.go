@@ -67,7 +67,9 @@ func run(tests *testing.M) (int, error) {
 	os.Setenv("HOME", folder)
 	os.Unsetenv("ASPEN_TICKET")
 	os.Unsetenv("ASPEN_TOKEN")
-	stop, err := program("aspen", filepath.Join(os.Getenv("NET_MESH_PROGRAMS"), "aspen"), "dev")
+	os.Unsetenv("ASPEN_CONTEXT")
+	os.Unsetenv("XDG_CONFIG_HOME")
+	stop, err := program("Ctrl-C stops", filepath.Join(os.Getenv("NET_MESH_PROGRAMS"), "aspen"), "dev")
 	if err != nil {
 		return 1, err
 	}

@@ -22,14 +22,16 @@ ENDLESS = "WITH RECURSIVE t(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM t) SELEC
 
 
 class Nodes(nodes.Nodes):
-    """Subclasses name the command for queries."""
+    """Nodes that answer queries."""
+
+    program = "aspen"
 
     def engines(self, number):
         """The process ids of a node's engines."""
         return subprocess.run(["pgrep", "-P", str(self.nodes[number].pid), "net-sql"], capture_output=True).stdout.split()
 
     def sql(self, *words, **options):
-        answer = self.json(self.command, *words, **options)
+        answer = self.json("sql", *words, **options)
         return [tuple(row[column["name"]] for column in answer["columns"]) for row in answer["rows"]]
 
     def count_of(self, metric, query):
@@ -44,8 +46,6 @@ class Nodes(nodes.Nodes):
 
 
 class Mesh(Nodes):
-    program, command = "aspen", "sql"
-
     def form(self):
         self.first = None
         for number in range(self.count):
@@ -62,8 +62,6 @@ class Mesh(Nodes):
 
 class Cluster(Nodes):
     """A cluster with tokens and TLS."""
-
-    program, command = "aspen", "sql"
 
     def form(self):
         self.ports = [free_port() for _ in range(self.count)]

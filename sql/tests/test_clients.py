@@ -64,7 +64,7 @@ class Clients(Case):
 
     def test_every_declared_table_can_be_read(self):
         names = {name for (name,) in self.it.sql("SHOW TABLES")}
-        self.assertLess({table["name"] for table in self.it.json("sql", "table", "ls")["tables"]}, names)
+        self.assertLess({table["name"] for table in self.it.json("sql", "table", "ls")["items"]}, names)
         with self.it.connect() as own:
             for name in names:
                 own.execute(f"SELECT * FROM {name}").fetchall()

@@ -68,7 +68,7 @@ class Keys(Case):
         for turn in range(300):
             if turn % 20 == 0:
                 self.it.load({self.key(): self.value() for _ in range(60)})
-                self.it.cli("kv", "delete", self.key(), code=None)
+                self.it.cli("kv", "rm", self.key(), code=None)
                 self.revisions = [revision for (revision,) in ways[0].execute("SELECT DISTINCT mod_revision FROM kv")]
             query = f"SELECT key, value FROM kv WHERE key LIKE 'r/%' AND {self.condition(turn % 3)} ORDER BY 1"
             plain, *others = [way.execute(query).fetchall() for way in ways]
@@ -129,7 +129,7 @@ class Keys(Case):
         for value in "abc":
             self.it.cli("kv", "set", "old", value)
         [(revision,)] = self.it.sql("SELECT revision FROM kv_history WHERE key = 'old' AND value = 'b'")
-        self.it.cli("kv", "compact", revision)
+        self.it.cli("kv", "compact", revision, "--yes")
         answer = self.it.json("sql", "SELECT value FROM kv_history WHERE key = 'old' AND value <> 'b'")
         self.assertEqual(answer["rows"], [{"value": "c"}])
         self.assertIn("compacted", answer["warnings"][0])

@@ -55,7 +55,7 @@ class Logs(Case):
         self.assertEqual(self.it.sql(rest), [(str(50_000 * 2**62),)])
         self.assertLess(self.it.count_of("bytes_moved", rest), 20_000)
         for total in ["sum(value::bigint)", "max(value::bigint * 2)"]:
-            self.assertIn("has overflowed", self.it.cli("query", f"SELECT {total} FROM log('large')", code=2))
+            self.assertIn("has overflowed", self.it.cli("sql", f"SELECT {total} FROM log('large')", code=2))
 
     def test_another_replica_continues_and_counts_no_event_twice(self):
         (log, leader), count = self.far_log("long", 3), 60_000
@@ -85,7 +85,7 @@ class Logs(Case):
             # The names of the columns can come before the query has begun to read the log.
             query.stdout.readline()
             self.assertIn("xxx", query.stdout.readline())
-        self.it.cli("log", "trim", "trimmed", "--before", 59_000)
+        self.it.cli("log", "trim", "trimmed", "--before", 59_000, "--yes")
         for query, code in zip(queries, [6, 0]):
             self.assertIn("of the log trimmed: they were dropped", query.communicate()[1])
             self.assertEqual(query.returncode, code)
@@ -97,11 +97,11 @@ class Logs(Case):
             self.it.append(name, [1])
         self.kill(holder)
         query = "SELECT log FROM log('part/*')"
-        self.assertIn(log, self.it.cli("query", query, code=6))
-        answer = self.it.json("query", "--partial", query)
+        self.assertIn(log, self.it.cli("sql", query, code=6))
+        answer = self.it.json("sql", "--partial", query)
         self.assertEqual(answer["rows"], [{"log": "part/safe"}])
         self.assertIn(log, str(answer["missing"]))
-        self.it.cli("query", "SELECT * FROM log('typo*')", code=3)
+        self.it.cli("sql", "SELECT * FROM log('typo*')", code=3)
 
     def test_lineage_lists_the_ancestors_of_forks(self):
         self.it.cli("daemon", "run", HERE / "../../crates/net/compute/daemon/fixtures/counter.wat", "--name", "a", "--input", "clicks")

@@ -76,7 +76,7 @@ class Safety(Case):
         self.assertRaisesRegex(psycopg.OperationalError, "token", self.it.connect, password="guess")
         token = self.it.token("short", "read:")
         with self.it.connect(password=token) as own:
-            self.it.cli("token", "revoke", "short")
+            self.it.cli("token", "revoke", "short", "--yes")
             self.assertRaisesRegex(psycopg.OperationalError, "revoked", own.execute, ENDLESS)
         self.assertRaisesRegex(psycopg.OperationalError, "revoked", self.it.connect, password=token)
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::catalog::{HEADLINES, measurements};
-use crate::places::root;
+use crate::paths::root;
 use crate::report::results::Results;
 use crate::report::{Row, chart, page};
 

@@ -48,6 +48,8 @@ impl AspenCluster {
             .args(flags)
             .env("TMPDIR", folder)
             .env("XDG_RUNTIME_DIR", folder)
+            // The user's current context must stay as it is.
+            .env("XDG_CONFIG_HOME", folder)
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::null())

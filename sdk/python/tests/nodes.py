@@ -19,7 +19,7 @@ atexit.register(FOLDER.cleanup)
 os.environ["NET_CONFIG_DIR"] = os.path.join(FOLDER.name, "net")
 os.environ["XDG_RUNTIME_DIR"] = FOLDER.name
 os.environ["HOME"] = FOLDER.name
-for variable in ("ASPEN_TICKET", "ASPEN_TOKEN"):
+for variable in ("ASPEN_TICKET", "ASPEN_TOKEN", "ASPEN_CONTEXT", "XDG_CONFIG_HOME"):
     os.environ.pop(variable, None)
 # Waits for something that works have an end, so that a fault does not hang the tests.
 PATIENCE = 30

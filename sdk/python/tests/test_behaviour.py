@@ -343,7 +343,7 @@ class Behaviour(unittest.IsolatedAsyncioTestCase):
         real = _native.engine
         _native.engine = lambda: Spy(real())
         self.addCleanup(setattr, _native, "engine", real)
-        with Program(program("aspen"), "dev", ready="aspen"):
+        with Program(program("aspen"), "dev", ready="Ctrl-C stops"):
             for name in "ab":
                 if isinstance(steps, AsyncSteps):
                     await steps.start(name)

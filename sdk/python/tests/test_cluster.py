@@ -15,7 +15,7 @@ CLUSTER = None
 
 def setUpModule():
     global CLUSTER
-    CLUSTER = Program(program("aspen"), "dev", ready="aspen")
+    CLUSTER = Program(program("aspen"), "dev", ready="Ctrl-C stops")
 
 
 def tearDownModule():

@@ -45,6 +45,7 @@ class Conditions(unittest.TestCase):
                 small.client("infer", where="gpu.memory_gb >= 100").call("run", timeout=0.2)
             with self.assertRaises(net_mesh.InvalidArgument):
                 small.client("infer", where="gpu and").call("run")
-            (shown,) = json.loads(subprocess.check_output([program("aspen"), "--json", "rpc", "show", "infer.words"]))
+            printed = subprocess.check_output([program("aspen"), "--json", "rpc", "show", "infer.words"])
+            (shown,) = json.loads(printed)["items"]
             self.assertEqual((shown["shape"], shown["version"]), ("server_stream", "1.2.0"))
             self.assertEqual([shown["request"]["properties"]["prompt"], shown["response"]], [{"type": "string"}] * 2)

@@ -50,7 +50,7 @@ class Events(MeshTest):
     async def test_programs_of_the_command_line_take_part(self):
         with Program(program("aspen"), "mesh", "start", ready="listens on"):
             events = self.node.subscribe("notes")
-            command = [program("aspen"), "pub", "notes", "hello"]
+            command = [program("aspen"), "channel", "pub", "notes", "hello"]
             process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.DEVNULL)
             self.assertEqual((await self.soon(events.__anext__())).text, "hello")
             self.assertEqual(await process.wait(), 0)

@@ -35,14 +35,14 @@ class Operators(unittest.TestCase):
         self.assertTrue(operator.overview()["nodes"])
         for command in (operator.cordon, operator.drain, operator.enter_maintenance):
             self.assertIn("effects", command(name, preview=True))
-        self.assertEqual(operator.run("admin", "ls"), [])
+        self.assertEqual(operator.run("admin", "ls")["items"], [])
         self.assertEqual(operator.cordon(name)["state"], "cordoned")
         with operator.audit(follow=True) as audit:
             self.assertTrue(any("cordon" in line["what"] for line in audit))
         self.assertEqual(operator.drain(name, drain_for="5s", force=True)["state"], "drained")
         self.assertEqual(operator.uncordon(name)["state"], "in service")
         self.assertTrue(operator.freeze("--bad deploy", preview=True))
-        self.assertEqual(operator.run("admin", "status"), [])
+        self.assertEqual(operator.run("admin", "status")["items"], [])
         with self.assertRaises(net_mesh.NotFound):
             operator.cordon("no-such-machine")
         with self.assertRaises(net_mesh.InvalidArgument):
@@ -56,15 +56,15 @@ class Operators(unittest.TestCase):
             anyone, ann, bob = (node.operator(name, program=start[0]) for name in (None, "ann", "bob"))
             self.check(anyone)
             for name in ("ann", "bob"):
-                ann.run("admin", "operator", "add", name, key=anyone.run("mesh", "identity", "create", name)["identity"])
+                ann.run("admin", "operator", "create", name, key=anyone.run("mesh", "identity", "create", name)["identity"])
             with self.assertRaises(net_mesh.Denied):
                 anyone.cordon("box")
             waiting = ann.freeze("bad deploy", ttl="5m")["id"]
             self.assertIn("bad deploy", bob.sign(waiting, preview=True)["what"])
             bob.sign(waiting)
-            self.assertEqual(ann.run("admin", "status")[0]["state"], "frozen")
+            self.assertEqual(ann.run("admin", "status")["items"][0]["state"], "frozen")
             ann.sign(bob.thaw()["id"])
-            self.assertEqual(ann.run("admin", "status"), [])
+            self.assertEqual(ann.run("admin", "status")["items"], [])
             with self.assertRaisesRegex(net_mesh.Unavailable, "Install it"):
                 node.operator(program="no-such-program").health()
 

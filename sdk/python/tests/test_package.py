@@ -65,7 +65,7 @@ class Readme(unittest.TestCase):
         programs = dict(re.findall(r"```python\n# (\w+)\.py\n(.*?)```", text, re.DOTALL))
         os.chdir(tempfile.mkdtemp(dir=os.environ["HOME"]))
         with Program(sys.executable, "-c", programs.pop("greeter"), ready="ready"), Program(
-            program("aspen"), "dev", ready="aspen"
+            program("aspen"), "dev", ready="Ctrl-C stops"
         ), Program(sys.executable, "-c", programs.pop("worker"), ready="takes jobs"):
             said = {}
             for name, source in programs.items():

@@ -67,7 +67,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Connects to the cluster of this machine, or to the one that a ticket names.
+   * Connects to the cluster of the current context, or to the cluster that a ticket names.
    *
    * `ticket` is the text of a ticket, or a file with it that only you can read. Without a ticket or a token,
    * `ASPEN_TICKET` and `ASPEN_TOKEN` count, as for `aspen`.

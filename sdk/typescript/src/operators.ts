@@ -30,19 +30,19 @@ export class Operator {
     return stream<T>(this.#native, "stream", [words.map(String), optionsJson(options)], options);
   }
 
-  /** The verdict about all nodes and data: its `status` and its `faults`. */
+  /** The verdict about all nodes and data: its `status`, the `reasons` for people, and all `faults`. */
   async health(options?: WaitOptions): Promise<any> {
     return await run(this.#native, "health", [], options);
   }
 
-  /** The nodes, daemons, logs and failures that the deck shows. */
+  /** The nodes, daemons, logs and failures that `top --overview` shows. */
   async overview(options?: WaitOptions): Promise<any> {
-    return await this.run(["deck"], { ...options });
+    return await this.run(["top"], { ...options, overview: true });
   }
 
   /** Who did what. With `follow`, it waits for more. */
   audit(options?: WaitOptions & { who?: string; follow?: boolean }): Stream<any> {
-    return this.stream(["audit"], { ...options });
+    return this.stream(["admin", "audit"], { ...options });
   }
 
   /** Gives a node nothing new. */

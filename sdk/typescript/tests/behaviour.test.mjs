@@ -86,7 +86,7 @@ async function start(name) {
 let cluster;
 before(async () => {
   mkdirSync(folder, { recursive: true });
-  cluster = await background(program("aspen"), ["dev"], "aspen");
+  cluster = await background(program("aspen"), ["dev"], "Ctrl-C stops");
   await start("a");
   await start("b");
   known.kv = await sdk.Cluster.connect();

@@ -10,7 +10,7 @@ let cluster;
 let kv;
 before(async () => {
   await assert.rejects(Cluster.connect(), NotFound);
-  cluster = await background(program("aspen"), ["dev"], "aspen");
+  cluster = await background(program("aspen"), ["dev"], "Ctrl-C stops");
   kv = await Cluster.connect();
 });
 after(async () => {

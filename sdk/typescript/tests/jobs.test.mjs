@@ -18,7 +18,7 @@ let jobs;
 before(async () => {
   // Failures are expected here.
   mock.method(console, "error", () => {});
-  node = await background(program("aspen"), ["dev"], "aspen");
+  node = await background(program("aspen"), ["dev"], "Ctrl-C stops");
   cluster = await Cluster.connect();
   jobs = cluster.jobs;
 });

@@ -15,8 +15,9 @@ process.on("exit", () => {
 });
 // All programs of a test share a mesh and a cluster with each other, and with no one else.
 Object.assign(process.env, { NET_CONFIG_DIR: join(FOLDER, "net"), XDG_RUNTIME_DIR: FOLDER, HOME: FOLDER });
-delete process.env.ASPEN_TICKET;
-delete process.env.ASPEN_TOKEN;
+for (const name of ["ASPEN_TICKET", "ASPEN_TOKEN", "ASPEN_CONTEXT", "XDG_CONFIG_HOME"]) {
+  delete process.env[name];
+}
 /** Waits for something that works have an end, so that a fault does not hang the tests. */
 const PATIENCE_MS = 30_000;
 

@@ -17,7 +17,7 @@ after(async () => {
 });
 
 test("an operator repairs a member of a cluster", async (context) => {
-  context.after((await background(program("aspen"), ["dev"], "aspen")).stop);
+  context.after((await background(program("aspen"), ["dev"], "Ctrl-C stops")).stop);
   const cluster = await Cluster.connect();
   const operator = cluster.operator({ program: program("aspen") });
   await until(async () => (await operator.health()).status === "healthy");
@@ -41,7 +41,7 @@ test("a method is found by its schema, and called by its hardware", async (conte
   const service = node.serve("infer", { run, other: () => 0 });
   context.after(() => service.close());
   const operator = node.operator({ program: program("aspen") });
-  const found = await until(async () => (await operator.run(["rpc", "ls"], { field: "prompt" }))[0]);
+  const found = await until(async () => (await operator.run(["rpc", "ls"], { field: "prompt" })).items[0]);
   assert.deepEqual([found.service, found.version], ["infer.run", "1.2.0"]);
   assert.equal(await node.client("infer", { where: "cpu_cores >= 1" }).call("run"), 7);
   await assert.rejects(node.client("infer", { where: "cpu_cores < 1" }).call("run", null, { timeoutMs: 200 }), NotFound);

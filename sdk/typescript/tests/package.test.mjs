@@ -25,7 +25,7 @@ before(() => {
 test("the programs of the README run", async () => {
   const running = [
     await background(process.execPath, ["greeter.mjs"], "ready"),
-    await background(program("aspen"), ["dev"], "aspen"),
+    await background(program("aspen"), ["dev"], "Ctrl-C stops"),
   ];
   running.push(await background(process.execPath, ["worker.mjs"], "takes jobs"));
   after(async () => {

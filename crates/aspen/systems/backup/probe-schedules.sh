@@ -13,20 +13,20 @@ agrees() {
 write() {
     aspen kv set "scheduled/$SAMPLE" 1 >/dev/null
     # A changed schedule is due at once.
-    backup schedule "$PWD/archive" --cron "0 0 1 1 *" --keep $((1000 + 10#${SAMPLE#sample})) >/dev/null
+    backup schedule create "$PWD/archive" --cron "0 0 1 1 *" --keep $((1000 + 10#${SAMPLE#sample})) >/dev/null
     for _ in $(seq 20); do
         sleep 1
         # Clocks jump in drills, so the newest backup is the one with the highest revision.
         newest=$(backup ls archive | sed 's/"id":"/\n/g' | sed -n 's/^\([^"]*\).*"revision":\([0-9]*\).*/\2 \1/p' | sort -n | tail -1)
         if [ -n "$newest" ] && agrees "${newest#* }"; then echo "${newest#* }" && return; fi
     done
-    aspen backup schedule >&2
+    aspen backup schedule ls >&2
     return 6
 }
 
 check() {
     agrees "$RECEIPT"
-    aspen --json backup schedule >"$SCRATCH/schedules"
+    aspen --json backup schedule ls >"$SCRATCH/schedules"
     grep -qF "$PWD/archive" "$SCRATCH/schedules" || return 3
     echo "$SAMPLE"
 }

@@ -10,7 +10,7 @@ start_server() {
 # Creates a key and a bucket there.
 open_server() (
     unset ASPEN_TOKEN
-    url=http://$(sed -n 's/.*a door is open: s3=//p' server.log | grep .)
+    url=http://$(sed -n 's/.*listening: s3=//p' server.log | grep .)
     { aspen --ticket server/cluster-ticket.txt s3 key create && echo "AWS_ENDPOINT_URL=$url"; } >key
     . ./key
     http --aws-sigv4 aws:amz:us-east-1:s3 --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" \

@@ -14,7 +14,7 @@ write() {
 }
 
 # A run starts a moment after its push, so a missing run means "ask again".
-check() { aspen ci runs probe/ci --limit 500 | grep "$SAMPLE"; }
+check() { aspen ci ls probe/ci --limit 500 | grep "$SAMPLE"; }
 
 follow() {
     until aspen ci show probe/ci/1 >"$SCRATCH/run"; do sleep 0.2; done

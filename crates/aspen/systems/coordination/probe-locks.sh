@@ -5,7 +5,7 @@ prepare() { aspen lock acquire locks/taken --holder first --ttl 1h --try || [ $?
 
 write() { aspen lock acquire "locks/$SAMPLE" --holder "$SAMPLE" --ttl 1h; }
 
-check() { aspen lock status "locks/$SAMPLE" | sed 's/^[^ ]*//'; }
+check() { aspen lock show "locks/$SAMPLE" | sed '/^holder/!d'; }
 
 follow() {
     aspen lock acquire locks/taken &

@@ -1,7 +1,7 @@
 # Hooks: each round sets a key, and a hook must submit one job for this event.
 RIGHTS="write:hooks/ job:hooked"
 
-prepare() { aspen hook add probe --on 'kv:hooks/*' --job hooked --force; }
+prepare() { aspen hook create probe --on 'kv:hooks/*' --job hooked --force; }
 
 write() { aspen kv set "hooks/$SAMPLE" 1; }
 

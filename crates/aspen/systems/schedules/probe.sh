@@ -1,13 +1,13 @@
 # Schedules: each round sets a schedule, and sees a schedule that was there all the time run again.
 RIGHTS="job:scheduled"
 
-prepare() { aspen job schedule beat --every 1s --type scheduled --overlap allow; }
+prepare() { aspen job schedule create beat --every 1s --type scheduled --overlap allow; }
 
 runs() { aspen --json job schedule show beat | sed 's/.*"runs":\([0-9]*\).*/\1/'; }
 
 write() {
     before=$(runs)
-    aspen job schedule "$SAMPLE" --every 1000h --type scheduled --data "\"$SAMPLE\""
+    aspen job schedule create "$SAMPLE" --every 1000h --type scheduled --data "\"$SAMPLE\""
     while now=$(runs); [ "$now" = "$before" ]; do sleep 0.5; done
 }
 

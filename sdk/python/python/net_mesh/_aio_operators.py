@@ -30,11 +30,11 @@ class Operator:
         return _aio.Stream(self._native.call("stream", [str(word) for word in words], to_json(options)))
 
     async def health(self) -> Dict[str, Any]:
-        """The verdict about all nodes and data: its ``status`` and its ``faults``."""
+        """The verdict about all nodes and data: its ``status``, the ``reasons`` for people, and all ``faults``."""
         return await self._native.call("health")  # type: ignore[no-any-return]
 
     async def overview(self) -> Any:
-        """The nodes, daemons, logs and failures that the deck shows."""
+        """The nodes, daemons, logs and failures that ``top --overview`` shows."""
         return await self.run("top", overview=True)
 
     def audit(self, *, who: Optional[str] = None, follow: bool = False) -> _aio.Stream[Dict[str, Any]]:

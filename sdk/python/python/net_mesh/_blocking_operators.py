@@ -30,11 +30,11 @@ class Operator:
         return blocking.Stream(self._native.call_blocking("stream", [str(word) for word in words], to_json(options)))
 
     def health(self) -> Dict[str, Any]:
-        """The verdict about all nodes and data: its ``status`` and its ``faults``."""
+        """The verdict about all nodes and data: its ``status``, the ``reasons`` for people, and all ``faults``."""
         return self._native.call_blocking("health")  # type: ignore[no-any-return]
 
     def overview(self) -> Any:
-        """The nodes, daemons, logs and failures that the deck shows."""
+        """The nodes, daemons, logs and failures that ``top --overview`` shows."""
         return self.run("top", overview=True)
 
     def audit(self, *, who: Optional[str] = None, follow: bool = False) -> blocking.Stream[Dict[str, Any]]:

@@ -676,7 +676,7 @@ class Cluster:
 
     @staticmethod
     def connect(ticket: Optional[str] = None, *, token: Optional[str] = None) -> Cluster:
-        """Connects to the cluster of this machine, or to the one that a ticket names.
+        """Connects to the cluster of the current context, or to the cluster that a ticket names.
 
         A cluster that requires access tokens needs a ``token``. ``ticket`` and ``token`` are texts, or files with
         them that only you can read. Without them, ``ASPEN_TICKET`` and ``ASPEN_TOKEN`` count, as for ``aspen``.

@@ -178,7 +178,7 @@ async fn delete_in_batches<S: KeyValueStore + ?Sized>(
     store: &S,
     range: KeyRange,
 ) -> Result<u64, ApiError> {
-    // Keys that others write meanwhile have room in the batch.
+    // Keys that others write meanwhile have space in the batch.
     let mut limit = MAX_DELETED_KEYS as u32 / 2;
     let mut deleted = 0;
     let between = |first: &Key, end: Option<Bytes>| {

@@ -61,7 +61,7 @@ pub(crate) enum Step {
         /// The wait.
         wait: Duration,
     },
-    /// The deadline leaves no room for another attempt.
+    /// The deadline leaves no space for another attempt.
     GiveUp,
 }
 

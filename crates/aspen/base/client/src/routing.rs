@@ -185,7 +185,7 @@ impl Routing {
     pub(crate) fn follow(&self, told: MembersResult) {
         let leader = told.state.nodes.iter().find(|node| node.is_leader);
         let leader = leader.map(|node| node.addr.clone());
-        // Voters first: there may be more learners than there is room for.
+        // Voters first: there may be more learners than there is space for.
         let (mut members, learners): (Vec<_>, Vec<_>) =
             told.state.nodes.into_iter().partition(|node| node.is_voter);
         members.extend(learners);

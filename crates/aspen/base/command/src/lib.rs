@@ -10,6 +10,7 @@ pub mod input;
 pub mod members;
 pub mod options;
 mod outcome;
+mod pages;
 mod session;
 pub mod show;
 mod token_file;
@@ -18,6 +19,7 @@ pub mod values;
 pub use entry::{Action, Entry, Scope, Section};
 pub use net_commands::{Columns, Exit, Failure, Printer, Text, columns};
 pub use outcome::{Outcome, ended_with, streamed, taken};
+pub use pages::list_pages;
 pub use session::{
     Cluster, ClusterOptions, Credentials, Globals, Session, TokenSource, select_context,
 };

@@ -47,6 +47,27 @@ impl Outcome {
         }
     }
 
+    /// A list with the single column `key`. Its text has each value alone on a line, for scripts.
+    pub fn plain_list(key: &str, values: &[String], empty: &str) -> Self {
+        let items = values.iter().map(|value| serde_json::json!({ key: value })).collect();
+        let note = values.is_empty().then(|| empty.to_owned());
+        Self { json: list_json(items), text: Text::lines(values), note, exit: Exit::Done }
+    }
+
+    /// The text for people, as a section of another outcome.
+    pub fn section(&self) -> String {
+        self.text.section(&self.json)
+    }
+
+    /// Leaves the fields `hidden` out of the text of a record, and appends the sections that are not empty.
+    pub fn with_sections(self, hidden: &[&str], more: impl IntoIterator<Item = String>) -> Self {
+        let mut shown = self.json.clone();
+        hidden.iter().for_each(|key| shown[*key] = Value::Null);
+        let all = std::iter::once(self.text.section(&shown)).chain(more);
+        let all: Vec<_> = all.filter(|section| !section.is_empty()).collect();
+        self.with_text(all.join("\n\n"))
+    }
+
     /// The outcome of a command that has printed its results itself.
     pub fn written() -> Self {
         Self { text: Text::Written, ..Self::new(Value::Null, "") }
@@ -101,6 +122,16 @@ impl Outcome {
             _ => self.and_note(&format!(
                 "warning: {count} damaged rows are left out; the leader's log names them"
             )),
+        }
+    }
+
+    /// Says whether `--limit` has cut a list.
+    pub fn with_truncation(self, is_truncated: bool) -> Self {
+        let outcome = self.with("is_truncated", is_truncated);
+        if is_truncated {
+            outcome.and_note("there are more; raise --limit to see them")
+        } else {
+            outcome
         }
     }
 

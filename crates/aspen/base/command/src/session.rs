@@ -6,7 +6,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aspen_api::cluster::{ClusterMember, GetMembers};
+use aspen_api::cluster::{ClusterMember, GetMembers, with_member_names};
 use aspen_api::{ClusterTicket, SecretText};
 use aspen_auth::{LOGIN, Token};
 use aspen_client::{Choice, Client, ClientOptions, Context, Target};
@@ -302,10 +302,11 @@ impl Session {
     pub async fn close(&self, mut result: Result<Outcome, Failure>) -> Result<Outcome, Failure> {
         let Some(Cluster { client, login, saved, .. }) = self.cluster.get() else { return result };
         if let Err(failure) = &mut result
-            && has_node_id(&failure.message)
+            && names_node(&failure.message)
             && let Ok(told) = client.send_within(GetMembers { asker: None }, NAMING_TIMEOUT).await
         {
-            failure.message = members::names(&told).apply(&failure.message);
+            let message = with_member_names(&failure.message, &told.machines);
+            failure.message = members::names(&told).apply(&message);
         }
         client.shutdown().await;
         result.map(Outcome::of_named).map_err(|failure| match (saved, login) {
@@ -316,8 +317,10 @@ impl Session {
     }
 }
 
-fn has_node_id(text: &str) -> bool {
+/// Whether a text has the id of a node, or the number of a member.
+fn names_node(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_hexdigit()).any(|word| word.len() == 16)
+        || text.split("node ").skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }
 
 /// Names the context in a refusal, since the user did not type the token.

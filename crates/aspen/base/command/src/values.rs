@@ -44,7 +44,7 @@ pub fn parse_token(text: &str) -> Result<Bytes, String> {
     let decoded = BASE64URL_NOPAD.decode(text.as_bytes());
     decoded
         .map(Bytes::from)
-        .map_err(|_| "invalid token: use the one that the last scan printed".to_owned())
+        .map_err(|_| "invalid token: use the one that the last list printed".to_owned())
 }
 
 /// Parses `KEY=VALUE`.

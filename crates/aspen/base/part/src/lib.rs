@@ -3,7 +3,7 @@
 //! Each system's crate has a function `part`. It takes the [`Site`] and the system's settings, and returns a
 //! [`Part`]. `aspen` lists these functions and knows nothing else about the systems.
 //!
-//! A part with doors or web pages is a `WebPart` of `aspen-listener`. That is another crate so that systems
+//! A part with listeners or web pages is a `WebPart` of `aspen-listener`. That is another crate so that systems
 //! without them compile without an HTTP server.
 
 mod era;

@@ -17,6 +17,7 @@ mod invitations;
 mod joining;
 mod machine;
 mod maintenance;
+mod member_log;
 mod members;
 pub(crate) mod parts;
 mod protected;
@@ -89,7 +90,7 @@ fn parsed<T: FromArgMatches>(matches: &ArgMatches) -> T {
 
 fn start(words: Vec<OsString>) -> ExitCode {
     // s3s logs each rejected request as an error.
-    net_console::start_logs("ASPEN_LOG", "info,openraft=warn,s3s=off,h2=off");
+    net_console::start_logs("ASPEN_LOG", member_log::FILTER);
     stop_with_parent();
     match Settings::read(words) {
         Ok(settings) => serve(settings, None),
@@ -128,7 +129,7 @@ fn serve(settings: Settings, setup: Option<Setup>) -> ExitCode {
     }))
 }
 
-/// Threads for doors and background work: one for each core that consensus leaves, and at least two.
+/// Threads for listeners and background work: one for each core that consensus leaves, and at least two.
 fn pool_threads() -> usize {
     std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1).max(2)
 }

@@ -1,6 +1,6 @@
 //! The Rust core of the SDKs for all languages: a cluster's keys, locks, leases, queues and jobs.
 //!
-//! [`Cluster::connect`] finds the development cluster of this machine, or takes a ticket. Keys are text, values
+//! [`Cluster::connect`] uses the current context, or takes a ticket. Keys are text, values
 //! are bytes. Errors are `net-sdk` errors with the cluster's own code. Bindings begin with [`Engine`].
 //!
 //! Invariants: dropping a future cancels its work; a write that fails with

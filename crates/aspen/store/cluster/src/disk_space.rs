@@ -73,8 +73,8 @@ fn full(text: &str) -> ApiError {
 }
 
 /// What frees space, in the words of the command line.
-const FREE_SPACE_HINT: &str = "what frees space still works: \"aspen kv delete PREFIX --prefix --yes\", \
-                       \"aspen kv lease revoke ID\", \"aspen kv compact REVISION\"; so does \
+const FREE_SPACE_HINT: &str = "what frees space still works: \"aspen kv rm PREFIX --prefix --yes\", \
+                       \"aspen kv lease revoke ID\", \"aspen kv compact REVISION --yes\"; so does \
                        removing other files. Writes are accepted again as soon as there is space";
 
 impl QuorumSpace {
@@ -272,6 +272,6 @@ mod tests {
         assert!(spent.ensure_for(&Command::KeepAlive { leases }).is_err(), "too large");
         assert!(spent.fits_append(100) && !spent.fits_append(1 << 20) && !gone.fits_append(100));
         let text = scarce.ensure_for(&grows[0]).unwrap_err().message;
-        assert!(text.contains("aspen kv delete"), "{text}");
+        assert!(text.contains("aspen kv rm"), "{text}");
     }
 }

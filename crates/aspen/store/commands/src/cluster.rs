@@ -12,25 +12,24 @@ use std::collections::BTreeSet;
 
 use aspen_api::cluster::{
     AddPeer, GetClusterTicket, GetHealth, GetMembers, GetMetrics, GetRaftMetrics, InitCluster,
-    TransferLeader, TriggerSnapshot, member_name,
+    Machine, TransferLeader, TriggerSnapshot, member_name,
 };
 use aspen_client::Client;
 use aspen_command::members::{self, SIGN_OF_LIFE, find, known_members};
-use aspen_command::{Exit, Failure, Outcome};
+use aspen_command::{Exit, Failure, Outcome, Session};
 use aspen_identity::invitations::CreateInvitation;
 use aspen_secrets::GetNodeAuthority;
-use net_commands::Printer;
 use serde_json::json;
 use tokio::time::timeout;
 
-pub(crate) use self::args::{ClusterArguments, ClusterCommand};
+use self::args::ClusterCommand;
 use self::change::Changer;
 use self::health::{health, metrics};
 use self::one_node::ask;
 use self::status::{changed, status};
 
 /// Refuses what no cluster could carry out as it was meant.
-pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
+fn check(command: &ClusterCommand) -> Result<(), Failure> {
     let ClusterCommand::ChangeMembership { members, .. } = command else { return Ok(()) };
     let mut seen = BTreeSet::new();
     match members.iter().find(|member| !seen.insert(*member)) {
@@ -50,11 +49,20 @@ async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
     Ok(Outcome::new(json, format!("aspen join {text}")).with_note(note))
 }
 
-pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<Outcome, Failure> {
-    let ClusterArguments { command, json, quiet, verbose } = arguments;
-    let printer = &Printer::new(json).quiet(quiet);
-    let is_verbose = verbose > 0;
-    let changer = async || Changer::new(client, printer, is_verbose, json || quiet).await;
+/// The names of the members' machines. They need a token and a cluster, so there may be none.
+async fn machines(client: &Client) -> Vec<Machine> {
+    let members = timeout(SIGN_OF_LIFE, client.send(GetMembers { asker: None })).await;
+    members.ok().and_then(Result::ok).map(|it| it.machines).unwrap_or_default()
+}
+
+pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Outcome, Failure> {
+    check(&command)?;
+    let client = session.client()?;
+    let printer = &session.printer();
+    let globals = &session.globals;
+    let is_verbose = globals.verbose > 0;
+    let changer =
+        async || Changer::new(client, printer, is_verbose, globals.json || globals.quiet).await;
     match command {
         ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?, &[], is_verbose)),
         ClusterCommand::Status => {
@@ -68,14 +76,11 @@ pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<
         }
         ClusterCommand::Health { node: Some(node), .. } => {
             let told = ask(client, node, GetHealth {}).await?;
-            // The names of the members need a token and a cluster.
-            let members = timeout(SIGN_OF_LIFE, client.send(GetMembers { asker: None })).await;
-            let machines = members.ok().and_then(Result::ok).map(|it| it.machines);
-            Ok(health(&told, &member_name(told.raft_node_id, &machines.unwrap_or_default())))
+            Ok(health(&told, &member_name(told.raft_node_id, &machines(client).await)))
         }
         ClusterCommand::Lost => verdict::lost(client, printer).await,
         ClusterCommand::Metrics { of } => {
-            Ok(metrics(&ask(client, of.node, GetRaftMetrics {}).await?))
+            Ok(metrics(&ask(client, of.node, GetRaftMetrics {}).await?, &machines(client).await))
         }
         ClusterCommand::Prometheus { of } => {
             let text = ask(client, of.node, GetMetrics {}).await?.text;

@@ -16,21 +16,21 @@ use std::time::Duration;
 
 use aspen_api::kv::{BatchRead, Compact, Lifetime, ReadKey, ReadResult, WriteOperation};
 use aspen_api::limits::MAX_BATCH_OPERATIONS;
-use aspen_api::{ClusterTicket, Key, KeyValueStore, LeaseId, Prefix, Revision};
+use aspen_api::{Key, KeyValueStore, LeaseId, Prefix, Revision};
 use aspen_blobs::large::{self, Reference};
 use aspen_blobs::{ClusterBlobs, Rights, with_blobs};
 use aspen_client::Client;
 use aspen_command::options::ReadOptions;
 use aspen_command::values::{json_value, parse_assignment, shown_value};
-use aspen_command::{Failure, Outcome, Text, input};
+use aspen_command::{Failure, Outcome, Session, input};
 use aspen_federation::GetKeyOrigin;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use delete::DeleteOptions;
 use net_blobs::Blobs;
-use net_commands::input::parse_duration;
+use net_commands::input::{confirm, parse_duration};
 use scan::{ChangesOptions, RangeOptions, ScanOptions};
-use serde_json::{Value, json};
+use serde_json::json;
 use watch::WatchOptions;
 
 /// Bytes of a value that is shown as JSON. It takes several times as much memory.
@@ -59,21 +59,20 @@ pub(crate) struct KvArguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum KvCommand {
     /// Print a key's value. Exit code 3 if the key does not exist.
-    #[command(after_help = "\
+    #[command(
+        alias = "show",
+        after_help = "\
 Examples:
   aspen kv get app/name
   aspen kv get app/logo > logo.png        bytes are written as they are
   aspen --json kv get app/name            with version, revisions and lifetime
-  aspen kv get app/name --revision 120    the value at an older revision")]
+  aspen kv get app/name --revision 120    the value at an older revision"
+    )]
     Get {
         /// The key.
         key: Key,
         #[command(flatten)]
         read: ReadOptions,
-        #[arg(from_global)]
-        json: bool,
-        #[arg(from_global)]
-        verbose: u8,
     },
     /// Set a key. This removes its time to live and its lease.
     #[command(after_help = "\
@@ -99,25 +98,28 @@ Examples:
     /// Delete a key, or all keys with a prefix. Exit code 3 if the key does not exist.
     #[command(after_help = "\
 Examples:
-  aspen kv delete app/name
-  aspen kv delete app/ --prefix --dry-run    tells which keys this would delete
-  aspen kv delete app/ --prefix --yes")]
-    Delete {
+  aspen kv rm app/name
+  aspen kv rm app/ --prefix --dry-run    show which keys this would delete
+  aspen kv rm app/ --prefix --yes")]
+    Rm {
         /// The key.
         key: Prefix,
         #[command(flatten)]
         options: DeleteOptions,
     },
-    /// List keys in byte order.
-    #[command(after_help = "\
+    /// List keys in byte order, each with its value after a tab.
+    #[command(
+        alias = "scan",
+        after_help = "\
 Examples:
-  aspen kv scan app/
-  aspen kv scan --limit 10                     the first ten keys of all
-  aspen kv scan app/ --all > app.txt           every key, whatever their number
-  aspen kv scan --from b --to d --reverse      from the last key below d to b
-  aspen kv scan app/ --limit 10 --token TOKEN  the next ten
-  aspen kv scan app/ --revision 120            as it was at an older revision")]
-    Scan(ScanOptions),
+  aspen kv ls app/
+  aspen kv ls --limit 10                     the first ten keys of all
+  aspen kv ls app/ --all > app.txt           every key, whatever their number
+  aspen kv ls --from b --to d --reverse      from the last key below d to b
+  aspen kv ls app/ --limit 10 --token TOKEN  the next ten
+  aspen kv ls app/ --revision 120            as it was at an older revision"
+    )]
+    Ls(ScanOptions),
     /// Count keys.
     #[command(after_help = "\
 Examples:
@@ -149,12 +151,12 @@ Examples:
     #[command(after_help = "\
 Every line is a pair, with all spaces, \"#\" and quotes that it has.
 
-JSON is objects with a key and a value, one by one or in a list, or what \"kv scan --json\" prints.
+JSON is objects with a key and a value, one by one or in a list, or what \"kv ls --json\" prints.
 A value, or a key, that is no text is {\"base64\": \"...\"}. Times to live and leases are not set.
 
 Examples:
   aspen kv import settings.txt
-  aspen --json kv scan app/ --all > app.json && aspen kv import app.json")]
+  aspen --json kv ls app/ --all > app.json && aspen kv import app.json")]
     Import {
         /// The file; "-" for standard input.
         file: PathBuf,
@@ -232,10 +234,13 @@ Example:
     /// Delete old versions of keys.
     #[command(after_help = "\
 Example:
-  aspen kv compact 120    revisions before 120 can no longer be read")]
+  aspen kv compact 120 --yes    revisions before 120 can no longer be read")]
     Compact {
         /// Keep this revision and later ones.
         revision: Revision,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -259,8 +264,8 @@ Examples:
   aspen kv txn move.json
   echo '{"if":[{"key":"k","exists":false}],"then":[{"set":"k","value":"v"}]}' | aspen kv txn -"#;
 
-/// Refuses what no cluster could carry out as it was meant.
-pub(super) fn check(command: &KvCommand) -> Result<(), Failure> {
+/// Rejects an invalid batch before the command connects.
+fn check(command: &KvCommand) -> Result<(), Failure> {
     match command {
         KvCommand::BatchRead { keys, .. } => check_count(keys.len(), "keys"),
         KvCommand::BatchWrite { assignments } => {
@@ -274,18 +279,7 @@ pub(super) fn check(command: &KvCommand) -> Result<(), Failure> {
                 None => Ok(()),
             }
         }
-        KvCommand::Get { .. }
-        | KvCommand::Set { .. }
-        | KvCommand::Delete { .. }
-        | KvCommand::Scan(_)
-        | KvCommand::Count { .. }
-        | KvCommand::Changes(_)
-        | KvCommand::Watch(_)
-        | KvCommand::Cas { .. }
-        | KvCommand::Cad { .. }
-        | KvCommand::Txn { .. }
-        | KvCommand::Import { .. }
-        | KvCommand::Compact { .. } => Ok(()),
+        _ => Ok(()),
     }
 }
 
@@ -299,25 +293,17 @@ fn check_count(count: usize, what: &str) -> Result<(), Failure> {
     }
 }
 
-async fn get(
-    client: &Client,
-    read: ReadKey,
-    json: bool,
-    is_verbose: bool,
-) -> Result<Outcome, Failure> {
+async fn get(session: &Session, read: ReadKey) -> Result<Outcome, Failure> {
+    let client = session.client()?;
     let found = client.send(read.clone()).await?;
     let key = read.key;
-    if !is_verbose || found.item.is_none() {
-        return value(client, &key, found, json).await;
+    if session.globals.verbose == 0 || found.item.is_none() {
+        return value(client, &key, found, session.globals.json).await;
     }
-    let origin = client
-        .send(GetKeyOrigin { key: key.clone(), revision: Some(found.revision) })
-        .await?
-        .source;
-    let origin = origin.as_deref().unwrap_or("local");
-    let mut outcome = value(client, &key, found, json).await?;
-    outcome.json["origin"] = origin.into();
-    Ok(outcome.with_note(format!("origin: {origin}")))
+    let origin = GetKeyOrigin { key: key.clone(), revision: Some(found.revision) };
+    let origin = client.send(origin).await?.source.unwrap_or("local".into());
+    let outcome = value(client, &key, found, session.globals.json).await?;
+    Ok(outcome.with("origin", &origin).with_note(format!("origin: {origin}")))
 }
 
 async fn value(
@@ -333,7 +319,7 @@ async fn value(
             // Values can be larger than memory.
             let blobs = ClusterBlobs::open(client, Rights::Read).await?;
             blobs.get(reference.hash, io::stdout()).await?;
-            return Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") });
+            return Ok(Outcome::written());
         }
         if reference.bytes > MAX_JSON_VALUE_BYTES {
             return Err(Failure::usage(format!(
@@ -347,20 +333,20 @@ async fn value(
     Ok(show::got(key, &found))
 }
 
-pub(super) async fn run(
-    client: &Client,
-    ticket: &ClusterTicket,
-    arguments: KvArguments,
-) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, arguments: KvArguments) -> Result<Outcome, Failure> {
     let KvArguments { hex: is_hex, mut command } = arguments;
+    check(&command)?;
     if is_hex {
         hex::decode(&mut command)?;
     }
+    if session.globals.json || session.globals.csv {
+        session.client_with_dates().await?;
+    }
+    let client = session.client()?;
+    let printer = &session.printer();
     match command {
-        KvCommand::Get { key, read, json, verbose } => {
-            let read =
-                ReadKey { key, consistency: read.consistency.into(), revision: read.revision };
-            get(client, read, json, verbose > 0).await
+        KvCommand::Get { key, read: ReadOptions { consistency, revision } } => {
+            get(session, ReadKey { key, consistency: consistency.into(), revision }).await
         }
         KvCommand::Set { key, value, file, lifetime } => {
             match input::any_value(value, file.as_deref())? {
@@ -377,18 +363,18 @@ pub(super) async fn run(
                 "ok",
             ))
         }
-        KvCommand::Delete { key, options } if options.prefix => {
-            delete::prefix(client, ticket, &key, &options).await
+        KvCommand::Rm { key, options } if options.prefix => {
+            delete::prefix(client, &session.cluster()?.target.ticket, &key, &options).await
         }
-        KvCommand::Delete { key, .. } => {
+        KvCommand::Rm { key, .. } => {
             let key = Key::new(Bytes::copy_from_slice(key.as_bytes()));
             let key = key.map_err(|error| Failure::usage(error.to_string()))?;
             Ok(show::deleted(&key, &client.delete(key.clone()).await?))
         }
-        KvCommand::Scan(options) => scan::scan(client, options).await,
+        KvCommand::Ls(options) => scan::scan(client, printer, options).await,
         KvCommand::Count { range, read } => scan::count(client, &range, &read).await,
-        KvCommand::Changes(options) => scan::changes(client, options).await,
-        KvCommand::Watch(options) => watch::watch(client, options).await,
+        KvCommand::Changes(options) => scan::changes(client, printer, options).await,
+        KvCommand::Watch(options) => watch::watch(client, printer.is_json(), options).await,
         KvCommand::Import { file } => import::run(client, &file, is_hex).await,
         KvCommand::Cas { key, expected, expected_file, new_value, file, lifetime } => {
             let expected = input::value(expected, expected_file.as_deref())?;
@@ -418,7 +404,7 @@ pub(super) async fn run(
             let result = client.send(transaction.clone()).await?;
             Ok(transaction::show(&transaction, &result))
         }
-        KvCommand::Compact { revision } => compact(client, revision).await,
+        KvCommand::Compact { revision, yes } => compact(client, revision, yes).await,
     }
 }
 
@@ -430,7 +416,10 @@ fn given(options: LifetimeOptions) -> Lifetime {
     }
 }
 
-async fn compact(client: &Client, revision: Revision) -> Result<Outcome, Failure> {
+async fn compact(client: &Client, revision: Revision, yes: bool) -> Result<Outcome, Failure> {
+    if !yes {
+        confirm(&format!("Delete the history of all keys before revision {revision}?"))?;
+    }
     let oldest = client.send(Compact { revision }).await?.oldest_revision.0;
     let json = json!({ "status": "success", "oldest_revision": oldest });
     Ok(Outcome::new(json, format!("the oldest revision that can be read is {oldest}")))

@@ -7,18 +7,28 @@ use aspen_api::lease::{
 };
 use aspen_client::Client;
 use aspen_command::values::{json_value, shown_value};
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use clap::Subcommand;
 use net_commands::input::parse_seconds;
 use serde_json::json;
 
+const LEASE: Columns<LeaseInfo> = columns!(|it| {
+    lease_id: it.lease_id.0,
+    remaining_ms: it.remaining_ms,
+    granted_ttl_seconds: it.granted_ttl_seconds,
+    key_count: it.key_count,
+});
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum LeaseCommand {
     /// Create a lease. Keys that use it are deleted when it ends.
-    #[command(after_help = "\
+    #[command(
+        alias = "create",
+        after_help = "\
 Examples:
-  aspen kv lease grant 1m            a generated id
-  aspen kv lease grant 1m --id 7")]
+  aspen kv lease grant 1m           a generated id
+  aspen kv lease grant 1m --id 7"
+    )]
     Grant {
         /// The lease ends after this time without a keepalive.
         #[arg(value_name = "TIME", value_parser = parse_seconds)]
@@ -28,10 +38,13 @@ Examples:
         id: Option<LeaseId>,
     },
     /// End a lease and delete its keys.
-    #[command(after_help = "\
+    #[command(
+        alias = "rm",
+        after_help = "\
 Examples:
   aspen kv lease revoke 7 --dry-run    the keys that would be deleted
-  aspen kv lease revoke 7")]
+  aspen kv lease revoke 7"
+    )]
     Revoke {
         /// The lease.
         id: LeaseId,
@@ -46,8 +59,8 @@ Examples:
         id: LeaseId,
     },
     /// Show the remaining time of a lease.
-    #[command(after_help = "Example:\n  aspen kv lease ttl 7 --keys")]
-    Ttl {
+    #[command(alias = "ttl", after_help = "Example:\n  aspen kv lease show 7 --keys")]
+    Show {
         /// The lease.
         id: LeaseId,
         /// List its keys too.
@@ -71,8 +84,8 @@ pub(crate) async fn run(client: &Client, command: LeaseCommand) -> Result<Outcom
         }
         LeaseCommand::Revoke { id, dry_run: true } => {
             let request = LeaseTimeToLive { lease_id: id, should_include_keys: true };
-            let mut outcome = time_to_live(&client.send(request).await?, true);
-            outcome.json["status"] = "dry_run".into();
+            let outcome =
+                time_to_live(&client.send(request).await?, true).with("status", "dry_run");
             Ok(outcome.with_note("nothing was deleted; these keys would be deleted with the lease"))
         }
         LeaseCommand::Revoke { id, dry_run: false } => {
@@ -85,11 +98,11 @@ pub(crate) async fn run(client: &Client, command: LeaseCommand) -> Result<Outcom
             let json = json!({ "status": "success", "lease_id": id.0, "ttl_seconds": ttl });
             Ok(Outcome::new(json, format!("lives for {ttl} s")))
         }
-        LeaseCommand::Ttl { id, keys } => {
+        LeaseCommand::Show { id, keys } => {
             let request = LeaseTimeToLive { lease_id: id, should_include_keys: keys };
             Ok(time_to_live(&client.send(request).await?, keys))
         }
-        LeaseCommand::Ls => Ok(listed(&all_leases(client).await?)),
+        LeaseCommand::Ls => Ok(Outcome::list(&LEASE, all_leases(client).await?, "no leases")),
     }
 }
 
@@ -107,58 +120,30 @@ async fn all_leases(client: &Client) -> Result<Vec<LeaseInfo>, Failure> {
 }
 
 fn time_to_live(result: &LeaseTimeToLiveResult, should_list: bool) -> Outcome {
-    let mut json = json!({
-        "lease_id": result.lease_id.0,
-        "granted_ttl_seconds": result.granted_ttl_seconds,
-        "remaining_ms": result.remaining_ms,
-        "key_count": result.key_count,
-    });
-    let mut lines = vec![format!(
-        "{} of {} s remain, {} keys",
-        result.remaining_ms / 1_000,
-        result.granted_ttl_seconds,
-        result.key_count
-    )];
-    if should_list {
-        json["keys"] = result.keys.iter().map(|key| json_value(key.as_bytes())).collect();
-        lines.extend(result.keys.iter().map(|key| shown_value(key.as_bytes())));
+    let &LeaseTimeToLiveResult { lease_id, granted_ttl_seconds, remaining_ms, key_count, .. } =
+        result;
+    let outcome = Outcome::record(
+        &LEASE,
+        &LeaseInfo { lease_id, granted_ttl_seconds, remaining_ms, key_count },
+    );
+    if !should_list {
+        return outcome;
     }
-    let outcome = Outcome::new(json, lines.join("\n"));
-    let hidden = result.key_count.saturating_sub(result.keys.len() as u64);
-    if should_list && hidden > 0 {
-        outcome.with_note(format!("{hidden} more keys are not listed"))
-    } else {
-        outcome
+    let keys = || result.keys.iter().map(|key| key.as_bytes());
+    let first =
+        format!("{} of {granted_ttl_seconds} s remain, {key_count} keys", remaining_ms / 1_000);
+    let lines: Vec<_> = std::iter::once(first).chain(keys().map(shown_value)).collect();
+    let outcome =
+        outcome.with("keys", Vec::from_iter(keys().map(json_value))).with_text(lines.join("\n"));
+    match key_count.saturating_sub(result.keys.len() as u64) {
+        0 => outcome,
+        hidden => outcome.with_note(format!("{hidden} more keys are not listed")),
     }
-}
-
-fn listed(leases: &[LeaseInfo]) -> Outcome {
-    let shown: Vec<_> = leases
-        .iter()
-        .map(|lease| {
-            json!({
-                "lease_id": lease.lease_id.0,
-                "granted_ttl_seconds": lease.granted_ttl_seconds,
-                "remaining_ms": lease.remaining_ms,
-                "key_count": lease.key_count,
-            })
-        })
-        .collect();
-    let lines: Vec<_> = leases
-        .iter()
-        .map(|lease| {
-            let remaining = lease.remaining_ms / 1_000;
-            let granted = lease.granted_ttl_seconds;
-            format!("{}\t{remaining}/{granted} s\t{} keys", lease.lease_id, lease.key_count)
-        })
-        .collect();
-    let outcome = Outcome::new(json!({ "count": shown.len(), "leases": shown }), "");
-    Outcome { text: Text::lines(&lines), ..outcome }
 }
 
 #[cfg(test)]
 mod tests {
-    use aspen_api::LeaseId;
+    use aspen_command::Text;
 
     use super::*;
 
@@ -172,18 +157,21 @@ mod tests {
             keys: vec![],
         };
         let outcome = time_to_live(&result, false);
-        assert_eq!(outcome.text, Text::Lines("59 of 60 s remain, 2 keys".into()));
+        assert_eq!(
+            (&outcome.json["remaining_ms"], &outcome.json["key_count"]),
+            (&json!(59_500), &json!(2))
+        );
         assert_eq!((outcome.json.get("keys"), outcome.note), (None, None));
         result.keys = vec!["a".parse().unwrap()];
         let outcome = time_to_live(&result, true);
         assert_eq!(outcome.json["keys"], json!(["a"]));
+        assert_eq!(outcome.text, Text::Lines("59 of 60 s remain, 2 keys\na".into()));
         assert_eq!(outcome.note.as_deref(), Some("1 more keys are not listed"));
     }
 
     #[test]
     fn no_lease_is_an_empty_list() {
-        let outcome = listed(&[]);
-        assert_eq!(outcome.json, json!({ "count": 0, "leases": [] }));
-        assert_eq!(outcome.text, Text::Nothing);
+        let outcome = Outcome::list(&LEASE, Vec::<LeaseInfo>::new(), "no leases");
+        assert_eq!(outcome.json, json!({ "count": 0, "items": [] }));
     }
 }

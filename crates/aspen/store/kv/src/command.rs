@@ -9,7 +9,7 @@
 //! proposal  version u8 = 1 · feature level LEB128 · log time LEB128 ms · what follows u8
 //!           · request id (if 1 is set: client [16] · counter LEB128 · since LEB128)
 //!           · reach (if 2 is set: a key set) · wall clock (if 4 is set: LEB128 ms)
-//!           · share (if 8 is set: team · limit LEB128 · least LEB128) · command number u8 · body
+//!           · quota (if 8 is set: team · limit LEB128 · least LEB128) · command number u8 · body
 //! ```
 //!
 //! The level stands before everything that depends on it, so a node that does not understand it

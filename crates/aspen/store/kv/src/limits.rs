@@ -8,7 +8,7 @@ use aspen_api::limits::{
 };
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 
-/// Bytes of what one transaction notes of its changes: 2,000 of the longest keys have room.
+/// Bytes of what one transaction notes of its changes: 2,000 of the longest keys have space.
 pub const MAX_CHANGES_BYTES: usize = 2_800 << 10;
 /// Bytes of keys and values that one transaction returns; it must fit one reply.
 pub const MAX_TRANSACTION_READ_BYTES: usize = 14 << 20;

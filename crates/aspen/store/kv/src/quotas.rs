@@ -226,7 +226,9 @@ impl Standing<'_> {
 
     fn ensure_lease(&self) -> Result<(), QuotaExceeded> {
         let used = self.own.leases;
-        let limit = QuotaRule::Half.limit(used, MAX_TEAM_LEASES.saturating_sub(self.all.leases));
+        let free = MAX_TEAM_LEASES.saturating_sub(self.all.leases);
+        // Half, rounded up.
+        let limit = QuotaRule::Half.limit(used, free + 1);
         if used < limit {
             return Ok(());
         }

@@ -60,7 +60,7 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 
     /// Removes an ended lease with all of its keys, or a part of them if they are too many for one entry.
-    /// Returns whether this entry has room for it.
+    /// Returns whether this entry has space for it.
     fn remove_due_lease(
         &mut self,
         id: LeaseId,

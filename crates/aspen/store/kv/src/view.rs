@@ -263,7 +263,7 @@ impl<'t, T: ReadTables> View<'t, T> {
         revisions < RECENT_REVISIONS && !request.should_include_previous
     }
 
-    /// What keys held before the changes of one revision, as far as it is kept and an answer has room. `ends`
+    /// What keys held before the changes of one revision, as far as it is kept and an answer has space. `ends`
     /// are the revisions at which the values ended: what has expired may be removed by a later entry.
     fn items_before(
         &self,

@@ -6,8 +6,9 @@ mod table;
 mod units;
 
 use std::io::{IsTerminal, stderr};
+use std::sync::{Arc, Mutex};
 
-use net_types::write_log_field;
+use net_types::{lock, write_log_field};
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::debug_fn;
@@ -17,6 +18,16 @@ use tracing_subscriber::util::SubscriberInitExt;
 pub use progress::{Countdown, watch};
 pub use table::Table;
 pub use units::{Number, age, size};
+
+type Rewrite = Arc<dyn Fn(&str) -> String + Send + Sync>;
+
+static REWRITE: Mutex<Option<Rewrite>> = Mutex::new(None);
+
+/// From now on, passes each field of the log through `rewrite`, for example to replace ids with names. The
+/// function must not log.
+pub fn rewrite_logs(rewrite: impl Fn(&str) -> String + Send + Sync + 'static) {
+    *lock(&REWRITE) = Some(Arc::new(rewrite));
+}
 
 /// Writes logs to stderr, with colours if it is a terminal and `NO_COLOR` is not set.
 ///
@@ -33,7 +44,12 @@ pub fn start_logs(variable: &str, filter: &str) {
     let targets = parsed
         .and_then(Result::ok)
         .unwrap_or_else(|| filter.parse().expect("programs give a filter that is one"));
-    let fields = debug_fn(|out, field, value| write_log_field(out, field.name(), value));
+    let fields = debug_fn(|out, field, value| {
+        let Some(rewrite) = lock(&REWRITE).clone() else {
+            return write_log_field(out, field.name(), value);
+        };
+        write_log_field(out, field.name(), &format_args!("{}", rewrite(&format!("{value:?}"))))
+    });
     let lines = tracing_subscriber::fmt::layer()
         .fmt_fields(fields.delimited(" "))
         .with_ansi(stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())

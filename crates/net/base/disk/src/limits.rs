@@ -27,7 +27,7 @@ pub const ROW_DISK_FACTOR: u64 = 3;
 /// Whatever other teams have, a team's rows may take one of so many parts of the spare bytes of the disk, up to
 /// [`ROW_ROOM_BYTES`].
 pub const SMALL_TEAM_PARTS: u64 = 6;
-/// Teams leave one of so many parts of the room for files to administrators and to the cluster.
+/// Teams leave one of so many parts of the space for files to administrators and to the cluster.
 pub const TEAM_RESERVE_PARTS: u64 = 10;
 
 // A reserve that is made again leaves enough free space to accept writes.

@@ -205,7 +205,7 @@ async fn skip(world: &NodeWorld, daemon: &str, event: u64) -> DaemonsResult<Daem
     let skip = progress.and_then(|it| crash(&history, &it)).filter(|it| it.sequence == event);
     skip.map(|skip| DaemonCommand::Skip { skip }).ok_or_else(|| {
         DaemonsError::Invalid(format!(
-            "the daemon does not crash at event {event}. See: aspen daemon status {daemon}"
+            "the daemon does not crash at event {event}. See: aspen daemon show {daemon}"
         ))
     })
 }

@@ -45,6 +45,8 @@ pub struct HealthOptions {
     /// All nodes with their names, if they are the members of a cluster. By default, the nodes that the mesh
     /// lists.
     pub members: Option<Arc<dyn Fn() -> Names + Send + Sync>>,
+    /// The members that vote.
+    pub voters: Option<Arc<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>>,
     /// The faults of further parts.
     pub faults: Vec<Faults>,
     /// Data beside logs and blobs.
@@ -214,7 +216,7 @@ impl Monitor {
             reports.entry(*node).or_default();
         }
         let mut faults = if question.without.is_empty() {
-            self.of_nodes(&reports, &names)
+            of_nodes(&reports)
         } else {
             stopped_systems(&reports, &question.without)
         };
@@ -225,10 +227,13 @@ impl Monitor {
             faults.push(Fault::new(Status::Unknown, "data", counting));
         }
         faults.iter_mut().for_each(|fault| self.name_program(fault));
+        let voters = self.0.options.voters.as_ref().map(|voters| voters()).unwrap_or_default();
         let node = |(node, report): (u64, Option<Report>)| NodeHealth {
             node,
             name: names.of(NodeId(node)),
             is_up: report.is_some(),
+            is_voter: voters.contains(&NodeId(node)),
+            is_in_maintenance: conditions.is_in_maintenance(NodeId(node)),
             handover: report.and_then(|report| report.handover),
         };
         let verdict = Verdict::new(reports.into_iter().map(node).collect(), faults, &names);
@@ -245,57 +250,30 @@ impl Monitor {
             fault.command = format!("aspen {}", fault.command);
         }
     }
+}
 
-    /// The faults that nodes report, and one for each node that is silent.
-    fn of_nodes(&self, reports: &BTreeMap<u64, Option<Report>>, names: &Names) -> Vec<Fault> {
-        let silent =
-            || reports.iter().filter(|(_, it)| it.is_none()).map(|(node, _)| NodeId(*node));
-        let mut faults: Vec<Fault> = silent().map(|node| self.silence(node, names)).collect();
-        let echoes: Vec<String> =
-            silent().map(|it| format!("{} does not answer", names.of(it))).collect();
-        let all = || reports.iter().filter_map(|(node, report)| Some((*node, report.as_ref()?)));
-        for (node, report) in all() {
-            let is_new = |fault: &&Fault| !echoes.iter().any(|echo| fault.text.starts_with(echo));
-            for fault in report.faults.iter().filter(is_new) {
-                // Clients of a system that is down on one node use another.
-                let is_served = all().any(|(_, other)| !other.is_down(&fault.system));
-                let status = if is_served { Status::Degraded } else { fault.status };
-                // A fault of a named thing belongs to no node.
-                let nodes = if fault.names.is_empty() { vec![node] } else { Vec::new() };
-                faults.push(Fault { status, nodes, ..fault.clone() });
-            }
-            if let Some(Handover { left, problem, .. }) = &report.handover {
-                let problem = problem.as_ref().map(|it| format!(", and {it}")).unwrap_or_default();
-                let text = format!(
-                    "is being removed; logs, files and daemons to hand over: {left}{problem}"
-                );
-                faults.push(Fault {
-                    nodes: vec![node],
-                    ..Fault::new(Status::Degraded, "node", text)
-                });
-            }
+/// The faults that nodes report, and one for each node that is silent.
+fn of_nodes(reports: &BTreeMap<u64, Option<Report>>) -> Vec<Fault> {
+    let silent = reports.iter().filter(|(_, report)| report.is_none());
+    let mut faults: Vec<Fault> = silent.map(|(node, _)| Fault::offline(*node)).collect();
+    let all = || reports.iter().filter_map(|(node, report)| Some((*node, report.as_ref()?)));
+    for (node, report) in all() {
+        for fault in &report.faults {
+            // Clients of a system that is down on one node use another.
+            let is_served = all().any(|(_, other)| !other.is_down(&fault.system));
+            let status = if is_served { Status::Degraded } else { fault.status };
+            // A fault of a named thing belongs to no node.
+            let nodes = if fault.names.is_empty() { vec![node] } else { Vec::new() };
+            faults.push(Fault { status, nodes, ..fault.clone() });
         }
-        faults
+        if let Some(Handover { left, problem, .. }) = &report.handover {
+            let problem = problem.as_ref().map(|it| format!(", and {it}")).unwrap_or_default();
+            let text =
+                format!("is being removed; logs, files and daemons to hand over: {left}{problem}");
+            faults.push(Fault { nodes: vec![node], ..Fault::new(Status::Degraded, "node", text) });
+        }
     }
-
-    fn silence(&self, node: NodeId, names: &Names) -> Fault {
-        let is_in_maintenance = self.0.reconciler.conditions().is_in_maintenance(node);
-        let text = if is_in_maintenance {
-            "is in maintenance, and does not answer"
-        } else {
-            "does not answer"
-        };
-        let (advice, command) = match &self.0.options.members {
-            _ if is_in_maintenance => ("Start it after the repair", String::new()),
-            Some(_) => (
-                "Start it again. If it is lost for good, add a new node, and remove it",
-                format!("cluster remove {}", names.of(node)),
-            ),
-            None => ("Start it again, on its machine", "node start".to_owned()),
-        };
-        let fault = Fault::new(Status::Degraded, "node", text);
-        Fault { nodes: vec![node.0], advice: advice.to_owned(), command, ..fault }
-    }
+    faults
 }
 
 impl Report {

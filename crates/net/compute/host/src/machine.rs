@@ -88,7 +88,7 @@ pub enum MachineError {
     },
     /// The mesh changes its secret already.
     #[error(
-        "the mesh is still changing to its present secret. Copy it to all machines, and run `aspen secret rotate \
+        "the mesh is still changing to its present secret. Copy it to all machines, and run `aspen mesh secret rotate \
          --finish` on each; then rotate again"
     )]
     Changing,

@@ -30,7 +30,7 @@ pub struct PlainIds;
 impl NodeNames for PlainIds {}
 
 /// A line of the audit.
-pub struct AuditLine {
+pub struct AuditDescription {
     /// When, Unix milliseconds.
     pub at_ms: u64,
     /// Who; empty if that is not known.
@@ -41,7 +41,7 @@ pub struct AuditLine {
     pub effect: &'static str,
 }
 
-impl AuditLine {
+impl AuditDescription {
     /// An entry in words, which end with the reason if it was refused.
     pub fn with_reason(entry: &Applied, names: &dyn NodeNames) -> Self {
         let (mut deed, reason) = describe(entry, names);
@@ -153,7 +153,7 @@ fn order_words(order: &Order, names: &dyn NodeNames) -> String {
 }
 
 /// An entry in words, and why it was refused.
-pub fn describe(entry: &Applied, names: &dyn NodeNames) -> (AuditLine, Option<String>) {
+pub fn describe(entry: &Applied, names: &dyn NodeNames) -> (AuditDescription, Option<String>) {
     let by = match &entry.by {
         by if entry.holder.is_some() => by.with_holder(entry.holder.as_deref()),
         Author::Operator(name) => name.clone(),
@@ -172,5 +172,5 @@ pub fn describe(entry: &Applied, names: &dyn NodeNames) -> (AuditLine, Option<St
         Verdict::Waiting => ("waiting", None),
         Verdict::Refused(refusal) => ("refused", Some(refusal.to_string())),
     };
-    (AuditLine { at_ms: entry.at.0, by, what, effect }, reason)
+    (AuditDescription { at_ms: entry.at.0, by, what, effect }, reason)
 }

@@ -8,7 +8,7 @@
 //!
 //! Who must sign a command depends on the number of operators:
 //!
-//! | Operators | `admin` commands | `ice` commands; add and remove operators |
+//! | Operators | commands about a node | emergency commands; add and remove operators |
 //! |---|---|---|
 //! | none | every node of the mesh | every node of the mesh |
 //! | one | the operator | the operator |

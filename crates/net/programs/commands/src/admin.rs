@@ -15,7 +15,7 @@ use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
 use serde_json::{Value, json};
 
-use crate::audit::{self, AuditLine};
+use crate::audit::{self, AuditDescription};
 use crate::input::parse_time;
 use crate::operators::{AdminSession, Signer};
 use crate::preview::{Consent, Preview};
@@ -66,7 +66,7 @@ pub async fn run(
     signer: &Signer,
     subject: Option<&str>,
     command: &AdminCommand,
-    deeds: impl AsyncFn() -> Result<Vec<AuditLine>, Failure>,
+    deeds: impl AsyncFn() -> Result<Vec<AuditDescription>, Failure>,
     printer: &Printer,
 ) -> Result<(), Failure> {
     match command {

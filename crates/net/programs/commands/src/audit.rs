@@ -1,11 +1,11 @@
-//! `audit`: who did what.
+//! `admin audit`: who did what.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use clap::Args;
 use net_node::NodeId;
-pub use net_operators::describe::AuditLine;
+pub use net_operators::describe::AuditDescription;
 use net_operators::describe::{self, NodeNames, describe};
 use net_operators::{AdminLog, Applied, Author, Command, Notes};
 use net_redex::{ADMIN_LOG, NOTES_LOG};
@@ -19,7 +19,7 @@ use crate::{Failure, Mesh, Printer, until_stopped};
 /// Time between two looks for new deeds.
 const DEEDS_LOOK: Duration = Duration::from_secs(2);
 
-/// What `audit` takes.
+/// What `admin audit` takes.
 #[derive(Debug, Args)]
 pub struct AuditOptions {
     /// Wait for more until Ctrl-C
@@ -44,12 +44,12 @@ pub(crate) fn words(command: &Command, printer: &Printer) -> String {
 pub(crate) async fn history(
     mesh: &Mesh,
     printer: &Printer,
-    mut each: impl FnMut(AuditLine),
+    mut each: impl FnMut(AuditDescription),
 ) -> Result<(), Failure> {
     let (mut log, mut notes) = open(mesh).await?;
     log.audit(notes.as_mut().ok(), |entry| {
-        let deed = AuditLine::with_reason(&entry, printer);
-        each(AuditLine { what: one_line(&deed.what), ..deed });
+        let deed = AuditDescription::with_reason(&entry, printer);
+        each(AuditDescription { what: one_line(&deed.what), ..deed });
     })
     .await?;
     notes.map(drop)
@@ -70,7 +70,7 @@ async fn open(mesh: &Mesh) -> Result<(AdminLog, Result<Notes, Failure>), Failure
 
 /// One line of the audit, and the same as JSON.
 fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
-    let (AuditLine { by, what, effect, .. }, reason) = describe(entry, printer);
+    let (AuditDescription { by, what, effect, .. }, reason) = describe(entry, printer);
     let at = clock(entry.at);
     let because = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     let text = one_line(&format!("{at}  {by}  {what}  [{effect}{because}]"));
@@ -122,7 +122,7 @@ impl NodeNames for Printer {
 }
 
 /// The line for something that the program knows of beside the logs, such as a change of a cluster's members.
-fn deed_line(AuditLine { at_ms, by, what, effect }: &AuditLine) -> (String, Value) {
+fn deed_line(AuditDescription { at_ms, by, what, effect }: &AuditDescription) -> (String, Value) {
     let at = clock(UnixMillis(*at_ms));
     let name = if by.is_empty() { "(no token)" } else { by };
     let value = json!({
@@ -136,7 +136,7 @@ fn deed_line(AuditLine { at_ms, by, what, effect }: &AuditLine) -> (String, Valu
 struct Output<'o> {
     options: &'o AuditOptions,
     printer: &'o Printer,
-    deeds: VecDeque<AuditLine>,
+    deeds: VecDeque<AuditDescription>,
     is_empty: bool,
     is_read: Result<bool, Failure>,
 }
@@ -168,7 +168,7 @@ impl Output<'_> {
 pub async fn run(
     mesh: &Mesh,
     options: &AuditOptions,
-    deeds: impl AsyncFn() -> Result<Vec<AuditLine>, Failure>,
+    deeds: impl AsyncFn() -> Result<Vec<AuditDescription>, Failure>,
     printer: &Printer,
 ) -> Result<(), Failure> {
     let work = async {

@@ -14,23 +14,34 @@ use net_blobs::{BlobHash, Blobs};
 use net_console::{size, watch as watch_bytes};
 use net_redex::Logs;
 use net_types::Progress;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub use self::args::{ArchiveCommand, Create, Location, RestoreOnly};
-use crate::{Column, Failure, Mesh, Printer, Text, aborted_by_signal};
+use crate::input::confirm;
+use crate::{Columns, Failure, Mesh, Printer, Text, aborted_by_signal, columns, list_json};
 
-const COLUMNS: &[Column] = &[
-    ("ID", "id"),
-    ("STATUS", "status"),
-    ("KEYS", "keys"),
-    ("FILES", "files"),
-    ("LOGS", "logs"),
-    ("DAEMONS", "daemons"),
-    ("SIZE", "data_bytes"),
-    ("ADDED", "added_bytes"),
-    ("ORIGIN", "origin"),
-    ("SCHEDULED", "is_scheduled"),
-];
+/// A backup, and its manifest unless that is damaged. The status says nothing about the data.
+const BACKUP: Columns<(String, Option<Manifest>)> = columns!(|(id, manifest)| {
+    id: id,
+    status: match manifest {
+        None => "damaged",
+        Some(it) if it.gap_count > 0 => "incomplete",
+        Some(_) => "stored",
+    },
+    keys: manifest.as_ref().and_then(|it| Some(it.rows.as_ref()?.key_count)),
+    files: manifest.as_ref().map(|it| it.blob_count),
+    logs: manifest.as_ref().map(|it| it.log_count),
+    daemons: manifest.as_ref().map(|it| it.daemon_count),
+    data_bytes "SIZE": manifest.as_ref().map(|it| it.bytes),
+    added_bytes: manifest.as_ref().map(|it| it.added_bytes),
+    origin: manifest.as_ref().map(|it| &it.origin),
+    is_scheduled: manifest.as_ref().map(|it| it.is_scheduled);
+    created_ms: manifest.as_ref().map(|it| it.created_ms),
+    revision: manifest.as_ref().and_then(|it| Some(it.rows.as_ref()?.revision)),
+    gap_count: manifest.as_ref().map(|it| it.gap_count),
+    gaps: manifest.as_ref().map(|it| &it.gaps),
+    left_out: manifest.as_ref().map(|it| &it.left_out),
+});
 
 /// The file with the key of an archive.
 pub fn key_file(named: Option<PathBuf>) -> Result<PathBuf, BackupError> {
@@ -86,28 +97,6 @@ pub async fn watch<T, E: Into<Failure>>(
     }
 }
 
-/// The status comes from the manifest alone, so it says nothing of the data.
-fn row(id: &str, manifest: Option<&Manifest>) -> Value {
-    let Some(it) = manifest else { return json!({ "id": id, "status": "damaged" }) };
-    json!({
-        "id": id,
-        "status": if it.gap_count == 0 { "stored" } else { "incomplete" },
-        "created_ms": it.created_ms,
-        "revision": it.rows.as_ref().map(|rows| rows.revision),
-        "keys": it.rows.as_ref().map(|rows| rows.key_count),
-        "files": it.blob_count,
-        "logs": it.log_count,
-        "daemons": it.daemon_count,
-        "data_bytes": it.bytes,
-        "added_bytes": it.added_bytes,
-        "origin": it.origin,
-        "is_scheduled": it.is_scheduled,
-        "gap_count": it.gap_count,
-        "gaps": it.gaps,
-        "left_out": it.left_out,
-    })
-}
-
 /// Prints a new backup, and removes old ones if that was asked for. Fails if the backup has gaps.
 #[net_task::boxed(?Send)]
 pub async fn finish(
@@ -127,7 +116,7 @@ pub async fn finish(
         size(new.bytes),
         size(new.added_bytes)
     );
-    printer.result(&row(&new.id, Some(new)), &Text::Lines(text))?;
+    printer.result(&BACKUP.json(&(new.id.clone(), Some(new.clone()))), &Text::Lines(text))?;
     if !new.left_out.is_empty() {
         printer.progress(&format!("not in backups: {}", new.left_out.join("; ")));
     }
@@ -161,13 +150,18 @@ pub async fn run(command: &ArchiveCommand, printer: &Printer) -> Result<(), Fail
     match command {
         ArchiveCommand::Ls(at) => {
             let all = open(at).await?.list().await?;
-            printer.table(&all.iter().map(|(id, it)| row(id, it.as_ref())).collect(), COLUMNS)?;
-            if !all.is_empty() && !printer.is_json() {
-                printer.progress(&format!(
-                    "This list checks no data. `aspen backup verify` finds damage."
-                ));
+            let items = all.iter().map(|it| BACKUP.json(it)).collect();
+            printer.result(&list_json(items), &Text::List(BACKUP.layout()))?;
+            if !all.is_empty() {
+                printer.progress("This list checks no data. `aspen backup verify` finds damage.");
             }
             Ok(())
+        }
+        ArchiveCommand::Show { at, id } => {
+            let found = open(at).await?.list().await?.into_iter().find(|(own, _)| own == id);
+            let missing = || Failure::not_found(format!("{} has no backup {id:?}", at.location));
+            printer
+                .result(&BACKUP.json(&found.ok_or_else(missing)?), &Text::Record(BACKUP.layout()))
         }
         ArchiveCommand::Verify { at, repair } => {
             let archive = open(at).await?;
@@ -178,8 +172,11 @@ pub async fn run(command: &ArchiveCommand, printer: &Printer) -> Result<(), Fail
             };
             report(&verified, *repair, printer)
         }
-        ArchiveCommand::Rm { at, ids } => {
+        ArchiveCommand::Rm { at, ids, yes } => {
             let archive = open(at).await?;
+            if !yes && !ids.is_empty() {
+                confirm(&format!("Remove the backups {}?", ids.join(", ")))?;
+            }
             archive.remove(ids).await?;
             let pruned = watch(printer, &progress, archive.prune()).await;
             let pruned = pruned.inspect_err(|_| {

@@ -1,4 +1,4 @@
-//! `blob` and `transfer`: files and folders that nodes store.
+//! `blob`: files and folders that nodes store.
 
 mod args;
 mod policy;

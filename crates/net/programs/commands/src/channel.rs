@@ -2,19 +2,19 @@
 //!
 //! For `ls`, the running node knows which nodes publish. Each of them is asked for the names, at the same time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
 use net_host::questions::Query;
 use net_node::{ChannelName, NodeId, PeerAddr, RpcError};
-use serde_json::json;
 
 use crate::publish::{Publish, Subscribe, publish, subscribe};
-use crate::{Column, Exit, Failure, Mesh, Printer};
+use crate::{Columns, Exit, Failure, Mesh, Printer, columns};
 
-const COLUMNS: &[Column] = &[("CHANNEL", "channel"), ("NODES", "nodes")];
+const CHANNEL: Columns<(ChannelName, BTreeSet<String>)> =
+    columns!(|(name, nodes)| { channel: name.as_str(), nodes: nodes });
 /// Nodes that are asked at once.
 const ASKED_NODES: usize = 32;
 
@@ -53,23 +53,19 @@ async fn ls(mesh: &Mesh, printer: &Printer) -> Result<(), Failure> {
         mesh.addr_of(member)
     });
     let mut answers = iter(peers).map(|peer| names(mesh, peer)).buffer_unordered(ASKED_NODES);
-    let mut channels = BTreeMap::<ChannelName, Vec<String>>::new();
+    let mut channels = BTreeMap::<ChannelName, BTreeSet<String>>::new();
     let mut silent = Vec::new();
     while let Some((node, names)) = answers.next().await {
         match names {
             Ok(names) => {
                 for name in names {
-                    channels.entry(name).or_default().push(node.to_string());
+                    channels.entry(name).or_default().insert(node.to_string());
                 }
             }
             Err(_) => silent.push(node.to_string()),
         }
     }
-    let row = |(channel, mut nodes): (ChannelName, Vec<String>)| {
-        nodes.sort();
-        json!({ "channel": channel.as_str(), "nodes": nodes })
-    };
-    printer.table(&channels.into_iter().map(row).collect(), COLUMNS)?;
+    printer.list(&CHANNEL, channels)?;
     if silent.is_empty() {
         return Ok(());
     }

@@ -79,6 +79,18 @@ impl Layout {
         Self { columns: columns.to_vec(), listed: columns.len() }
     }
 
+    /// The same with the first `count` columns in a table.
+    #[must_use]
+    pub fn listing(self, count: usize) -> Self {
+        Self { listed: count.min(self.columns.len()), ..self }
+    }
+
+    /// The same with one column before all others.
+    pub(crate) fn starting_with(mut self, first: &str) -> Self {
+        self.columns.sort_by_key(|(_, key)| *key != first);
+        self
+    }
+
     pub(crate) fn keys(&self) -> Vec<&str> {
         self.columns.iter().map(|(_, key)| *key).collect()
     }
@@ -134,14 +146,18 @@ fn row(key: &str, value: &Value) -> (String, String) {
 
 /// Items as CSV (RFC 4180), with the keys as the header.
 pub(crate) fn csv(keys: &[&str], items: &[Value]) -> String {
-    let field = |value: &Value| match value {
+    let rows = items.iter().map(|item| csv_row(keys, item));
+    std::iter::once(keys.join(",")).chain(rows).map(|line| line + "\n").collect()
+}
+
+/// One item as a line of CSV, without the line's end.
+pub fn csv_row(keys: &[&str], item: &Value) -> String {
+    let field = |key: &&str| match &item[*key] {
         Value::Null => String::new(),
         Value::String(text) => csv_field(text),
         value => csv_field(&value.to_string()),
     };
-    let line =
-        |item: &Value| keys.iter().map(|key| field(&item[*key])).collect::<Vec<_>>().join(",");
-    std::iter::once(keys.join(",")).chain(items.iter().map(line)).map(|line| line + "\n").collect()
+    keys.iter().map(field).collect::<Vec<_>>().join(",")
 }
 
 /// A text as a field of CSV. An empty text has quotes, so that it differs from a missing value.
@@ -163,7 +179,8 @@ fn label(key: &str) -> String {
 }
 
 fn is_date(key: &str, value: &Value) -> bool {
-    key.ends_with("_ms") && value.as_u64().is_some_and(|ms| ms >= FIRST_DATE_MS)
+    let is_late = value.as_u64().is_some_and(|ms| ms >= FIRST_DATE_MS);
+    key.ends_with("_at_ms") || key.ends_with("_ms") && is_late
 }
 
 /// A date in Unix milliseconds, as in RFC 3339.

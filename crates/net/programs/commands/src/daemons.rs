@@ -15,20 +15,39 @@ use net_daemons::{DaemonInfo, Daemons, NewDaemon, NewFork, history_of, line_of};
 use net_node::NodeId;
 use net_redex::Position;
 use net_types::limits::MAX_WASM_MODULE_BYTES;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::input::unreadable;
-use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
+use crate::input::{confirm, unreadable};
+use crate::mesh::{node_id, node_ids};
+use crate::{Columns, Exit, Failure, Mesh, Printer, Text, aborted_by_signal, columns};
 
-const COLUMNS: &[Column] = &[
-    ("NAME", "name"),
-    ("STATE", "state"),
-    ("NODE", "node"),
-    ("INPUTS", "inputs"),
-    ("OUTPUT", "output"),
-    ("LAG", "lag"),
-    ("REASON", "reason"),
-];
+/// A daemon, and the problems of its other replicas.
+type Described = (DaemonInfo, Option<String>);
+
+const DAEMON: Columns<Described> = columns!(|(it, replica_problems)| {
+    name: it.name,
+    state: it.phase,
+    node: it.host.map(node_id),
+    inputs: it.settings.inputs,
+    output: it.settings.output,
+    lag: it.lag,
+    reason: it.reason;
+    crashes_at: it.crashes_at,
+    moves_to: it.target.map(node_id),
+    move_problem: it.target_reason,
+    replicas: it.settings.replicas.max(1),
+    replica_problems: replica_problems,
+    standbys: node_ids(&it.standbys),
+    key: it.settings.key,
+    shared_from: it.shared_from,
+    requires: it.settings.requires,
+    parent: it.parent,
+    next_events: it.read,
+    next_output: it.output_at,
+    hosts_so_far: it.incarnation,
+    program: it.program,
+    identity: it.identity,
+});
 /// Time between two looks at a daemon that changes.
 const LOOK: Duration = Duration::from_millis(100);
 /// Time for a change, unless --timeout says it.
@@ -38,31 +57,9 @@ const REFUSAL: Duration = Duration::from_secs(3);
 /// Time for a host that waits for a log to hand its daemon over.
 const HANDOVER: Duration = Duration::from_secs(10);
 
-fn shown(daemon: &DaemonInfo) -> Value {
-    let node = |node: Option<u64>| node.map(|node| NodeId(node).to_string());
-    json!({
-        "name": daemon.name,
-        "state": daemon.phase,
-        "reason": daemon.reason,
-        "node": node(daemon.host),
-        "moves_to": node(daemon.target),
-        "move_problem": daemon.target_reason,
-        "identity": daemon.identity,
-        "program": daemon.program,
-        "inputs": daemon.settings.inputs,
-        "output": daemon.settings.output,
-        "requires": daemon.settings.requires,
-        "hosts_so_far": daemon.incarnation,
-        "next_events": daemon.read,
-        "lag": daemon.lag,
-        "crashes_at": daemon.crashes_at,
-        "parent": daemon.parent,
-        "key": daemon.settings.key,
-        "next_output": daemon.output_at,
-        "replicas": daemon.settings.replicas.max(1),
-        "shared_from": daemon.shared_from,
-        "standbys": daemon.standbys.iter().map(|node| NodeId(*node).to_string()).collect::<Vec<_>>(),
-    })
+/// Prints one daemon, with its state first.
+fn print(daemon: &Described, printer: &Printer) -> Result<(), Failure> {
+    printer.result(&DAEMON.json(daemon), &Text::Record(DAEMON.layout().starting_with("state")))
 }
 
 /// Stores a module where all nodes find it, and returns its name as a program.
@@ -107,7 +104,7 @@ async fn until(
     polled.unwrap_or_else(|_| {
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let message = format!(
-            "{what} after {}{reason}. Allow more time with --timeout, or see: aspen daemon status {name}",
+            "{what} after {}{reason}. Allow more time with --timeout, or see: aspen daemon show {name}",
             humantime::format_duration(time)
         );
         Err(Failure::new(Exit::Timeout, message))
@@ -122,10 +119,10 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
         match command {
             DaemonCommand::Run(options) => start(mesh, &daemons, options, printer).await,
             DaemonCommand::Ls => {
-                printer.table(&daemons.list().await?.iter().map(shown).collect(), COLUMNS)
+                printer.list(&DAEMON, daemons.list().await?.into_iter().map(|it| (it, None)))
             }
-            DaemonCommand::Status { name } => {
-                printer.record(&explain::status(&daemons, name).await?)
+            DaemonCommand::Show { name } => {
+                print(&explain::describe(&daemons, name).await?, printer)
             }
             DaemonCommand::Logs { name, follow } => {
                 daemons.show(name).await?;
@@ -183,7 +180,12 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
                     inputs.map(|(input, from)| (input.clone(), (*from).into())).collect();
                 printer.record(&json!({ "name": name, "replicas": replicas, "from": from }))
             }
-            DaemonCommand::Rm { name } => Ok(daemons.remove(name).await?),
+            DaemonCommand::Rm { name, yes } => {
+                if !yes {
+                    confirm(&format!("Remove the daemon {name} with its state?"))?;
+                }
+                Ok(daemons.remove(name).await?)
+            }
         }
     };
     tokio::select! {
@@ -284,7 +286,7 @@ async fn start(
     };
     daemons.run(&name, new).await?;
     let what = "no node runs the daemon";
-    printer.record(&shown(&until(mesh, &name, what, runs).await?))
+    print(&(until(mesh, &name, what, runs).await?, None), printer)
 }
 
 async fn fork(mesh: &Mesh, options: &ForkDaemon, printer: &Printer) -> Result<(), Failure> {
@@ -296,7 +298,7 @@ async fn fork(mesh: &Mesh, options: &ForkDaemon, printer: &Printer) -> Result<()
         None => None,
     };
     daemons.fork(name, NewFork { parent: parent.clone(), program, output: output.clone() }).await?;
-    printer.record(&shown(&until(mesh, name, "no node runs the fork", runs).await?))
+    print(&(until(mesh, name, "no node runs the fork", runs).await?, None), printer)
 }
 
 async fn logs(

@@ -1,4 +1,4 @@
-//! `deck`: the whole mesh on one screen.
+//! The screen of `top`: all nodes, logs and daemons.
 
 mod lists;
 mod operations;

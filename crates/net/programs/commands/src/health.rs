@@ -31,7 +31,7 @@ pub async fn counted(
     }
 }
 
-/// A verdict for scripts.
+/// A verdict for scripts: the reasons that people see, and each fault.
 pub fn to_json(verdict: &Verdict) -> Value {
     let fault = |(fault, line): (&net_health::Fault, String)| {
         let machines: Vec<String> = fault.nodes.iter().map(|node| verdict.name(*node)).collect();
@@ -44,13 +44,14 @@ pub fn to_json(verdict: &Verdict) -> Value {
     let node = |node: &net_health::NodeHealth| json!({ "id": NodeId(node.node).to_string(), "name": node.name, "is_up": node.is_up });
     json!({
         "status": verdict.status.name(),
+        "reasons": verdict.folded().lines(),
         "faults": verdict.faults.iter().zip(verdict.lines()).map(fault).collect::<Value>(),
         "nodes": verdict.nodes.iter().map(node).collect::<Value>(),
         "age_ms": verdict.age_ms,
     })
 }
 
-/// A verdict for people: one line, and one for each fault.
+/// A verdict for people: one line, and one for each reason.
 pub fn to_text(verdict: &Verdict) -> String {
     let up = verdict.nodes.iter().filter(|node| node.is_up).count();
     let mut text = format!("{}: {up} of {} nodes answer", verdict.status, verdict.nodes.len());
@@ -63,7 +64,7 @@ pub fn to_text(verdict: &Verdict) -> String {
     text + &listed(verdict)
 }
 
-/// The faults of a verdict, each on a new line.
+/// The reasons of a verdict, each on a new line.
 pub fn listed(verdict: &Verdict) -> String {
-    verdict.lines().iter().flat_map(|line| ["\n  ", line]).collect()
+    verdict.folded().lines().iter().flat_map(|line| ["\n  ", line]).collect()
 }

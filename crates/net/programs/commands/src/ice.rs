@@ -1,4 +1,4 @@
-//! `ice`: commands for emergencies, which two operators sign.
+//! The commands of `admin` for emergencies, which two operators sign.
 
 mod args;
 pub(crate) mod freeze;
@@ -74,8 +74,7 @@ pub async fn run(
 
 /// The node that a daemon is moving to.
 async fn target(mesh: &Mesh, daemon: &str) -> Result<u64, Failure> {
-    let message =
-        || format!("the daemon {daemon} is not moving. See: aspen daemon status {daemon}");
+    let message = || format!("the daemon {daemon} is not moving. See: aspen daemon show {daemon}");
     mesh.daemons().show(daemon).await?.target.ok_or_else(|| Failure::new(Exit::NotFound, message()))
 }
 

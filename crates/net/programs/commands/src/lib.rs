@@ -31,7 +31,7 @@ mod scrubs;
 mod signals;
 mod usage;
 
-pub use columns::{Column, Columns, Layout, list_json, shown, shown_date};
+pub use columns::{Column, Columns, Layout, csv_row, list_json, shown, shown_date};
 pub use mesh::{Mesh, TIMEOUT};
 pub use net_types::{Exit, Failure};
 pub use print::{Printer, Text, say, write_text};

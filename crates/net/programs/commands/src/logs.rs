@@ -8,37 +8,50 @@ mod recover;
 mod replicas;
 
 use std::io::{IsTerminal, stdin};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 pub use args::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
 use bytes::Bytes;
-use net_node::NodeId;
 use net_redex::limits::MAX_LOG_EVENT_BYTES;
-use net_redex::{Event, Log, LogSummary, Logs, LogsError, Position, Settings};
-use serde_json::{Value, json};
+use net_redex::{Event, Log, LogSummary, Logs, LogsError, Position, ReplicaReport, Settings};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::millis;
 use crate::input::{confirm, read_file, stdin_lines, text_or_base64, unreadable};
-use crate::mesh::while_unreachable;
-use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal, until_stopped};
+use crate::mesh::{node_id, node_ids, while_unreachable};
+use crate::{
+    Columns, Exit, Failure, Mesh, Printer, Text, aborted_by_signal, columns, list_json,
+    until_stopped,
+};
 
-const COLUMNS: &[Column] = &[
-    ("LOG", "log"),
-    ("EVENTS", "events"),
-    ("FIRST", "first"),
-    ("NEXT", "next"),
-    ("REPLICAS", "replicas"),
-    ("LEADER", "leader"),
-];
-const REPLICA_COLUMNS: &[Column] = &[
-    ("REPLICA", "node"),
-    ("ROLE", "role"),
-    ("NEXT", "next"),
-    ("BEHIND", "behind"),
-    ("BYTES", "bytes"),
-    ("FAULT", "fault"),
-];
+// Only a leader knows which events a majority has.
+const LOG: Columns<LogSummary> = columns!(|it| {
+    log: it.manifest.name,
+    events: it.leader.and(Some(it.events)),
+    first: it.leader.and(Some(it.first)),
+    next: it.leader.and(Some(it.next)),
+    replicas: it.manifest.members.len(),
+    leader: it.leader.map(node_id);
+    id: it.manifest.id,
+    moves_to: it.manifest.change.as_ref().filter(|to| !to.next.is_empty()).map(|to| node_ids(&to.next)),
+    min_in_sync: it.manifest.needed(),
+    team: it.manifest.team,
+    keep_events: NonZeroU64::new(it.manifest.settings.keep_events),
+    keep_bytes: NonZeroU64::new(it.manifest.settings.keep_bytes),
+    keep_ms: NonZeroU64::new(it.manifest.settings.keep_ms),
+    sync_ms: NonZeroU64::new(it.manifest.settings.sync_ms),
+});
+/// A replica, and the end of its log if that is known.
+const REPLICA: Columns<(ReplicaReport, Option<u64>)> = columns!(|(it, end)| {
+    node "REPLICA": node_id(it.node),
+    role: it.role,
+    next: is_read(it).then_some(it.next),
+    behind: end.filter(|_| is_read(it)).map(|end| end.saturating_sub(it.next)),
+    bytes: is_read(it).then_some(it.bytes),
+    fault: it.fault,
+});
 /// Start of the names of the mesh's own logs.
 const OWN: &str = "sys/";
 /// Lines that are appended together at most.
@@ -60,10 +73,13 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
             }
             LogCommand::Tail(options) => tail(&logs, options, printer).await,
             LogCommand::Ls { prefix } => ls(&logs, prefix, printer).await,
-            LogCommand::Status { log: Some(log) } => status(&logs, log, printer).await,
-            LogCommand::Status { log: None } => nodes::status(&logs, printer).await,
+            LogCommand::Show { log: Some(log) } => show(&logs, log, printer).await,
+            LogCommand::Show { log: None } => nodes::status(&logs, printer).await,
             LogCommand::Scrub { wait } => nodes::scrub(&logs, *wait, printer).await,
-            LogCommand::Trim { log, before } => {
+            LogCommand::Trim { log, before, yes } => {
+                if !yes {
+                    confirm(&format!("Drop the events before {before} from the log {log}?"))?;
+                }
                 let first = logs.open(log).await?.trim(*before).await?;
                 printer.record(&json!({ "log": log, "first": first }))
             }
@@ -103,12 +119,10 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
 
 /// Prints a table of logs.
 pub fn table(logs: &[LogSummary], printer: &Printer) -> Result<(), Failure> {
-    let mut columns = COLUMNS.to_vec();
     // Only its id finds a log that has lost its name.
-    if logs.iter().any(|log| log.is_nameless) {
-        columns.push(("ID", "id"));
-    }
-    printer.table(&logs.iter().map(brief).collect(), &columns)
+    let has_ids = logs.iter().any(|log| log.is_nameless);
+    let layout = LOG.layout().listing(LOG.listed.len() + usize::from(has_ids));
+    printer.result(&list_json(logs.iter().map(|log| LOG.json(log)).collect()), &Text::List(layout))
 }
 
 async fn ls(logs: &Logs, prefix: &str, printer: &Printer) -> Result<(), Failure> {
@@ -138,28 +152,10 @@ async fn ls(logs: &Logs, prefix: &str, printer: &Printer) -> Result<(), Failure>
     }
     let Some(log) = found.iter().find(|log| log.leader.is_none()) else { return Ok(()) };
     let message = format!(
-        "cannot tell how many events the logs without a leader have. See why with: aspen log status {}",
+        "cannot tell how many events the logs without a leader have. See why with: aspen log show {}",
         log.manifest.name
     );
     Err(Failure::new(Exit::NotConnected, message))
-}
-
-fn node(id: Option<u64>) -> Value {
-    json!(id.map(|id| NodeId(id).to_string()))
-}
-
-fn brief(log: &LogSummary) -> Value {
-    // Only a leader knows which events a majority has.
-    let known = |number: u64| log.leader.map(|_| number);
-    json!({
-        "log": log.manifest.name,
-        "id": log.manifest.id,
-        "events": known(log.events),
-        "first": known(log.first),
-        "next": known(log.next),
-        "replicas": log.manifest.members.len(),
-        "leader": node(log.leader),
-    })
 }
 
 async fn create(logs: &Logs, options: &CreateLog, printer: &Printer) -> Result<(), Failure> {
@@ -177,7 +173,7 @@ async fn create(logs: &Logs, options: &CreateLog, printer: &Printer) -> Result<(
         Err(LogsError::Denied(_)) => return printer.record(&json!({ "log": log.name() })),
         found => found?,
     };
-    let replicas: Vec<_> = found.log.manifest.members.iter().map(|id| node(Some(*id))).collect();
+    let replicas = node_ids(&found.log.manifest.members);
     if options.replicas.is_none() && replicas.len() < 3 {
         let count = replicas.len();
         printer.note(&format!(
@@ -288,7 +284,7 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
             printer.note(&format!("the log was recovered, and has no events {first} to {last}"));
         }
         expected = Some(event.seq + 1);
-        if !show(&event, printer)? {
+        if !print_event(&event, printer)? {
             break;
         }
         left -= 1;
@@ -296,60 +292,27 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
     Ok(())
 }
 
-fn show(event: &Event, printer: &Printer) -> Result<bool, Failure> {
+fn print_event(event: &Event, printer: &Printer) -> Result<bool, Failure> {
     let Event { seq, time, data, .. } = event;
     let value = json!({ "seq": seq, "time_ms": time.0, "event": text_or_base64(data) });
     printer.event(data, &value)
 }
 
-async fn status(logs: &Logs, name: &str, printer: &Printer) -> Result<(), Failure> {
+/// Whether a replica has told how far it is.
+fn is_read(replica: &ReplicaReport) -> bool {
+    !matches!(replica.role.as_str(), "unreachable" | "damaged" | "moved")
+}
+
+async fn show(logs: &Logs, name: &str, printer: &Printer) -> Result<(), Failure> {
     let found = logs.status(name).await?;
-    let end = found.log.leader.map(|_| found.log.next);
-    let replicas = found.replicas.iter().map(|replica| {
-        let is_read = !matches!(replica.role.as_str(), "unreachable" | "damaged" | "moved");
-        let next = is_read.then_some(replica.next);
-        json!({
-            "node": node(Some(replica.node)),
-            "role": replica.role,
-            "next": next,
-            "behind": end.zip(next).map(|(end, next)| end.saturating_sub(next)),
-            "bytes": is_read.then_some(replica.bytes),
-            "fault": replica.fault,
-        })
-    });
-    let replicas: Value = replicas.collect();
-    let mut log = brief(&found.log);
-    let settings = &found.log.manifest.settings;
-    let next = found.log.manifest.change.iter().flat_map(|change| &change.next);
-    let next: Vec<Value> = next.map(|id| node(Some(*id))).collect();
-    if !next.is_empty() {
-        log["moves_to"] = json!(next);
+    let end = found.log.leader.and(Some(found.log.next));
+    let replicas = found.replicas.into_iter().map(|replica| (replica, end));
+    let mut log = LOG.json(&found.log);
+    let text = Text::Record(LOG.layout());
+    if printer.is_json() || printer.is_csv() {
+        log["replicas"] = replicas.map(|replica| REPLICA.json(&replica)).collect();
+        return printer.result(&log, &text);
     }
-    log["min_in_sync"] = json!(found.log.manifest.needed());
-    if let Some(team) = &found.log.manifest.team {
-        log["team"] = json!(team);
-    }
-    for (key, value) in [
-        ("keep_events", settings.keep_events),
-        ("keep_bytes", settings.keep_bytes),
-        ("keep_ms", settings.keep_ms),
-        ("sync_ms", settings.sync_ms),
-    ] {
-        if value > 0 {
-            log[key] = json!(value);
-        }
-    }
-    if printer.is_json() {
-        log["replicas"] = replicas;
-        return printer.record(&log);
-    }
-    for (key, name) in [("keep_ms", "keep"), ("sync_ms", "sync")] {
-        if let Some(millis) = log[key].as_u64() {
-            log[name] =
-                json!(humantime::format_duration(Duration::from_millis(millis)).to_string());
-        }
-        log.as_object_mut().into_iter().for_each(|log| drop(log.remove(key)));
-    }
-    printer.record(&log)?;
-    printer.table(&replicas, REPLICA_COLUMNS)
+    printer.result(&log, &text)?;
+    printer.list(&REPLICA, replicas)
 }

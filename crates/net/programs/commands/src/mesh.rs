@@ -223,6 +223,16 @@ impl Mesh {
     }
 }
 
+/// The id of a node, as JSON has it. A printer shows people the node's name.
+pub(crate) fn node_id(node: u64) -> String {
+    NodeId(node).to_string()
+}
+
+/// The same for several nodes.
+pub(crate) fn node_ids(nodes: &[u64]) -> Vec<String> {
+    nodes.iter().copied().map(node_id).collect()
+}
+
 /// Says what failed, if the failure says only that a node is away.
 pub(crate) fn while_unreachable(what: &str, failure: Failure) -> Failure {
     let message = match failure.exit {

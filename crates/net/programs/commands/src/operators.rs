@@ -1,4 +1,4 @@
-//! `operator`: the people who may command the mesh, and how commands are signed.
+//! `admin operator`: the people who may command the mesh, and how commands are signed.
 
 use std::time::Duration;
 
@@ -19,18 +19,18 @@ const OUTCOME_TIME: Duration = Duration::from_secs(900);
 const COLUMNS: &[Column] =
     &[("OPERATOR", "operator"), ("KEY", "key"), ("REMOVED AT", "removed_at")];
 
-/// `operator`.
+/// `admin operator`.
 #[derive(Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// Add a person. From the first operator on, only operators may use `admin`, `ice` and `operator`
+    /// Add a person. From the first operator on, only operators may use `admin`
     #[command(after_help = "\
 Examples:
-  aspen --identity alice admin operator add alice --key 5f1c..    the first operator signs with her own key
-  aspen --identity alice admin operator add bob --key 9be0..      his key, which `aspen admin operator ls` shows him
+  aspen --identity alice admin operator create alice --key 5f1c..    the first operator signs with her own key
+  aspen --identity alice admin operator create bob --key 9be0..      his key, which `aspen admin operator ls` shows him
 
-With two or more operators, two of them must sign `ice` commands and changes of operators.
+With two or more operators, two of them must sign changes of operators and emergency commands such as `freeze`.
 Add a third one early: two can then remove a lost key at once, instead of after 24 hours.")]
-    Add {
+    Create {
         /// Name of the person
         name: String,
         /// The person's key: the identity with which they sign, 64 hexadecimal digits
@@ -46,7 +46,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   aspen admin operator rm alice
-  aspen admin operator rm alice --lost        too few operators are left to sign: remove her after 24 hours")]
+  aspen admin operator rm alice --lost    too few operators are left to sign: remove her after 24 hours")]
     Rm {
         /// Name of the person
         name: String,
@@ -93,7 +93,7 @@ pub(crate) fn unavailable(log: &str, error: LogsError) -> Failure {
         _ => return error.into(),
     };
     let message = format!(
-        "cannot use the log {log}: {why}. See its replicas with `aspen log status {log}`, and start the offline \
+        "cannot use the log {log}: {why}. See its replicas with `aspen log show {log}`, and start the offline \
          nodes. If most of them are lost for good, run: aspen log recover --all"
     );
     Failure { message, ..error.into() }
@@ -171,7 +171,7 @@ impl<'a> AdminSession<'a> {
     /// Waits until the node has carried out the order of an entry.
     async fn outcome(&mut self, id: EntryId, printer: &Printer) -> Result<(), Failure> {
         printer.progress(
-            "the node carries the command out. Ctrl-C does not stop it; `audit` shows the result",
+            "the node carries the command out. Ctrl-C does not stop it; `admin audit` shows the result",
         );
         let read = async {
             loop {
@@ -247,14 +247,14 @@ pub async fn run(
 ) -> Result<(), Failure> {
     let mut session = AdminSession::open(mesh, signer, printer).await?;
     match command {
-        OperatorCommand::Add { name, key } => {
+        OperatorCommand::Create { name, key } => {
             let add = Command::AddOperator { name: name.clone(), key: *key };
             if !session.command(add, printer).await? {
                 return Ok(());
             }
             if session.admin().operators().len() == 2 {
                 printer.note(
-                    "from now on, two operators must sign `ice` commands and changes of operators. Add a third one: with \
+                    "from now on, two operators must sign emergency commands and changes of operators. Add a third one: with \
                      two, a lost key blocks these commands for 24 hours",
                 );
             }
@@ -265,7 +265,7 @@ pub async fn run(
             let operators = admin.operators();
             if operators.is_empty() {
                 printer.note(
-                    "there are no operators, so commands need no signatures. Add one with `admin operator add`",
+                    "there are no operators, so commands need no signatures. Add one with `admin operator create`",
                 );
             }
             if signer.is_kept {

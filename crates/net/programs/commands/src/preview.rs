@@ -263,7 +263,7 @@ async fn logs_on(mesh: &Mesh, node: u64) -> Result<Vec<String>, Failure> {
 
 fn check_replica(has_replica: bool, node: u64, log: &str) -> Result<(), Failure> {
     let message =
-        || format!("node {} has no replica of {log:?}. See: aspen log status {log}", NodeId(node));
+        || format!("node {} has no replica of {log:?}. See: aspen log show {log}", NodeId(node));
     has_replica.then_some(()).ok_or_else(|| Failure::new(Exit::NotFound, message()))
 }
 

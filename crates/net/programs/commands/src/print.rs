@@ -4,7 +4,7 @@
 //! other nodes cannot control the terminal: [`visible`] escapes all output but events and values for a file or
 //! another program.
 
-use std::borrow::Cow;
+use std::borrow::{Borrow, Cow};
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use net_types::{lock, visible};
 use serde_json::{Value, json};
 
 use crate::columns::{csv, record};
-use crate::{Column, Failure, Layout, list_json, shown};
+use crate::{Column, Columns, Failure, Layout, list_json, shown};
 
 /// The result of a command for people.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,6 +40,18 @@ impl Text {
         match lines {
             [] => Self::Nothing,
             _ => Self::Lines(lines.join("\n")),
+        }
+    }
+
+    /// The text of the document `json`, as a section of a longer text. An empty list has none.
+    pub fn section(&self, json: &Value) -> String {
+        match (self, json["items"].as_array()) {
+            (Self::List(layout), Some(items)) if !items.is_empty() => {
+                layout.table(items, &Value::clone).join("\n")
+            }
+            (Self::Record(layout), _) => record(&layout.keys(), json, &Value::clone).join("\n"),
+            (Self::Lines(lines), _) => lines.clone(),
+            _ => String::new(),
         }
     }
 }
@@ -188,6 +200,16 @@ impl Printer {
     pub fn table(&self, rows: &Value, columns: &[Column]) -> Result<(), Failure> {
         let items = rows.as_array().cloned().unwrap_or_default();
         self.result(&list_json(items), &Text::List(Layout::new(columns)))
+    }
+
+    /// Prints a list with declared columns.
+    pub fn list<T>(
+        &self,
+        columns: &Columns<T>,
+        items: impl IntoIterator<Item = impl Borrow<T>>,
+    ) -> Result<(), Failure> {
+        let items = items.into_iter().map(|item| columns.json(item.borrow())).collect();
+        self.result(&list_json(items), &Text::List(columns.layout()))
     }
 
     /// One of a series: its bytes and a newline, or a document in a line. Returns false when what reads stdout

@@ -1,4 +1,4 @@
-//! The commands `pub` and `sub`.
+//! The commands `channel pub` and `channel sub`.
 
 mod args;
 

@@ -1,4 +1,4 @@
-//! `reserve` and `reservations`: nodes take turns with a resource.
+//! `mesh reserve` and `mesh reservations`: nodes take turns with a resource.
 //!
 //! Invariants: a node claims only after it has heard the claims that its gate knows; the command is stopped
 //! when another node turns out to be ahead.

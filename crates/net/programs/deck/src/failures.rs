@@ -1,4 +1,4 @@
-//! Lists the faults of the health verdict, each with its subject and the command that fixes it.
+//! Lists the reasons of the health verdict, each with its subject and the command that fixes it.
 
 use net_health::{Fault, Verdict};
 
@@ -35,10 +35,12 @@ pub(crate) fn failures(
         text: fault.summary(),
         command: match &*fault.command {
             "" => format!("aspen {health} health"),
+            // The first action is to start the member. Its removal needs the advice around it.
+            _ if is_cluster && !fault.caused_by.is_empty() => "aspen cluster health".to_owned(),
             command => command.to_owned(),
         },
     };
-    let mut all: Vec<Failure> = verdict.faults.iter().map(failure).collect();
+    let mut all: Vec<Failure> = verdict.folded().faults.iter().map(failure).collect();
     if all.is_empty() && verdict.status != net_health::Status::Healthy {
         let text = "cannot tell: the node is too old for a verdict";
         all.push(failure(&Fault::new(verdict.status, "health", text)));

@@ -42,6 +42,7 @@ fn nodes(mesh: &Mesh) -> Value {
         let peers = peers.map(|(peer, us)| json!({ "node": id(*peer), "round_trip_us": us }));
         json!({
             "node": id(node.id),
+            "name": mesh.name(node.id),
             "machine": node.row.machine,
             "state": state.split(' ').next(),
             "silent_ms": node.row.fault.as_ref().map(|_| node.row.age_ms),

@@ -48,7 +48,7 @@ pub(crate) fn round_trips(model: &Model) -> List {
             State::Asked | State::Silent(_) | State::Gone => '◇',
         };
         let (state, tone) = state(node.state);
-        let name = format!("{mark} {}", node.row.machine.as_deref().unwrap_or_default());
+        let name = format!("{mark} {}", mesh.name(node.id));
         Row::new(Id::Node(node.id), tone, [name, mesh.id(node.id), state].map(Cell::from))
     };
     let mut list = List { note: Some(LEGEND.to_owned()), more: mesh.more[0], ..List::new(NODE) };

@@ -117,7 +117,7 @@ fn of_node(model: &Model, node: &Node) -> Row {
         Cell::of(activity.free_bytes, |free| format!("{} ({percent} %)", size(free)))
     });
     let cells = [
-        node.row.machine.clone().unwrap_or_else(|| model.mesh.id(node.id)).into(),
+        model.mesh.name(node.id).into(),
         model.mesh.id(node.id).into(),
         state.into(),
         cpu(model.rates.of(node.id, Id::Node(node.id))),

@@ -143,8 +143,8 @@ Examples:
     /// Measure round trips to a node
     #[command(after_help = "\
 Examples:
-  aspen mesh ping 3d40
-  aspen mesh ping 3d40 --via 77c1 -c 100 --interval 10ms")]
+  aspen mesh ping db-1
+  aspen mesh ping db-1 --via db-2 -c 100 --interval 10ms")]
     Ping(Ping),
     /// Show all nodes of the mesh and their connections
     #[command(after_help = "\
@@ -193,8 +193,8 @@ Examples:
     /// Measure the latency and throughput of calls to a node
     #[command(after_help = "\
 Examples:
-  aspen mesh bench 3d40
-  aspen mesh bench 3d40 --via 77c1 --time 10s")]
+  aspen mesh bench db-1
+  aspen mesh bench db-1 --via db-2 --time 10s")]
     Bench(Bench),
 }
 
@@ -203,9 +203,9 @@ pub(crate) enum SecretCommand {
     /// Create a new mesh secret while all nodes go on working
     #[command(after_help = "\
 Examples:
-  aspen secret rotate             1. create a new secret; nodes accept the old one too
+  aspen mesh secret rotate             1. create a new secret; nodes accept the old one too
   scp ~/.config/net/secret b:...     2. copy the file to each machine that stays in the mesh
-  aspen secret rotate --finish    3. then run this on each of them: the old secret ends
+  aspen mesh secret rotate --finish    3. then run this on each of them: the old secret ends
 
 Nodes and commands that run read the file again by themselves. A machine that gets no copy, such as a stolen one,
 is excluded by step 3; add --force while it is connected. Daemons keep their keys.")]
@@ -355,7 +355,7 @@ Examples:
 
 #[derive(Args)]
 pub(crate) struct Ping {
-    /// Node id or identity, or the first digits
+    /// Name of the node, or the start of its id
     pub(crate) target: String,
     /// Node to relay through, in the same form
     #[arg(long, value_name = "NODE")]
@@ -370,7 +370,7 @@ pub(crate) struct Ping {
 
 #[derive(Args)]
 pub(crate) struct Bench {
-    /// Node id or identity, or the first digits
+    /// Name of the node, or the start of its id
     pub(crate) target: String,
     /// Node to relay through, in the same form
     #[arg(long, value_name = "NODE")]

@@ -33,9 +33,9 @@ pub(crate) async fn run(
     let hosts = options.host.clone();
     let is_ready = Some(attached.is_there.clone());
     let http = HttpOptions { port, token: token.clone(), hosts, is_ready };
-    let door = server.http(http).await.map_err(fail)?;
-    printer.record(&json!({ "url": door.url(), "token": token }))?;
+    let listener = server.http(http).await.map_err(fail)?;
+    printer.record(&json!({ "url": listener.url(), "token": token }))?;
     // A failure to hear of Ctrl-C ends the program too.
-    door.serve(async { _ = stop_signal().await }).await;
+    listener.serve(async { _ = stop_signal().await }).await;
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::limits::METRICS_IDLE_TIMEOUT;
 
 /// Serves the counters of a node, its logs and its blobs, and those of its gateway's port if it has one, until
-/// the doors are dropped. Also returns where.
+/// the listeners are dropped. Also returns where.
 pub(crate) async fn serve(
     place: &str,
     node: &MeshNode,
@@ -42,12 +42,12 @@ pub(crate) async fn serve(
         Ok(port) => vec![SocketAddr::from((Ipv4Addr::LOCALHOST, port))],
         Err(_) => lookup_host(place).await.map_err(fail_io)?.collect(),
     };
-    let mut doors = Listeners::new();
-    registry.register(doors.collector()).map_err(|error| fail(error.to_string()))?;
+    let mut listeners = Listeners::new();
+    registry.register(listeners.collector()).map_err(|error| fail(error.to_string()))?;
     let mut last = fail("the name has no address".to_owned());
     for addr in addrs {
-        match doors.open(MetricsListener(registry.clone()), config(addr, place)).await {
-            Ok(addr) => return Ok((format!("http://{addr}/metrics"), doors)),
+        match listeners.open(MetricsListener(registry.clone()), config(addr, place)).await {
+            Ok(addr) => return Ok((format!("http://{addr}/metrics"), listeners)),
             Err(error) => last = fail_io(error.source),
         }
     }

@@ -68,14 +68,14 @@ pub(crate) async fn run(
         }
         if !paths.settle_secret()? {
             let message =
-                "the mesh has one secret only. Create a new one with `aspen secret rotate`";
+                "the mesh has one secret only. Create a new one with `aspen mesh secret rotate`";
             return Err(Failure::new(Exit::NotFound, message));
         }
         printer.note("nodes of this machine no longer accept the old secret");
     } else {
         paths.change_secret()?;
         printer.note(&format!(
-            "Copy {file} to each machine that stays in the mesh. Then run `aspen secret rotate --finish` on each"
+            "Copy {file} to each machine that stays in the mesh. Then run `aspen mesh secret rotate --finish` on each"
         ));
     }
     printer.record(&json!({ "file": file, "accepts_old": !finish }))

@@ -34,6 +34,7 @@ class Mesh(Nodes):
     def __init__(self, count, *flags):
         super().__init__(count)
         self.flags, self.places = flags, {}
+        self.env["ASPEN_CONTEXT"] = "mesh"
 
     def form(self):
         for number in range(self.count):
@@ -56,7 +57,9 @@ class Mesh(Nodes):
         return self.cli("--node", number, *line.split(), **options)
 
     def ask(self, number, line, **options):
-        return json.loads(self.at(number, f"--json --timeout 1m {line}", **options))
+        """The document of a command, or the items of a list."""
+        document = json.loads(self.at(number, f"--json --timeout 1m {line}", **options))
+        return document.get("items", document)
 
     def events(self, number, log):
         return self.at(number, f"--timeout 1m log tail {log} --from 0 --end").split()
@@ -117,11 +120,11 @@ class Scenarios(unittest.TestCase):
         eventually(lambda: max(route["hops"] for route in [{"hops": 0}, *mesh.ask(0, "mesh route ls")]) == 4)
         for hops, in_flight in [(1, 1), (1, 16), (1, 128), (3, 16), (5, 16)]:
             identity = mesh.places[hops - 1].split("@")[0]
-            self.assertGreater(mesh.ask(0, f"bench {identity} --time 300ms --in-flight {in_flight}")["calls_per_s"], 0)
+            self.assertGreater(mesh.ask(0, f"mesh bench {identity} --time 300ms --in-flight {in_flight}")["calls_per_s"], 0)
 
     def test_scenario_21_typescript_reads_a_snapshot_of_the_tasks_of_python(self):
         write = "from net_mesh import blocking\nwith blocking.start() as node: node.tasks.create('Grüße')"
-        read = """const node = await (await import("@aspen/sdk")).start();
+        read = """const node = await (await import("@net-mesh/sdk")).start();
                   console.log((await node.tasks.find()).map((task) => task.title).join());
                   process.exit();"""
         with Mesh(1) as mesh:
@@ -138,7 +141,7 @@ class Scenarios(unittest.TestCase):
         mesh = self.mesh(3)
         mesh.ask(0, "log create chat --replicas 3")
         mesh.ask(0, "log append chat before")
-        leader = mesh.ids.index(mesh.ask(0, "log status chat")["leader"])
+        leader = mesh.ids.index(mesh.ask(0, "log show chat")["leader"])
         other = (leader + 1) % 3
         # This writer knows the leader already, so its next event reaches the leader's copy alone.
         writer = mesh.spawn("aspen", "--node", leader, "--timeout", "5s", "log", "append", "chat", **PIPES)
@@ -153,7 +156,7 @@ class Scenarios(unittest.TestCase):
         firewall()
         mesh.heal()
         mesh.ask(leader, "log append chat after")
-        eventually(lambda: [it["next"] for it in mesh.ask(other, "log status chat")["replicas"]] == [4, 4, 4])
+        eventually(lambda: [it["next"] for it in mesh.ask(other, "log show chat")["replicas"]] == [4, 4, 4])
         for number in range(3):
             self.assertEqual(mesh.events(number, "chat"), ["before", "early", "majority", "after"])
 
@@ -207,9 +210,9 @@ class Scenarios(unittest.TestCase):
             return count
 
         def working_host():
-            before = mesh.ask(third, "daemon status large")["next_output"]
-            eventually(lambda: mesh.ask(third, "daemon status large")["next_output"] > before + 200)
-            return mesh.ask(third, "daemon status large")["node"]
+            before = mesh.ask(third, "daemon show large")["next_output"]
+            eventually(lambda: mesh.ask(third, "daemon show large")["next_output"] > before + 200)
+            return mesh.ask(third, "daemon show large")["node"]
 
         appended = mesh.enter_context(ThreadPoolExecutor()).submit(load)
         mesh.callback(done.set)
@@ -231,7 +234,7 @@ class Scenarios(unittest.TestCase):
         mesh.heal()
 
         def past():
-            seen = mesh.ask(0, "deck")
+            seen = mesh.ask(0, "top")
             return sorted(map(str, seen["actions"])), {log["name"]: log["next_event"] for log in seen["logs"]}
 
         def is_quiet():

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use net_blobs::{BlobHash, Blobs};
 use net_daemons::{DaemonInfo, Daemons};
 use net_node::NodeId;
-use net_operators::describe::{AuditLine, PlainIds};
+use net_operators::describe::{AuditDescription, PlainIds};
 use net_operators::{AdminLog, MeshKey, Notes};
 use net_sql_wire::ColumnType::{self, Flag, Integer, Text, Time};
 use net_sql_wire::{Cell, Notice, PageWriter, QueryResult, TableSchema};
@@ -218,7 +218,8 @@ impl MeshCursor {
             Notes::open(logs, LOG_READ_TIMEOUT)
         )?;
         let add = |entry| {
-            let AuditLine { at_ms, by, what, effect } = AuditLine::with_reason(&entry, &PlainIds);
+            let AuditDescription { at_ms, by, what, effect } =
+                AuditDescription::with_reason(&entry, &PlainIds);
             page.row(&[at_ms.into(), Cell::Text(&by), Cell::Text(&what), Cell::Text(effect)]);
         };
         log.audit(Some(&mut notes), add).await

@@ -1,4 +1,4 @@
-//! The metrics of listeners, one set for each listener under the label `door`.
+//! The metrics of listeners, one set for each listener under the label `listener`.
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -39,16 +39,16 @@ pub(crate) struct Meter {
     pub(crate) sent: IntCounter,
 }
 
-const LABEL: [&str; 1] = ["door"];
+const LABEL: [&str; 1] = ["listener"];
 const VALID: &str = "names and labels are constants that Prometheus allows";
 
 fn counter(name: &str, help: &str) -> IntCounterVec {
-    IntCounterVec::new(Opts::new(format!("net_door_{name}"), help), &LABEL).expect(VALID)
+    IntCounterVec::new(Opts::new(format!("net_listener_{name}"), help), &LABEL).expect(VALID)
 }
 
 impl ListenerMetrics {
     pub(crate) fn new() -> Self {
-        let open = Opts::new("net_door_connections", "Open connections.");
+        let open = Opts::new("net_listener_connections", "Open connections.");
         let unauthenticated = "Memory charged to clients that have shown no credentials.";
         Self {
             connections: IntGaugeVec::new(open, &LABEL).expect(VALID),
@@ -59,8 +59,11 @@ impl ListenerMetrics {
             tls_failures: counter("tls_failures_total", "TLS handshakes that failed."),
             received: counter("received_bytes_total", "Bytes from clients."),
             sent: counter("sent_bytes_total", "Bytes to clients."),
-            unauthenticated_bytes: IntGauge::new("net_door_stranger_bytes", unauthenticated)
-                .expect(VALID),
+            unauthenticated_bytes: IntGauge::new(
+                "net_listener_unauthenticated_bytes",
+                unauthenticated,
+            )
+            .expect(VALID),
         }
     }
 

@@ -284,14 +284,20 @@ impl MeshNode {
     pub async fn keep_session(&self, peer: NodeId) {
         let mut backoff = Backoff::new((KEEP_SESSION_RETRY, KEEP_SESSION_RETRY_MAX));
         let mut networks = self.shared.networks.subscribe();
+        let mut is_logged = false;
         loop {
             // Of many that lose one peer, not all return at once, neither at first nor later.
             let share = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
             match self.ensure_session(peer).await {
-                Ok(()) => backoff.reset(),
+                Ok(()) => {
+                    backoff.reset();
+                    is_logged = false;
+                }
                 Err(ConnectError::Closed) => return,
+                Err(_) if is_logged => {}
                 Err(error) => {
-                    tracing::info!(target: "net::node", %peer, %error, "no session yet");
+                    tracing::info!(target: "net::node", %peer, %error, "no session yet; retrying");
+                    is_logged = true;
                 }
             }
             let pause = backoff.pause();

@@ -136,7 +136,12 @@ impl Peers {
         let done = work.await;
         begun.end(done.as_ref().copied().map_err(ToString::to_string));
         let Err(error) = done else { return Finding::Settled };
-        tracing::warn!(target: "net::blobs", %blob, %error, reason, "cannot {what}");
+        // An offline node would cause a warning for each blob. Health counts the copies that are missing.
+        if matches!(error, BlobError::Unreachable(_)) {
+            tracing::debug!(target: "net::blobs", %blob, %error, reason, "cannot {what}");
+        } else {
+            tracing::warn!(target: "net::blobs", %blob, %error, reason, "cannot {what}");
+        }
         Finding::Failed
     }
 

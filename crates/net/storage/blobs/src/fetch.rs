@@ -77,7 +77,7 @@ impl Attempt<'_> {
             }
             Ok(None) => Ok(None),
             Err(error) => {
-                tracing::info!(target: "net::blobs", %node, %error, "another node is asked");
+                tracing::debug!(target: "net::blobs", %node, %error, "another node is asked");
                 if let BlobError::Storage(why) = error {
                     self.fault.get_or_init(|| format!("node {node} cannot read the blob: {why}"));
                 }

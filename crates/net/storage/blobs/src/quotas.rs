@@ -119,7 +119,7 @@ impl TeamQuotas {
         Self { room, sums: Mutex::new(sums) }
     }
 
-    /// Notes that some pieces of a share had `before` bytes, and have `now`.
+    /// Notes that some pieces of a team had `before` bytes, and have `now`.
     fn count(&self, sums: &mut Sums, id: QuotaId, before: u64, now: u64) {
         let old = sums.remove(&id).unwrap_or(0);
         let new = (old + now).saturating_sub(before);
@@ -157,7 +157,7 @@ impl TeamQuotas {
         let fits = self.fits(&sums, (id, charge.growth), more, free()?);
         fits.inspect_err(|_| self.room.note_refusal())?;
         self.count(&mut sums, id, 0, more);
-        self.room.note_name(id.team, charge.team.split(FOR).next().unwrap_or_default());
+        self.room.note_name(id.team, charge.team.split(TEAM_SEPARATOR).next().unwrap_or_default());
         Ok(self.room.pending(more))
     }
 

@@ -125,6 +125,15 @@ impl Unit {
         whole < self.wanted.min(nodes) && self.code.is_none_or(|code| whole + shards < code.total)
     }
 
+    /// How many more holders would give it all its copies, or all its shards.
+    pub(crate) fn lacking(&self) -> usize {
+        let (whole, shards) = self.parts(&[]);
+        self.code
+            .filter(|_| shards > 0)
+            .map_or(self.wanted, |code| code.total)
+            .saturating_sub(whole + shards)
+    }
+
     /// Whether it lacks more copies than an upload may leave to the repair: a minority.
     pub(crate) fn lacks_most(&self, gone: &[u64], nodes: usize) -> bool {
         self.is_short(gone, nodes) && self.parts(gone).0 <= self.wanted.min(nodes) / 2

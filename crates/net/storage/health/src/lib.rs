@@ -2,7 +2,8 @@
 //!
 //! Each kind of replicated data is a [`Dataset`], which lists its [`Unit`]s. A [`Survey`] of all units answers
 //! a [`Question`]: what is wrong now, or what would go wrong without some nodes. Its [`Fault`]s and the faults
-//! that nodes report make the [`Verdict`]. This crate decides; `net-host` asks the nodes.
+//! that nodes report make the [`Verdict`]. [`Verdict::folded`] joins an outage and its effects into one
+//! reason. This crate decides; `net-host` asks the nodes.
 //!
 //! Invariants:
 //! - This crate depends on no particular system.
@@ -11,10 +12,12 @@
 mod dataset;
 pub mod limits;
 mod names;
+mod outage;
 mod survey;
 mod verdict;
 
 pub use dataset::{Code, Condition, Dataset, Handover, Holder, Listing, Page, Unit};
 pub use names::Names;
+pub use outage::STORE;
 pub use survey::{Question, Survey};
 pub use verdict::{Fault, NodeHealth, Status, Verdict};

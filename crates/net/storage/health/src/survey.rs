@@ -78,7 +78,7 @@ impl Finding {
 
     /// What to do about it: a sentence, and a command with `log` or `lost` as its verb.
     fn advice(self, kind: &str, first: &str) -> (&'static str, String) {
-        let status = || format!("log status {}", crate::verdict::quoted(first));
+        let status = || format!("log show {}", crate::verdict::quoted(first));
         match (self, kind == "log") {
             (Self::Is(Condition::Short), is_log) => (
                 "The nodes make new copies as soon as enough of them answer, have free space and no cordon",
@@ -108,7 +108,12 @@ struct Tally {
     /// The name of the last unit. The next units with that name are not counted again.
     last: String,
     names: Vec<String>,
+    /// The offline nodes that explain the finding.
+    caused_by: BTreeSet<u64>,
 }
+
+/// A finding, a dataset, a kind of units, and whether offline nodes explain the finding.
+type Group = (Finding, &'static str, &'static str, bool);
 
 /// The answer to a question, from the pages of all datasets.
 #[derive(Clone, Debug, Default)]
@@ -116,7 +121,9 @@ pub struct Survey {
     question: Question,
     /// The nodes that stay.
     nodes: usize,
-    tallies: BTreeMap<(Finding, &'static str, &'static str), Tally>,
+    /// Ids of the nodes that did not answer when the survey began.
+    offline: Vec<u64>,
+    tallies: BTreeMap<Group, Tally>,
     failures: Vec<Fault>,
     /// Units that it has seen, and its further effort.
     pub units: u64,
@@ -124,8 +131,13 @@ pub struct Survey {
     pub absent: BTreeSet<u64>,
 }
 
-fn plural(kind: &str) -> String {
-    kind.strip_suffix("ry").map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ries"))
+/// A number of things, such as `2 repositories`.
+pub(crate) fn counted(count: u64, kind: &str) -> String {
+    match (count, kind.strip_suffix("ry")) {
+        (1, _) => format!("1 {kind}"),
+        (_, Some(stem)) => format!("{count} {stem}ries"),
+        (_, None) => format!("{count} {kind}s"),
+    }
 }
 
 impl Survey {
@@ -135,13 +147,22 @@ impl Survey {
         Self { question, nodes, ..Self::default() }
     }
 
+    /// Tells the survey which nodes do not answer.
+    #[must_use]
+    pub fn with_offline(self, offline: Vec<u64>) -> Self {
+        Self { offline, ..self }
+    }
+
     /// Counts a page of a dataset.
     pub fn add(&mut self, dataset: &'static str, page: &Page) {
         self.units += page.units.len() as u64 + page.effort;
         for unit in &page.units {
             self.absent.extend(unit.members.iter().filter(|node| page.silent.contains(node)));
             let Some(finding) = self.judge(unit, &page.silent) else { continue };
-            let tally = self.tallies.entry((finding, dataset, unit.kind)).or_default();
+            let caused_by = self.cause(unit, finding, &page.silent);
+            let group = (finding, dataset, unit.kind, !caused_by.is_empty());
+            let tally = self.tallies.entry(group).or_default();
+            tally.caused_by.extend(caused_by);
             if tally.count == 0 || tally.last != unit.name {
                 tally.count += 1;
                 tally.last.clone_from(&unit.name);
@@ -155,7 +176,22 @@ impl Survey {
     /// Notes that a dataset cannot be listed to its end.
     pub fn fail(&mut self, dataset: &'static str, why: &str) {
         let text = format!("cannot tell whether all {dataset} have their copies: {why}");
-        self.failures.push(Fault::new(Status::Unknown, dataset, text));
+        self.failures
+            .push(Fault { needs_majority: true, ..Fault::new(Status::Unknown, dataset, text) });
+    }
+
+    /// The offline nodes, if their return would fix a unit that can still be read.
+    fn cause(&self, unit: &Unit, finding: Finding, silent: &[u64]) -> BTreeSet<u64> {
+        let absent = unit.members.iter().filter(|node| silent.contains(node));
+        let away: BTreeSet<u64> = self.offline.iter().chain(absent).copied().collect();
+        let is_held = |node: &u64| unit.holders.iter().any(|holder| holder.node == *node);
+        let is_explained = match finding {
+            _ if !unit.members.iter().all(|node| is_held(node) || away.contains(node)) => false,
+            Finding::Is(Condition::Short) => unit.lacking() <= away.len(),
+            Finding::Is(Condition::Stopped) => unit.members.iter().any(|it| away.contains(it)),
+            _ => false,
+        };
+        if is_explained { away } else { BTreeSet::new() }
     }
 
     fn judge(&self, unit: &Unit, silent: &[u64]) -> Option<Finding> {
@@ -204,12 +240,10 @@ impl Survey {
 
     /// What it has found. A command in a fault lacks the name of its program.
     pub fn faults(&self) -> Vec<Fault> {
-        let fault = |((finding, dataset, kind), tally): (&(Finding, &str, &str), &Tally)| {
+        let fault = |((finding, dataset, kind, _), tally): (&Group, &Tally)| {
             let (status, [one, several]) = finding.words();
-            let text = match tally.count {
-                1 => format!("1 {kind} {one}"),
-                count => format!("{count} {} {several}", plural(kind)),
-            };
+            let words = if tally.count == 1 { one } else { several };
+            let text = format!("{} {words}", counted(tally.count, kind));
             let (advice, command) = finding.advice(kind, &tally.names[0]);
             Fault {
                 count: tally.count,
@@ -217,6 +251,8 @@ impl Survey {
                 advice: advice.to_owned(),
                 command,
                 blocks_handover: finding.blocks_handover(),
+                kind: (*kind).to_owned(),
+                caused_by: tally.caused_by.iter().copied().collect(),
                 ..Fault::new(status, dataset, text)
             }
         };

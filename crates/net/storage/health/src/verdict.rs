@@ -66,6 +66,19 @@ pub struct Fault {
     pub command: String,
     /// Whether it stays although the nodes of a question hand their data over.
     pub blocks_handover: bool,
+    /// What users call the things that it counts, such as `log`; or empty.
+    pub kind: String,
+    /// Ids of the nodes whose outage explains it; none if it has another cause.
+    pub caused_by: Vec<u64>,
+    /// Whether the loss of the majority explains it.
+    pub needs_majority: bool,
+}
+
+/// A text about `count` things, with the first of their names.
+pub(crate) fn with_names(text: &str, count: u64, names: &[String]) -> String {
+    let shown = &names[..names.len().min(SHOWN_NAMES)];
+    let more = if count > shown.len() as u64 { ", ..." } else { "" };
+    if shown.is_empty() { text.to_owned() } else { format!("{text} ({}{more})", shown.join(", ")) }
 }
 
 /// A name as a shell reads it.
@@ -94,13 +107,7 @@ impl Fault {
 
     /// The text with the first names.
     pub fn summary(&self) -> String {
-        let shown = &self.names[..self.names.len().min(SHOWN_NAMES)];
-        let more = if self.count > shown.len() as u64 { ", ..." } else { "" };
-        if shown.is_empty() {
-            self.text.clone()
-        } else {
-            format!("{} ({}{more})", self.text, shown.join(", "))
-        }
+        with_names(&self.text, self.count, &self.names)
     }
 }
 
@@ -114,6 +121,10 @@ pub struct NodeHealth {
     pub name: String,
     /// Whether it answers.
     pub is_up: bool,
+    /// Whether it votes in a cluster. No node of a mesh does.
+    pub is_voter: bool,
+    /// Whether an operator has taken it out of service for a repair.
+    pub is_in_maintenance: bool,
     /// Present once it knows that it is being removed.
     pub handover: Option<Handover>,
 }
@@ -144,12 +155,15 @@ impl Verdict {
             let is_same = |known: &&mut Fault| {
                 (&known.text, &known.names, &known.command)
                     == (&fault.text, &fault.names, &fault.command)
+                    && known.caused_by.is_empty() == fault.caused_by.is_empty()
             };
             match faults.iter_mut().find(is_same) {
                 Some(known) => {
                     known.status = known.status.max(fault.status);
                     fault.nodes.retain(|node| !known.nodes.contains(node));
                     known.nodes.extend(fault.nodes);
+                    fault.caused_by.retain(|node| !known.caused_by.contains(node));
+                    known.caused_by.extend(fault.caused_by);
                 }
                 None => faults.push(fault),
             }

@@ -17,12 +17,20 @@ use crate::{Logs, LogsError, Manifest};
 
 /// The fault of a replica whose log has no leader.
 pub const NO_LEADER: &str = "no replica leads it: too few of its nodes can be reached";
+/// What follows the id of a node in the fault that it is gone.
+pub(crate) const IS_GONE: &str = " is gone for ";
 /// Time in which a majority confirms the list of names.
 const CONFIRM_TIME: std::time::Duration = std::time::Duration::from_secs(2);
 /// Pauses before further looks at a log that could have a leader and has none.
 const ELECTION_PAUSES_MS: [u64; 3] = [200, 600, 1_200];
 /// Time in which a new log gets its replicas.
 const CREATION_MS: u64 = 15_000;
+
+/// The node that a fault of logs reports as gone.
+pub fn gone_node(fault: &str) -> Option<NodeId> {
+    let (id, _) = fault.strip_prefix("the node ")?.split_once(IS_GONE)?;
+    u64::from_str_radix(id, 16).ok().map(NodeId)
+}
 
 impl Dataset for Logs {
     fn name(&self) -> &'static str {

@@ -65,7 +65,7 @@ mod usage;
 
 pub use access::{Admission, Intent, Members, Use};
 pub use admin::{ADMIN_LOG, Authority, EntryCheck, EntryStamp, NOTES_LOG, ReadAuthority};
-pub use dataset::NO_LEADER;
+pub use dataset::{NO_LEADER, gone_node};
 pub use error::LogsError;
 pub use export::{Entries, Entry};
 pub use gate::Gate;

@@ -29,7 +29,7 @@ pub const MAX_WAITING_APPENDS: usize = 4_096;
 pub const MAX_WAITING_REPLICATION: usize = 1_024;
 /// Bytes of those messages.
 pub const MAX_WAITING_REPLICATION_BYTES: usize = 32 << 20;
-/// Events that the log of notes keeps. `audit` checks the signatures of all of them in about a second.
+/// Events that the log of notes keeps. `admin audit` checks the signatures of all of them in about a second.
 pub const MAX_NOTES: u64 = 20_000;
 /// Bytes of these events on each replica. A usual note has 200.
 pub const MAX_NOTES_BYTES: u64 = 32 << 20;

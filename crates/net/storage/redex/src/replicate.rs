@@ -16,6 +16,7 @@ use net_replica::Stage;
 use net_types::lock;
 use tokio::time::Instant;
 
+use crate::dataset::IS_GONE;
 use crate::plan::{Plan, Presence, plan};
 use crate::protocol::JOIN;
 use crate::store::{LocalLog, ReplicaHandle, Store};
@@ -146,7 +147,7 @@ impl Replication {
                 } else {
                     "are moving to other nodes, if there are enough".to_owned()
                 };
-                format!("the node {id} is gone for {minutes} min. Its replicas of logs {next}")
+                format!("the node {id}{IS_GONE}{minutes} min. Its replicas of logs {next}")
             });
         named.collect()
     }

@@ -372,7 +372,7 @@ impl Logs {
                     Some(LogsError::Unreachable(_)) if answers > 0 => {
                         LogsError::Unreachable(format!(
                             "no replica leads the log {name:?}, and some are offline. See them with: \
-                             aspen log status {name}"
+                             aspen log show {name}"
                         ))
                     }
                     Some(LogsError::NotLeader { .. }) | None => {

@@ -12,7 +12,7 @@ use aspen_cluster::ClusterNode;
 use aspen_listener::Tls;
 use aspen_part::Site;
 use net_blobs::Inventory;
-use net_health::{Dataset, Fault, Holder, Listing, Names, Page, Status, Unit};
+use net_health::{Dataset, Fault, Holder, Listing, Names, Page, STORE, Status, Unit};
 use net_host::health::HealthOptions;
 use tokio::task::JoinSet;
 
@@ -48,7 +48,7 @@ pub(crate) fn options(
     let tables = site.tables.clone();
     let tls = tls.cloned();
     let faults = move || {
-        let store = asked.health().reasons.into_iter().map(|reason| fault("store", reason));
+        let store = asked.faults().into_iter();
         let systems = services
             .health_problems()
             .into_iter()
@@ -61,8 +61,14 @@ pub(crate) fn options(
         name == aspen_blobs::large::NAME
             || tables.all().iter().any(|it| it.blob_name() == Some(name))
     };
+    let voting = node.clone();
+    let voters = move || {
+        let voters = voting.cluster_state().nodes.into_iter().filter(|member| member.is_voter);
+        voters.map(|member| member.addr.entity_id.node_id()).collect()
+    };
     HealthOptions {
         members: Some(Arc::new(move || names(&named))),
+        voters: Some(Arc::new(voters)),
         faults: vec![Arc::new(faults)],
         datasets: vec![Arc::new(store), Arc::new(contents), Arc::new(pins)],
         lists_blobs: Some(Arc::new(is_of_rows)),
@@ -163,7 +169,7 @@ impl Store {
         let is_silent = |node: &&u64| answers.iter().all(|(other, ..)| other != *node);
         let silent = members.iter().filter(is_silent).copied().collect();
         let unit = Unit {
-            kind: "store",
+            kind: STORE,
             name: "keys and rows".to_owned(),
             holders: holders.map(|(node, ..)| Holder::whole(*node)).collect(),
             // Members report themselves which voters are silent or behind.

@@ -37,7 +37,7 @@ pub(crate) fn publish_address(folder: &Path, addr: SocketAddr) {
     }
 }
 
-/// Where the HTTP door listens.
+/// Where the HTTP listener listens.
 #[derive(Clone)]
 pub(crate) struct HttpSettings {
     pub(crate) addr: SocketAddr,
@@ -53,7 +53,7 @@ pub(crate) struct HttpSettings {
 }
 
 impl HttpSettings {
-    /// What requests count as that come through the door.
+    /// What requests count as that come through the listener.
     pub(crate) fn origin(&self) -> Origin {
         if self.addr.ip().is_loopback() {
             Origin::Process
@@ -79,19 +79,19 @@ impl HttpSettings {
         }
     }
 
-    /// Where the console is, if the door listens at `addr` and others reach the node at `own`.
+    /// Where the console is, if the listener listens at `addr` and others reach the node at `own`.
     pub(crate) fn page(&self, addr: SocketAddr, own: SocketAddr) -> String {
         let ip = if addr.ip().is_unspecified() { own.ip() } else { addr.ip() };
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         format!("{scheme}://{}/", SocketAddr::new(ip, addr.port()))
     }
 
-    /// How the HTTP door listens.
+    /// How the HTTP listener listens.
     pub(crate) fn config(&self) -> ListenerConfig {
         ListenerConfig { may_move: self.may_move, ..self.config_of(self.addr.port()) }
     }
 
-    /// How another door listens, at the same address with the same TLS.
+    /// How another listener listens, at the same address with the same TLS.
     pub(crate) fn config_of(&self, port: u16) -> ListenerConfig {
         let tls = self.tls.clone().map(|tls| Arc::new(tls) as Arc<dyn Encrypt>);
         let addr = SocketAddr::new(self.addr.ip(), port);
@@ -100,7 +100,7 @@ impl HttpSettings {
         ListenerConfig { tls, limits, hosts: self.hosts(None), ..ListenerConfig::new(addr) }
     }
 
-    /// The names to which the doors answer. With TLS, browsers compare the name with the certificate.
+    /// The names to which the listeners answer. With TLS, browsers compare the name with the certificate.
     pub(crate) fn hosts(&self, more: Option<String>) -> Hosts {
         match self.tls {
             Some(_) => Hosts::any(),

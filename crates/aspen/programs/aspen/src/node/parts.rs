@@ -45,7 +45,7 @@ use crate::node::{certificates, joining, maintenance, restore};
 
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
-/// Time for connections of doors to finish when the node stops.
+/// Time for connections of listeners to finish when the node stops.
 const CLOSE_DOORS: Duration = Duration::from_secs(5);
 /// Time for another node to take the lead when this one stops.
 const HAND_OVER: Duration = Duration::from_secs(5);
@@ -68,7 +68,7 @@ pub(crate) struct Parts {
     services: ClusterServices,
     // 5. The logs, blobs and daemons that members have together.
     host: Host,
-    // 6. The doors for foreign protocols.
+    // 6. The listeners for foreign protocols.
     listeners: Listeners,
     // 7. What systems do in the background.
     work: JoinSet<()>,
@@ -152,8 +152,8 @@ impl Parts {
         let mut pages = http::pages(settings.http.origin() == Origin::Process);
         pages.push(status::web(callers.clone()));
         pages.extend(part_pages);
-        let door = HttpListener::new(pages, &callers)?;
-        let http = listeners.open(door, settings.http.config()).await?;
+        let listener = HttpListener::new(pages, &callers)?;
+        let http = listeners.open(listener, settings.http.config()).await?;
         http::publish_address(&folder, http);
         metrics.register(machine::collector(settings.http.page(http, own)))?;
         metrics.register(monitor.collector())?;
@@ -161,6 +161,7 @@ impl Parts {
             ClusterAccess { node: node.clone(), mesh: mesh.clone(), own: own_services.clone() };
         whole.begin(Cluster::new(reach.clone(), monitor.clone()));
         let reconciler = host.reconciler().clone();
+        let member_log = crate::node::member_log::follow(reach.clone());
         let member = Arc::new(Member { node: node.clone(), reach, monitor, reconciler });
         guard.begin(&member);
         metrics.register(host.logs().collector())?;
@@ -175,6 +176,7 @@ impl Parts {
         work.spawn_on(console.record(charted(&node, &server, &host)), &site.pool);
         work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
+        work.spawn(member_log);
         work.spawn(node.clone().follow_token_keys());
         work.spawn(node.clone().follow_token_rule());
         work.spawn(node.clone().follow_revocations());
@@ -256,7 +258,7 @@ impl Parts {
             tracing::warn!("stopped before some requests had finished");
         }
         if !self.listeners.close(CLOSE_DOORS).await {
-            tracing::warn!("some connections of doors were still open");
+            tracing::warn!("some connections of listeners were still open");
         }
         self.work.shutdown().await;
         self.host.stop().await;
@@ -319,7 +321,7 @@ fn site(
     }
 }
 
-/// The node's doors, all closed. Fails if the node cannot keep as many connections as the user asks for.
+/// The node's listeners, all closed. Fails if the node cannot keep as many connections as the user asks for.
 fn listeners(http: &HttpSettings) -> Result<Listeners, SettingsError> {
     let listeners = Listeners::new();
     if http.max_connections.is_some_and(|wanted| wanted > listeners.capacity()) {
@@ -333,7 +335,7 @@ fn listeners(http: &HttpSettings) -> Result<Listeners, SettingsError> {
     Ok(listeners)
 }
 
-/// Opens the doors of systems at the address of the HTTP door. `own` is where others reach the node.
+/// Opens the listeners of systems at the address of the HTTP listener. `own` is where others reach the node.
 async fn open_doors(
     listeners: &mut Listeners,
     closed: Vec<PartListener>,
@@ -346,14 +348,14 @@ async fn open_doors(
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let outer_host = reachable((all, 0).into(), route_out, Some(own)).ip();
-    for door in closed {
-        let name = door.name;
-        let config = http.config_of(door.port);
+    for listener in closed {
+        let name = listener.name;
+        let config = http.config_of(listener.port);
         let tls = http.tls.clone();
         let services = services.clone();
         let addr =
-            door.open(listeners, ListenerContext { config, tls, outer_host, services }).await?;
-        tracing::info!("a door is open: {name}={addr}");
+            listener.open(listeners, ListenerContext { config, tls, outer_host, services }).await?;
+        tracing::info!("listening: {name}={addr}");
     }
     Ok(())
 }

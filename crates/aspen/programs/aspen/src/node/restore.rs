@@ -1,7 +1,7 @@
 //! `--restore`: a new cluster of one node from a backup.
 //!
 //! The rows come first, since the node cannot start without a store. Logs and blobs follow before the node
-//! opens a door, writes a ticket or runs a daemon. Each step can be repeated by the next start.
+//! opens a listener, writes a ticket or runs a daemon. Each step can be repeated by the next start.
 
 use std::io;
 use std::path::{Path, PathBuf};

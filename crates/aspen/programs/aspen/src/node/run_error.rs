@@ -268,7 +268,7 @@ mod tests {
         let bind = |kind| RunError::Bind(BindError::Socket { addr, source: io(kind) });
         let folder = |kind| RunError::Folder { path: path(), source: io(kind) };
         let of = |name, kind| RunError::Listener(OpenError { name, addr, source: io(kind) });
-        let door = |kind| of("http", kind);
+        let listener = |kind| of("http", kind);
         let lock = |source| RunError::Locked { path: path(), source };
         for (error, advice) in [
             (bind(ErrorKind::AddrInUse), "another process uses the port"),
@@ -279,10 +279,10 @@ mod tests {
             (RunError::Ticket(io(ErrorKind::PermissionDenied)), "as the folder's owner"),
             (lock(LockError::Held), "stop it"),
             (lock(LockError::Io(io(ErrorKind::PermissionDenied))), "as the folder's owner"),
-            (door(ErrorKind::AddrInUse), "--http-port"),
+            (listener(ErrorKind::AddrInUse), "--http-port"),
             (of("etcd", ErrorKind::AddrInUse), "--etcd-port"),
             (of("s3", ErrorKind::AddrInUse), "--s3-port"),
-            (door(ErrorKind::AddrNotAvailable), "--http-host"),
+            (listener(ErrorKind::AddrNotAvailable), "--http-host"),
         ] {
             assert!(error.advice().contains(advice), "{error}{}", error.advice());
         }

@@ -48,7 +48,7 @@ fn find(site: &Site, caller: &Caller, name: &str) -> Result<&'static dyn AnyTabl
     if !table.info().is_open_to(caller) {
         let text = format!(
             "the token does not allow this caller to read the table {name}. List its tables with: aspen \
-             table ls"
+             sql table ls"
         );
         return Err(ApiError::new(ErrorCode::Forbidden, text));
     }

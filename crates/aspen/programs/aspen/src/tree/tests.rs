@@ -43,12 +43,12 @@ fn global_options_stand_before_or_after_the_command() {
 
 #[test]
 fn the_scan_token_and_the_capability_token_are_two_options() {
-    let cli = parse("--token cap kv scan app/ --token AQ").unwrap();
+    let cli = parse("--token cap kv ls app/ --token AQ").unwrap();
     assert_eq!(cli.get_one::<String>("token").unwrap(), "cap");
     assert_eq!(leaf(&cli).get_raw("limit").unwrap().next().unwrap(), "100");
-    assert_eq!(leaf(&cli).get_one("token"), Some(&Bytes::from_static(&[1])));
-    assert!(parse("kv scan --limit 0").is_err());
-    assert!(parse("kv scan --token !").is_err());
+    assert_eq!(leaf(&cli).get_one("continuation"), Some(&Bytes::from_static(&[1])));
+    assert!(parse("kv ls --limit 0").is_err());
+    assert!(parse("kv ls --token !").is_err());
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_swap_takes_each_value_from_one_place_and_one_lifetime() {
         ("kv cas k --new-value v --ttl 5s --lease 7", false),
         ("kv cad k --expected-file f", true),
         ("kv cad k", false),
-        ("kv scan --token AQ --revision 5", false),
+        ("kv ls --token AQ --revision 5", false),
     ] {
         assert_eq!(parse(line).is_ok(), is_fine, "{line}");
     }

@@ -29,7 +29,7 @@ impl<'f> User<'f> {
     }
 
     fn s3_url(&self) -> String {
-        let door = self.node.log.lines().find_map(|line| line.split_once("a door is open: s3="));
+        let door = self.node.log.lines().find_map(|line| line.split_once("listening: s3="));
         format!("http://{}", door.unwrap().1.trim())
     }
 
@@ -92,7 +92,7 @@ fn nothing_is_readable_or_restored_without_the_key() {
 fn restored_clusters_are_quiet_and_give_out_higher_numbers_each_time() {
     let folder = TempDir::new().unwrap();
     let old = User::start(&folder, "1", &[]);
-    old.ok("aspen job schedule beat --every 1s --type tick --overlap allow; aspen backup create b");
+    old.ok("aspen job schedule create beat --every 1s --type tick --overlap allow; aspen backup create b");
     let numbers = |user: &User<'_>| {
         let job = user.ok("aspen job submit pay");
         user.ok("aspen kv set a 1");
@@ -143,12 +143,12 @@ fn single_things_come_back_into_the_running_cluster() {
         for key in app/a app/b app/c other; do aspen kv set $key old; done; aspen kv set app/big --file big
         s3 photos -X PUT; s3 photos/cat -T big; s3 photos2 -X PUT; s3 photos2/dog -T big
         aspen log create orders; aspen log append orders a; aspen log append orders b; aspen log append orders c
-        aspen log trim orders --before 1; aspen blob put key --name report >hash
+        aspen log trim orders --before 1 -y; aspen blob put key --name report >hash
         aspen repo create team/app; aspen repo login --name a; aspen repo issue create Bug --repo team/app
         git init -q w; git -C w -c user.name=a -c user.email=a@b commit -q --allow-empty -m first
         git -C w push -q http://$HTTP/git/team/app.git HEAD:refs/heads/main
         aspen backup create b
-        aspen kv delete app/a; aspen kv delete app/big; aspen kv delete other; aspen kv set app/b new; aspen kv set app/d new
+        aspen kv rm app/a; aspen kv rm app/big; aspen kv rm other; aspen kv set app/b new; aspen kv set app/d new
         s3 photos/cat -X DELETE; s3 photos -X DELETE; s3 photos2/dog -X DELETE; aspen blob unpin $(cat hash)"#);
     let only = |what: &str| user.json(&format!("backup restore b --only {what}"));
     let counts = |changes: Value| {
@@ -195,7 +195,7 @@ fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
     let user = User::start(&folder, "1", &[]);
     user.ok("aspen kv set app/a v; echo f >f; aspen blob put f >hash
         for event in a b c; do aspen log append l $event; done; aspen backup create b
-        aspen kv set app/a v --ttl 1h; aspen kv set app/session v --ttl 1h; aspen log trim l --before 2");
+        aspen kv set app/a v --ttl 1h; aspen kv set app/session v --ttl 1h; aspen log trim l --before 2 -y");
     let changes = user.json("backup restore b --only keys:app/ --delete");
     assert_eq!([&changes["overwritten"], &changes["expiring"], &changes["newer"]], [1, 1, 0]);
     user.ok("aspen kv get app/session; aspen backup restore b --only file:$(cat hash)");
@@ -204,7 +204,7 @@ fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
         assert_eq!(user.run(&format!("aspen backup restore b --only log:l {flag}")).code, 4);
     }
     let inside =
-        format!("ln -s {} link; aspen backup schedule link/b", user.node.folder().display());
+        format!("ln -s {} link; aspen backup schedule create link/b", user.node.folder().display());
     assert!(
         user.run(&format!("{inside} --cron '0 3 * * *'")).stderr.contains("outside of the data")
     );
@@ -219,17 +219,19 @@ fn a_schedule_needs_no_token_and_health_reports_its_failure() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
     let server = outside(&folder, &user);
-    let schedule = "aspen backup schedule s3://far/a --cron '0 3 1 1 *' --keep 1 --credentials";
+    let schedule =
+        "aspen backup schedule create s3://far/a --cron '0 3 1 1 *' --keep 1 --credentials";
     assert_eq!(user.run(&format!("{schedule} none")).code, 2);
     let mut last = json!("");
     for _ in 0..2 {
         user.ok(&format!("{schedule} backup/s3"));
         last = until("a backup", || {
-            Some(user.json("backup schedule")[0]["last_backup"].take()).filter(|id| *id != last)
+            Some(user.json("backup schedule show s3://far/a")["last_backup"].take())
+                .filter(|id| *id != last)
         });
     }
     let listed = user.run("export $(cat outside); aspen backup verify s3://far/a >&2; aspen --json backup ls s3://far/a").json();
-    assert_eq!((listed.as_array().unwrap().len(), &listed[0]["id"]), (1, &last));
+    assert_eq!((&listed["count"], &listed["items"][0]["id"]), (&json!(1), &last));
 
     // The key may list, and no longer write.
     server.ok(
@@ -239,7 +241,7 @@ fn a_schedule_needs_no_token_and_health_reports_its_failure() {
     until("the fault", || {
         user.health().contains("the backup to s3://far/a has failed").then_some(())
     });
-    user.ok("aspen backup schedule s3://far/a --remove");
+    user.ok("aspen backup schedule rm s3://far/a");
     until("health", || (user.run("aspen cluster health").code == 0).then_some(()));
 }
 
@@ -251,7 +253,7 @@ fn cold_blobs_leave_the_disk_and_are_in_backups() {
     let hash = user.ok("yes plain-text | head -c 3000000 >f; aspen blob put f --name old/f");
     user.ok("aspen blob policy old/ --cold s3://far/cold --after 0s --credentials backup/s3");
     until("a cold blob", || user.json(&format!("blob show {hash}")).get("cold").map(drop));
-    assert!(user.json("blob gc --older-than 0s")[0]["bytes"].as_u64() >= Some(3_000_000));
+    assert!(user.json("blob gc --older-than 0s")["items"][0]["bytes"].as_u64() >= Some(3_000_000));
     user.ok(&format!(
         "aspen blob get {hash} | cmp - f; ! grep -r plain-text far; aspen backup create b"
     ));

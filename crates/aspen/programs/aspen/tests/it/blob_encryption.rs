@@ -30,7 +30,8 @@ fn put(folder: &TempDir, cli: &Cli, text: &str) -> Result<String, String> {
 fn until_encrypted(cli: &Cli, members: usize) {
     until("encrypted blobs", || {
         let status = cli.run(&["--json", "blob", "status"]);
-        let nodes: Vec<serde_json::Value> = serde_json::from_slice(&status.stdout).ok()?;
+        let status: serde_json::Value = serde_json::from_slice(&status.stdout).ok()?;
+        let nodes = status["items"].as_array()?;
         let is_done = |node: &&serde_json::Value| {
             node["is_encrypted"] == true && node["unencrypted_bytes"] == 0 && node["blobs"] != 0
         };

@@ -27,8 +27,8 @@ fn a_collection_frees_what_deleted_keys_needed_and_nothing_else() {
     let deleted = noise(2_000_000).into_iter().rev().collect::<Vec<u8>>();
     assert_eq!(cli.run_with(&["kv", "set", "kept", "--file", "-"], &kept).code, 0);
     assert_eq!(cli.run_with(&["kv", "set", "deleted", "--file", "-"], &deleted).code, 0);
-    assert_eq!(cli.run(&["kv", "delete", "deleted"]).code, 0);
-    let collect = |age| cli.json(&["blob", "gc", "--older-than", age]).json();
+    assert_eq!(cli.run(&["kv", "rm", "deleted"]).code, 0);
+    let collect = |age| cli.json(&["blob", "gc", "--older-than", age]).json()["items"].take();
     assert_eq!(collect("1h")[0]["bytes"], 0);
     let freed = collect("0s")[0]["bytes"].as_u64().unwrap();
     assert!((2_000_000..2_100_000).contains(&freed), "{freed}");
@@ -73,7 +73,7 @@ fn scenario_09_blobs_are_on_all_members_and_outlive_the_leader() {
     });
     assert_eq!(one.run(&["blob", "unpin", hash]).code, 0);
     assert_eq!(two.run(&["blob", "show", hash]).code, 3);
-    let listed = one.json(&["blob", "ls"]).json();
+    let listed = one.json(&["blob", "ls"]).json()["items"].take();
     assert_eq!(listed[0]["names"], serde_json::json!(["kv"]));
     let value = listed[0]["hash"].as_str().unwrap();
     assert_eq!(one.run(&["blob", "unpin", value]).code, 1, "a key needs it");

@@ -53,7 +53,7 @@ fn after_a_week_without_power_credentials_have_ended_and_dates_are_right() {
     let hour = ["-d", r#"{"policies": ["default"], "ttl": "1h"}"#];
     let token = curl(&format!("{http}/v1/auth/token/create"), root.trim(), &hour).0;
     let token = token["auth"]["client_token"].as_str().unwrap();
-    run(&cli, "hook add h --url http://127.0.0.1:1/");
+    run(&cli, "hook create h --url http://127.0.0.1:1/");
     let url = run(&cli, "hook create-url h --expires 1h");
     let hook = url["url"].as_str().unwrap().split_once("/hooks/").unwrap().1;
     run(&cli, "kv set early 1 --ttl 2days");
@@ -71,11 +71,11 @@ fn after_a_week_without_power_credentials_have_ended_and_dates_are_right() {
     assert_eq!(days_until(&run(&cli, "kv get early")["expires_at_ms"]), 2);
     let changed = |key| {
         let history = run(&cli, &format!("kv changes {key} --since 1"));
-        days_until(&history["changes"][0]["committed_at_ms"])
+        days_until(&history["items"][0]["committed_at_ms"])
     };
     assert_eq!((changed("early"), changed("late")), (-7, 0));
     run(&cli, "lock acquire l --holder me --ttl 1h");
-    assert_eq!(days_until(&run(&cli, "lock status l")["deadline_ms"]), 0);
+    assert_eq!(days_until(&run(&cli, "lock show l")["deadline_ms"]), 0);
 }
 
 #[test]
@@ -92,9 +92,9 @@ fn a_leader_whose_clock_is_a_day_ahead_starts_and_stops_no_work_and_is_named() {
         cli.run(&["cluster", "transfer-leader", "--to", "1"]);
         let status = cli.json(&["cluster", "status"]).json();
         let leads = |node: &Value| node["is_leader"] == true && node["node_id"] == 1;
-        status["nodes"].as_array()?.iter().any(leads).then_some(())
+        status["items"].as_array()?.iter().any(leads).then_some(())
     });
-    run(&cli, "job schedule s --every 1s --type tick --overlap allow");
+    run(&cli, "job schedule create s --every 1s --type tick --overlap allow");
     let later = run(&cli, "job submit later --delay 12h")["id"].as_str().unwrap().to_owned();
     let runs_again = || {
         let runs = || run(&cli, "job schedule show s")["runs"].as_u64().unwrap();
@@ -262,7 +262,7 @@ fn a_single_node_continues_its_schedules_and_removes_old_jobs_after_its_clock_wa
         run(&cli, &format!("job cancel {id}"));
         id
     };
-    run(&cli, "job schedule s --every 1h --type tick");
+    run(&cli, "job schedule create s --every 1h --type tick");
     cancelled_job();
     clock.set("+0");
     let next = || days_until(&run(&cli, "job schedule show s")["next_ms"]);

@@ -47,7 +47,7 @@ pub(crate) fn join_with(
     let id = node.field("node_id").parse().unwrap();
     let added = cli.json(&[options, &words].concat()).json();
     assert_eq!(added["status"], "success");
-    let mut nodes = added["nodes"].as_array().unwrap().iter();
+    let mut nodes = added["items"].as_array().unwrap().iter();
     let mut learner = nodes.find(|n| n["node_id"] == id).unwrap().clone();
     // These are told with the learner's first answer, which may come later.
     learner
@@ -57,7 +57,7 @@ pub(crate) fn join_with(
     let entity = node.field("entity_id");
     let expected = json!({ "node_id": id, "endpoint_id": entity, "is_leader": false,
                            "is_voter": false, "is_learner": true, "addrs": [node.field("udp")],
-                           "lacks_room": false });
+                           "role": "learner", "lacks_room": false });
     assert_eq!(learner, expected);
     (node, id)
 }
@@ -83,17 +83,18 @@ fn a_lone_node_says_how_it_is() {
     let top = Level::TOP.0;
     let status = until("the newest feature level", || {
         let status = cli.json(&["cluster", "status"]).json();
-        let is_named = status["nodes"][0]["machine"].is_string();
+        let is_named = status["items"][0]["machine"].is_string();
         (status["feature_level"] == top && is_named).then_some(status)
     });
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_owned();
     let own = json!({ "machine": machine, "name": machine, "node_id": 5, "endpoint_id": entity,
-                      "is_leader": true, "is_voter": true,
+                      "role": "leader", "is_leader": true, "is_voter": true,
                       "is_learner": false, "addrs": [node.field("udp")], "top_level": top,
                       "lacks_room": false });
     assert_eq!(
         status,
-        json!({ "nodes": [own], "feature_level": top, "told_by": 5, "age_ms": 0, "is_removed": false })
+        json!({ "count": 1, "items": [own], "feature_level": top,
+                "told_by": 5, "age_ms": 0, "is_removed": false })
     );
     let text = cli.run(&["cluster", "status"]).text().to_owned();
     let row: Vec<_> = text.lines().last().unwrap().split_whitespace().collect();
@@ -112,8 +113,11 @@ fn a_lone_node_says_how_it_is() {
     let metrics = cli.json(&["cluster", "metrics"]).json();
     let mut expected = [
         "node_id",
+        "name",
         "state",
         "leader",
+        "leader_name",
+        "followers",
         "term",
         "last_log_index",
         "last_applied_index",
@@ -124,7 +128,9 @@ fn a_lone_node_says_how_it_is() {
     expected.sort_unstable();
     assert_eq!(keys(&metrics), expected);
     assert_eq!((&metrics["state"], &metrics["leader"]), (&json!("leader"), &json!(5)));
-    assert!(cli.run(&["cluster", "metrics"]).text().contains("state\tleader\n"));
+    let text = cli.run(&["cluster", "metrics"]);
+    let words: Vec<_> = text.text().split_whitespace().take(4).collect();
+    assert_eq!(words, ["state", "leader", "name", &machine]);
 
     let prometheus = cli.run(&["cluster", "prometheus"]);
     assert!(prometheus.text().contains("\naspen_raft_is_leader 1\n"), "{}", prometheus.text());
@@ -171,7 +177,7 @@ fn scenario_07_a_node_that_was_told_to_join_waits_and_can_be_made_a_cluster() {
     assert_eq!(node.field("initialized"), "false", "it still waits, also without the flag");
     let formed = cli.json(&["cluster", "init"]).json();
     assert_eq!(
-        (&formed["status"], &formed["nodes"][0]["is_leader"]),
+        (&formed["status"], &formed["items"][0]["is_leader"]),
         (&json!("success"), &json!(true))
     );
     assert_eq!(cli.run(&["kv", "set", "k", "v"]).code, 0);
@@ -220,7 +226,7 @@ fn scenario_07_one_node_grows_to_three_and_survives_its_leader() {
     assert_eq!(early.refusal(), (1, "CONFLICT".into()), "a second change so soon");
     let forced = cli.json(&["cluster", "promote", &three.to_string(), "--force"]).json();
     let roles: Vec<_> =
-        forced["nodes"].as_array().unwrap().iter().map(|n| &n["is_voter"]).collect();
+        forced["items"].as_array().unwrap().iter().map(|n| &n["is_voter"]).collect();
     assert_eq!(roles, [&json!(true); 3]);
 
     // A ticket names all members, the node that was asked first.
@@ -256,7 +262,7 @@ fn scenario_07_one_node_grows_to_three_and_survives_its_leader() {
     assert_eq!(cli.run(&["kv", "set", "k", "after"]).code, 0);
     assert_eq!(follower.run(&["kv", "get", "k"]).text(), "after");
     let status = Cli::of(&third).json(&["cluster", "status"]).json();
-    let nodes = status["nodes"].as_array().unwrap();
+    let nodes = status["items"].as_array().unwrap();
     assert_eq!(nodes.len(), 3);
     let gone = asked("health", 1);
     assert_eq!(gone.refusal(), (6, "NOT_CONNECTED".into()));
@@ -306,10 +312,10 @@ fn a_dead_member_is_expunged_and_its_folder_refused() {
     });
     until("the missing member in the status", || {
         let status = cli.run(&["cluster", "status"]);
-        status.stderr.contains(&format!("/{two} does not answer. ")).then_some(())
+        status.stderr.contains(&format!("/{two}: does not answer. ")).then_some(())
     });
     let left = cli.json(&["cluster", "expunge", &number]).json();
-    assert_eq!(left["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(left["items"].as_array().unwrap().len(), 1);
     assert_eq!(cli.json(&["cluster", "expunge", &number]).refusal(), (3, "NOT_FOUND".into()));
     assert_eq!(cli.json(&["cluster", "expunge", "1"]).refusal(), (1, "CONFLICT".into()));
     let _second = Node::start(&path, &TIMING).unwrap();
@@ -318,7 +324,7 @@ fn a_dead_member_is_expunged_and_its_folder_refused() {
     assert!(again.stderr.contains("expunged"), "{}", again.stderr);
     let (_third, three) = join(&folder, "3", &cli, &first);
     let forced = cli.json(&["cluster", "expunge", &three.to_string(), "--force", "--yes"]).json();
-    assert_eq!(forced["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(forced["items"].as_array().unwrap().len(), 1);
 }
 
 #[test]
@@ -330,17 +336,17 @@ fn a_learner_is_taken_out_and_comes_back() {
     let number = two.to_string();
     let remove = |number: &str| cli.json(&["cluster", "remove", number]);
     let left = remove(&number).json();
-    assert_eq!((&left["status"], &left["nodes"][0]["node_id"]), (&json!("success"), &json!(1)));
-    assert_eq!(left["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!((&left["status"], &left["items"][0]["node_id"]), (&json!("success"), &json!(1)));
+    assert_eq!(left["items"].as_array().unwrap().len(), 1);
     assert_eq!(remove(&number).refusal(), (3, "NOT_FOUND".into()));
     let plan = cli.json(&["cluster", "expunge", "1", "--dry-run"]).json();
-    assert_eq!((&plan["status"], &plan["nodes"]), (&json!("dry_run"), &json!([])));
+    assert_eq!((&plan["status"], &plan["items"]), (&json!("dry_run"), &json!([])));
     let voter = remove("1");
     assert_eq!(voter.refusal(), (1, "CONFLICT".into()));
     assert!(voter.stderr.contains("only voter"), "{}", voter.stderr);
     let addr = format!("{}@{}", second.field("entity_id"), second.field("udp"));
     let back = cli.json(&["cluster", "add-learner", "--node-id", &number, "--addr", &addr]).json();
-    assert_eq!(back["nodes"].as_array().unwrap().len(), 2);
+    assert_eq!(back["items"].as_array().unwrap().len(), 2);
     assert_eq!(cli.run(&["cluster", "promote", &number, "--force"]).code, 0);
 }
 
@@ -352,7 +358,7 @@ fn scenario_07_voters_change_together_and_a_leader_that_leaves_steps_down() {
     let (second, two) = join(&folder, "2", &cli, &first);
     let two = two.to_string();
     let voters = |document: &Value| -> Vec<Value> {
-        let nodes = document["nodes"].as_array().unwrap().iter();
+        let nodes = document["items"].as_array().unwrap().iter();
         nodes.filter(|n| n["is_voter"] == true).map(|n| n["node_id"].clone()).collect()
     };
     let id: u64 = two.parse().unwrap();
@@ -362,7 +368,7 @@ fn scenario_07_voters_change_together_and_a_leader_that_leaves_steps_down() {
     assert_eq!(moved, json!({ "status": "success" }));
     let leader = |cli: &Cli| {
         let status = cli.json(&["cluster", "status"]).json();
-        let nodes = status["nodes"].as_array().unwrap().clone();
+        let nodes = status["items"].as_array().unwrap().clone();
         nodes.into_iter().find(|n| n["is_leader"] == true).map(|n| n["node_id"].clone())
     };
     until("the other leader", || (leader(&cli) == Some(json!(id))).then_some(()));
@@ -395,7 +401,7 @@ fn scenario_07_only_a_node_with_the_number_given_and_no_cluster_of_its_own_is_ad
     assert_eq!(foreign.refusal(), (1, "CONFLICT".into()));
     assert!(foreign.stderr.contains("a cluster of its own"), "{}", foreign.stderr);
     let status = cli.json(&["cluster", "status"]).json();
-    assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(status["items"].as_array().unwrap().len(), 1);
 }
 
 /// Writes one key after another until it is told to stop; how many were acknowledged.
@@ -445,7 +451,7 @@ async fn a_rolling_restart_under_load_loses_nothing_and_no_client_notices() {
     }
     should_stop.store(true, Ordering::Relaxed);
     let count = writer.await.unwrap();
-    let scan = Cli::of(&nodes[0]).json(&["kv", "scan", "load/", "--limit", "10000"]).json();
+    let scan = Cli::of(&nodes[0]).json(&["kv", "ls", "load/", "--limit", "10000"]).json();
     let found = scan["count"].as_u64().unwrap();
     assert!(found == count.min(10_000) && count > 0, "{found} of {count}");
 }

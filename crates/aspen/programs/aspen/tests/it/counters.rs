@@ -13,14 +13,15 @@ use crate::shared;
 fn every_verb_says_what_the_counter_is_now() {
     let shared = shared::single();
     let cli = Cli::of(&shared.nodes[0]);
-    let counter = |args: &[&str]| cli.run(&[&["counter"], args].concat()).text().trim().to_owned();
+    let counter =
+        |args: &[&str]| cli.run(&[&["coord", "counter"], args].concat()).text().trim().to_owned();
     assert_eq!(counter(&["get", "visits"]), "0");
     assert_eq!(counter(&["incr", "visits"]), "1");
     assert_eq!(counter(&["add", "visits", "18446744073709551615"]), "18446744073709551615");
     assert_eq!(counter(&["set", "visits", "3"]), "3");
-    assert_eq!(counter(&["channel", "sub", "visits", "9"]), "0");
+    assert_eq!(counter(&["sub", "visits", "9"]), "0");
     assert_eq!(counter(&["decr", "visits"]), "0");
-    assert_eq!(counter(&["channel", "sub", "balance", "5", "--signed"]), "-5");
+    assert_eq!(counter(&["sub", "balance", "5", "--signed"]), "-5");
     assert_eq!(counter(&["get", "balance", "--signed"]), "-5");
     let cas = ["coord", "counter", "cas", "visits", "--expected", "0", "--new-value", "7"];
     let won = json!({ "status": "success", "name": "visits", "value": 7, "is_success": true });
@@ -37,9 +38,10 @@ fn every_verb_says_what_the_counter_is_now() {
     let twice = cli.run(&["coord", "counter", "rm", "visits"]);
     assert_eq!((twice.code, twice.text(), &twice.stderr[..]), (3, "", "was not there\n"));
     assert_eq!(counter(&["get", "balance", "--signed"]), "-5");
+    assert_eq!(counter(&["ls", "balance", "--signed"]), "NAME     VALUE\nbalance     -5");
     assert_eq!(counter(&["rm", "balance", "--signed"]), "deleted");
     // Its state is no key of everyone's.
-    assert_eq!(cli.json(&["kv", "scan", "visits"]).json()["count"], 0);
+    assert_eq!(cli.json(&["kv", "ls", "visits"]).json()["count"], 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

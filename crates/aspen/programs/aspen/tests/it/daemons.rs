@@ -56,7 +56,7 @@ fn keys_logs_and_daemons_need_rights_of_their_own() {
     assert_eq!(run_with(at, &["daemon:"], run), 5);
     assert_eq!(run_with(at, &["daemon:", "log-read:", "log-write:other"], run), 5);
     assert_eq!(run_with(at, &["daemon:", "log-read:", "log-write:totals"], run), 0);
-    assert_eq!(run_with(at, &["daemon:counter"], &["daemon", "status", "counter"]), 0);
+    assert_eq!(run_with(at, &["daemon:counter"], &["daemon", "show", "counter"]), 0);
     assert_eq!(run_with(at, &["daemon:other"], &["daemon", "stop", "counter"]), 5);
     assert_eq!(run_with(at, &["log-full:"], &["daemon", "ls"]), 5);
     for (capability, kind, name, is_listed) in [
@@ -80,9 +80,9 @@ fn keys_logs_and_daemons_need_rights_of_their_own() {
     assert_eq!(run_with(at, &["log-write:Clicks/"], &["log", "append", "CLICKS/b", "x"]), 0);
     let history = ["daemon", "run", "native:counter", "--name", "spy", "--input", "DAEMON/counter"];
     assert_eq!(run_with(at, &["daemon:spy", "log-full:"], &history), 5);
-    // The deck names all logs and daemons.
-    assert_eq!(run_with(at, &["log-full:", "daemon:"], &["--json", "top"]), 5);
-    let shown = cli.json(&["--token", &root, "deck"]).json();
+    // The overview names all logs and daemons.
+    assert_eq!(run_with(at, &["log-full:", "daemon:"], &["--json", "top", "--overview"]), 5);
+    let shown = cli.json(&["--token", &root, "top", "--overview"]).json();
     assert_eq!(shown["daemons"][0]["name"], "counter");
     assert_eq!(cli.run(&["--token", &root, "daemon", "stop", "Counter"]).code, 0);
 }
@@ -225,7 +225,7 @@ fn a_member_in_maintenance_hands_over_the_leadership_of_the_cluster() {
     let nodes = formed(&folder);
     let cli = Cli::of(&nodes[0]);
     let leader = || {
-        let members = cli.json(&["cluster", "status"]).json()["nodes"].take();
+        let members = cli.json(&["cluster", "status"]).json()["items"].take();
         let leader = members.as_array()?.iter().find(|member| member["is_leader"] == true);
         Some(leader?["node_id"].to_string())
     };

@@ -126,7 +126,7 @@ fn the_command_line_finds_the_cluster_and_ctrl_c_leaves_nothing() {
     }
     assert_eq!(cli(&["kv", "get", "greeting"]).text(), "hello");
     let status = cli(&["--json", "cluster", "status"]).json();
-    assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["is_voter"] == true));
+    assert!(status["items"].as_array().unwrap().iter().all(|node| node["is_voter"] == true));
     let link = dev.text.lines().find_map(|line| line.strip_prefix("Open the console: http://"));
     let (addr, path) = link.unwrap().split_once('/').unwrap();
     let login = http::ask(addr, &format!("/{path}"));

@@ -31,11 +31,11 @@ fn scenario_12_documents_are_created_changed_merged_and_removed_across_a_crash()
     let node = start(&folder, "1", &[]);
     assert_eq!(doc(&node, "get notes").json()["value"], json!({ "title": "Plan" }));
     let history = doc(&node, "history notes").json();
-    let first = history["changes"][2]["id"].as_str().unwrap();
+    let first = history["items"][2]["id"].as_str().unwrap();
     assert_eq!(doc(&node, &format!("get notes old --at {first}")).json()["value"], 1);
     let file = folder.path().join("file").display().to_string();
     doc(&node, &format!("export notes {file}")).json();
-    doc(&node, "rm notes").json();
+    doc(&node, "rm notes --yes").json();
     assert_eq!(doc(&node, "get notes").code, 3);
     let back = doc(&node, &format!("import notes {file} --url {url}")).json();
     assert_eq!((&back["url"], &back["changes"]), (&json!(url), &json!(3)));
@@ -55,12 +55,13 @@ fn a_token_reaches_only_its_prefixes() {
         &cli,
         &words(&format!("token create {rights} --key-file {}", key_file(&node))),
     );
-    for (line, field) in [("doc ls", "documents"), ("sql table rows documents", "rows")] {
+    for line in ["doc ls", "sql table rows documents"] {
         let list = run(&token, line).json();
-        let names: Vec<_> = list[field].as_array().unwrap().iter().map(|it| &it["name"]).collect();
+        let names: Vec<_> =
+            list["items"].as_array().unwrap().iter().map(|it| &it["name"]).collect();
         assert_eq!(names, ["a/1", "c/1"]);
     }
-    for line in ["doc set c/1 x 1", "doc rm a/1", "doc merge a/1 --from b/1"] {
+    for line in ["doc set c/1 x 1", "doc rm a/1 --yes", "doc merge a/1 --from b/1"] {
         assert_eq!(run(&token, line).code, 5, "{line}");
     }
     assert_eq!(run(&root, "kv set _sys:doc/document/a/1 x").code, 5);

@@ -1,4 +1,4 @@
-//! The etcd door of real nodes: what tokens allow, on the leader and on a member that passes requests on.
+//! The etcd listener of real nodes: what tokens allow, on the leader and on a member that passes requests on.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

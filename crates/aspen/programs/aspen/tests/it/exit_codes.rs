@@ -1,7 +1,6 @@
 //! Every command against every kind of failure: the exit code says what kind it is, and stdout is empty
 //! unless there is something to tell.
 
-use std::collections::BTreeSet;
 use std::net::UdpSocket;
 
 use aspen_api::{ClusterTicket, MeshKey, MeshTicket};
@@ -26,8 +25,8 @@ const UNREACHABLE: i32 = 6;
 const COMMANDS: &[(&str, i32)] = &[
     ("kv get k", NOT_FOUND),
     ("kv set k v --lease 7", NOT_FOUND),
-    ("kv delete k", NOT_FOUND),
-    ("kv scan none/", 0),
+    ("kv rm k", NOT_FOUND),
+    ("kv ls none/", 0),
     ("kv count none/", 0),
     ("kv changes --since 1", 0),
     ("kv import FILE", 0),
@@ -37,12 +36,13 @@ const COMMANDS: &[(&str, i32)] = &[
     ("kv batch-read k", 0),
     ("kv batch-write k=v", 0),
     ("kv txn -", CONDITION),
-    ("kv compact 1", 0),
+    ("kv compact 1 --yes", 0),
     ("kv lease grant 60s", 0),
     ("kv lease revoke 7", NOT_FOUND),
     ("kv lease keepalive 7", NOT_FOUND),
-    ("kv lease ttl 7", NOT_FOUND),
+    ("kv lease show 7", NOT_FOUND),
     ("kv lease ls", 0),
+    ("coord counter ls", 0),
     ("coord counter get c", 0),
     ("coord counter incr c", 0),
     ("coord counter decr c", 0),
@@ -54,28 +54,35 @@ const COMMANDS: &[(&str, i32)] = &[
     ("lock acquire l --holder h --try", 0),
     ("lock renew l 7", CONDITION),
     ("lock release l 7", CONDITION),
-    ("lock status l", 0),
+    ("lock ls", 0),
+    ("lock show l", 0),
     ("coord rwlock read r --holder h --try", 0),
     ("coord rwlock write r --holder i --try", CONDITION),
     ("coord rwlock renew r 7 --holder h", CONDITION),
     ("coord rwlock downgrade r 7 --holder h", CONDITION),
     ("coord rwlock release r 7 --holder h", CONDITION),
-    ("coord rwlock status r", 0),
+    ("coord rwlock ls", 0),
+    ("coord rwlock show r", 0),
     ("coord semaphore acquire s --capacity 2 --holder h --try", 0),
     ("coord semaphore renew s --holder i", CONDITION),
     ("coord semaphore release s --holder i", CONDITION),
-    ("coord semaphore status s", 0),
+    ("coord semaphore ls", 0),
+    ("coord semaphore show s", 0),
     ("coord sequence next s", 0),
     ("coord sequence reserve s 5", 0),
+    ("coord sequence ls", 0),
     ("coord sequence current s", 0),
     ("coord ratelimit try-acquire m --rate 1/s --capacity 9 --tokens 9", 0),
     ("coord ratelimit acquire m --rate 1/day --tokens 1 --wait 0s", CONDITION),
+    ("coord ratelimit ls", 0),
     ("coord ratelimit available m --rate 1/s", 0),
     ("coord ratelimit reset m --rate 1/s", 0),
     ("coord barrier enter b --count 2 --participant p --wait 0s", CONDITION),
     ("coord barrier leave b 7 --participant p", 0),
-    ("coord barrier status b", 0),
+    ("coord barrier ls", 0),
+    ("coord barrier show b", 0),
     ("coord election campaign e --try -- true", 0),
+    ("coord election ls", 0),
     ("coord election leader e", NOT_FOUND),
     ("coord election observe e --wait 0s", CONDITION),
     ("coord election proclaim e 7 text", CONDITION),
@@ -88,11 +95,12 @@ const COMMANDS: &[(&str, i32)] = &[
     ("queue ack q 1-00000000000000000000000000000000", CONDITION),
     ("queue nack q 1-00000000000000000000000000000000", CONDITION),
     ("queue extend q 1-00000000000000000000000000000000", CONDITION),
-    ("queue status q", 0),
+    ("queue ls", 0),
+    ("queue show q", 0),
     ("queue dlq q", 0),
     ("queue redrive q 99", NOT_FOUND),
-    ("queue purge q", 0),
-    ("queue rm none", NOT_FOUND),
+    ("queue purge q --yes", 0),
+    ("queue rm none --yes", NOT_FOUND),
     ("service register s --address a:1", 0),
     ("service deregister s none --force", NOT_FOUND),
     ("service discover s", 0),
@@ -120,7 +128,9 @@ const COMMANDS: &[(&str, i32)] = &[
     ("cluster snapshot --node 9", NOT_FOUND),
     ("cluster release", 0),
     ("backup create NEW", 0),
-    ("backup schedule", 0),
+    ("backup schedule ls", 0),
+    ("backup schedule show none", NOT_FOUND),
+    ("backup schedule rm none", NOT_FOUND),
     ("service proxy start --target 127.0.0.1:1", UNAVAILABLE),
     ("blob put FILE", 0),
     ("blob get HASH", NOT_FOUND),
@@ -141,29 +151,28 @@ const COMMANDS: &[(&str, i32)] = &[
     ("log append l a", 0),
     ("log tail l --end", 0),
     ("log ls", 0),
-    ("log status none", NOT_FOUND),
-    ("log trim l --before 0", 0),
+    ("log show none", NOT_FOUND),
+    ("log trim l --before 0 --yes", 0),
     ("log set none --replicas 1", NOT_FOUND),
     ("log move none --from 1 --to 1", NOT_FOUND),
     ("log recover none --from 1 --yes", NOT_FOUND),
     ("log rm none --yes", NOT_FOUND),
     ("daemon run FILE --input l", CONDITION),
     ("daemon ls", 0),
-    ("daemon status none", NOT_FOUND),
+    ("daemon show none", NOT_FOUND),
     ("daemon logs none", NOT_FOUND),
     ("daemon migrate none --to 1", NOT_FOUND),
     ("daemon update none FILE", NOT_FOUND),
     ("daemon scale none 2", NOT_FOUND),
     ("daemon stop none", NOT_FOUND),
     ("daemon start none", NOT_FOUND),
-    ("daemon rm none", NOT_FOUND),
+    ("daemon rm none --yes", NOT_FOUND),
     ("daemon why none", NOT_FOUND),
     ("daemon fork none --name n", NOT_FOUND),
     ("daemon lineage none", NOT_FOUND),
     ("daemon skip none 1", NOT_FOUND),
     ("rpc show none.hello", NOT_FOUND),
-    ("programs", 0),
-    ("reservations", 0),
+    ("service programs", 0),
     ("rpc ls", 0),
     ("rpc call none.hello", NOT_FOUND),
     ("rpc stream none.hello", NOT_FOUND),
@@ -186,12 +195,13 @@ const COMMANDS: &[(&str, i32)] = &[
     ("admin kill-migration none", NOT_FOUND),
     ("admin status", 0),
     ("admin sign none --yes", NOT_FOUND),
-    ("admin operator add a/b --key HASH", USAGE),
+    ("admin operator create a/b --key HASH", USAGE),
     ("admin operator ls", 0),
     ("admin operator rm none", NOT_FOUND),
     ("admin operator keep none", NOT_FOUND),
-    ("audit", 0),
-    ("deck --json", 0),
+    ("admin audit", 0),
+    ("top --overview --json", 0),
+    ("s3 key show none", NOT_FOUND),
     ("s3 key revoke none", NOT_FOUND),
     ("dns set a.example A 10.0.0.1", 0),
     ("dns get none.example", NOT_FOUND),
@@ -216,7 +226,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("doc merge none --from notes", NOT_FOUND),
     ("doc export none file", NOT_FOUND),
     ("doc import none FILE", USAGE),
-    ("doc rm none", NOT_FOUND),
+    ("doc rm none --yes", NOT_FOUND),
     ("volume create shared", 0),
     ("volume create shared", 4),
     ("volume ls", 0),
@@ -232,13 +242,14 @@ const COMMANDS: &[(&str, i32)] = &[
     ("secret ls", 0),
     ("secret delete none", NOT_FOUND),
     ("secret undelete none --versions 1", NOT_FOUND),
-    ("secret destroy none --versions 1", NOT_FOUND),
-    ("secret rm none", NOT_FOUND),
+    ("secret destroy none --versions 1 --yes", NOT_FOUND),
+    ("secret rm none --yes", NOT_FOUND),
     ("secret metadata none", NOT_FOUND),
-    ("run --secrets none -- true", NOT_FOUND),
+    ("secret run --secrets none -- true", NOT_FOUND),
     ("secret transit create k", 0),
     ("secret transit ls", 0),
     ("secret transit show none", NOT_FOUND),
+    ("secret transit rm none --yes", NOT_FOUND),
     ("secret transit rotate none", NOT_FOUND),
     ("secret transit encrypt k", 0),
     ("secret transit decrypt none", NOT_FOUND),
@@ -251,6 +262,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("secret pki role web --allow a", 0),
     ("secret pki issue none a", NOT_FOUND),
     ("secret pki revoke none", NOT_FOUND),
+    ("secret pki show none", NOT_FOUND),
     ("secret pki ls", 0),
     ("job submit none", 0),
     ("job run --detach -- true", 0),
@@ -261,28 +273,31 @@ const COMMANDS: &[(&str, i32)] = &[
     ("job pause none", 0),
     ("job resume none", 0),
     ("job show none-999", NOT_FOUND),
+    ("job worker show none", NOT_FOUND),
     ("job wait none-999", NOT_FOUND),
     ("job logs none-999", NOT_FOUND),
     ("job retry none-999", NOT_FOUND),
     ("job cancel none-999", NOT_FOUND),
-    ("job rm none-999", NOT_FOUND),
+    ("job rm none-999 --yes", NOT_FOUND),
     ("job worker ls", 0),
-    ("hook add h --on kv:none --job none --force", 0),
+    ("hook create h --on kv:none --job none --force", 0),
     ("hook ls", 0),
     ("hook show none", NOT_FOUND),
     ("hook pause none", NOT_FOUND),
     ("hook resume none", NOT_FOUND),
     ("hook rotate-secret none", NOT_FOUND),
-    ("hook rm none", NOT_FOUND),
+    ("hook rm none --yes", NOT_FOUND),
     ("hook trigger none", NOT_FOUND),
     ("hook create-url none", NOT_FOUND),
     ("hook revoke-url none 00", NOT_FOUND),
     ("repo create team/app", 0),
     ("repo ls", 0),
     ("sql table ls", 0),
+    ("sql table show none", NOT_FOUND),
     ("sql table rows none", NOT_FOUND),
     ("sql index create owner --field owner", 0),
     ("sql index create owner --field other", CONDITION),
+    ("sql index show none", NOT_FOUND),
     ("sql index ls", 0),
     ("sql index rm owner", 0),
     ("sql index rm owner", NOT_FOUND),
@@ -305,6 +320,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("nix cache rotate none --yes", NOT_FOUND),
     ("nix cache rm none --yes", NOT_FOUND),
     ("nix path ls none", NOT_FOUND),
+    ("nix path show none 00000000000000000000000000000000", NOT_FOUND),
     ("nix path pin none 00000000000000000000000000000000", NOT_FOUND),
     ("nix path unpin none 00000000000000000000000000000000", NOT_FOUND),
     ("nix path rm none 00000000000000000000000000000000", NOT_FOUND),
@@ -333,7 +349,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("repo issue set 9 --title new --repo team/app", DENIED),
     ("repo issue close 9 --repo team/app", DENIED),
     ("repo issue reopen 9 --repo team/app", DENIED),
-    ("ci runs team/app", 0),
+    ("ci ls team/app", 0),
     ("ci show team/app/9", NOT_FOUND),
     ("ci logs team/app/9", NOT_FOUND),
     ("ci run team/none", NOT_FOUND),
@@ -355,18 +371,19 @@ const COMMANDS: &[(&str, i32)] = &[
     ("plugin call none Ping", NOT_FOUND),
     ("plugin metrics", 0),
     ("plugin logs none", NOT_FOUND),
-    ("plugin key add HASH --name n", 0),
+    ("plugin key create HASH --name n", 0),
     ("plugin key ls", 0),
     ("plugin key rm HASH", 0),
     ("token ls", 0),
     ("token renew none", NOT_FOUND),
     ("token revoke TOKEN", 0),
-    ("token revoke none", NOT_FOUND),
-    ("user add alice --role viewer", UNAVAILABLE),
+    ("token revoke none --yes", NOT_FOUND),
+    ("user create alice --role viewer", UNAVAILABLE),
     ("user ls", 0),
-    ("user rm none", NOT_FOUND),
+    ("user rm none --yes", NOT_FOUND),
+    ("user show none", NOT_FOUND),
     ("login", USAGE),
-    ("whoami", 0),
+    ("user whoami", 0),
     ("console", 0),
     ("cluster rotate-keys", 0),
     ("cluster invite", UNAVAILABLE),
@@ -376,15 +393,23 @@ const COMMANDS: &[(&str, i32)] = &[
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it or for other programs.
-const OFFLINE: [&str; 20] = [
-    "sql",
-    "pub",
-    "sub",
-    "reserve",
+const OFFLINE: &[&str] = &[
+    "dev",
+    "init",
+    "join",
+    "start",
+    "mount",
+    "mesh",
+    "cluster recover",
+    "channel pub",
+    "channel sub",
+    "context show",
+    "context create",
     "context ls",
     "context rm",
     "context use",
     "backup ls",
+    "backup show",
     "backup restore",
     "backup verify",
     "backup rm",
@@ -490,40 +515,31 @@ fn check(typed: &Typed, cli: &Cli, more: &[&str], expected: impl Fn(&str, i32) -
     }
 }
 
-/// Every command that the program lists, with the group that it is in.
-fn listed() -> BTreeSet<String> {
-    let names = |group: Option<&str>| -> Vec<String> {
-        let mut help = isolated(program());
-        help.args(group).arg("--help");
-        let help = Ran::finish(help, b"").text().to_owned();
-        // The first page has its commands in groups.
-        let (_, commands) =
-            help.split_once(if group.is_some() { "Commands:\n" } else { "Access:\n" }).unwrap();
-        let end = if group.is_some() { "" } else { "Options:" };
-        let lines = commands.lines().take_while(|line| *line != end);
-        let names = lines.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
-        let names = names.filter_map(|line| line.split_whitespace().next()).map(str::to_owned);
-        names.filter(|name| name != "help").collect()
-    };
-    let in_group = |group: String| match group.as_str() {
-        "audit" | "completions" | "deck" | "login" | "programs" | "pub" | "reservations"
-        | "reserve" | "sub" | "sql" | "run" | "top" | "console" | "whoami" => vec![group],
-        _ => names(Some(&group)).iter().map(|name| format!("{group} {name}")).collect(),
-    };
-    names(None).into_iter().flat_map(in_group).collect()
+/// Every command that the help lists below `path`, with all its words. Groups are left out.
+fn listed(path: &str) -> Vec<String> {
+    let mut help = isolated(program());
+    help.args(path.split_whitespace()).arg("-h");
+    let help = Ran::finish(help, b"").text().to_owned();
+    // The first page has its commands in sections.
+    let (start, end) = if path.is_empty() { ("Nodes:\n", "Options:") } else { ("Commands:\n", "") };
+    let Some((_, commands)) = help.split_once(start) else { return vec![path.to_owned()] };
+    let lines = commands.lines().take_while(|line| *line != end);
+    let names = lines.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
+    let names =
+        names.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help");
+    let paths = names.map(|name| format!("{path} {name}").trim_start().to_owned());
+    paths.filter(|path| !OFFLINE.contains(&path.as_str())).flat_map(|path| listed(&path)).collect()
 }
 
 #[test]
 fn every_command_says_by_its_exit_code_what_went_wrong() {
     let folder = TempDir::new().unwrap();
     let typed = Typed::new(&folder);
-    let covered = COMMANDS.iter().map(|(command, _)| {
-        let words = command.split(' ').take(2).filter(|word| !word.starts_with('-'));
-        words.collect::<Vec<_>>().join(" ")
-    });
-    let mut covered: BTreeSet<_> = covered.collect();
-    covered.extend(OFFLINE.map(str::to_owned));
-    assert_eq!(listed(), covered, "a new command needs a line in the table");
+    let has_line = |path: &String| {
+        COMMANDS.iter().any(|(line, _)| format!("{line} ").starts_with(&format!("{path} ")))
+    };
+    let missing: Vec<_> = listed("").into_iter().filter(|path| !has_line(path)).collect();
+    assert!(missing.is_empty(), "a new command needs a line in the table: {missing:?}");
 
     let key = folder.path().join("seal-key").display().to_string();
     let with_secrets = ["--seal-key-file", &key];

@@ -66,15 +66,15 @@ fn two_clusters_follow_each_other_and_keep_their_own_values() {
     assert!(berlin.cli.run(&["kv", "get", "config/large"]).stdout == large);
     assert_eq!(berlin.cli.run(&["kv", "get", "private"]).code, 3);
     assert_eq!(berlin.run("kv get -v config/both")["origin"], "local");
-    assert_eq!(berlin.run("federation conflicts")["conflicts"][0]["what"], "key config/both");
-    berlin.run("kv delete config/both");
+    assert_eq!(berlin.run("federation conflicts")["items"][0]["what"], "key config/both");
+    berlin.run("kv rm config/both");
     berlin.wait_for("kv get -v config/both", "/origin", json!("paris"));
     paris.wait_for("federation conflicts", "/count", json!(0));
 
     berlin.run("federation pause paris");
-    paris.run("kv delete config/a");
+    paris.run("kv rm config/a");
     paris.run("kv set config/c paris");
-    paris.run(&format!("kv compact {}", paris.run("kv get config/c")["mod_revision"]));
+    paris.run(&format!("kv compact --yes {}", paris.run("kv get config/c")["mod_revision"]));
     berlin.run("federation resume paris");
     berlin.wait_for("kv get config/c", "/value", json!("paris"));
     assert_eq!(berlin.cli.run(&["kv", "get", "config/a"]).code, 3);
@@ -83,7 +83,7 @@ fn two_clusters_follow_each_other_and_keep_their_own_values() {
     paris.run("kv set config/c later");
     berlin.wait_for("federation status", "/sources/0/state", json!("ended"));
     assert_eq!(berlin.run("kv get config/c")["value"], "paris");
-    paris.run("federation unfollow berlin --delete-keys");
+    paris.run("federation unfollow berlin --delete-keys --yes");
     assert_eq!(paris.cli.run(&["kv", "get", "config/b"]).code, 3);
     assert_eq!(berlin.run("federation status")["followers"], json!([]));
 }
@@ -99,12 +99,12 @@ async fn an_invitation_through_a_relay_works_once_and_opens_no_cluster() {
     assert_eq!(office.run("kv get sales/today")["value"], "7");
     shop.run("doc set notes title Plan");
     office.wait_for("doc get notes title", "/value", json!("Plan"));
-    shop.run("doc rm notes");
+    shop.run("doc rm notes --yes");
     shop.run("doc create notes");
     office.run("federation resume shop");
     office.wait_for(
         "federation conflicts",
-        "/conflicts/0/why",
+        "/items/0/why",
         json!("the source has removed it, and the copy stays"),
     );
 

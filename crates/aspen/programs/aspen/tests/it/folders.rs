@@ -46,7 +46,7 @@ fn put(cli: &Cli, prefix: &str, count: usize) {
 }
 
 fn count(cli: &Cli, prefix: &str) -> u64 {
-    cli.json(&["kv", "scan", prefix, "--limit", "1000"]).json()["count"].as_u64().unwrap()
+    cli.json(&["kv", "ls", prefix, "--limit", "1000"]).json()["count"].as_u64().unwrap()
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
             let third = Node::start(&paths[2], &TIMING).unwrap();
             until("the first node to lead", || {
                 cli.run(&["cluster", "transfer-leader", "--to", &first.field("node_id")]);
-                let nodes = cli.json(&["cluster", "status"]).document()["nodes"].take();
+                let nodes = cli.json(&["cluster", "status"]).document()["items"].take();
                 (nodes[0]["is_leader"] == true).then_some(())
             });
             third
@@ -193,7 +193,7 @@ fn a_member_that_comes_back_with_an_older_folder_is_refused_and_named() {
     put(&cli, "a/", 30);
     let own = Cli::with(&only(&second));
     until("the member's part in it", || {
-        let ran = own.json(&["kv", "scan", "a/", "--consistency", "stale"]);
+        let ran = own.json(&["kv", "ls", "a/", "--consistency", "stale"]);
         (ran.code == 0 && ran.document()["count"] == 30).then_some(())
     });
     second.stop();
@@ -263,7 +263,7 @@ fn copy_is_refused(is_copied_while_it_runs: bool) {
     put(&cli, "b/", 10);
     let own = Cli::with(&only(&third));
     until("the original's part in what follows", || {
-        let ran = own.json(&["kv", "scan", "b/", "--consistency", "stale"]);
+        let ran = own.json(&["kv", "ls", "b/", "--consistency", "stale"]);
         (ran.code == 0 && ran.document()["count"] == 10).then_some(())
     });
 }

@@ -141,7 +141,7 @@ fn pushes_force_delete_and_are_atomic() {
         assert!(refused.contains(why), "{refused}");
     }
 
-    // More refs than one transaction has room for.
+    // More refs than one transaction has space for.
     let tags: String = (0..1_200).map(|n| format!("create refs/tags/t{n} {first}\n")).collect();
     work.git_with(&["update-ref", "--stdin"], tags.as_bytes());
     assert!(work.refused(&["push", "--atomic", "--tags"]).contains("at most 900 refs"));

@@ -205,11 +205,14 @@ fn tokens_of_people_outlive_the_member_that_signed_them_until_they_are_revoked()
     until("a push after the removal", || can_push(&unlisted).then_some(()));
     assert!(can_push(&alice) && can_push(&bob[0]));
 
-    assert_eq!(cli.json(&["--token", &alice, "user", "rm", "bob"]).refusal().1, "FORBIDDEN");
-    assert_eq!(cli.json(&["user", "rm", "bob"]).json()["ended"][0]["count"], 2);
+    assert_eq!(
+        cli.json(&["--token", &alice, "user", "rm", "bob", "--yes"]).refusal().1,
+        "FORBIDDEN"
+    );
+    assert_eq!(cli.json(&["user", "rm", "bob", "--yes"]).json()["ended"][0]["count"], 2);
     until("the revocation", || bob.iter().all(|token| !can_push(token)).then_some(()));
     assert!(can_push(&alice));
-    assert_eq!(cli.json(&["token", "ls"]).json()["tokens"][0]["name"], "alice");
+    assert_eq!(cli.json(&["token", "ls"]).json()["items"][0]["name"], "alice");
     cli.json(&["token", "revoke", &alice]).json();
     assert_eq!(cli.json(&["token", "ls"]).json()["count"], 1);
 

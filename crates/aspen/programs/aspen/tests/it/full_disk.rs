@@ -80,7 +80,7 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
         }
     };
     assert_eq!(refused.code, ErrorCode::DiskFull, "{refused}");
-    assert!(refused.message.contains("aspen kv delete"), "{refused}");
+    assert!(refused.message.contains("aspen kv rm"), "{refused}");
     assert!(count > 300, "{count} values of 64 KiB on 80 MiB");
     until("a node that says why it takes no writes", || {
         let mut listeners = nodes.iter().map(|node| ask(&node.field("http"), "/writablez"));
@@ -94,7 +94,7 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
     let nodes = disks.each_ref().map(|disk| restart(&disk.0));
     let cli = Cli::of(&nodes[0]);
     until("the deletion of one half", || {
-        let ran = cli.run(&["kv", "delete", "even/", "--prefix", "--yes"]);
+        let ran = cli.run(&["kv", "rm", "even/", "--prefix", "--yes"]);
         (ran.code == 0).then_some(())
     });
     until("a write", || (cli.run(&["kv", "set", "after", "1"]).code == 0).then_some(()));
@@ -128,7 +128,7 @@ fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
     work.refused(&["push", "origin", "main"]);
     assert_eq!(Work::clone(&folder, "full", &[&url]).git(&["rev-parse", "HEAD"]), stored);
     disk.free();
-    // Building a cache needs more room than the cache takes afterwards.
+    // Building a cache needs more space than the cache takes afterwards.
     disk.grow(160);
     std::fs::remove_dir_all(disk.0.join("forge")).unwrap();
     assert_eq!(Work::clone(&folder, "cold", &[&url]).git(&["rev-parse", "HEAD"]), stored);
@@ -151,14 +151,14 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
     };
     let refused = (1..).map(|round| put("shop", round)).find(|ran| ran.code != 0).unwrap();
     assert!(refused.stderr.contains("the team shop would exceed its quota"), "{}", refused.stderr);
-    let said = crate::blob_shares::put_object(&node, "shop", 5 << 20);
+    let said = crate::blob_quotas::put_object(&node, "shop", 5 << 20);
     assert!(said.contains("QuotaExceeded"), "{said}");
     cli.json(&["repo", "create", APP]).json();
     let lfs = |team| {
         let objects = Objects::of(&node, APP, &token(&node, team, &["repo-write:"]));
         objects.batch("upload", &oid(b""), 1 << 30).1.to_string()
     };
-    // The disk's usage varies a little, so the share may have room for a piece again.
+    // The disk's usage varies a little, so the share may have space for a piece again.
     let mut said = (2_000..2_010).map(|round| (put("shop", round), lfs("shop")).1);
     assert!(said.any(|said| said.contains("the team shop would exceed its quota")));
     assert_eq!(put("other", 1_000).code, 0);
@@ -238,6 +238,6 @@ fn a_team_that_fills_its_share_of_the_store_leaves_room_for_others() {
     assert_eq!([set(&other, 0).code, enqueue(&other).code], [0, 0]);
     assert_eq!(run(&other, &["blob", "put", "-", "--name", "f"], &noise(0, 1 << 20)).code, 0);
     cli.json(&["job", "submit", "t"]).json();
-    assert_eq!(run(&shop, &["kv", "delete", "a/1", "--prefix", "--yes"], b"").code, 0);
+    assert_eq!(run(&shop, &["kv", "rm", "a/1", "--prefix", "--yes"], b"").code, 0);
     assert_eq!(set(&shop, 1).code, 0);
 }

@@ -77,7 +77,7 @@ impl Receiver {
     /// Adds a hook whose path is its name. Returns its secret.
     fn hook(&self, cli: &Cli, name: &str, options: &[&str]) -> String {
         let url = format!("http://{}/{name}", self.address);
-        let added = cli.json(&[&["hook", "add", name, "--url", &url], options].concat()).json();
+        let added = cli.json(&[&["hook", "create", name, "--url", &url], options].concat()).json();
         added["secret"].as_str().unwrap().to_owned()
     }
 
@@ -125,6 +125,14 @@ fn shown(cli: &Cli, name: &str, field: &str, expected: impl Into<Value>) -> Valu
     })
 }
 
+/// Waits until a hook has delivered so many events, and has no others.
+fn delivered(cli: &Cli, name: &str, count: u64) -> Value {
+    until(&format!("{count} deliveries of {name}"), || {
+        Some(cli.json(&["hook", "show", name]).document())
+            .filter(|hook| [&hook["pending"], &hook["delivered"], &hook["failed"]] == [0, count, 0])
+    })
+}
+
 /// Checks a signature as the specification describes it.
 fn assert_signed(request: &Received, secret: &str) {
     let key =
@@ -164,7 +172,7 @@ fn scenario_11_keys_triggers_and_urls_start_a_signed_webhook() {
     receiver.hook(&cli, "other", &["--on", "kv:other"]);
     run(&cli, &["kv", "set", "app/data", "not watched"]);
     run(&cli, &["kv", "set", "app/config/db", "one"]);
-    run(&cli, &["kv", "delete", "app/config/db"]);
+    run(&cli, &["kv", "rm", "app/config/db"]);
     let events = receiver.events("deploy", 2);
     assert_eq!(
         outline(&events, "value"),
@@ -178,7 +186,7 @@ fn scenario_11_keys_triggers_and_urls_start_a_signed_webhook() {
     let trigger = |args: &[&str]| cli.json(&[&["hook", "trigger"], args].concat());
     let triggered = trigger(&["write_committed", "--data", r#"{"key": "app/config/x"}"#]).json();
     assert_eq!(
-        (&triggered["dispatched_count"], &triggered["hooks"][0]["name"]),
+        (&triggered["dispatched_count"], &triggered["items"][0]["name"]),
         (&json!(1), &json!("deploy"))
     );
     assert_eq!(receiver.events("deploy", 3)[2]["origin"], "trigger");
@@ -197,14 +205,16 @@ fn scenario_11_keys_triggers_and_urls_start_a_signed_webhook() {
     assert_eq!(post(url, ""), 404);
 
     receiver.requests("deploy", 204).iter().for_each(|request| assert_signed(request, &secret));
-    let hook =
-        shown(&cli, "deploy", "/deliveries", json!({ "pending": 0, "delivered": 4, "failed": 0 }));
+    let hook = delivered(&cli, "deploy", 4);
     assert_eq!((&hook["event_count"], &hook["urls"]), (&json!(2), &json!([])));
-    let line = format!("deploy\tkv:app/config/*\thttp://{}\tactive\n", receiver.address);
-    assert!(run(&cli, &["hook", "ls"]).starts_with(&line));
+    let listed = run(&cli, &["hook", "ls"]);
+    let row: Vec<_> = listed.lines().nth(1).unwrap().split_whitespace().collect();
+    let target = format!("http://{}", receiver.address);
+    assert_eq!(row, ["deploy", "active", "kv:app/config/*", &target, "0", "4", "0", "0"]);
     let url = run(&cli, &["hook", "create-url", "deploy"]);
-    run(&cli, &["hook", "rm", "deploy"]);
-    assert_eq!(cli.run(&["hook", "rm", "deploy"]).code, 3);
+    assert_eq!(cli.run(&["hook", "rm", "deploy"]).code, 2, "it asks, and has no terminal");
+    run(&cli, &["hook", "rm", "deploy", "--yes"]);
+    assert_eq!(cli.run(&["hook", "rm", "deploy", "--yes"]).code, 3);
     assert_ne!(receiver.hook(&cli, "deploy", &[]), secret, "a new hook inherits nothing");
     assert_eq!(post(&url, ""), 404);
 }
@@ -225,20 +235,20 @@ fn a_failing_event_holds_up_only_its_key_and_a_hanging_receiver_only_its_hook() 
     // A corrected URL gets the pending events, with the same secret.
     let url = format!("http://{}/fixed", receiver.address);
     assert_eq!(
-        cli.json(&["hook", "add", "all", "--on", "kv:*", "--url", &url]).refusal().1,
+        cli.json(&["hook", "create", "all", "--on", "kv:*", "--url", &url]).refusal().1,
         "CONFLICT"
     );
     assert_eq!(
-        run(&cli, &["hook", "add", "all", "--on", "kv:*", "--url", &url, "--force"]),
+        run(&cli, &["hook", "create", "all", "--on", "kv:*", "--url", &url, "--force"]),
         secret
     );
     until("the new URL", || receiver.requests("fixed", 500).pop());
     receiver.refuse(None);
     let expected = json!([["write_committed", "first"], ["write_committed", "second"]]);
     assert_eq!(outline(&receiver.events("fixed", 2), "value"), expected);
-    shown(&cli, "hang", "/deliveries/pending", 3);
+    shown(&cli, "hang", "/pending", 3);
 
-    run(&cli, &["hook", "rm", "hang"]);
+    run(&cli, &["hook", "rm", "hang", "--yes"]);
     until("the end of its jobs", || {
         // They are cancelled, and removed some seconds later.
         let jobs = run(&cli, &["job", "ls", "--type", "hook:hang"]);
@@ -265,7 +275,7 @@ fn calls_that_hang_let_those_of_other_keys_begin() {
 #[test]
 fn the_store_keeps_the_changes_that_a_waiting_hook_has_not_read() {
     let (_folder, node, cli, _) = alone(&["--job-storage-mib", "1", "--history-revisions", "150"]);
-    run(&cli, &["hook", "add", "full", "--on", "kv:a", "--job", "work"]);
+    run(&cli, &["hook", "create", "full", "--on", "kv:a", "--job", "work"]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let store = runtime.block_on(async { client(node.folder()) });
     let set = |key: &str, bytes| {
@@ -318,9 +328,9 @@ fn a_dead_letter_is_sent_again_when_a_user_retries_it() {
     receiver.hook(&cli, "ping", &[]);
     receiver.hook(&cli, "alert", &["--on", "job:hook:*", "--only", "job_failed"]);
     receiver.refuse(Some("triggered"));
-    let job = cli.json(&["hook", "trigger", "ping"]).json()["hooks"][0]["job_id"].clone();
+    let job = cli.json(&["hook", "trigger", "ping"]).json()["items"][0]["job_id"].clone();
     assert_eq!(outline(&receiver.events("alert", 1), "job_id"), json!([["job_failed", job]]));
-    shown(&cli, "ping", "/deliveries/failed", 1);
+    shown(&cli, "ping", "/failed", 1);
     receiver.refuse(None);
     run(&cli, &["job", "retry", job.as_str().unwrap()]);
     assert_eq!(
@@ -372,7 +382,7 @@ fn a_hook_follows_its_log_across_a_recovery() {
     run(&cli, &["log", "append", "orders", "one"]);
     receiver.events("orders", 1);
     until("the event on all replicas", || {
-        let status = cli.json(&["log", "status", "orders"]).json();
+        let status = cli.json(&["log", "show", "orders"]).json();
         status["replicas"].as_array()?.iter().all(|replica| replica["next"] == 1).then_some(())
     });
     let path = first.folder().to_owned();
@@ -403,14 +413,14 @@ fn a_script_reads_its_event_literally_and_a_plugin_gets_a_request() {
         format!("#!/bin/sh\ncat > {0}.new && mv {0}.new {0}\n", seen.display()),
     )
     .unwrap();
-    run(&cli, &["hook", "add", "script", "--on", "kv:*", "--file", script.to_str().unwrap()]);
+    run(&cli, &["hook", "create", "script", "--on", "kv:*", "--file", script.to_str().unwrap()]);
     crate::plugins::install(&cli, &crate::plugins::module("echo_plugin"), &[]);
     run(
         &cli,
-        &["hook", "add", "echo", "--on", "kv:*", "--plugin", "echo-plugin", "--request", "echo"],
+        &["hook", "create", "echo", "--on", "kv:*", "--plugin", "echo-plugin", "--request", "echo"],
     );
-    run(&cli, &["hook", "add", "unhandled", "--on", "kv:*", "--plugin", "echo-plugin"]);
-    assert_eq!(cli.run(&["hook", "add", "typo", "--plugin", "ecco"]).code, 3);
+    run(&cli, &["hook", "create", "unhandled", "--on", "kv:*", "--plugin", "echo-plugin"]);
+    assert_eq!(cli.run(&["hook", "create", "typo", "--plugin", "ecco"]).code, 3);
     let hostile = format!("$(touch {0}/x);'\"\n`touch {0}/x`", folder.path().display());
     run(&cli, &["kv", "set", &hostile, &hostile]);
 
@@ -424,7 +434,7 @@ fn a_script_reads_its_event_literally_and_a_plugin_gets_a_request() {
         (&json!(hostile), &json!(hostile))
     );
     assert!(!folder.path().join("x").exists());
-    shown(&cli, "echo", "/deliveries/delivered", 1);
+    shown(&cli, "echo", "/delivered", 1);
     let error = shown(&cli, "unhandled", "/state", "failing")["last_error"].to_string();
     assert!(error.contains("does not handle custom:hook"), "{error}");
 }
@@ -440,12 +450,12 @@ fn hooks_need_an_administrator_and_private_addresses_a_setting() {
         &[&["token", "create", "--key-file", &key_file(&node)], &rights[..]].concat(),
     );
     let hook = |token: &str, args: &[&str]| cli.json(&[&["--token", token, "hook"], args].concat());
-    hook(&root, &["add", "h", "--job", "work"]).json();
+    hook(&root, &["create", "h", "--job", "work"]).json();
     let commands: [&[&str]; 7] = [
-        &["add", "own", "--on", "kv:a", "--job", "work"],
+        &["create", "own", "--on", "kv:a", "--job", "work"],
         &["ls"],
         &["show", "h", "--secret"],
-        &["rm", "h"],
+        &["rm", "h", "--yes"],
         &["trigger", "h"],
         &["create-url", "h"],
         &["revoke-url", "h", "0"],
@@ -458,7 +468,7 @@ fn hooks_need_an_administrator_and_private_addresses_a_setting() {
     assert_eq!(post(&url, "a=1"), 202, "a URL needs no token");
     assert!(run(&cli, &["--token", &user, "job", "ls", "--tag", "hook=h"]).contains("work-1"));
 
-    let refused = hook(&root, &["add", "local", "--url", "http://localhost:8080/"]);
+    let refused = hook(&root, &["create", "local", "--url", "http://localhost:8080/"]);
     assert_eq!(refused.code, 5);
     assert!(refused.stderr.contains("--webhook-allow loopback"), "{}", refused.stderr);
 }
@@ -475,7 +485,7 @@ fn the_secret_outlasts_a_rotation_and_a_restore() {
     let _node = start(&folder, "1", &ALLOW);
     run(&cli, &["kv", "set", "a", "plain value"]);
     assert_signed(&until("the webhook", || receiver.requests("h", 204).pop()), &secret);
-    shown(&cli, "h", "/deliveries/delivered", 1);
+    shown(&cli, "h", "/delivered", 1);
 
     let path = folder.path().join("backup");
     run(&cli, &["backup", "create", path.to_str().unwrap()]);
@@ -525,7 +535,7 @@ fn events_arrive_in_order_for_each_key_although_the_leader_dies() {
     let expected = (0..5).map(|key| (format!("key{key}"), (key..100).step_by(5).collect()));
     assert_eq!(values, expected.collect());
     receiver.requests("keys", 204).iter().for_each(|request| assert_signed(request, &secret));
-    shown(&cli, "keys", "/deliveries", json!({ "pending": 0, "delivered": 100, "failed": 0 }));
+    delivered(&cli, "keys", 100);
 
     run(&cli, &["cluster", "change-membership", &two.to_string(), &three.to_string()]);
     let of_type = |kind: &str| -> Vec<Value> {

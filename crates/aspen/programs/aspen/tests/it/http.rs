@@ -1,4 +1,4 @@
-//! The HTTP door: on loopback, beyond it, and at its limits.
+//! The HTTP listener: on loopback, beyond it, and at its limits.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -14,7 +14,7 @@ fn request(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
 }
 
-/// What a door answers; nothing if it closes the connection.
+/// What a listener answers; nothing if it closes the connection.
 pub(crate) fn ask(addr: &str, path: &str) -> String {
     let mut door = TcpStream::connect(addr).unwrap();
     let mut answer = String::new();
@@ -24,10 +24,10 @@ pub(crate) fn ask(addr: &str, path: &str) -> String {
     }
 }
 
-/// A metric of the door.
+/// A metric of the listener.
 fn metric(addr: &str, name: &str) -> u64 {
     let answer = ask(addr, "/metrics");
-    let start = format!("net_door_{name}{{door=\"http\"}} ");
+    let start = format!("net_listener_{name}{{listener=\"http\"}} ");
     let value = answer.lines().find_map(|line| line.strip_prefix(&start));
     value.unwrap_or_else(|| panic!("{name} is not in {answer}")).parse().unwrap()
 }
@@ -36,7 +36,7 @@ fn metric(addr: &str, name: &str) -> u64 {
 fn idle_connections(addr: &str, count: usize) -> Vec<TcpStream> {
     let open = |_| {
         let mut connection = TcpStream::connect(addr).unwrap();
-        // The door may have closed it.
+        // The listener may have closed it.
         let _ = connection.write_all(b"GET");
         connection
     };
@@ -131,7 +131,7 @@ fn beyond_loopback_there_is_tls_and_metrics_need_a_token() {
         &["--http-tls-key", key.to_str().unwrap()],
         &["--require-token-auth", "--output-root-token", root.to_str().unwrap()],
     ];
-    // The door for etcd clients cannot tell them from others without tokens.
+    // The listener for etcd clients cannot tell them from others without tokens.
     let open = [&flags[..2].concat()[..], &["--etcd-port", "0"]].concat();
     let (status, log) = Node::start(&data, &open).err().unwrap();
     assert_eq!(status.code(), Some(2));
@@ -173,5 +173,5 @@ fn beyond_loopback_there_is_tls_and_metrics_need_a_token() {
     }
     let answer = curl("/metrics", &["-H", &header]);
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-    assert!(answer.contains("net_door_connections{door=\"http\"} 1"), "{answer}");
+    assert!(answer.contains("net_listener_connections{listener=\"http\"} 1"), "{answer}");
 }

@@ -38,7 +38,7 @@ fn a_type_is_limited_paused_emptied_and_measured() {
     assert!(cli.run(&words("job submit mail --limit-key a")).stderr.contains("job resume mail"));
     text("job submit mail --tag wrong");
     text("job submit mail --tag wrong");
-    text("job schedule mails --every 1h --type mail");
+    text("job schedule create mails --every 1h --type mail");
     assert_eq!(
         cli.json(&words("job cancel --status pending --tag wrong --yes")).json()["count"],
         2
@@ -59,7 +59,7 @@ fn a_type_is_limited_paused_emptied_and_measured() {
     assert!(text("job logs mail-1 --follow").ends_with('Z'));
     has_metrics(&["aspen_jobs_run_seconds_count{type=\"mail\"} 1"]);
     text("job limit mail --none");
-    let status = &cli.json(&words("job status")).json()["types"][0];
+    let status = &cli.json(&words("job status")).json()["items"][0];
     assert_eq!(
         [&status["limit"]["rate"], &status["limit_per_key"]["running"]],
         [&Value::Null, &Value::Null]
@@ -87,7 +87,7 @@ async fn a_team_at_its_share_is_refused_alone_with_its_schedules() {
     }
     let run = |token: &str, line: &str| cli.run(&[&["--token", token], &words(line)[..]].concat());
     let [a, b] = ["a", "b"].map(token);
-    assert_eq!(run(&a, "job schedule s --every 1h --type a.new").code, 0);
+    assert_eq!(run(&a, "job schedule create s --every 1h --type a.new").code, 0);
     for refused in [
         run(&a, "job submit a.new"),
         run(&a, "job pause a.new"),

@@ -35,7 +35,7 @@ pub(crate) fn script(cli: &Cli, flags: &[&str], text: &str) -> Value {
 }
 
 fn shown(cli: &Cli, id: &str) -> Value {
-    cli.json(&["job", "show", id]).json()
+    cli.run(&["job", "show", id, "--json"]).json()
 }
 
 /// The ids of the processes with these arguments, each followed by a zero byte.
@@ -82,14 +82,18 @@ fn a_job_is_submitted_retried_and_found() {
     let log = cli.run(&words("job logs resize-1 --follow"));
     assert!(log.text().starts_with("try 1\n") && log.text().ends_with("try 2\n"), "{}", log.text());
     let failed = cli.json(&words("job ls --status failed --tag big")).json();
-    assert_eq!((&failed["count"], &failed["jobs"][0]["error"]), (&json!(1), &json!("exit code 1")));
+    assert_eq!(
+        (&failed["count"], &failed["items"][0]["error"]),
+        (&json!(1), &json!("exit code 1"))
+    );
     assert_eq!(cli.json(&words("job retry --status failed --yes")).json()["count"], 1);
     assert_eq!(cli.json(&words("job wait resize-1")).document()["attempts"], 4);
-    let status = &cli.json(&words("job status")).json()["types"][0];
+    let status = &cli.json(&words("job status")).json()["items"][0];
     assert_eq!([&status["workers"], &status["completed"], &status["failed"]], [1, 1, 1]);
     for (line, code) in [
         ("job cancel resize-2", 1),
-        ("job rm resize-2", 0),
+        ("job rm resize-2", 2),
+        ("job rm resize-2 --yes", 0),
         ("job show resize-2", 3),
         ("job show 2", 2),
         ("job submit resize --idempotency-key=", 2),
@@ -185,13 +189,25 @@ fn a_schedule_runs_a_script_and_a_waiting_worker_does_not_hold_up_its_node() {
     let node = start(&folder, "1", &[]);
     let cli = Cli::of(&node);
     let _worker = worker(&cli, "--allow-shell --sandbox none --pool db");
-    assert_eq!(cli.run(&words("job schedule tick --every 1s --pool db -- echo tock")).code, 0);
+    assert_eq!(
+        cli.run(&words("job schedule create tick --every 1s --pool db -- echo tock")).code,
+        0
+    );
     let last = || {
-        cli.json(&words("job schedule show tick")).json()["last"]["job"].as_str().map(str::to_owned)
+        cli.json(&words("job schedule show tick")).json()["last_job"].as_str().map(str::to_owned)
     };
     assert_eq!(cli.run(&["job", "logs", "-f", &until("a run", last)]).text(), "tock\n");
-    let nightly =
-        ["job", "schedule", "nightly", "--cron", "0 3 * * *", "--type", "backup", "--timezone"];
+    let nightly = [
+        "job",
+        "schedule",
+        "create",
+        "nightly",
+        "--cron",
+        "0 3 * * *",
+        "--type",
+        "backup",
+        "--timezone",
+    ];
     assert_eq!(cli.run(&[&nightly[..], &["Europe/Bonn"]].concat()).code, 2);
     assert!(cli.run(&[&nightly[..], &["Asia/Tokyo"]].concat()).text().contains("03:00:00 JST"));
     assert_eq!(cli.run(&words("job schedule rm tick")).code, 0);
@@ -204,7 +220,10 @@ fn a_schedule_runs_a_script_and_a_waiting_worker_does_not_hold_up_its_node() {
 fn a_schedule_follows_the_wall_clock_after_an_outage() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
-    assert_eq!(Cli::of(&node).run(&words("job schedule tick --every 1s --type tick")).code, 0);
+    assert_eq!(
+        Cli::of(&node).run(&words("job schedule create tick --every 1s --type tick")).code,
+        0
+    );
     // While something expires, log time does not catch up with the wall clock.
     assert_eq!(Cli::of(&node).run(&words("job submit other")).code, 0);
     node.kill();
@@ -261,7 +280,7 @@ fn commands_need_a_right_of_their_own() {
     for (token, line, code) in [
         (&shell, "job run --detach -- true", 0),
         (&mail, "job submit mail.send", 0),
-        (&shell, "job schedule root --every 1h -- true", 0),
+        (&shell, "job schedule create root --every 1h -- true", 0),
         (&mail, "job submit resize", 5),
         (&mail, "job submit mail.send --after shell-1", 5),
         (&keys, "job ls", 5),
@@ -275,15 +294,15 @@ fn commands_need_a_right_of_their_own() {
         (&jobs, "job logs shell-1", 5),
         // The number of a job under another type names no job.
         (&jobs, "job cancel resize-1", 3),
-        (&jobs, "job schedule mine --every 1h -- true", 5),
-        (&jobs, "job schedule root --every 1h --type resize", 5),
+        (&jobs, "job schedule create mine --every 1h -- true", 5),
+        (&jobs, "job schedule create root --every 1h --type resize", 5),
         (&jobs, "job schedule run root", 5),
         (&jobs, "job schedule rm root", 5),
     ] {
         assert_eq!(run(token, line).code, code, "{line}");
     }
     let listed = run(&jobs, "job ls").json();
-    assert_eq!((&listed["count"], &listed["jobs"][0]["id"]), (&json!(1), &json!("mail.send-2")));
+    assert_eq!((&listed["count"], &listed["items"][0]["id"]), (&json!(1), &json!("mail.send-2")));
     assert_eq!(run(&jobs, "job schedule ls").json()["count"], 0);
     let _worker = Worker(
         cli.start(

@@ -24,7 +24,7 @@ fn scenario_06_keys_are_set_read_overwritten_and_deleted() {
     };
     assert_eq!(run(&["kv", "set", "k", "v"]), (0, "ok\n".into()));
     assert_eq!(run(&["kv", "get", "k"]), (0, "v".into()), "not a byte more than the value");
-    let set = cli.json(&["kv", "set", "k", ""]).json();
+    let set = cli.json(&["kv", "put", "k", ""]).json();
     assert_eq!(set, json!({ "status": "success", "key": "k" }));
     let got = cli.json(&["kv", "get", "k"]).json();
     let created = &got["create_revision"];
@@ -33,9 +33,9 @@ fn scenario_06_keys_are_set_read_overwritten_and_deleted() {
     let expected = json!({ "key": "k", "does_exist": true, "value": "", "version": 2,
                            "create_revision": created, "mod_revision": changed });
     assert_eq!(got, expected);
-    assert_eq!(run(&["kv", "delete", "k"]), (0, "deleted\n".into()));
-    assert_eq!(run(&["kv", "delete", "k"]), (3, "".into()));
-    let deleted = cli.json(&["kv", "delete", "k"]).document();
+    assert_eq!(run(&["kv", "rm", "k"]), (0, "deleted\n".into()));
+    assert_eq!(run(&["kv", "rm", "k"]), (3, "".into()));
+    let deleted = cli.json(&["kv", "rm", "k"]).document();
     assert_eq!(deleted, json!({ "status": "success", "key": "k", "was_deleted": false }));
     let absent = cli.run(&["kv", "get", "k"]);
     assert_eq!((absent.code, absent.stdout.len()), (3, 0));
@@ -77,15 +77,15 @@ fn scenario_06_values_of_any_bytes_and_odd_keys_come_out_unchanged() {
 fn scenario_06_scans_show_revisions_go_on_where_they_ended_and_skip_nothing() {
     let (_folder, _node, cli) = node();
     assert_eq!(cli.run(&["kv", "batch-write", "p/a=1", "p/b=2", "p/c=3", "q=4"]).code, 0);
-    let first = cli.json(&["kv", "scan", "p/", "--limit", "2"]).json();
-    let at = first["entries"][0]["mod_revision"].as_u64().unwrap();
+    let first = cli.json(&["kv", "ls", "p/", "--limit", "2"]).json();
+    let at = first["items"][0]["mod_revision"].as_u64().unwrap();
     let entry = |key: &str, value: &str| {
         json!({ "key": key, "value": value, "version": 1, "create_revision": at,
                 "mod_revision": at })
     };
     let token = first["continuation_token"].as_str().unwrap().to_owned();
     let expected = json!({
-        "entries": [entry("p/a", "1"), entry("p/b", "2")],
+        "items": [entry("p/a", "1"), entry("p/b", "2")],
         "count": 2,
         "is_truncated": true,
         "continuation_token": token,
@@ -95,21 +95,25 @@ fn scenario_06_scans_show_revisions_go_on_where_they_ended_and_skip_nothing() {
     // What changes between two pages does not show in the second.
     assert_eq!(cli.run(&["kv", "set", "p/c", "changed"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "p/d", "new"]).code, 0);
-    let second = cli.json(&["kv", "scan", "p/", "--token", &token]).json();
+    let second = cli.json(&["kv", "ls", "p/", "--token", &token]).json();
     let expected = json!({
-        "entries": [entry("p/c", "3")],
+        "items": [entry("p/c", "3")],
         "count": 1,
         "is_truncated": false,
         "continuation_token": null,
         "revision": first["revision"],
     });
     assert_eq!(second, expected);
-    let foreign = cli.json(&["kv", "scan", "q", "--token", &token]);
+    let foreign = cli.json(&["kv", "ls", "q", "--token", &token]);
     assert_eq!(foreign.refusal(), (2, "INVALID_TOKEN".into()));
-    assert_eq!(cli.run(&["kv", "scan"]).text(), "p/a\t1\np/b\t2\np/c\tchanged\np/d\tnew\nq\t4\n");
-    let empty = cli.json(&["kv", "scan", "none/"]).json();
-    assert_eq!((&empty["count"], &empty["entries"]), (&json!(0), &json!([])));
-    let note = cli.run(&["kv", "scan", "--limit", "1"]).stderr;
+    assert_eq!(cli.run(&["kv", "ls"]).text(), "p/a\t1\np/b\t2\np/c\tchanged\np/d\tnew\nq\t4\n");
+    let csv = cli.run(&["--csv", "kv", "ls", "q"]);
+    let header = "key,value,version,create_revision,mod_revision,expires_at_ms,lease_id";
+    assert_eq!(csv.text(), format!("{header}\nq,4,1,{at},{at},,\n"));
+    assert_eq!(cli.run(&["kv", "scan", "q"]).text(), "q\t4\n");
+    let empty = cli.json(&["kv", "ls", "none/"]).json();
+    assert_eq!((&empty["count"], &empty["items"]), (&json!(0), &json!([])));
+    let note = cli.run(&["kv", "ls", "--limit", "1"]).stderr;
     assert!(note.contains("--token "), "{note}");
 }
 
@@ -120,7 +124,7 @@ fn keys_are_counted_by_prefix_at_any_revision() {
     let before = cli.json(&["kv", "count", "p/"]).json();
     let revision = before["revision"].as_u64().unwrap();
     assert_eq!(before, json!({ "count": 2, "revision": revision }));
-    assert_eq!(cli.run(&["kv", "delete", "p/a"]).code, 0);
+    assert_eq!(cli.run(&["kv", "rm", "p/a"]).code, 0);
     assert_eq!(cli.run(&["kv", "count", "p/"]).text(), "1\n");
     assert_eq!(cli.run(&["kv", "count"]).text(), "2\n");
     assert_eq!(cli.run(&["kv", "count", "none/"]).text(), "0\n");
@@ -142,13 +146,13 @@ fn keys_are_deleted_by_prefix_only_on_a_second_word() {
         "1201 keys, app/0000, app/0001, app/0002 among them, of the cluster at {}",
         node.field("udp")
     );
-    let slip = cli.run(&["kv", "delete", "", "--prefix"]);
+    let slip = cli.run(&["kv", "rm", "", "--prefix"]);
     assert_eq!(slip.code, 2);
     assert!(slip.stderr.contains(&said) && slip.stderr.contains("--yes"), "{}", slip.stderr);
-    let plan = cli.run(&["kv", "delete", "", "--prefix", "--dry-run"]);
+    let plan = cli.run(&["kv", "rm", "", "--prefix", "--dry-run"]);
     assert_eq!((plan.code, plan.text().contains(&said)), (0, true), "{}", plan.text());
     assert_eq!(count(), 1_201);
-    let done = cli.json(&["kv", "delete", "app/", "--prefix", "--yes"]).json();
+    let done = cli.json(&["kv", "rm", "app/", "--prefix", "--yes"]).json();
     assert_eq!((&done["deleted"], count()), (&1_200.into(), 1.into()));
 }
 
@@ -165,7 +169,7 @@ fn any_number_of_large_values_is_replaced_and_deleted() {
     };
     let large = "v".repeat(1 << 20);
     assert_eq!([&large, "", &large].map(import), [40, 40, 40]);
-    let done = cli.json(&["kv", "delete", "p/", "--prefix", "--yes"]).json();
+    let done = cli.json(&["kv", "rm", "p/", "--prefix", "--yes"]).json();
     assert_eq!(done["deleted"], 40);
 }
 
@@ -173,8 +177,8 @@ fn any_number_of_large_values_is_replaced_and_deleted() {
 fn older_revisions_are_read_and_those_to_come_are_refused() {
     let (_folder, _node, cli) = node();
     assert_eq!(cli.run(&["kv", "set", "k", "old"]).code, 0);
-    let entries = cli.json(&["kv", "scan"]).json();
-    let revision = entries["entries"][0]["mod_revision"].to_string();
+    let entries = cli.json(&["kv", "ls"]).json();
+    let revision = entries["items"][0]["mod_revision"].to_string();
     assert_eq!(cli.run(&["kv", "set", "k", "new"]).code, 0);
     assert_eq!(cli.run(&["kv", "get", "k", "--revision", &revision]).text(), "old");
     let old = cli.run(&["kv", "batch-read", "k", "--revision", &revision]);
@@ -223,15 +227,15 @@ fn scenario_06_batches_are_one_revision_and_all_or_nothing() {
     let written = cli.json(&["kv", "batch-write", "a=1", "b==", "c="]).json();
     assert_eq!(written, json!({ "is_success": true, "operations_applied": 3 }));
     let read = cli.json(&["kv", "batch-read", "c", "nope", "a", "b"]).json();
-    let at = &read["results"][0]["mod_revision"];
+    let at = &read["items"][0]["mod_revision"];
     let result = |key: &str, value: &str| {
         json!({ "key": key, "does_exist": true, "value": value, "version": 1,
                 "create_revision": at, "mod_revision": at })
     };
     let absent = json!({ "key": "nope", "does_exist": false, "value": null });
     let results = [result("c", ""), absent, result("a", "1"), result("b", "=")];
-    assert_eq!(read, json!({ "count": 4, "results": results }));
-    let revisions: Vec<_> = cli.json(&["kv", "scan"]).json()["entries"]
+    assert_eq!(read, json!({ "count": 4, "items": results }));
+    let revisions: Vec<_> = cli.json(&["kv", "ls"]).json()["items"]
         .as_array()
         .unwrap()
         .iter()
@@ -263,7 +267,7 @@ fn a_batch_that_cannot_be_meant_changes_nothing() {
     }
     let read = cli.json(&[&["kv", "batch-read"], &many[..]].concat());
     assert_eq!(read.refusal(), (2, "USAGE".into()));
-    assert_eq!(cli.json(&["kv", "scan"]).json()["count"], 0, "nothing was written");
+    assert_eq!(cli.json(&["kv", "ls"]).json()["count"], 0, "nothing was written");
     let hundred = [&["kv", "batch-write"], &many[..100]].concat();
     assert_eq!(cli.json(&hundred).json()["operations_applied"], 100);
 }
@@ -310,8 +314,8 @@ fn commands_without_a_prefix_leave_out_the_rows_of_systems() {
         loop {
             let more_words: Vec<&str> = more.iter().map(String::as_str).collect();
             let page =
-                cli.json(&[&["kv", "scan", "--limit", "1"], order, &more_words].concat()).json();
-            found.push(page["entries"][0]["key"].as_str().unwrap().to_owned());
+                cli.json(&[&["kv", "ls", "--limit", "1"], order, &more_words].concat()).json();
+            found.push(page["items"][0]["key"].as_str().unwrap().to_owned());
             let Some(token) = page["continuation_token"].as_str() else { break };
             more = vec![format!("--token={token}")];
         }
@@ -320,6 +324,6 @@ fn commands_without_a_prefix_leave_out_the_rows_of_systems() {
     }
     let of_systems = || cli.json(&["kv", "count", "_sys:"]).json()["count"].as_u64().unwrap();
     assert!(of_systems() > 0);
-    assert_eq!(cli.json(&["kv", "delete", "", "--prefix", "--yes"]).json()["deleted"], 4);
+    assert_eq!(cli.json(&["kv", "rm", "", "--prefix", "--yes"]).json()["deleted"], 4);
     assert!(of_systems() > 0);
 }

@@ -20,18 +20,18 @@ fn leases_are_granted_used_kept_alive_and_revoked() {
     assert_eq!(cli.run(&["kv", "set", "k", "v", "--lease", "7"]).code, 0);
     let orphan = cli.json(&["kv", "set", "k", "v", "--lease", "8"]);
     assert_eq!(orphan.refusal(), (3, "NOT_FOUND".into()));
-    let mut ttl = cli.json(&["kv", "lease", "ttl", "7", "--keys"]).json();
+    let mut ttl = cli.json(&["kv", "lease", "show", "7", "--keys"]).json();
     assert!((1..=600_000).contains(&ttl["remaining_ms"].as_u64().unwrap()), "{ttl}");
     ttl["remaining_ms"] = json!(0);
     let expected = json!({ "lease_id": 7, "granted_ttl_seconds": 600, "remaining_ms": 0,
                            "key_count": 1, "keys": ["k"] });
     assert_eq!(ttl, expected);
     until("time to pass without a write", || {
-        let ttl = cli.json(&["kv", "lease", "ttl", "7"]).json();
+        let ttl = cli.json(&["kv", "lease", "show", "7"]).json();
         (ttl["remaining_ms"].as_u64().unwrap() < 598_900).then_some(())
     });
     let list = cli.json(&["kv", "lease", "ls"]).json();
-    assert_eq!((&list["count"], &list["leases"][0]["lease_id"]), (&json!(2), &json!(7)));
+    assert_eq!((&list["count"], &list["items"][0]["lease_id"]), (&json!(2), &json!(7)));
     let kept = cli.json(&["kv", "lease", "keepalive", "7"]).json();
     assert_eq!(kept, json!({ "status": "success", "lease_id": 7, "ttl_seconds": 600 }));
     let plan = cli.json(&["kv", "lease", "revoke", "7", "--dry-run"]).json();
@@ -40,8 +40,12 @@ fn leases_are_granted_used_kept_alive_and_revoked() {
     let revoked = cli.json(&["kv", "lease", "revoke", "7"]).json();
     assert_eq!(revoked, json!({ "status": "success", "lease_id": 7, "keys_deleted": 1 }));
     assert_eq!(cli.json(&["kv", "get", "k"]).document()["does_exist"], false);
-    for verb in ["revoke", "keepalive", "ttl"] {
-        assert_eq!(cli.json(&["lease", verb, "7"]).refusal(), (3, "NOT_FOUND".into()), "{verb}");
+    for verb in ["revoke", "keepalive", "show", "ttl"] {
+        assert_eq!(
+            cli.json(&["kv", "lease", verb, "7"]).refusal(),
+            (3, "NOT_FOUND".into()),
+            "{verb}"
+        );
     }
     assert_eq!(cli.json(&["kv", "lease", "grant", "0s"]).refusal(), (2, "INVALID_REQUEST".into()));
 }

@@ -101,7 +101,7 @@ async fn a_client_that_asks_too_much_at_once_is_refused_and_ours_does_not() {
         }
     }
     assert_eq!(counter(&cli, "aspen_client_requests_refused_total "), refused);
-    let found = cli.json(&["kv", "scan"]).json()["count"].as_u64();
+    let found = cli.json(&["kv", "ls"]).json()["count"].as_u64();
     assert_eq!(found, Some(kept), "only writes that were refused did not happen");
 
     let ours = client(node.folder());

@@ -52,7 +52,7 @@ fn end(child: Child) -> (i32, String) {
 }
 
 fn holder(cli: &Cli, name: &str) -> Value {
-    cli.json(&["lock", "status", name]).json()["holder"].clone()
+    cli.json(&["lock", "show", name]).json()["holder"].clone()
 }
 
 #[test]
@@ -71,6 +71,7 @@ fn scenario_08_all_nodes_share_the_same_counters_locks_and_queues() {
     let lock = |cli: &Cli, args: &[&str]| cli.run(&[args, &["--try"]].concat()).code;
     assert_eq!(lock(&a, &["lock", "acquire", "deploy", "--holder", "x"]), 0);
     assert_eq!(lock(&b, &["lock", "acquire", "deploy", "--holder", "y"]), 1);
+    assert_eq!(c.json(&["lock", "ls", "deploy"]).json()["items"][0]["holder"], "x");
     assert_eq!(lock(&a, &["coord", "rwlock", "read", "catalog", "--holder", "x"]), 0);
     assert_eq!(lock(&b, &["coord", "rwlock", "read", "catalog", "--holder", "y"]), 0);
     assert_eq!(lock(&c, &["coord", "rwlock", "write", "catalog", "--holder", "z"]), 1);
@@ -133,7 +134,7 @@ fn a_lock_outlives_the_leader_for_its_holder_and_for_who_waits() {
     let candidates = |node: &Node| Cli::with(&only(node));
     leader.kill();
     until("the next leader", || {
-        let status = candidates(&third).json(&["lock", "status", "deploy"]);
+        let status = candidates(&third).json(&["lock", "show", "deploy"]);
         (status.code == 0).then_some(())
     });
     assert_eq!(holder(&candidates(&third), "deploy"), "first");
@@ -274,7 +275,7 @@ fn a_leader_that_slept_gives_no_lock_to_those_who_have_had_it() {
         let status = woken.json(&["cluster", "status"]).document();
         let own = nodes[0].field("entity_id");
         let leads = |node: &Value| node["is_leader"] == true && node["endpoint_id"] != own.as_str();
-        status["nodes"].as_array()?.iter().any(leads).then_some(())
+        status["items"].as_array()?.iter().any(leads).then_some(())
     });
     let cli = Cli::of(&nodes[1]);
     for name in &names {

@@ -4,7 +4,7 @@
 
 mod backups;
 mod blob_encryption;
-mod blob_shares;
+mod blob_quotas;
 mod blobs;
 mod cli;
 mod clocks;
@@ -31,7 +31,7 @@ mod http;
 #[path = "../../../../../testing/installed.rs"]
 mod installed;
 mod job_controls;
-mod job_shares;
+mod job_quotas;
 mod job_storm;
 mod jobs;
 mod keys;

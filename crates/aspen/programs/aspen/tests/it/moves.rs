@@ -36,7 +36,7 @@ fn a_node_is_found_by_its_hosts_name_when_its_address_is_wrong() {
     let added = cli.run(&["cluster", "add-learner", "--node-id", &id, "--addr", &wrong]);
     assert_eq!(added.code, 0, "{}", added.stderr);
     let of_second = Cli::of(&second);
-    until("the learner's state", || (of_second.run(&["kv", "scan"]).code == 0).then_some(()));
+    until("the learner's state", || (of_second.run(&["kv", "ls"]).code == 0).then_some(()));
 }
 
 fn knows(cli: &Cli, node: &Node) -> Option<()> {

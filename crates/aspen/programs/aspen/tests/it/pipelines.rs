@@ -184,7 +184,7 @@ fn a_push_runs_stages_that_pass_artifacts_and_hide_secrets() {
     assert_eq!(reader.run("ci artifacts team/app/1 ship -o -").code, 3);
     let other = User::new(&folder, &node, "other", &["repo-admin:team/other", "shell"]);
     for (user, line) in [
-        (&other, "ci runs team/app"),
+        (&other, "ci ls team/app"),
         (&other, "ci show team/app/1"),
         (&other, "ci run team/app"),
         (&reader, "ci cancel team/app/1"),
@@ -295,8 +295,8 @@ fn triggers_choose_commits_and_failures_say_why() {
     let run = alice.until(3, |_| true);
     assert_eq!((&run["ref"], &run["commit"]), (&json!("refs/tags/v1"), &json!(commit)));
     assert_eq!(alice.json("ci run team/app v1")["commit"], commit);
-    let page = alice.json("ci runs team/app --limit 3");
-    assert_eq!((&page["runs"][0]["number"], &page["is_truncated"]), (&json!(4), &json!(true)));
+    let page = alice.json("ci ls team/app --limit 3");
+    assert_eq!((&page["items"][0]["number"], &page["is_truncated"]), (&json!(4), &json!(true)));
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn a_run_survives_its_leader() {
     assert_eq!(rest, ["a | after", "b | after"]);
     assert_eq!(follower.0.wait().unwrap().code(), Some(0));
     assert_eq!(std::fs::read_to_string(starts).unwrap(), "a\nb\n");
-    assert_eq!(alice.json("ci runs team/app")["count"], 1);
+    assert_eq!(alice.json("ci ls team/app")["count"], 1);
 }
 
 #[test]

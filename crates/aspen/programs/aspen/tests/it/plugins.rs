@@ -74,7 +74,7 @@ fn a_plugin_is_installed_changed_found_and_removed() {
     let node = Node::start(&folder.path().join("1"), &[]).unwrap();
     let cli = Cli::of(&node);
     let plugin = |args: &[&str]| cli.json(&[&["plugin"], args].concat());
-    assert_eq!(plugin(&["ls"]).json(), json!({ "count": 0, "plugins": [] }));
+    assert_eq!(plugin(&["ls"]).json(), json!({ "count": 0, "items": [] }));
     assert_eq!(cli.run(&["plugin", "ls"]).text(), "");
 
     let echo = module("echo_plugin");
@@ -104,8 +104,11 @@ fn a_plugin_is_installed_changed_found_and_removed() {
     assert_eq!(installed["permissions"], json!(["kv_read", "kv_write", "keys under counter:"]));
     assert_eq!(plugin(&["show", "counters"]).json()["priority"], 901);
     assert_eq!(plugin(&["search", "COUNT"]).json()["count"], 1);
-    assert_eq!(plugin(&["search", "--tag", "numbers"]).json()["plugins"][0]["name"], "counters");
-    assert_eq!(plugin(&["deps"]).json()["load_order"], json!(["echo-plugin", "counters"]));
+    assert_eq!(plugin(&["search", "--tag", "numbers"]).json()["items"][0]["name"], "counters");
+    assert_eq!(
+        plugin(&["deps"]).json()["items"],
+        json!([{ "name": "echo-plugin" }, { "name": "counters" }])
+    );
     assert_eq!(plugin(&["check"]).json()["is_valid"], true);
 
     let refused = cli.run(&["plugin", "rm", "echo-plugin"]);
@@ -133,7 +136,7 @@ fn a_plugin_is_installed_changed_found_and_removed() {
     assert_eq!(plugin(&["ls"]).json()["count"], 0);
     // The cluster does not keep modules that no plugin needs.
     cli.json(&["blob", "gc", "--older-than", "0s"]).json();
-    assert_eq!(cli.json(&["blob", "ls"]).json(), json!([]));
+    assert_eq!(cli.json(&["blob", "ls"]).json()["items"], json!([]));
 }
 
 #[test]
@@ -164,17 +167,17 @@ fn a_plugin_answers_and_says_what_it_did() {
     assert_eq!(call(&["ReadKey", "{"]).code, 2);
 
     let metrics = cli.json(&["plugin", "metrics", "kv-counter"]).json();
-    let counts = &metrics["plugins"][0]["counts"];
+    let counts = &metrics["items"][0]["counts"];
     assert!(counts["request_count"].as_u64().unwrap() >= 6, "{metrics}");
     assert_eq!(cli.json(&["plugin", "logs", "kv-counter"]).json()["count"], 0);
     let loads = counts["loads"].as_u64().unwrap();
     assert_eq!(states(&change(&cli, &["reload"])), ["ready"]);
     let metrics = cli.json(&["plugin", "metrics"]).json();
-    assert_eq!(metrics["plugins"][0]["counts"]["loads"], loads + 1);
+    assert_eq!(metrics["items"][0]["counts"]["loads"], loads + 1);
     // Its keys go with it if that is wanted.
     let refused = cli.run(&["plugin", "rm", "kv-counter", "--purge"]);
     assert_eq!(refused.code, 2, "{}", refused.stderr);
-    assert!(refused.stderr.contains("add --yes"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("Pass --yes"), "{}", refused.stderr);
     assert_eq!(cli.run(&["plugin", "rm", "kv-counter", "--purge", "--yes"]).code, 0);
     assert_eq!(cli.run(&["kv", "get", "counter:visits"]).code, 3);
 }
@@ -203,7 +206,7 @@ fn more_permissions_wait_for_approval_and_a_version_can_come_back() {
     assert_eq!(cli.json(&increment).refusal(), (1, "UNHANDLED".into()));
     assert_eq!(states(&change(&cli, &["approve", "kv-counter"])), ["ready"]);
     let collected = cli.json(&["blob", "gc", "--older-than", "0s"]).json();
-    assert_eq!(collected[0]["bytes"], 0, "the module is needed");
+    assert_eq!(collected["items"][0]["bytes"], 0, "the module is needed");
     assert_eq!(cli.run(&increment).text(), "1\n");
     assert_eq!(states(&change(&cli, &["rollback", "kv-counter"])), ["ready"]);
     assert_eq!(cli.json(&increment).refusal(), (1, "UNHANDLED".into()));
@@ -244,9 +247,9 @@ fn scenario_03_a_node_runs_only_unchanged_plugins_of_trusted_authors() {
     let untrusted = (5, "SIGNER_UNTRUSTED".to_owned());
     assert_eq!(install(&["--verify-signature"]).refusal(), untrusted);
     assert_eq!(install(&[]).code, 1, "no trusted author has signed it");
-    let add = cli.json(&["plugin", "key", "add", &key, "--name", "Ada"]).json();
+    let add = cli.json(&["plugin", "key", "create", &key, "--name", "Ada"]).json();
     assert_eq!(add["status"], "success");
-    assert_eq!(cli.json(&["plugin", "key", "ls"]).json()["keys"][0]["name"], "Ada");
+    assert_eq!(cli.json(&["plugin", "key", "ls"]).json()["items"][0]["name"], "Ada");
     state("ready", "");
     install(&["--verify-signature"]).json();
 

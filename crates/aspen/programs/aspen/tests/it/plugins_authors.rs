@@ -76,7 +76,7 @@ fn scenario_02_kv_set_and_kv_get_reach_the_plugin_of_their_prefix() {
     create(&cli, "myprefix", "--template kv");
     let requests = || {
         let metrics = cli.json(&["plugin", "metrics", "myprefix"]).json();
-        metrics["plugins"][0]["counts"]["request_count"].as_u64().unwrap()
+        metrics["items"][0]["counts"]["request_count"].as_u64().unwrap()
     };
     cli.json(&["kv", "set", "other:key1", "value1"]).json();
     assert_eq!(requests(), 0);

@@ -45,8 +45,8 @@ fn scenario_05_the_examples_serve_on_all_nodes_and_outlive_the_leader() {
     let entry = json!({ "key": "a", "value": "1", "ttl_ms": 1 });
     assert!(custom(&three, "scheduled-cleanup", "put", &entry)["expires_at_ms"].is_u64());
     until("the timer", || {
-        let left = one.json(&["kv", "scan", "cleanup:data:"]).json();
-        left["entries"].as_array().unwrap().is_empty().then_some(())
+        let left = one.json(&["kv", "ls", "cleanup:data:"]).json();
+        left["items"].as_array().unwrap().is_empty().then_some(())
     });
 
     // The logger hears of the changes of others, and not of its own.

@@ -63,7 +63,7 @@ fn reload_during_a_request(cli: &Cli) -> Child {
     ]);
     until("the request", || (run(cli, "plugin logs host-calls")["count"] == 1).then_some(()));
     assert_eq!(states(&change(cli, &["reload", "host-calls"])), ["ready"]);
-    assert_eq!(run(cli, "plugin metrics")["plugins"][0]["counts"]["loads"], 2);
+    assert_eq!(run(cli, "plugin metrics")["items"][0]["counts"]["loads"], 2);
     assert_eq!(call(cli, "get", json!("try:go")), Value::Null, "the new instance serves");
     slow
 }
@@ -157,8 +157,8 @@ fn use_services(cli: &Cli) {
 fn use_hooks(cli: &Cli) {
     let trigger = |name: &str| call(cli, "trigger", json!([name, { "key": "app/a" }]));
     assert_eq!([trigger("try"), call(cli, "metrics", json!("try"))], ["NOT_FOUND"; 2]);
-    run(cli, "hook add try --job tried");
-    run(cli, "hook add deploy --on kv:app/* --only ttl_expired --plugin host-calls");
+    run(cli, "hook create try --job tried");
+    run(cli, "hook create deploy --on kv:app/* --only ttl_expired --plugin host-calls");
     run(cli, "hook pause deploy");
     let deploy = json!({
         "name": "deploy", "pattern": "kv:app/*", "events": ["ttl_expired"], "handler_type": "plugin",
@@ -242,7 +242,7 @@ fn scenario_04_secrets_and_automerge_run_as_guests() {
         assert_eq!(states(&install(&clis[0], &module, &[])), ["ready"; 3]);
     }
     let secrets = |at: usize, name, payload| custom(&clis[at], "secrets", name, &payload);
-    run(&clis[0], "hook add secrets-audit --job audit");
+    run(&clis[0], "hook create secrets-audit --job audit");
     assert_eq!(secrets(0, "put", json!({ "name": "db", "data": "old" })), 1);
     assert_eq!(secrets(1, "put", json!({ "name": "db", "data": "new" })), 2);
     assert_eq!(secrets(2, "get", json!({ "name": "db", "version": 1 }))["data"], "old");

@@ -112,7 +112,8 @@ fn strangers_on_all_ports_hold_128_mib_at_most_and_keep_no_client_out() {
     assert_eq!(Cli::of(&node).run(&["--token", &root, "kv", "set", "a", "1"]).code, 0);
     until("closed strangers", || {
         let metrics = ask(&node.field("http"), "/metrics");
-        let mut evicted = metrics.lines().filter(|line| line.starts_with("net_door_evicted_total"));
+        let mut evicted =
+            metrics.lines().filter(|line| line.starts_with("net_listener_evicted_total"));
         evicted.any(|line| !line.ends_with(" 0")).then_some(())
     });
     let held = node.peak_memory_mib() - before;
@@ -166,7 +167,7 @@ fn a_token_gives_a_lasting_place_and_a_full_port_closes_its_idle_client() {
         let (second, _busy) = client(headers);
         assert_eq!([first, second], ["HTTP/1.1 200 OK"; 2], "{port}");
         until("the end of the idle connection", || status(&mut idle).is_empty().then_some(()));
-        let evicted = format!("net_door_evicted_total{{door=\"{port}\"}} 1");
+        let evicted = format!("net_listener_evicted_total{{listener=\"{port}\"}} 1");
         let scrape = ask(&node.field("http"), "/metrics");
         assert!(scrape.contains(&evicted), "{port}");
     }

@@ -46,14 +46,19 @@ fn every_verb_moves_items_as_it_says() {
     let dead = queue(&["dlq", "mail"]).json()["items"][0].clone();
     let found = ["payload", "reason", "last_error"].map(|name| dead[name].clone());
     assert_eq!(found, ["a", "explicitly_rejected", "no route"].map(Value::from));
-    let status = queue(&["status", "mail"]).json();
+    let status = queue(&["show", "mail"]).json();
     let counts = ["ready", "delayed", "in_flight", "dead"].map(|name| status[name].clone());
     assert_eq!(counts, [1, 1, 0, 1].map(Value::from));
+    let listed = queue(&["ls"]).json();
+    assert_eq!((&listed["count"], &listed["items"][0]["name"]), (&json!(1), &json!("mail")));
+    assert_eq!(listed["items"][0]["dead"], 1);
+    assert_eq!(queue(&["purge", "mail"]).refusal(), (2, "USAGE".into()), "it asks first");
     assert_eq!(queue(&["redrive", "mail", "2"]).json()["count"], 1);
     assert_eq!(queue(&["redrive", "mail", "99"]).refusal(), (3, "NOT_FOUND".into()));
-    assert_eq!(queue(&["purge", "mail"]).json()["count"], 3);
-    assert_eq!(queue(&["rm", "mail"]).json()["was_deleted"], true);
-    assert_eq!(queue(&["status", "mail"]).code, 3);
+    assert_eq!(queue(&["purge", "mail", "--yes"]).json()["count"], 3);
+    assert_eq!(queue(&["rm", "mail", "--yes"]).json()["was_deleted"], true);
+    assert_eq!(queue(&["ls"]).json()["count"], 0);
+    assert_eq!(queue(&["show", "mail"]).code, 3);
 
     assert_eq!(
         queue(&["create", "jobs", "--max-attempts", "1", "--ttl", "1h"]).json()["was_created"],
@@ -88,7 +93,7 @@ fn a_worker_acknowledges_what_its_command_has_done() {
     until("the last item", || (std::fs::read_to_string(&done).ok()? == "abc").then_some(()));
     signal(&worker, "TERM");
     assert_eq!(worker.wait_with_output().unwrap().status.code(), Some(128 + 15));
-    let status = cli.json(&["queue", "status", "jobs"]).json();
+    let status = cli.json(&["queue", "show", "jobs"]).json();
     assert_eq!((&status["ready"], &status["total_acknowledged"]), (&json!(1), &json!(3)));
     assert_eq!(run("0"), (0, "c jobs 4 1\n".into()));
 }
@@ -152,7 +157,7 @@ async fn the_death_of_the_leader_loses_and_doubles_no_item() {
     let done = done.lock().unwrap();
     let twice: Vec<_> = done.iter().filter(|(_, count)| **count != 1).collect();
     assert!(twice.is_empty(), "acknowledged more than once: {twice:?}");
-    let status = Cli::with(&only(&second)).json(&["queue", "status", "mail"]).json();
+    let status = Cli::with(&only(&second)).json(&["queue", "show", "mail"]).json();
     let total = json!(PRODUCERS * ITEMS);
     assert_eq!((&status["total_enqueued"], &status["total_acknowledged"]), (&total, &total));
 }

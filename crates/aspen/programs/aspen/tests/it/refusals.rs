@@ -25,7 +25,7 @@ fn oversize_keys_and_values_are_refused_before_they_travel() {
     let node = Node::start(folder.path(), &[]).unwrap();
     let cli = Cli::of(&node);
     let key = "k".repeat(1_025);
-    for verb in [&["kv", "get"][..], &["kv", "delete"], &["kv", "scan"], &["kv", "batch-read"]] {
+    for verb in [&["kv", "get"][..], &["kv", "rm"], &["kv", "ls"], &["kv", "batch-read"]] {
         assert_eq!(cli.json(&[verb, &[&key]].concat()).refusal(), (2, "USAGE".into()), "{verb:?}");
     }
     assert_eq!(cli.json(&["kv", "set", "", "v"]).refusal(), (2, "USAGE".into()));

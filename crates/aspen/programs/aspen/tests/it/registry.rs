@@ -10,12 +10,7 @@ use crate::shared;
 
 fn ids(cli: &Cli, args: &[&str]) -> Vec<Value> {
     let found = cli.json(&[&["service", "discover"], args].concat()).json();
-    found["instances"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|found| found["instance_id"].clone())
-        .collect()
+    found["items"].as_array().unwrap().iter().map(|found| found["instance_id"].clone()).collect()
 }
 
 #[test]
@@ -31,7 +26,7 @@ fn scenario_11_instances_of_two_services_are_found_from_every_node() {
     let token = register(&b, "api", "10.0.0.2:80", "2.0.0");
     register(&c, "mail", "10.0.0.3:25", "1.0.0");
     for cli in [&a, &b, &c] {
-        assert_eq!(cli.run(&["service", "ls"]).text(), "api\nmail\n");
+        assert_eq!(cli.run(&["service", "ls"]).text(), "NAME\napi\nmail\n");
         assert_eq!(ids(cli, &["api"]), ["10.0.0.1:80", "10.0.0.2:80"]);
         assert_eq!(ids(cli, &["api", "--version", "2."]), ["10.0.0.2:80"]);
     }

@@ -49,7 +49,7 @@ fn a_node_that_was_replaced_says_so_and_can_be_expunged() {
         let status = of_first.json(&["cluster", "status"]).json();
         (status["is_removed"] == true).then_some(status)
     });
-    let nodes = status["nodes"].as_array().unwrap();
+    let nodes = status["items"].as_array().unwrap();
     assert_eq!(
         (nodes.len(), &nodes[0]["node_id"], &status["told_by"]),
         (1, &two.into(), &two.into())
@@ -83,7 +83,7 @@ fn a_leader_that_is_replaced_hands_over_first() {
     let replace = ["cluster", "promote", &three.to_string(), "--replace-node", "1", "--force"];
     let replaced = cli.json(&replace);
     assert_eq!(replaced.code, 0, "{}", replaced.stderr);
-    let nodes = replaced.json()["nodes"].clone();
+    let nodes = replaced.json()["items"].clone();
     let voters = nodes.as_array().unwrap().iter().filter(|node| node["is_voter"] == true);
     assert_eq!(voters.count(), 2);
     assert_eq!(cli.run(&["--timeout", "20s", "kv", "set", "k", "v"]).code, 0);

@@ -57,7 +57,7 @@ fn a_backup_taken_under_writes_begins_another_cluster() {
     assert!((before..=written.load(Ordering::SeqCst)).contains(&held), "{before} {held}");
     let last = format!("app/{held:05}");
     assert_eq!(other.run(&["kv", "get", &last]).code, 0, "the first {held} of them");
-    let leased = other.json(&["kv", "lease", "ttl", &lease, "--keys"]).json();
+    let leased = other.json(&["kv", "lease", "show", &lease, "--keys"]).json();
     assert_eq!(leased["keys"], json!(["leased"]));
     let new = other.json(&["kv", "set", "leased", "w"]);
     assert_eq!(new.code, 0, "{}", new.stderr);
@@ -162,7 +162,7 @@ fn the_last_member_continues_alone_and_grows_again() {
     assert!(revision(&new) > 1 << 40, "no revision is given out twice");
     assert_eq!(cli.run(&["kv", "get", "app/0", "--revision", "12"]).code, 1, "it is compacted");
     let status = cli.json(&["cluster", "status"]).json();
-    assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(status["items"].as_array().unwrap().len(), 1);
     let (added, _) = join(&folder, "4", &cli, &survivor);
     until("the keys at a new member", || {
         let own = Cli::with(&crate::cluster::only(&added));

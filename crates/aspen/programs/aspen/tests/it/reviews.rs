@@ -196,7 +196,10 @@ fn two_people_review_a_patch_and_a_push_ends_its_approvals() {
     assert_eq!(opened.text(), "1\n", "{}", opened.stderr);
     alice.fails(&["repo", "patch", "create", "Twice"], FAILED, "open patch 1");
 
-    assert_eq!(bob.cli(&["repo", "patch", "ls"]), "1\topen\talice\tlogin\tAdd login");
+    assert_eq!(
+        bob.cli(&["repo", "patch", "ls"]),
+        "NUMBER  STATE  AUTHOR  BRANCH  TITLE\n     1  open   alice   login   Add login"
+    );
     assert!(bob.cli(&["repo", "patch", "show", "1", "--diff"]).ends_with("+fn login() {}"));
     bob.cli(&["repo", "patch", "checkout", "1"]);
     assert_eq!(bob.git(&["rev-parse", "HEAD"]), first);
@@ -222,7 +225,7 @@ fn two_people_review_a_patch_and_a_push_ends_its_approvals() {
 
     let shown = bob.json(&["repo", "patch", "show", "1"]);
     assert_eq!((&shown["text"], &shown["approvals"]), (&json!("For *users*."), &json!(["bob"])));
-    assert_eq!(shown["merged"]["commit"], bob.tip("%H"));
+    assert_eq!(shown["merged_commit"], bob.tip("%H"));
     let timeline = shown["timeline"].as_array().unwrap();
     let actions: Vec<_> = timeline.iter().map(|entry| entry["action"].as_str().unwrap()).collect();
     assert_eq!(actions, ["comment", "approve", "approve", "push", "approve", "merge"]);
@@ -310,10 +313,13 @@ fn issues_are_listed_by_state_and_their_texts_cannot_drive_a_terminal() {
     assert!(!shown.contains(['\u{1b}', '\u{7}', '\r']), "{shown:?}");
     assert!(shown.ends_with("\n    2027-01-01T00:00:00Z bob closed it"), "{shown:?}");
     assert_eq!(alice.cli(&["repo", "issue", "close", "2"]), "closed");
-    assert_eq!(alice.cli(&["repo", "issue", "ls"]), "3\topen\talice\tThird\n1\topen\talice\tFirst");
+    assert_eq!(
+        alice.cli(&["repo", "issue", "ls"]),
+        "NUMBER  STATE  AUTHOR  TITLE\n     3  open   alice   Third\n     1  open   alice   First"
+    );
     assert_eq!(
         alice.cli(&["repo", "issue", "ls", "--state", "closed"]),
-        "2\tclosed\talice\tSecond"
+        "NUMBER  STATE   AUTHOR  TITLE\n     2  closed  alice   Second"
     );
     let two = alice.json(&["repo", "issue", "ls", "--state", "all", "--limit", "2"]);
     assert_eq!((&two["count"], &two["is_truncated"]), (&json!(2), &json!(true)));
@@ -354,7 +360,7 @@ fn roles_decide_on_a_cluster_that_requires_tokens() {
     assert_eq!(
         (
             writer.json(&["repo", "ls"])["count"].as_u64(),
-            admin.cli(&["repo", "ls"]).lines().count()
+            admin.cli(&["repo", "ls"]).lines().skip(1).count()
         ),
         (Some(1), 2)
     );
@@ -363,7 +369,11 @@ fn roles_decide_on_a_cluster_that_requires_tokens() {
     reader.cli(&["repo", "patch", "checkout", "1", "--repo", "team/app"]);
     assert!(reader.work.join("one").exists());
     for verb in ["approve", "merge", "close"] {
-        reader.fails(&["patch", verb, "1", "--repo", "team/app"], DENIED, "repo-write:team/app");
+        reader.fails(
+            &["repo", "patch", verb, "1", "--repo", "team/app"],
+            DENIED,
+            "repo-write:team/app",
+        );
     }
 
     let tokens = writer.home.join(".config/aspen/tokens");

@@ -130,9 +130,9 @@ fn scenario_15_each_request_lets_in_the_roles_of_its_line() {
         ("gone", "--role admin"),
     ];
     let logins = rights.map(|(name, rights)| {
-        admin(&format!("user add {name} {rights}"))["login"].as_str().unwrap().to_owned()
+        admin(&format!("user create {name} {rights}"))["login"].as_str().unwrap().to_owned()
     });
-    admin("user rm gone");
+    admin("user rm gone --yes");
     let runtime = Runtime::new().unwrap();
     let ticket = aspen_client::ticket_from(&logins[0]).unwrap();
     let tokens = logins.iter().map(|login| Some(token_from(login).unwrap().record().clone()));

@@ -30,7 +30,7 @@ fn old_tickets_work_until_the_change_is_finished() {
     assert_eq!(rotate(&[]).refusal(), (1, "CONFLICT".to_owned()));
     // A stolen ticket does not become a new one, and brings no node in.
     let thief = Cli::with(&old);
-    assert_eq!(thief.run(&["kv", "scan"]).code, 0);
+    assert_eq!(thief.run(&["kv", "ls"]).code, 0);
     let entity = format!("{}@127.0.0.1:9", first.field("entity_id"));
     for stays in [
         &["cluster", "ticket"][..],

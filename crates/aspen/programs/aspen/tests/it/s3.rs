@@ -1,4 +1,4 @@
-//! The S3 door, with programs that speak S3.
+//! The S3 listener, with programs that speak S3.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,7 @@ use crate::cli::Cli;
 use crate::installed::installed;
 use crate::process::Node;
 
-/// A node with the door open, and an access key as variables.
+/// A node with the listener open, and an access key as variables.
 fn start(folder: &TempDir) -> (Node, String, Vec<(String, String)>) {
     let node = Node::start(
         &folder.path().join("node"),
@@ -72,7 +72,7 @@ fn boto3_finds_what_it_expects() {
     succeeds(&mut program);
     // Objects outlive the collection of what deleted ones needed.
     let collected = Cli::of(&node).json(&["blob", "gc", "--older-than", "0s"]).json();
-    assert!(collected[0]["bytes"].as_u64() > Some(0), "{collected}");
+    assert!(collected["items"][0]["bytes"].as_u64() > Some(0), "{collected}");
     let read = format!(
         "{CLIENT}assert len(s3.get_object(Bucket='films', Key='parts')['Body'].read()) > 1e7"
     );
@@ -123,7 +123,7 @@ fn revoked_and_restricted_keys_are_refused() {
     let cli = Cli::of(&node);
     let made = cli.json(&["s3", "key", "create", "--capability", "read:films/"]).json();
     let listed = cli.json(&["s3", "key", "ls"]).json();
-    let keys = listed["keys"].as_array().unwrap();
+    let keys = listed["items"].as_array().unwrap();
     assert_eq!(keys.len(), 2);
     let restricted = keys.iter().find(|found| found["access_key_id"] == made["access_key_id"]);
     assert_eq!(restricted.unwrap()["capabilities"][0], "read:films/");
@@ -132,7 +132,7 @@ fn revoked_and_restricted_keys_are_refused() {
     assert_eq!(cli.run(&["s3", "key", "revoke", &key[0].1]).code, 3);
 }
 
-/// The beginning of programs that get the address of the door.
+/// The beginning of programs that get the address of the listener.
 pub(crate) const CLIENT: &str = "\
 import boto3, sys
 from botocore.config import Config

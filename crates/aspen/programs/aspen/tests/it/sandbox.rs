@@ -77,7 +77,7 @@ fn attack(user: Option<u32>, kind: &str) {
     let neighbor = cli.run(&words(neighbor)).text().trim().to_owned();
     let status = || cli.json(&["job", "show", &neighbor]).json()["status"].clone();
     until("the neighbor", || (status() == "running").then_some(()));
-    assert_eq!(cli.json(&words("job worker ls")).json()["workers"][0]["sandbox"], sandbox);
+    assert_eq!(cli.json(&words("job worker ls")).json()["items"][0]["sandbox"], sandbox);
     assert_eq!(
         sandbox.contains("no hard limit on memory"),
         !sandbox.contains("cgroup") && !sandbox.starts_with("vm"),

@@ -156,7 +156,7 @@ fn a_capability_token_has_the_rights_of_its_policy_until_it_is_revoked() {
         let id = cli.json(&["token", "show", &file]).json()["token_id"].take();
         let row = format!("_sys:revoked-token/{}", id.as_str().unwrap());
         assert_eq!(cli.run(&["kv", "get", &row]).code, 0);
-        assert_eq!(cli.run(&["kv", "delete", &row]).code, 5);
+        assert_eq!(cli.run(&["kv", "rm", &row]).code, 5);
         assert_eq!(cli.run(&["kv", "set", &row, "x", "--ttl", "1s"]).code, 5);
     }
 }

@@ -38,11 +38,12 @@ fn scenario_10_secrets_have_versions() {
     assert!(deleted.code == 3 && deleted.stderr.contains("secret undelete"), "{}", deleted.stderr);
     assert_eq!(secret(&["undelete", "app/db", "--versions", "2"]).code, 0);
     assert_eq!(secret(&["get", "app/db"]).code, 0);
-    assert_eq!(secret(&["destroy", "app/db", "--versions", "1,2"]).code, 0);
+    assert_eq!(secret(&["destroy", "app/db", "--versions", "1,2", "--yes"]).code, 0);
     assert_eq!(secret(&["get", "app/db", "--version", "1"]).code, 3);
     let about = cli.json(&["secret", "metadata", "app/db"]).json();
     assert_eq!(about["versions"]["1"]["destroyed"], true);
-    assert_eq!(secret(&["rm", "app/db"]).code, 0);
+    assert_eq!(secret(&["rm", "app/db"]).code, 2, "it asks, and has no terminal");
+    assert_eq!(secret(&["rm", "app/db", "--yes"]).code, 0);
     assert_eq!(cli.json(&["secret", "get", "app/db"]).refusal(), (3, "NOT_FOUND".to_owned()));
     // A ticket alone opens nothing.
     let stranger = Cli::with(&ticket(node.folder())).json(&["secret", "ls"]);
@@ -56,9 +57,9 @@ fn a_command_gets_secrets_as_variables() {
     let cli = Cli::of(&node);
     assert_eq!(cli.run(&["secret", "put", "app/db", "api-key=k", "user=u"]).code, 0);
     let script = "echo $API_KEY $USER; exit 7";
-    let ran = cli.run(&["run", "--secrets", "app/db", "--", "sh", "-c", script]);
+    let ran = cli.run(&["secret", "run", "--secrets", "app/db", "--", "sh", "-c", script]);
     assert_eq!((ran.code, ran.text()), (7, "k u\n"));
-    let missing = cli.run(&["run", "--secrets", "none", "--", "touch", "no"]);
+    let missing = cli.run(&["secret", "run", "--secrets", "none", "--", "touch", "no"]);
     assert_eq!(missing.code, 3, "{}", missing.stderr);
 }
 
@@ -67,7 +68,7 @@ fn certificates_are_files_that_servers_read() {
     let folder = TempDir::new().unwrap();
     let node = keeper(&folder, &[]);
     let cli = Cli::of(&node);
-    let pki = |args: &[&str]| cli.run(&[&["pki"], args].concat());
+    let pki = |args: &[&str]| cli.run(&[&["secret", "pki"], args].concat());
     let root = pki(&["root", "--name", "Team CA"]);
     assert_eq!(pki(&["ca"]).text(), root.text());
     assert_eq!(pki(&["role", "web", "--allow", "example.com", "--ips"]).code, 0);
@@ -81,6 +82,7 @@ fn certificates_are_files_that_servers_read() {
     let key = tls.join("key.pem");
     assert!(fs::read_to_string(&key).unwrap().contains("BEGIN PRIVATE KEY"));
     assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(pki(&["show", &serial]).text().contains("BEGIN CERTIFICATE"));
     let listed = pki(&["ls"]);
     assert!(listed.text().contains(&serial) && listed.text().lines().count() == 2, "with the root");
     assert_eq!(pki(&["issue", "web", "10.0.0.6"]).code, 0);
@@ -101,7 +103,8 @@ fn scenario_10_a_rotated_key_survives_the_death_of_the_leader() {
     until("the ticket with all members", || {
         (ticket(first.folder()).peers().len() == 3).then_some(())
     });
-    let transit = |verb: &str, input: &[u8]| cli.run_with(&["transit", verb, "orders"], input);
+    let transit =
+        |verb: &str, input: &[u8]| cli.run_with(&["secret", "transit", verb, "orders"], input);
     let old = transit("encrypt", b"text");
     assert!(old.text().starts_with("vault:v1:"), "{}", old.stderr);
     assert_eq!(transit("rotate", b"").code, 0);
@@ -133,4 +136,10 @@ fn scenario_10_keys_sign_and_wrap_data_keys() {
         cli.run_with(&["secret", "transit", "decrypt", "orders"], part("ciphertext")).stdout;
     assert_eq!(opened.len(), 32);
     assert_eq!(opened, data_encoding::BASE64.decode(part("plaintext")).unwrap());
+
+    // The text that derives a key is not the global option --context.
+    cli.json(&["secret", "transit", "create", "rows", "--derived"]).json();
+    cli.json(&["secret", "transit", "datakey", "rows", "--derive-from", "row-1"]).json();
+    cli.json(&["secret", "transit", "rm", "rows", "--yes"]).json();
+    assert_eq!(cli.run(&["secret", "transit", "show", "rows"]).code, 3);
 }

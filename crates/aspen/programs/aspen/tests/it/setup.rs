@@ -121,7 +121,7 @@ impl Machine {
         until("the voters", || {
             let status = self.json("cluster status");
             let voters =
-                status["nodes"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
+                status["items"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
             let mut voters: Vec<_> = voters.map(|it| it["node_id"].as_u64().unwrap()).collect();
             voters.sort_unstable();
             (voters == wanted).then_some(())
@@ -225,5 +225,5 @@ fn a_node_dies_while_it_joins_and_later_ones_spread_the_voters_over_zones() {
     second.kill();
     second.spawn(&["join", &first.text("cluster invite", "invitation")]);
     assert!(second.printed().contains("is a member"));
-    assert_eq!(first.json("cluster status")["nodes"].as_array().unwrap().len(), 4);
+    assert_eq!(first.json("cluster status")["items"].as_array().unwrap().len(), 4);
 }

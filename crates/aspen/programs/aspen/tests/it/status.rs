@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cli::Cli;
+use crate::cluster::{TIMING, only};
 use crate::process::{Node, until};
 use crate::three::formed;
 
@@ -128,7 +129,22 @@ fn where_tokens_are_required_names_need_one() {
 #[test]
 fn every_node_tells_who_leads_and_who_is_silent() {
     let folder = TempDir::new().unwrap();
-    let [first, second, third] = formed(&folder);
+    let [mut first, second, third] = formed(&folder);
+    let log = folder.path().join("log");
+    first.log_to(&log);
+    let cli = Cli::with(&only(&first));
+    let file = folder.path().join("file");
+    std::fs::write(&file, "a text").unwrap();
+    for line in [
+        "log append clicks a",
+        "log append orders a",
+        "daemon run native:counter --input clicks --output totals",
+        &format!("blob put {}", file.display()),
+    ] {
+        let ran = cli.run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(ran.code, 0, "{line}: {}", ran.stderr);
+    }
+    until("all copies", || (cli.run(&["cluster", "health"]).code == 0).then_some(()));
     for node in [&first, &second, &third] {
         until("three members that are up", || {
             let report = report(node, "");
@@ -137,6 +153,9 @@ fn every_node_tells_who_leads_and_who_is_silent() {
         });
     }
     let lost: u64 = third.field("node_id").parse().unwrap();
+    let path = third.folder().to_owned();
+    let read_log = || std::fs::read_to_string(&log).unwrap();
+    let before = read_log().len();
     third.kill();
     for node in [&first, &second] {
         until("the silence of a dead member", || {
@@ -151,11 +170,50 @@ fn every_node_tells_who_leads_and_who_is_silent() {
     }
     let top = until("the advice in a terminal", || {
         let top = Cli::of(&first).run(&["top", "--once"]);
-        top.text().contains("aspen cluster remove").then_some(top)
+        // The advice may wrap.
+        let words: Vec<_> = top.text().split_whitespace().collect();
+        words.join(" ").contains("aspen cluster remove").then_some(top)
     });
     assert!(top.text().contains("SILENT") && top.text().contains("LATENCY"), "{}", top.text());
     let json = Cli::of(&second).json(&["top"]).json();
     assert_eq!((&json["health"], &json["member_count"]), (&json!("degraded"), &json!(3)));
+    let reason = only_reason(&first, &["Reads and writes still work", "Fewer copies: ", " logs"]);
+    assert!(reason.contains(&format!("/{lost}: does not answer")), "{reason}");
+
+    let stopped = format!("/{lost} has stopped answering");
+    until("the outage in the log", || read_log()[before..].contains(&stopped).then_some(()));
+    let third = Node::start(&path, &TIMING).unwrap();
+    let back = format!("/{lost} answers again");
+    let said =
+        until("its end", || Some(read_log().split_off(before)).filter(|it| it.contains(&back)));
+    let counts =
+        [&stopped, &back, "failed to send a heartbeat"].map(|text| said.matches(text).count());
+    assert_eq!(counts, [1, 1, 0], "{said}");
+
+    second.kill();
+    third.kill();
+    let reason =
+        only_reason(&first, &["2 of 3 voters are offline", "Start them again", "cluster recover"]);
+    assert!(!reason.contains("cluster remove"), "{reason}");
+}
+
+/// Waits until `cluster health` and the report of `top` and the console each give one reason with these parts.
+fn only_reason(node: &Node, parts: &[&str]) -> String {
+    let cli = Cli::with(&only(node));
+    let single = |document: &Value| match &document["reasons"].as_array()?[..] {
+        [Value::String(text)] if parts.iter().all(|part| text.contains(part)) => Some(text.clone()),
+        reasons => {
+            println!("{reasons:#?}");
+            None
+        }
+    };
+    until("one reason in the report", || single(&report(node, "")));
+    until("one reason in the health", || {
+        let health: Value =
+            serde_json::from_slice(&cli.json(&["cluster", "health"]).stdout).ok()?;
+        // JSON keeps the details.
+        single(&health).filter(|_| health["faults"][1].is_object())
+    })
 }
 
 /// Each name in the expressions of the dashboard is a metric, or a word of the query language or a label.

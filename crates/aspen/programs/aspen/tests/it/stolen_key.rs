@@ -145,12 +145,12 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     assert_eq!(vault(&node, first_root.trim(), "auth/token/lookup-self", &[]).0, 200);
     run(&first, &stolen, &format!("cluster change-membership {two}"));
     until("the second node to lead alone", || {
-        let nodes = run(&node, &admin, "cluster status")["nodes"].take();
+        let nodes = run(&node, &admin, "cluster status")["items"].take();
         (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())
     });
     first.kill();
     run(&node, &admin, "repo create team/app");
-    run(&node, &admin, "hook add h --on kv:none/* --job none");
+    run(&node, &admin, "hook create h --on kv:none/* --job none");
     open_patch(&folder, &node, &admin);
 
     let old = Credentials::create(&folder, &node, &stolen, "old");
@@ -162,7 +162,7 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     let safe = after_all(&revoke(&["--dry-run", "--keep-member", &two.to_string()]).json());
 
     let loot = Credentials::create(&folder, &node, &stolen, "mallory");
-    run(&node, &loot.repo, "patch approve 1 --repo team/app");
+    run(&node, &loot.repo, "repo patch approve 1 --repo team/app");
     let (third, three) = join_with(&folder, "3", &Cli::of(&node), &node, &[GUARD], &as_thief);
     let accomplice = signed(&folder, &third, "admin");
     let more_loot = Credentials::create(&folder, &node, &accomplice, "trudy");
@@ -192,7 +192,7 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     let path = node.folder().to_owned();
     node.kill();
     let node = Node::start(&path, &[&TIMING[..], &flags].concat()).unwrap();
-    let patch = run(&node, &admin, "repo patch ls --repo team/app")["patches"][0].take();
+    let patch = run(&node, &admin, "repo patch ls --repo team/app")["items"][0].take();
     assert_eq!(patch["lapsed_approvals"], json!(["mallory"]));
     for (credentials, should) in
         [(&loot, false), (&more_loot, false), (&old, true), (&others, true)]
@@ -218,7 +218,7 @@ fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     let admin = signed(&folder, &node, "admin");
     run(&first, &stolen, &format!("cluster change-membership {two}"));
     until("the second node to lead alone", || {
-        let nodes = run(&node, &admin, "cluster status")["nodes"].take();
+        let nodes = run(&node, &admin, "cluster status")["items"].take();
         (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())
     });
     first.kill();
@@ -256,7 +256,7 @@ fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     let forced = revoke(&keep, &["--expunge-others", "--force"]);
     assert!(forced.code == 0 && is_listed(&forced.stderr), "{}", forced.stderr);
     let status = run(&node, &honest_token, "cluster status");
-    assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(status["items"].as_array().unwrap().len(), 1);
     for token in [&stolen, &accomplice] {
         assert_eq!(with(&node, token, &["cluster", "status"]).code, 5);
     }

@@ -34,12 +34,12 @@ impl<'c> User<'c> {
     /// The values of one column.
     fn column(&self, table: &str, column: &str) -> Value {
         let rows = self.run(&format!("sql table rows {table}")).json();
-        rows["rows"].as_array().unwrap().iter().map(|row| row[column].clone()).collect()
+        rows["items"].as_array().unwrap().iter().map(|row| row[column].clone()).collect()
     }
 
     fn tables(&self) -> Vec<String> {
         let name = |table: &Value| table["name"].as_str().unwrap().to_owned();
-        self.run("sql table ls").json()["tables"].as_array().unwrap().iter().map(name).collect()
+        self.run("sql table ls").json()["items"].as_array().unwrap().iter().map(name).collect()
     }
 
     fn client(&self, node: &Node) -> Client {
@@ -66,7 +66,7 @@ fn a_token_reads_only_the_rows_that_its_systems_show_it() {
     admin.run("log create clicks").json();
     for (team, name) in [(&ann, "of-ann"), (&bob, "of-bob")] {
         team.run("job run --detach -- true").json();
-        team.run(&format!("job schedule {name} --every 10h -- true")).json();
+        team.run(&format!("job schedule create {name} --every 10h -- true")).json();
     }
     assert_eq!(admin.run("repo create a/app").refusal(), (4, "EXISTS".into()));
 
@@ -104,14 +104,14 @@ fn no_table_shows_a_secret() {
     let cli = Cli::of(&node);
     let admin = User(&cli, root);
     let hook =
-        admin.run("hook add deploy --url https://example.com/hunter2 --header X-Key:hunter2");
+        admin.run("hook create deploy --url https://example.com/hunter2 --header X-Key:hunter2");
     let hook = hook.json();
     let key = admin.run("s3 key create --name backups").json();
     for line in [
         "secret put db password=hunter2",
         "kv set hunter2 hunter2",
         r#"job submit mail --data "hunter2""#,
-        r#"job schedule daily --every 10h --type mail --data "hunter2""#,
+        r#"job schedule create daily --every 10h --type mail --data "hunter2""#,
         "coord counter add visits 7",
         "lock acquire door --holder ann --ttl 1h",
     ] {

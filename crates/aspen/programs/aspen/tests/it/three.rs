@@ -32,8 +32,8 @@ pub(crate) fn formed(folder: &TempDir) -> [Node; 3] {
 /// What a node itself holds, keys, values and revisions.
 fn held(node: &Node) -> Value {
     let own = Cli::with(&only(node));
-    let page = own.json(&["kv", "scan", "app/", "--consistency", "stale", "--limit", "1000"]);
-    page.json()["entries"].clone()
+    let page = own.json(&["kv", "ls", "app/", "--consistency", "stale", "--limit", "1000"]);
+    page.json()["items"].clone()
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn every_node_shows_the_same_store() {
         assert_eq!(clients[n % 3].run(&["kv", "set", &key, &value]).code, 0);
     }
     assert_eq!(clients[1].run(&["kv", "batch-write", "app/x=1", "app/y=2"]).code, 0);
-    assert_eq!(clients[2].json(&["kv", "delete", "app/4"]).json()["was_deleted"], true);
+    assert_eq!(clients[2].json(&["kv", "rm", "app/4"]).json()["was_deleted"], true);
     let swap = |cli: &Cli, new: &str| {
         cli.json(&["kv", "cas", "app/cas", "--new-value", new]).document()["is_success"].clone()
     };
@@ -56,7 +56,7 @@ fn every_node_shows_the_same_store() {
         clients.each_ref().map(|cli| swap(cli, "once")),
         [true, false, false].map(Value::from)
     );
-    let expected = clients[0].json(&["kv", "scan", "app/"]).json()["entries"].clone();
+    let expected = clients[0].json(&["kv", "ls", "app/"]).json()["items"].clone();
     assert_eq!(expected.as_array().unwrap().len(), 11);
     for node in &nodes {
         until("the same entries at every node", || (held(node) == expected).then_some(()));
@@ -99,7 +99,7 @@ fn a_leader_that_slept_through_an_election_shows_nothing_old() {
         let written = Cli::with(&only(&second)).run(&["kv", "set", "k", "new"]);
         (written.code == 0).then_some(())
     });
-    // Some of them wait at its door when it wakes.
+    // Some of them wait at its listener when it wakes.
     let sleeper = Cli::with(&only(&first));
     std::thread::scope(|scope| {
         for consistency in ["linearizable", "lease"].repeat(4) {
@@ -143,7 +143,8 @@ fn without_a_majority_callers_hear_at_once_who_is_silent() {
     let [alive, readable, writable] = states();
     assert_eq!((alive.0, readable.0, writable.0), (true, false, false), "a restart mends nothing");
     for body in [readable.1, writable.1] {
-        assert!(body.contains("2 of 3 voters do not answer"), "{body}");
+        assert!(body.contains("2 of 3 voters are offline"), "{body}");
+        assert!(body.lines().count() == 2 && !body.contains("cluster remove"), "{body}");
     }
     let health = cli.json(&["cluster", "health", "--node"]);
     assert_ne!(health.code, 0);

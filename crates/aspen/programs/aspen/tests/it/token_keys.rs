@@ -35,7 +35,7 @@ fn assert_refused(node: &Node, token: &str, why: &str) {
 /// What `token keys` says of a key.
 fn state_of(node: &Node, admin: &str, key: &str) -> Value {
     let listed = with(node, admin, &["token", "keys"]).json();
-    let found = listed["keys"].as_array().unwrap().iter().find(|one| one["key"] == key);
+    let found = listed["items"].as_array().unwrap().iter().find(|one| one["key"] == key);
     found.map_or(Value::Null, |one| one["state"].clone())
 }
 
@@ -53,7 +53,7 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
 
     with(&first, &root, &["cluster", "change-membership", &two.to_string()]).json();
     until("the second node to lead alone", || {
-        let nodes = with(&second, &admin, &["cluster", "status"]).json()["nodes"].take();
+        let nodes = with(&second, &admin, &["cluster", "status"]).json()["items"].take();
         (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())
     });
     first.kill();

@@ -33,7 +33,7 @@ fn no_member_of_a_guarded_cluster_runs_without_tokens() {
     let folder = TempDir::new().unwrap();
     let (first, _, root) = guarded(&folder);
     assert!(add(&folder, "2", (&first, &root), &[]).contains("Restart it with"));
-    let removed = with(&first, &root, &["kv", "delete", "_sys:token-rule/required"]);
+    let removed = with(&first, &root, &["kv", "rm", "_sys:token-rule/required"]);
     assert_eq!(removed.refusal(), (5, "FORBIDDEN".into()));
     first.kill();
     for flags in [&[][..], &[OPEN], &["--enable-token-auth", OPEN]] {
@@ -119,8 +119,7 @@ fn a_copy_from_before_the_rule_is_refused_by_a_voter_that_never_met_it() {
     let first = start(&folder, "1", &[GUARD]);
     let second = start(&folder, "2", &[GUARD]);
     until("both members to be guarded", || {
-        let rows =
-            Cli::of(&first).run(&["--token", &admin, "kv", "scan", "_sys:token-rule/member/"]);
+        let rows = Cli::of(&first).run(&["--token", &admin, "kv", "ls", "_sys:token-rule/member/"]);
         (rows.text().matches("/member/").count() == 2).then_some(())
     });
     second.stop();

@@ -162,12 +162,12 @@ fn a_token_allows_what_it_says_until_it_is_revoked() {
     let with = |args: &[&str]| cli.json(&[&["--token", &token][..], args].concat());
     assert_eq!(with(&["kv", "set", "app/mine/a", "1"]).code, 0);
     assert_eq!(with(&["kv", "get", "app/mine/a"]).json()["value"], "1");
-    assert_eq!(with(&["kv", "scan", "app/"]).json()["count"], 1);
+    assert_eq!(with(&["kv", "ls", "app/"]).json()["count"], 1);
     for args in [
         &["kv", "set", "app/other", "1"][..],
-        &["kv", "delete", "app/mine/a"],
+        &["kv", "rm", "app/mine/a"],
         &["kv", "get", "elsewhere"],
-        &["kv", "scan", ""],
+        &["kv", "ls", ""],
         &["kv", "batch-write", "app/mine/b=1", "app/other=1"],
         &["kv", "get", "_sys:own"],
         &["cluster", "snapshot"],
@@ -207,7 +207,7 @@ fn a_lease_with_keys_of_others_is_closed_to_a_token() {
     };
     let touch = [
         &["kv", "lease", "keepalive"][..],
-        &["kv", "lease", "ttl", "--keys"],
+        &["kv", "lease", "show", "--keys"],
         &["kv", "lease", "revoke", "--dry-run"],
         &["kv", "lease", "revoke"],
     ];
@@ -221,9 +221,9 @@ fn a_lease_with_keys_of_others_is_closed_to_a_token() {
             assert!(refused.stderr.contains("the lease has keys"), "{}", refused.stderr);
         }
         assert_eq!(hang(token, "app/b", id).refusal(), (5, "FORBIDDEN".into()));
-        assert_eq!(with(token, &["kv", "lease", "ttl", id]).json()["key_count"], 2);
+        assert_eq!(with(token, &["kv", "lease", "show", id]).json()["key_count"], 2);
         // With its own keys alone it is the caller's again.
-        assert_eq!(with(&root, &["kv", "delete", foreign]).code, 0);
+        assert_eq!(with(&root, &["kv", "rm", foreign]).code, 0);
         assert_eq!(hang(token, "app/b", id).code, 0);
         for args in touch {
             let ran = with(token, &[args, &[id]].concat());

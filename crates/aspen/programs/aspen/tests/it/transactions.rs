@@ -137,7 +137,7 @@ fn a_transaction_that_is_none_is_refused_with_its_place() {
     let orphan = r#"{"then":[{"set":"a","value":"v"},{"set":"b","value":"v","lease_id":9}]}"#;
     let orphan = cli.run_with(&["--json", "kv", "txn", "-"], orphan.as_bytes());
     assert_eq!(orphan.refusal(), (3, "NOT_FOUND".into()));
-    assert_eq!(cli.json(&["kv", "scan"]).json()["count"], 0, "nothing was written");
+    assert_eq!(cli.json(&["kv", "ls"]).json()["count"], 0, "nothing was written");
 }
 
 #[test]
@@ -147,12 +147,15 @@ fn what_is_compacted_can_no_longer_be_read_and_the_newest_can() {
     let old = get(&cli, "k")["mod_revision"].to_string();
     assert_eq!(cli.run(&["kv", "set", "k", "new"]).code, 0);
     let new = get(&cli, "k")["mod_revision"].clone();
-    let scan = cli.run(&["kv", "scan", "--revision", &old]);
+    let scan = cli.run(&["kv", "ls", "--revision", &old]);
     assert_eq!(scan.text(), "k\told\n");
-    let compacted = cli.json(&["kv", "compact", &new.to_string()]).json();
+    let compacted = cli.json(&["kv", "compact", "-y", &new.to_string()]).json();
     assert_eq!(compacted, json!({ "status": "success", "oldest_revision": new }));
     let gone = cli.json(&["kv", "get", "k", "--revision", &old]);
     assert_eq!(gone.refusal(), (1, "COMPACTED".into()));
     assert_eq!(cli.run(&["kv", "get", "k"]).text(), "new");
-    assert_eq!(cli.json(&["kv", "compact", "1000000"]).refusal(), (2, "INVALID_REQUEST".into()));
+    assert_eq!(
+        cli.json(&["kv", "compact", "-y", "1000000"]).refusal(),
+        (2, "INVALID_REQUEST".into())
+    );
 }

@@ -120,7 +120,7 @@ fn an_upgrade_brings_no_replaced_member_back() {
             let ran = cli.json(&["cluster", "status"]);
             (ran.code == 0).then(|| ran.json())
         });
-        let nodes = status["nodes"].as_array().unwrap().iter();
+        let nodes = status["items"].as_array().unwrap().iter();
         nodes.map(|node| node["node_id"].as_u64().unwrap()).collect()
     };
     let mut expected = ids[2..].to_vec();

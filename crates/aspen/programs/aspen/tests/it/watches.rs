@@ -122,7 +122,7 @@ fn the_command_line_shows_changes_as_they_happen() {
             "{lines:?}"
         );
     });
-    let stale = cli.run(&["kv", "compact", "3"]);
+    let stale = cli.run(&["kv", "compact", "3", "--yes"]);
     assert_eq!(stale.code, 0);
     assert_eq!(cli.json(&["kv", "watch", "--since", "1"]).refusal().1, "COMPACTED");
 }

@@ -53,7 +53,7 @@ fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
     let at = |place: &str, line: &str| {
         let ran = run(
             folder,
-            &format!("--node {place} aggregator {line}").split(' ').collect::<Vec<_>>(),
+            &format!("--node {place} mesh aggregator {line}").split(' ').collect::<Vec<_>>(),
         );
         (
             ran.status.code().unwrap(),
@@ -79,5 +79,5 @@ fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
     std::fs::write(&wrong, "0123456789abcdef".repeat(4)).unwrap();
     assert_eq!(at(&one, &format!("ls --timeout 1s --secret-file {}", wrong.display())).0, 6);
     assert_eq!(at(&two, "rm mesh --identity ops").1, json!({ "group": "mesh", "removed": true }));
-    assert_eq!(at(&one, "ls").1, json!([]));
+    assert_eq!(at(&one, "ls").1, json!({ "count": 0, "items": [] }));
 }

@@ -1,4 +1,4 @@
-//! `blob` and `transfer`, with processes that are killed.
+//! `blob`, with processes that are killed.
 
 use std::path::Path;
 use std::time::Duration;
@@ -45,14 +45,16 @@ fn a_policy_needs_enough_machines_and_a_running_node_is_not_forgotten() {
     let folder = folder.path();
     let _nodes = three(folder);
     let refusal = |words: &[&str]| {
-        let output = run(folder, &[&["--node", "0", "blob"], words].concat());
+        let output = run(folder, &[&["--node", "0"], words].concat());
         assert_eq!(output.status.code(), Some(2), "{output:?}");
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    assert!(refusal(&["policy", "a/", "--erasure", "4+2"]).contains("needs 6 machines"));
-    assert!(refusal(&["policy", "a/", "--remove"]).contains("no policy"));
+    assert!(refusal(&["blob", "policy", "a/", "--erasure", "4+2"]).contains("needs 6 machines"));
+    assert!(refusal(&["blob", "policy", "a/", "--remove"]).contains("no policy"));
     let status = answer(folder, &["--node", "0", "blob", "status"]);
-    assert!(refusal(&["forget", status[0]["node"].as_str().unwrap()]).contains("still lists"));
+    assert!(
+        refusal(&["mesh", "forget", status[0]["node"].as_str().unwrap()]).contains("still lists")
+    );
 }
 
 #[test]

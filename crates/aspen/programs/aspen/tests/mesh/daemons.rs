@@ -6,12 +6,12 @@ use net_daemons::{Daemons, NewDaemon};
 use net_node::NodeId;
 use serde_json::Value;
 
-use crate::program::{Running, answer, drain_when_allowed, run, until};
+use crate::program::{Running, answer, drain_when_allowed, run, text_command, until};
 use crate::services::join;
 
 /// A daemon that counts events.
 pub(crate) const COUNTER: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../compute/daemon/fixtures/counter.wat");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../../net/compute/daemon/fixtures/counter.wat");
 
 pub(crate) fn three(folder: &Path) -> Vec<Option<Running>> {
     let first = Running::start(folder, "0", None);
@@ -72,7 +72,7 @@ fn scenario_26_a_daemon_counts_on_wherever_it_is() {
         answer(folder, &[&["--node", node, "log", "append", "clicks"], &events[..]].concat());
     };
     let counts_to = |node: &str, total: usize| {
-        until(folder, &["--node", node, "daemon", "status", "counter"], |daemon| {
+        until(folder, &["--node", node, "daemon", "show", "counter"], |daemon| {
             daemon["next_output"] == total
         });
     };
@@ -82,11 +82,15 @@ fn scenario_26_a_daemon_counts_on_wherever_it_is() {
     };
     let started = ["run", COUNTER, "--input", "clicks", "--output", "totals"];
     assert_eq!(daemon("0", &started), 0);
+    let shown =
+        text_command(folder).args(["--node", "0", "daemon", "show", "counter"]).output().unwrap();
+    let shown = String::from_utf8(shown.stdout).unwrap();
+    assert!(shown.starts_with("state ") && !shown.contains(" -\n"), "{shown}");
     assert_eq!(daemon("1", &started), 4, "there is one of this name");
     append("1", 10);
     counts_to("2", 10);
 
-    let at = answer(folder, &["--node", "0", "daemon", "status", "counter"])["node"].clone();
+    let at = answer(folder, &["--node", "0", "daemon", "show", "counter"])["node"].clone();
     let next = (name_of(folder, &at) + 1) % 3;
     let node = answer(folder, &["--node", &next.to_string(), "mesh", "status"])["node"].clone();
     assert_eq!(daemon("0", &["migrate", "counter", "--to", node.as_str().unwrap()]), 0);
@@ -103,15 +107,15 @@ fn scenario_26_a_daemon_counts_on_wherever_it_is() {
     counts_to("1", 25);
 
     // The host is killed: another node has the daemon a few seconds later.
-    let at = answer(folder, &["--node", "0", "daemon", "status", "counter"])["node"].clone();
+    let at = answer(folder, &["--node", "0", "daemon", "show", "counter"])["node"].clone();
     let host = name_of(folder, &at);
     nodes[host] = None;
     let left = ((host + 1) % 3).to_string();
     append(&left, 5);
-    until(folder, &["--node", &left, "daemon", "status", "counter"], |daemon| {
+    until(folder, &["--node", &left, "daemon", "show", "counter"], |daemon| {
         daemon["node"] != at && daemon["next_output"] == 30
     });
-    let totals = run(folder, &["--node", &left, "log", "status", "totals"]);
+    let totals = run(folder, &["--node", &left, "log", "show", "totals"]);
     assert!(String::from_utf8_lossy(&totals.stdout).contains("30"), "{totals:?}");
 }
 

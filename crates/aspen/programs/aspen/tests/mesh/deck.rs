@@ -1,4 +1,4 @@
-//! `deck`: the mesh in a real terminal.
+//! `top`: the mesh in a real terminal.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
         ["--node", "0", "daemon", "run", COUNTER, "--input", "clicks", "--output", "totals"];
     assert!(run(folder, &started).status.success());
     answer(folder, &["--node", "0", "log", "append", "clicks", "a", "b", "c"]);
-    let mesh = until(folder, &["--node", "0", "deck"], |mesh| {
+    let mesh = until(folder, &["--node", "0", "top"], |mesh| {
         mesh["daemons"][0]["events_read"] == 3
             && mesh["logs"].as_array().is_some_and(|logs| logs.len() > 3)
     });
@@ -87,7 +87,7 @@ fn scenario_31_keys_stop_move_drain_and_scale_on_nine_nodes() {
     }
     ask(folder, "--node 0 daemon run COUNTER --input clicks --output totals");
     wait_until_healthy(folder, &["--node", "0"]);
-    let status = || ask(folder, "--node 0 daemon status counter");
+    let status = || ask(folder, "--node 0 daemon show counter");
     let terminal = open(folder, "0");
     terminal.shows(&["9 nodes ·", "CPU", "MEMORY"]);
     terminal.press(&["6"]);

@@ -62,7 +62,7 @@ fn scenario_27_a_fork_has_the_past_of_its_parent_and_a_future_of_its_own() {
     assert_eq!((totals(folder, &[], "totals", 4)[3], totals(folder, &[], "tens", 1)[0]), (4, 13));
 
     ask(folder, "daemon fork trial --name heir --output more");
-    for line in ["daemon stop trial", "daemon rm trial", "blob gc --older-than 0s"] {
+    for line in ["daemon stop trial", "daemon rm trial --yes", "blob gc --older-than 0s"] {
         assert_eq!(code(folder, line), 0, "{line}");
     }
     drop(node);
@@ -88,15 +88,13 @@ fn an_operator_skips_only_the_event_of_a_crash() {
     ask(folder, &format!("daemon run {frail} --input clicks --output totals"));
     ask(folder, "log append clicks a poison poison b");
     for event in [1, 2] {
-        let shown = until(folder, &["daemon", "status", "frail"], |it| it["crashes_at"] == event);
+        let shown = until(folder, &["daemon", "show", "frail"], |it| it["crashes_at"] == event);
         assert!(shown["lag"].as_u64() >= Some(2), "{shown}");
         assert_eq!(code(folder, "daemon skip frail 3"), 1);
         ask(folder, &format!("daemon skip frail {event}"));
     }
     assert_eq!(totals(folder, &[], "totals", 2), [1, 2]);
-    until(folder, &["daemon", "status", "frail"], |it| {
-        it["lag"] == 0 && it["crashes_at"].is_null()
-    });
+    until(folder, &["daemon", "show", "frail"], |it| it["lag"] == 0 && it["crashes_at"].is_null());
 }
 
 #[test]
@@ -126,14 +124,14 @@ fn a_crashing_replica_shows_in_its_group_moves_and_keeps_its_pin() {
     ask(folder, &format!("daemon run {} --input clicks --replicas 2", frail(folder)));
     let second = Running::start(folder, "second", Some(&first));
     ask(folder, "log append clicks a poison");
-    until(folder, &["daemon", "status", "frail"], |it| {
+    until(folder, &["daemon", "show", "frail"], |it| {
         it["replica_problems"].to_string().contains("frail/1: event 1")
     });
     for name in ["frail/1", "frail"] {
         ask(folder, &format!("daemon migrate {name} --to {}", second.node));
     }
     assert!(run(folder, &["daemon", "stop", "frail"]).status.success());
-    until(folder, &["daemon", "status", "frail/1"], |it| it["state"] == "stopped");
+    until(folder, &["daemon", "show", "frail/1"], |it| it["state"] == "stopped");
     // It may report the next crash.
     run(folder, &["daemon", "start", "frail"]);
     let all = until(folder, &["daemon", "ls"], |all| all[1]["node"].is_string());

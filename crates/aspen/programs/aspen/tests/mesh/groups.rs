@@ -15,7 +15,7 @@ fn scenario_27_replicas_share_the_events() {
     let folder = folder.path();
     let _nodes = three(folder);
     let written = |count: usize| {
-        until(folder, &["--node", "0", "log", "status", "small"], |log| log["next"] == count);
+        until(folder, &["--node", "0", "log", "show", "small"], |log| log["next"] == count);
     };
     let started = answer(
         folder,
@@ -80,7 +80,7 @@ fn a_replica_that_returns_loses_no_output() {
     let _nodes = three(folder);
     let append = |count: usize, total: usize| {
         done(folder, &format!("log append images{}", " x".repeat(count)));
-        until(folder, &["--node", "0", "log", "status", "small"], |log| log["next"] == total);
+        until(folder, &["--node", "0", "log", "show", "small"], |log| log["next"] == total);
     };
     done(
         folder,
@@ -90,7 +90,7 @@ fn a_replica_that_returns_loses_no_output() {
     done(folder, "daemon scale r 1");
     append(20_000, 20_002);
     append(1, 20_003);
-    done(folder, "log trim small --before 20002");
+    done(folder, "log trim small --before 20002 --yes");
     done(folder, "daemon scale r 2");
     append(10, 20_013);
 }
@@ -108,13 +108,13 @@ fn a_group_changes_only_as_a_whole() {
     refused(folder, "daemon scale w 3", "another daemon has the name");
     refused(folder, "daemon stop w/1", "daemon stop w");
     done(folder, "log append images 1 2 3 4");
-    until(folder, &["--node", "0", "log", "status", "small"], |log| log["next"] == 4);
+    until(folder, &["--node", "0", "log", "show", "small"], |log| log["next"] == 4);
     done(folder, "daemon scale w 1");
-    refused(folder, "daemon rm w/1", "daemon rm w");
+    refused(folder, "daemon rm w/1 --yes", "daemon rm w");
     // The shares name places in the old input.
     done(folder, "log rm images --yes");
     done(folder, "log append images 1 2");
-    until(folder, &["--node", "0", "daemon", "status", "w"], |daemon| {
+    until(folder, &["--node", "0", "daemon", "show", "w"], |daemon| {
         daemon.to_string().contains("Remove the group")
     });
     refused(folder, "daemon start w", "Remove the group");
@@ -127,7 +127,7 @@ fn a_drain_ends_standbys_and_obeys_a_freeze() {
     let folder = folder.path();
     let _nodes = three(folder);
     done(folder, &format!("daemon run {COUNTER} --name s --input payments --standbys 1"));
-    let status = ["--node", "0", "daemon", "status", "s"];
+    let status = ["--node", "0", "daemon", "show", "s"];
     until(folder, &status, |daemon| daemon["standbys"][0].is_string());
     let standby = name_of(folder, &answer(folder, &status)["standbys"][0]).to_string();
     drain_when_allowed(folder, &["--node", &standby, "admin", "drain"]);
@@ -149,7 +149,7 @@ fn scenario_27_a_standby_continues_when_the_host_is_killed() {
     let logs = ["--input", "payments", "--output", "balances", "--standbys", "2"];
     answer(folder, &[&args[..], &logs[..]].concat());
     answer(folder, &["--node", "1", "log", "append", "payments", "1", "2", "3"]);
-    let status = ["--node", "0", "daemon", "status", "ledger"];
+    let status = ["--node", "0", "daemon", "show", "ledger"];
     until(folder, &status, |daemon| {
         daemon["standbys"].as_array().is_some_and(|nodes| nodes.len() == 2)
             && daemon["next_output"] == 3
@@ -159,7 +159,7 @@ fn scenario_27_a_standby_continues_when_the_host_is_killed() {
     nodes[host] = None;
     let left = ((host + 1) % 3).to_string();
     answer(folder, &["--node", &left, "log", "append", "payments", "4"]);
-    until(folder, &["--node", &left, "daemon", "status", "ledger"], |daemon| {
+    until(folder, &["--node", &left, "daemon", "show", "ledger"], |daemon| {
         let is_standby = before["standbys"].as_array().unwrap().contains(&daemon["node"]);
         is_standby && daemon["next_output"] == 4
     });

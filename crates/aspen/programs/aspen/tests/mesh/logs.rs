@@ -57,7 +57,7 @@ fn scenario_23_a_log_outlives_its_killed_leader_which_comes_back() {
     let mut nodes = three(folder);
     ask(folder, 0, &["log", "create", "chat", "--replicas", "3", "--keep", "7d"]);
     ask(folder, 1, &["log", "append", "chat", "a", "b"]);
-    let status = until(folder, &["--node", "2", "log", "status", "chat"], |status| {
+    let status = until(folder, &["--node", "2", "log", "show", "chat"], |status| {
         status["leader"].is_string()
     });
     let leads = |node: &Option<Running>| node.as_ref().is_some_and(|n| status["leader"] == n.node);
@@ -69,7 +69,7 @@ fn scenario_23_a_log_outlives_its_killed_leader_which_comes_back() {
     assert_eq!(events(folder, other, "chat"), ["a", "b", "c"]);
     nodes[leader] = Some(start(folder, leader, &nodes));
     assert_eq!(events(folder, leader, "chat"), ["a", "b", "c"]);
-    until(folder, &["--node", &other.to_string(), "log", "status", "chat"], |status| {
+    until(folder, &["--node", &other.to_string(), "log", "show", "chat"], |status| {
         let replicas = status["replicas"].as_array().unwrap();
         replicas.iter().all(|replica| replica["next"] == 3 && replica["fault"].is_null())
     });
@@ -106,7 +106,7 @@ fn two_meshes_that_meet_keep_the_events_of_both() {
     let servers = servers.path();
     let laptop = laptop.path();
     let nodes = three(servers);
-    until(servers, &["--node", "0", "log", "status", "sys/names"], |status| {
+    until(servers, &["--node", "0", "log", "show", "sys/names"], |status| {
         status["replicas"].as_array().is_some_and(|replicas| replicas.len() == 3)
     });
     ask(servers, 0, &["log", "create", "orders"]);
@@ -148,7 +148,7 @@ fn one_command_recovers_all_logs_and_their_readers_continue() {
     wait_for(|| events(folder, 0, "totals").len() == 2);
     let known = ["clicks", "totals", "daemon/counter", "daemon/counter/1", "db/records/users"];
     for log in known.into_iter().chain(["admin", "audit", "sys/names"]) {
-        until(folder, &["--node", "0", "log", "status", log], |status| {
+        until(folder, &["--node", "0", "log", "show", log], |status| {
             let replicas = status["replicas"].as_array().unwrap();
             let is_whole = |it: &Value| it["next"] == status["next"] && it["role"] != "catching up";
             replicas.len() == 3 && replicas.iter().all(is_whole) && status["moves_to"].is_null()
@@ -164,7 +164,7 @@ fn one_command_recovers_all_logs_and_their_readers_continue() {
         }
     });
 
-    let status = ask(folder, 0, &["log", "status", "clicks"]);
+    let status = ask(folder, 0, &["log", "show", "clicks"]);
     assert!(status["events"].is_null() && status["next"].is_null(), "{status}");
 
     assert_eq!(ask(folder, 0, &recover)[0]["log"], "sys/names");

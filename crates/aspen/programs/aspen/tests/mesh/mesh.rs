@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::program::{Running, answer, command, get, run, until, wait_until_healthy};
+use crate::program::{Running, answer, command, document, get, run, until, wait_until_healthy};
 
 #[test]
 fn nodes_find_each_other_and_are_measured_also_through_a_third() {
@@ -16,16 +16,19 @@ fn nodes_find_each_other_and_are_measured_also_through_a_third() {
     let second = Running::start(folder, "second", Some(&first));
     let third = Running::start(folder, "third", Some(&second));
     let knows_all = |found: &serde_json::Value| found.as_array().unwrap().len() == 3;
-    until(folder, &["--node", "first", "graph"], knows_all);
+    until(folder, &["--node", "first", "mesh", "graph"], knows_all);
     let routes = answer(folder, &["--node", "first", "mesh", "route", "ls"]);
     assert_eq!(routes.as_array().unwrap().len(), 2);
     // An id may be cut short.
-    let ping = answer(folder, &["--node", "first", "ping", &third.node[..8], "--count", "2"]);
+    let ping =
+        answer(folder, &["--node", "first", "mesh", "ping", &third.node[..8], "--count", "2"]);
     assert_eq!((&ping["received"], &ping["node"]), (&2.into(), &third.node.clone().into()));
-    let via = ["--node", "first", "ping", &third.node, "--via", &second.node, "--count", "2"];
+    let via =
+        ["--node", "first", "mesh", "ping", &third.node, "--via", &second.node, "--count", "2"];
     assert_eq!(answer(folder, &via)["received"], 2);
     wait_until_healthy(folder, &["--node", &second.place]);
-    let bench = answer(folder, &["--node", "first", "bench", &third.node, "--time", "50ms"]);
+    let bench =
+        answer(folder, &["--node", "first", "mesh", "bench", &third.node, "--time", "50ms"]);
     assert!(bench["calls_per_s"].as_u64().unwrap() > 0);
 }
 
@@ -38,7 +41,7 @@ fn nodes_on_one_network_find_each_other_untold() {
     let _first = Running::start_at(folder, "first", "0.0.0.0:0", None);
     let _second = Running::start_at(folder, "second", "0.0.0.0:0", None);
     let knows_both = |found: &serde_json::Value| found.as_array().unwrap().len() == 2;
-    until(folder, &["--node", "first", "graph"], knows_both);
+    until(folder, &["--node", "first", "mesh", "graph"], knows_both);
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn an_identity_is_shown_and_is_removed_unless_a_node_runs_as_it() {
     assert_eq!(code(&remove), 5);
     drop(node);
     assert_eq!(answer(folder, &show)["running"], false);
-    assert_eq!(code(&remove[..3]), 2, "there is no terminal to ask at");
+    assert_eq!(code(&remove[..4]), 2, "there is no terminal to ask at");
     assert!(file.exists());
     assert_eq!(answer(folder, &remove)["node"], shown["node"]);
     assert!(!file.exists());
@@ -114,9 +117,10 @@ fn a_node_serves_what_it_counts_on_loopback_unless_told_otherwise() {
 
 #[test]
 fn completions_need_no_node() {
-    let folder = tempfile::tempdir().unwrap();
     for shell in ["bash", "zsh", "fish", "powershell", "elvish"] {
-        let completions = answer(folder.path(), &["completions", shell]);
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_aspen"));
+        let completions =
+            document(&command.args(["--json", "completions", shell]).output().unwrap().stdout);
         assert!(completions["script"].as_str().unwrap().contains("rotate"), "{shell}");
     }
 }
@@ -247,7 +251,7 @@ fn scenario_29_identities_are_kept_and_failures_have_codes_of_their_own() {
     let no_port = format!("{}@localhost:99999", made["identity"].as_str().unwrap());
     for args in [
         &["mesh", "ping", "a", "--count", "0"][..],
-        &["bench", "a", "--time", "0s"],
+        &["mesh", "bench", "a", "--time", "0s"],
         &["none"],
         &["mesh", "start", "--join", &no_port],
         &["mesh", "start", "--listen", "127.0.0.1:0", "--heartbeat", "1ms"],
@@ -257,7 +261,7 @@ fn scenario_29_identities_are_kept_and_failures_have_codes_of_their_own() {
         let error: serde_json::Value = serde_json::from_slice(&refused.stderr).unwrap();
         assert_eq!((refused.status.code(), &error["code"]), (Some(2), &"USAGE".into()), "{args:?}");
     }
-    fs::write(folder.join("config.toml"), "[default]\nidentity = \"a\"\nnode = \"b\"\n").unwrap();
+    fs::write(folder.join("config.toml"), "identity = \"a\"\nnode = \"b\"\n").unwrap();
     let error = run(folder, &["mesh", "peer", "ls"]);
     assert!(String::from_utf8_lossy(&error.stderr).contains("no node is running"));
 }

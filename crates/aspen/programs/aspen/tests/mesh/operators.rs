@@ -1,4 +1,4 @@
-//! `operator`, `ice`, `admin` and `audit`, with real nodes.
+//! `admin`, with real nodes.
 
 use std::path::Path;
 use std::process::Output;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::daemons::COUNTER;
-use crate::program::{Running, answer, command, drain_when_allowed, run, until};
+use crate::program::{Running, answer, command, document, drain_when_allowed, run, until};
 
 /// Starts the node of a number, which joins the others and replaces a lost node after a second.
 fn start(folder: &Path, number: usize, others: &[Option<Running>]) -> Running {
@@ -89,7 +89,7 @@ fn scenario_29_a_freeze_needs_two_operators() {
     let _nodes = nodes(folder, 2);
     assert!(audit(folder, &[]).is_empty(), "a new mesh has no log of commands");
     for (name, by) in [("alice", "alice"), ("bob", "alice")] {
-        says(folder, by, &["admin", "operator", "add", name, "--key", &key_of(folder, name)]);
+        says(folder, by, &["admin", "operator", "create", name, "--key", &key_of(folder, name)]);
     }
     answer(folder, &["mesh", "identity", "create", "eve"]);
     let freeze = ["admin", "freeze", "--reason", "bad deploy", "--yes"];
@@ -111,7 +111,7 @@ fn scenario_29_a_freeze_needs_two_operators() {
     says(folder, "bob", &["admin", "cordon"]);
     assert_eq!(code(folder, "eve", &["admin", "uncordon"]), 5);
     assert_eq!(code(folder, "alice", &["log", "rm", "sys/admin", "--yes"]), 5);
-    assert_eq!(code(folder, "alice", &["log", "trim", "sys/admin", "--before", "1"]), 5);
+    assert_eq!(code(folder, "alice", &["log", "trim", "sys/admin", "--before", "1", "--yes"]), 5);
     let by_bob = audit(folder, &["--who", "bob"]);
     assert_eq!(by_bob.len(), 2, "{by_bob:?}");
     assert!(by_bob.iter().all(|entry| entry["effect"] == "done" && entry["operator"] == "bob"));
@@ -146,7 +146,7 @@ fn a_cordoned_node_gets_no_new_log() {
     assert!(["a", "b", "c", "d"].into_iter().all(avoids));
     answer(folder, &["--identity", "0", "--node", &cordoned[..12], "admin", "uncordon"]);
     for log in ["a", "b", "c", "d"] {
-        until(folder, &["--node", "0", "log", "status", log], |status| {
+        until(folder, &["--node", "0", "log", "show", log], |status| {
             status["replicas"].as_array().is_some_and(|replicas| replicas.len() == 3)
         });
     }
@@ -159,7 +159,7 @@ fn replicas_of_a_node_in_maintenance_are_not_replaced_before_the_deadline() {
     let folder = folder.path();
     let mut nodes = nodes(folder, 4);
     answer(folder, &["--node", "0", "log", "create", "orders", "--replicas", "3"]);
-    let status = until(folder, &["--node", "0", "log", "status", "orders"], |status| {
+    let status = until(folder, &["--node", "0", "log", "show", "orders"], |status| {
         status["leader"].is_string()
     });
     let leads = |node: &Option<Running>| node.as_ref().is_some_and(|n| status["leader"] == n.node);
@@ -171,7 +171,7 @@ fn replicas_of_a_node_in_maintenance_are_not_replaced_before_the_deadline() {
         &["--node", &node, "admin", "enter-maintenance", "--for", "20s"],
     );
     assert_eq!(entered["state"], "maintenance");
-    let look = ["--node", &other, "log", "status", "orders"];
+    let look = ["--node", &other, "log", "show", "orders"];
     let members = |status: &Value| -> Vec<Value> {
         status["replicas"].as_array().unwrap().iter().map(|it| it["node"].clone()).collect()
     };
@@ -197,12 +197,12 @@ fn system_logs_refuse_removal_trimming_and_junk() {
     wait_for(|| audit(folder, &[]).len() == 1);
     fails(folder, "1", &["log", "rm", "sys/names", "--yes"], 5, "sys/names");
     // The note about the daemon is in a log that drops old events.
-    fails(folder, "0", &["log", "status", "sys/admin"], 3, "no log");
+    fails(folder, "0", &["log", "show", "sys/admin"], 3, "no log");
     says(folder, "0", &["admin", "thaw"]);
     for log in ["sys/names", "sys/admin", "sys/notes", "daemon/counter"] {
-        let status = answer(folder, &["--node", "0", "log", "status", log]);
+        let status = answer(folder, &["--node", "0", "log", "show", log]);
         for name in [log, status["id"].as_str().unwrap()] {
-            fails(folder, "1", &["log", "trim", name, "--before", "1"], 5, log);
+            fails(folder, "1", &["log", "trim", name, "--before", "1", "--yes"], 5, log);
             for junk in ["junk", r#"{"All":[]}"#] {
                 fails(folder, "1", &["log", "append", name, junk], 5, log);
             }
@@ -228,7 +228,7 @@ fn a_freeze_stops_changes_through_every_node() {
     answer(folder, &["--node", "0", "daemon", "run", COUNTER, "--input", "clicks"]);
     says(folder, "0", &["admin", "thaw"]);
     for log in ["sys/names", "sys/admin"] {
-        until(folder, &["--node", "0", "log", "status", log], |status| {
+        until(folder, &["--node", "0", "log", "show", log], |status| {
             let replicas = status["replicas"].as_array().unwrap();
             replicas.iter().filter(|it| it["role"] == "follower").count() == 2
         });
@@ -249,7 +249,7 @@ fn a_freeze_stops_changes_through_every_node() {
     nodes.drain(..2);
     let listed =
         fails(folder, "2", &["--timeout", "1s", "admin", "status"], 7, "log recover --all");
-    assert_eq!(serde_json::from_slice::<Value>(&listed.stdout).unwrap()[0]["state"], "frozen");
+    assert_eq!(document(&listed.stdout)[0]["state"], "frozen");
     for args in [&["admin", "thaw"][..], &["admin", "audit"]] {
         fails(folder, "2", &[&["--timeout", "1s"], args].concat(), 7, "waited for 1s");
     }
@@ -291,7 +291,7 @@ fn scenario_28_a_maintenance_says_what_cannot_leave_and_only_what_is_known() {
     assert_eq!(run(folder, &of("0123456789abcdef")).status.code(), Some(3));
     nodes.push(Some(start(folder, 1, &nodes)));
     let gone = nodes.pop().flatten().unwrap();
-    wait_for(|| answer(folder, &["--node", "0", "graph"]).to_string().contains(&gone.node));
+    wait_for(|| answer(folder, &["--node", "0", "mesh", "graph"]).to_string().contains(&gone.node));
     let id = gone.node.clone();
     drop(gone);
     assert_eq!(answer(folder, &of(&id))["confirmed_empty"], false);
@@ -304,7 +304,7 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     let _nodes = nodes(folder, 2);
     let alice = key_of(folder, "alice");
     key_of(folder, "eve");
-    let add = ["admin", "operator", "add", "alice", "--key", &alice];
+    let add = ["admin", "operator", "create", "alice", "--key", &alice];
     assert_eq!(code(folder, "eve", &add), 5, "no proof that the key exists");
     says(folder, "alice", &add);
     let forged = "x\n2030-01-01T00:00:00Z  alice  thaw the mesh  [done]\u{1b}[2K\r";
@@ -315,13 +315,15 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     assert_eq!(code(folder, "alice", &["admin", "operator", "rm", &long]), 2);
     let preview = ["admin", "freeze", "--reason", "r", "--preview", "--ttl", "48h"];
     assert_eq!(code(folder, "alice", &preview), 2);
-    let text =
-        crate::program::text_command(folder).args(["--node", "1", "audit"]).output().unwrap();
+    let text = crate::program::text_command(folder)
+        .args(["--node", "1", "admin", "audit"])
+        .output()
+        .unwrap();
     let text = String::from_utf8(text.stdout).unwrap();
     let is_done: Vec<bool> = text.lines().map(|line| line.ends_with("[done]")).collect();
     assert_eq!(is_done, [false, true, false, false], "{text}");
     assert!(!text.contains(['\u{1b}', '\r']), "{text}");
-    let kept = answer(folder, &["--node", "0", "log", "status", "sys/admin"]);
+    let kept = answer(folder, &["--node", "0", "log", "show", "sys/admin"]);
     assert_eq!(kept["next"], 1, "refused commands are not kept for ever");
 
     assert!(
@@ -345,7 +347,7 @@ fn a_merge_ends_no_list_with_operators_and_enters_no_frozen_mesh() {
     says(
         server,
         "alice",
-        &["admin", "operator", "add", "alice", "--key", &key_of(server, "alice")],
+        &["admin", "operator", "create", "alice", "--key", &key_of(server, "alice")],
     );
     let alone = start(laptop, 9, &[]);
     answer(laptop, &["--node", "9", "log", "append", "x", "a"]);
@@ -362,6 +364,7 @@ fn a_merge_ends_no_list_with_operators_and_enters_no_frozen_mesh() {
     fails(laptop, "9", &merge, 5, "bad deploy");
     says(server, "alice", &["admin", "thaw"]);
     answer(laptop, &[&["--node", "9"], &merge[..]].concat());
-    let audit = || String::from_utf8(run(server, &["--node", "0", "audit"]).stdout).unwrap();
+    let audit =
+        || String::from_utf8(run(server, &["--node", "0", "admin", "audit"]).stdout).unwrap();
     wait_for(|| audit().contains("merged a list"));
 }

@@ -1,4 +1,4 @@
-//! The commands of `admin` and `ice` that a node carries out once.
+//! The commands of `admin` that a node carries out once.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::forks::{ask, code, frail, totals};
 use crate::program::{Running, run, until, wait_until_healthy};
 
 fn status(folder: &Path, daemon: &str, is_right: impl Fn(&Value) -> bool) -> Value {
-    until(folder, &["--node", "0", "daemon", "status", daemon], is_right)
+    until(folder, &["--node", "0", "daemon", "show", daemon], is_right)
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_restart_has_a_preview_signatures_and_audit_lines_and_happens_once() {
             .as_str()
             .unwrap()
             .to_owned();
-        ask(folder, &format!("--node 0 --identity alice admin operator add {name} --key {key}"));
+        ask(folder, &format!("--node 0 --identity alice admin operator create {name} --key {key}"));
     }
     assert_eq!(code(folder, "--node 0 admin force-restart-daemon counter --yes"), 5);
     let waiting = ask(folder, "--node 0 --identity alice admin force-restart-daemon Counter --yes");
@@ -61,7 +61,7 @@ fn a_restart_has_a_preview_signatures_and_audit_lines_and_happens_once() {
         (totals(folder, &["--node", "0"], "totals", 3), starts()),
         (vec![1, 2, 3], 4.into())
     );
-    let audit = String::from_utf8(run(folder, &["--node", "0", "audit"]).stdout).unwrap();
+    let audit = String::from_utf8(run(folder, &["--node", "0", "admin", "audit"]).stdout).unwrap();
     assert_eq!(audit.matches("finish the command to restart").count(), 2, "{audit}");
 }
 
@@ -75,7 +75,7 @@ fn replicas_leave_a_node_and_only_force_makes_them_fewer() {
     wait_until_healthy(folder, &["--node", "0"]);
     let [first, second] = [0, 1].map(|at| nodes[at].as_ref().unwrap());
     let has =
-        |node: &Running| ask(folder, "--node 0 log status clicks").to_string().contains(&node.node);
+        |node: &Running| ask(folder, "--node 0 log show clicks").to_string().contains(&node.node);
     assert_eq!(code(folder, "--node 0 admin drop-replicas clicks --yes"), 1);
     assert_eq!(code(folder, "--node 0 admin drop-replicas none --yes"), 3);
     let fourth = Running::start(folder, "3", Some(first));

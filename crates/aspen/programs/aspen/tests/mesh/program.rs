@@ -19,7 +19,7 @@ pub(crate) fn command(folder: &Path, args: &[&str]) -> Command {
         command.arg("--json").args(args);
         return command;
     };
-    // That version was a program of its own, which said `mesh start`.
+    // That version was a program of its own, which said `node start`.
     let mut command = Command::new(older);
     let args = args.iter().map(|word| if *word == "mesh" { "node" } else { word });
     command.arg("--config-dir").arg(folder).arg("--json").args(args);
@@ -38,12 +38,21 @@ pub(crate) fn run(folder: &Path, args: &[&str]) -> Output {
     command(folder, args).output().unwrap()
 }
 
-/// What a command that succeeds prints.
+/// The document that a command has printed. Of a list, it checks the shape and returns the items.
+pub(crate) fn document(stdout: &[u8]) -> Value {
+    let mut document: Value = serde_json::from_slice(stdout).unwrap();
+    assert!(!document.is_array(), "a list without a count: {document}");
+    let Some(items) = document["items"].as_array() else { return document };
+    assert_eq!(document["count"], items.len());
+    document["items"].take()
+}
+
+/// What a command that succeeds prints, as [`document`] reads it.
 pub(crate) fn answer(folder: &Path, args: &[&str]) -> Value {
     let output = run(folder, args);
     let said = [&output.stdout[..], &output.stderr].concat();
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&said));
-    serde_json::from_slice(&output.stdout).unwrap()
+    document(&output.stdout)
 }
 
 /// Asks until the answer is as it should be.

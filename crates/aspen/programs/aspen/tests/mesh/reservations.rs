@@ -10,7 +10,7 @@ use crate::services::join;
 fn hold(folder: &Path, node: &str, name: &str) -> Killed {
     let script = format!("touch {name}; cat; exit 42");
     let mut command =
-        command(folder, &["--node", node, "reserve", "gpu-0", "--", "sh", "-c", &script]);
+        command(folder, &["--node", node, "mesh", "reserve", "gpu-0", "--", "sh", "-c", &script]);
     Killed(command.current_dir(folder).stdin(Stdio::piped()).spawn().unwrap())
 }
 
@@ -40,7 +40,7 @@ fn both_sides_of_a_partition_hold_until_they_meet() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let folder = folder.path();
-    let list = ["--node", "a", "reservations"];
+    let list = ["--node", "a", "mesh", "reservations"];
     let [a, b] = ["a", "b"].map(|name| Running::start(folder, name, None));
     let holders = std::cell::RefCell::new([hold(folder, "a", "one"), hold(folder, "b", "two")]);
     until(folder, &list, |_| folder.join("one").exists() && folder.join("two").exists());

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::kill::kill;
-use crate::program::{Killed, Running, answer, command, get, run, until};
+use crate::program::{Killed, Running, answer, command, document, get, run, until};
 use crate::services::join;
 
 /// Greets the mesh.
@@ -91,7 +91,7 @@ async fn scenario_19_the_command_line_lists_and_calls_tools_and_writes_types_for
     assert_eq!(answer(folder, &["mesh", "typegen", "diff", &tools, &tools]), json!([]));
     std::fs::write(file("none.json"), r#"{ "format": 1, "tools": [] }"#).unwrap();
     let differ = run(folder, &["mesh", "typegen", "diff", &tools, &file("none.json")]);
-    let changes: Value = serde_json::from_slice(&differ.stdout).unwrap();
+    let changes = document(&differ.stdout);
     assert_eq!(changes, json!([{ "tool": "greet", "change": "removed" }]));
     assert_eq!(differ.status.code(), Some(1));
     for language in ["typescript", "python", "rust"] {
@@ -124,7 +124,7 @@ async fn commands_about_tools_wait_no_longer_than_told_and_name_the_nodes_that_a
     let fails_with = |args: &[&str], parts: &[&str]| {
         let begun = Instant::now();
         loop {
-            let output = run(folder, &[&["--timeout", "1s", "tool"], args].concat());
+            let output = run(folder, &[&["--timeout", "1s", "mesh", "tool"], args].concat());
             let said = String::from_utf8(output.stderr).unwrap();
             if parts.iter().all(|part| said.contains(part)) {
                 let error: Value = serde_json::from_str(&said).unwrap();

@@ -21,7 +21,7 @@ pub(super) type Row = Arc<[u8]>;
 /// What a layer knows of a key: its value, or that it is gone.
 type Change = Option<Row>;
 
-/// What a row costs in addition to its bytes: a counted allocation and its share of tree nodes.
+/// What a row costs in addition to its bytes: a counted allocation and its quota of tree nodes.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
 fn cost(key: &[u8], change: &Change) -> usize {

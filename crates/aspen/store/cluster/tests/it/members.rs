@@ -372,7 +372,7 @@ async fn an_expunged_member_is_gone_for_good() {
     let says = |reason: &HealthReason| reason.text.split(". ").next().map(str::to_owned);
     let reasons: Vec<_> = health.reasons.iter().filter_map(says).collect();
     assert_eq!(health.status, HealthStatus::Degraded);
-    assert_eq!(reasons, ["node-3 does not answer", "node-4 does not answer"]);
+    assert_eq!(reasons, ["node-3, node-4: do not answer"]);
 
     let own = leader.expunge(MemberId(1)).await.unwrap_err();
     assert_eq!(own.code, ErrorCode::Conflict);

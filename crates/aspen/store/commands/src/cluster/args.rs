@@ -23,19 +23,6 @@ pub(crate) struct FirstNode {
     pub(crate) node: Option<String>,
 }
 
-/// `cluster`, with the global options that it needs.
-#[derive(Debug, Args)]
-pub(crate) struct ClusterArguments {
-    #[command(subcommand)]
-    pub(crate) command: ClusterCommand,
-    #[arg(from_global)]
-    pub(super) json: bool,
-    #[arg(from_global)]
-    pub(super) quiet: bool,
-    #[arg(from_global)]
-    pub(super) verbose: u8,
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Create a cluster of one node: the first one in the ticket.
@@ -75,12 +62,12 @@ Examples:
     #[command(after_help = "Example:\n  aspen cluster release")]
     Release,
     /// List the members and their roles.
-    #[command(after_help = "Example:\n  aspen --json cluster status")]
+    #[command(alias = "ls", after_help = "Example:\n  aspen --json cluster status")]
     Status,
     /// Check all members and all data. Exit code 0 only if nothing is wrong.
     #[command(after_help = "\
 Examples:
-  aspen cluster health                   each fault, with the command that fixes it
+  aspen cluster health                   each cause, what still works, and what to do first
   aspen cluster health --without db-2    may I stop this machine now?
   aspen cluster health --node db-2       does this one member serve writes?")]
     Health {
@@ -94,7 +81,7 @@ Examples:
     },
     /// List the objects, repositories, values and logs that have no good copy. Exit code 1 if there are any.
     #[command(
-        after_help = "Examples:\n  aspen cluster lost\n  aspen --json cluster lost | jq -r '.lost[].name'"
+        after_help = "Examples:\n  aspen cluster lost\n  aspen --json cluster lost | jq -r '.items[].name'"
     )]
     Lost,
     /// Show the Raft state of a node.
@@ -176,6 +163,7 @@ Examples:
 
 A member that is lost for good is removed at once if the others have its data. After Ctrl-C the member stays,
 and takes new work again within a minute.")]
+    #[command(alias = "rm")]
     Remove {
         /// The member.
         #[arg(value_name = "MACHINE")]

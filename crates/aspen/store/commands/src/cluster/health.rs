@@ -1,7 +1,11 @@
 //! Prints the health and the Raft state of one node.
 
-use aspen_api::cluster::{HealthCheck, HealthReason, HealthResult, RaftMetricsResult};
-use aspen_command::Outcome;
+use aspen_api::cluster::{
+    HealthCheck, HealthReason, HealthResult, Machine, RaftMetricsResult, ReplicationProgress,
+    member_name,
+};
+use aspen_command::{Columns, Outcome, columns};
+use net_commands::shown;
 use serde_json::{Value, json};
 
 pub(super) fn health(health: &HealthResult, machine: &str) -> Outcome {
@@ -46,42 +50,27 @@ fn reason_json(reason: &HealthReason) -> Value {
     json!({ "prevents": reason.prevents.map(HealthCheck::name), "text": reason.text })
 }
 
-pub(super) fn metrics(metrics: &RaftMetricsResult) -> Outcome {
-    let state = metrics.state.name();
-    let replication: Vec<_> = metrics
-        .replication
-        .iter()
-        .map(|to| json!({ "node_id": to.node_id.0, "matched_index": to.matched_index }))
-        .collect();
-    let json = json!({
-        "node_id": metrics.node_id.0,
-        "state": state,
-        "leader": metrics.leader.map(|leader| leader.0),
-        "term": metrics.term,
-        "last_log_index": metrics.last_log_index,
-        "last_applied_index": metrics.last_applied_index,
-        "snapshot_index": metrics.snapshot_index,
-        "purged_index": metrics.purged_index,
-        "replication": replication,
+pub(super) fn metrics(metrics: &RaftMetricsResult, machines: &[Machine]) -> Outcome {
+    let name = |id| member_name(id, machines);
+    let follower = |to: &ReplicationProgress| {
+        format!("{} at {}", name(to.node_id), shown("", &json!(to.matched_index)))
+    };
+    let columns: Columns<RaftMetricsResult> = columns!(|it| {
+        state: it.state.name(),
+        name: name(it.node_id),
+        leader_name: it.leader.map(name),
+        term: it.term,
+        last_log_index: it.last_log_index,
+        last_applied_index: it.last_applied_index,
+        snapshot_index: it.snapshot_index,
+        purged_index: it.purged_index,
+        followers: it.replication.iter().map(follower).reduce(|all, next| format!("{all}, {next}")),
     });
-    let index = |index: Option<u64>| index.map_or("-".to_owned(), |index| index.to_string());
-    let mut lines = vec![
-        format!("node\t{}", metrics.node_id),
-        format!("state\t{state}"),
-        format!("leader\t{}", index(metrics.leader.map(|leader| leader.0))),
-        format!("term\t{}", metrics.term),
-        format!("last log\t{}", index(metrics.last_log_index)),
-        format!("applied\t{}", index(metrics.last_applied_index)),
-        format!("snapshot\t{}", index(metrics.snapshot_index)),
-        format!("purged\t{}", index(metrics.purged_index)),
-    ];
-    lines.extend(
-        metrics
-            .replication
-            .iter()
-            .map(|to| format!("follower {}\t{}", to.node_id, index(to.matched_index))),
-    );
-    Outcome::new(json, lines.join("\n"))
+    let progress = |to: &ReplicationProgress| json!({ "node_id": to.node_id.0, "matched_index": to.matched_index });
+    Outcome::record(&columns, metrics)
+        .with("node_id", metrics.node_id.0)
+        .with("leader", metrics.leader.map(|leader| leader.0))
+        .with("replication", metrics.replication.iter().map(progress).collect::<Value>())
 }
 
 #[cfg(test)]

@@ -1,46 +1,17 @@
 //! Prints the members of a cluster, with notes on full disks and on the feature level.
 
 use aspen_api::cluster::{ClusterMember, ClusterStateResult, Machine, MembersResult, member_name};
-use aspen_command::{Outcome, members};
-use net_console::Table;
-use serde_json::{Value, json};
+use aspen_command::{Columns, Outcome, Text, columns, members};
 
-fn node_json(node: &ClusterMember) -> Value {
-    json!({
-        "node_id": node.node_id.0,
-        "endpoint_id": node.addr.entity_id.to_string(),
-        "is_leader": node.is_leader,
-        "is_voter": node.is_voter,
-        "is_learner": node.is_learner,
-        "addrs": node.addr.addrs.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "top_level": node.top_level.map(|level| level.0),
-        "lacks_room": node.lacks_room,
-    })
-}
+/// The columns that `--verbose` adds to the table.
+const VERBOSE_COLUMNS: usize = 2;
 
-fn nodes_text(nodes: &[ClusterMember], machines: &[Machine], is_verbose: bool) -> String {
-    let titles = ["MACHINE", "ROLE", "ADDRESS", "NODE", "IDENTITY"];
-    let titles = &titles[..if is_verbose { 5 } else { 3 }];
-    let mut table = Table::new(titles);
-    for node in nodes {
-        let role = match (node.is_leader, node.is_voter) {
-            (true, _) => "leader",
-            (false, true) => "voter",
-            (false, false) => "learner",
-        };
-        let addrs: Vec<_> = node.addr.addrs.iter().map(ToString::to_string).collect();
-        let number = node.node_id.to_string();
-        let identity = node.addr.entity_id.to_string();
-        let cells = [
-            member_name(node.node_id, machines),
-            role.to_owned(),
-            addrs.join(","),
-            number,
-            identity,
-        ];
-        table.row(cells.into_iter().take(titles.len()));
+fn role(node: &ClusterMember) -> &'static str {
+    match (node.is_leader, node.is_voter) {
+        (true, _) => "leader",
+        (false, true) => "voter",
+        (false, false) => "learner",
     }
-    table.lines(usize::MAX).join("\n")
 }
 
 pub(super) fn status(told: &MembersResult, is_verbose: bool) -> Outcome {
@@ -57,20 +28,26 @@ pub(super) fn listed(
     machines: &[Machine],
     is_verbose: bool,
 ) -> Outcome {
-    let node = |node: &ClusterMember| {
-        let mut json = node_json(node);
-        json["name"] = member_name(node.node_id, machines).into();
-        if let Some(machine) = machines.iter().find(|machine| machine.node_id == node.node_id) {
-            json["machine"] = machine.name.as_str().into();
-        }
-        json
-    };
-    let nodes: Vec<_> = state.nodes.iter().map(node).collect();
-    let json = json!({ "nodes": nodes, "feature_level": state.level.0 });
+    let columns: Columns<ClusterMember> = columns!(|it| {
+        name "MACHINE": member_name(it.node_id, machines),
+        role: role(it),
+        addrs "ADDRESS": it.addr.addrs.iter().map(ToString::to_string).collect::<Vec<_>>();
+        node_id: it.node_id.0,
+        endpoint_id: it.addr.entity_id.to_string(),
+        machine: machines.iter().find(|machine| machine.node_id == it.node_id).map(|found| &found.name),
+        is_leader: it.is_leader,
+        is_voter: it.is_voter,
+        is_learner: it.is_learner,
+        top_level: it.top_level.map(|level| level.0),
+        lacks_room: it.lacks_room,
+    });
+    let count = columns.listed.len() + if is_verbose { VERBOSE_COLUMNS } else { 0 };
+    let text = Text::List(columns.layout().listing(count));
+    let outcome = Outcome::list(&columns, &state.nodes, "").with("feature_level", state.level.0);
     let notes: Vec<_> =
         held_back(state, machines).into_iter().chain(without_room(state, machines)).collect();
     let note = (!notes.is_empty()).then(|| notes.join("\n"));
-    Outcome { note, ..Outcome::new(json, nodes_text(&state.nodes, machines, is_verbose)) }
+    Outcome { text, note, ..outcome }
 }
 
 /// Which members' data disks are almost full.
@@ -122,8 +99,8 @@ pub(super) fn changed(
 #[cfg(test)]
 mod tests {
     use aspen_api::{Level, MemberId, Revision};
-    use aspen_command::Text;
     use net_types::{EntityId, PeerAddr};
+    use serde_json::json;
 
     use super::*;
 
@@ -152,21 +129,21 @@ mod tests {
         let outcome = listed(&state, &machines, true);
         let one = "01".repeat(32);
         let two = "02".repeat(32);
-        let expected = json!({ "nodes": [
+        let expected = json!({ "count": 2, "items": [
             { "node_id": 1, "endpoint_id": one, "is_leader": true, "is_voter": true,
               "is_learner": false, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "lacks_room": false, "machine": "db-1", "name": "db-1" },
+              "lacks_room": false, "machine": "db-1", "name": "db-1", "role": "leader" },
             { "node_id": 2, "endpoint_id": two, "is_leader": false, "is_voter": false,
               "is_learner": true, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "lacks_room": true, "name": "node-2" },
+              "lacks_room": true, "machine": null, "name": "node-2", "role": "learner" },
         ], "feature_level": 1 });
         assert_eq!(outcome.json, expected);
         let lines = format!(
-            "MACHINE  ROLE     ADDRESS      NODE  IDENTITY\n\
-             db-1     leader   127.0.0.1:1  1     {one}\n\
-             node-2   learner  127.0.0.1:1  2     {two}"
+            "MACHINE  ROLE     ADDRESS      NODE ID  ENDPOINT ID\n\
+             db-1     leader   127.0.0.1:1        1  {one}\n\
+             node-2   learner  127.0.0.1:1        2  {two}"
         );
-        assert_eq!(outcome.text, Text::Lines(lines));
+        assert_eq!(outcome.text.section(&outcome.json), lines);
         assert_eq!(changed(&state, &[], false).json["status"], "success");
         assert!(outcome.note.unwrap().contains("disk almost full: node-2."));
         let told = |age_ms, is_removed| {

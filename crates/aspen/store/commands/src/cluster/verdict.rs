@@ -4,10 +4,9 @@ use aspen_api::status::{GetVerdict, ListLost};
 use aspen_api::{ErrorCode, MemberId};
 use aspen_client::Client;
 use aspen_command::members::{known_members, member};
-use aspen_command::{Exit, Failure, Outcome, Text};
+use aspen_command::{Columns, Exit, Failure, Outcome, columns};
 use net_commands::Printer;
 use net_commands::health::{counted, listed, to_json, to_text};
-use net_console::Table;
 use net_health::{Condition, Status, Verdict};
 use net_host::health::{LostPage, LostUnit};
 use serde_json::json;
@@ -79,22 +78,16 @@ pub(super) async fn lost(client: &Client, printer: &Printer) -> Result<Outcome, 
 
 fn show_lost(LostPage { units, failures, .. }: &LostPage) -> Outcome {
     let is_lost = |unit: &LostUnit| unit.condition == Condition::Lost;
-    let mut table = Table::new(&["KIND", "STATE", "NAME"]);
-    for unit in units {
-        let state = if is_lost(unit) { "lost" } else { "unreachable" };
-        table.row([unit.kind.clone(), state.to_owned(), unit.name.replace('\n', "\\n")]);
-    }
-    let json = json!({ "lost": units, "failures": failures });
-    let mut outcome = Outcome::new(json, table.lines(usize::MAX).join("\n"));
-    if units.is_empty() {
-        outcome.text = Text::Nothing;
-    }
+    let columns: Columns<LostUnit> =
+        columns!(|it| { kind: it.kind, condition "STATE": it.condition, name: it.name });
+    let empty = if failures.is_empty() { "nothing is lost" } else { "cannot check all data" };
+    let mut outcome = Outcome::list(&columns, units, empty).with("failures", failures);
     if !units.iter().all(is_lost) {
         outcome = outcome.and_note("a member that does not answer may have the unreachable ones");
     }
     outcome = failures.iter().fold(outcome, |outcome, failure| outcome.and_note(failure));
     match (units.is_empty(), failures.is_empty()) {
-        (true, true) => outcome.with_note("nothing is lost"),
+        (true, true) => outcome,
         (true, false) => Outcome { exit: Exit::NotConnected, ..outcome },
         (false, _) => outcome.negative(),
     }

@@ -1,10 +1,11 @@
-//! `kv delete --prefix`: many keys, in transactions of bounded size.
+//! `kv rm --prefix`: many keys, in transactions of bounded size.
 
 use aspen_api::kv::{CountKeys, ScanKeys};
 use aspen_api::{ClusterTicket, KeyValueStore, Prefix};
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Exit, Failure, Outcome};
 use clap::Args;
+use net_commands::input::confirm;
 use serde_json::json;
 
 use super::ranges::{self, Cursor, parts};
@@ -18,8 +19,8 @@ pub(crate) struct DeleteOptions {
     /// Delete all keys that start with KEY. Rows of the cluster's systems stay, unless KEY names them.
     #[arg(long)]
     pub(super) prefix: bool,
-    /// Confirm the deletion. Without it, --prefix only says how many keys it would delete.
-    #[arg(long, requires = "prefix")]
+    /// Do not ask before deleting a prefix.
+    #[arg(long, short)]
     yes: bool,
     /// Show what --prefix would delete without deleting it.
     #[arg(long, requires = "prefix", conflicts_with = "yes")]
@@ -47,7 +48,7 @@ pub(super) async fn prefix(
     if options.dry_run || (!options.yes && !first.is_empty()) {
         let ScanKeys { range, consistency, .. } = request;
         let keys = CountKeys { range, continuation_token: None, consistency, revision };
-        let (count, _) = ranges::count(client, parts, keys).await?;
+        let (count, _) = ranges::count(client, parts.clone(), keys).await?;
         let named = if first.is_empty() {
             String::new()
         } else {
@@ -57,11 +58,17 @@ pub(super) async fn prefix(
         let at = ticket.peers().iter().flat_map(|peer| &peer.addrs).next();
         let at = at.map(ToString::to_string).unwrap_or_default();
         let what = format!("{count} keys{named} of the cluster at {at}");
-        if !options.dry_run {
-            return Err(Failure::usage(format!("this deletes {what}; add --yes to do it")));
+        if options.dry_run {
+            let json =
+                json!({ "status": "dry_run", "count": count, "first": first, "cluster": at });
+            return Ok(Outcome::new(json, format!("this would delete {what}")));
         }
-        let json = json!({ "status": "dry_run", "count": count, "first": first, "cluster": at });
-        return Ok(Outcome::new(json, format!("this would delete {what}")));
+        confirm(&format!("Delete {what}?")).map_err(|failure| match failure.exit {
+            Exit::Declined => failure,
+            _ => {
+                Failure { message: format!("this deletes {what}: {}", failure.message), ..failure }
+            }
+        })?;
     }
     let mut deleted = 0;
     for range in parts {

@@ -37,8 +37,8 @@ pub(super) fn decode(command: &mut KvCommand) -> Result<(), Failure> {
         | KvCommand::Set { key: typed, .. }
         | KvCommand::Cas { key: typed, .. }
         | KvCommand::Cad { key: typed, .. } => key(typed),
-        KvCommand::Delete { key: typed, .. } => prefix(typed),
-        KvCommand::Scan(options) => range(&mut options.range),
+        KvCommand::Rm { key: typed, .. } => prefix(typed),
+        KvCommand::Ls(options) => range(&mut options.range),
         KvCommand::Count { range: typed, .. } => range(typed),
         KvCommand::Changes(options) => range(&mut options.range),
         KvCommand::Watch(options) => range(&mut options.range),

@@ -154,7 +154,7 @@ fn read_json(reader: impl Read, sink: &mut Sink) -> Result<(), String> {
     }
 }
 
-/// One object, a key with its value or what `kv scan --json` prints, or a list of keys with values.
+/// One object, a key with its value or what `kv ls --json` prints, or a list of keys with values.
 struct Document<'s> {
     sink: &'s mut Sink,
     has_begun: &'s mut bool,
@@ -172,7 +172,7 @@ impl<'de> Visitor<'de> for Document<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with a key and a value, or with entries, or a list")
+        f.write_str("an object with a key and a value, or with items, or a list")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, elements: A) -> Result<(), A::Error> {
@@ -184,24 +184,24 @@ impl<'de> Visitor<'de> for Document<'_> {
         *self.has_begun = true;
         let mut key = None;
         let mut value = None;
-        let mut has_entries = false;
+        let mut has_items = false;
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
-                "entries" => {
+                "items" => {
                     map.next_value_seed(Entries(self.sink))?;
-                    has_entries = true;
+                    has_items = true;
                 }
                 "key" => key = Some(map.next_value()?),
                 "value" => value = Some(map.next_value()?),
                 _ => drop(map.next_value::<IgnoredAny>()?),
             }
         }
-        match (key, value, has_entries) {
+        match (key, value, has_items) {
             (Some(key), Some(value), false) => {
                 Record { key, value }.give(self.sink).map_err(de::Error::custom)
             }
             (None, None, true) => Ok(()),
-            _ => Err(de::Error::custom("an object has neither key and value nor entries")),
+            _ => Err(de::Error::custom("an object has neither key and value nor items")),
         }
     }
 }
@@ -267,7 +267,7 @@ mod tests {
             "a=1\n\nb=2=3\n",
             r#"{"key":"a","value":"1"} {"version":4,"key":"b","value":"2=3"}"#,
             r#"[{"key":"a","value":"1"},{"key":"b","value":"2=3"}]"#,
-            r#" {"entries":[{"key":"a","value":"1","version":9},{"key":"b","value":"2=3"}],"count":2}"#,
+            r#" {"items":[{"key":"a","value":"1","version":9},{"key":"b","value":"2=3"}],"count":2}"#,
         ] {
             assert_eq!(found(text).as_ref(), Ok(&expected), "{text}");
         }
@@ -279,8 +279,8 @@ mod tests {
     fn what_is_wrong_is_said_with_its_place() {
         for (text, expected) in [
             ("a=1\nb", "line 2: expected KEY=VALUE"),
-            (r#"{"key":"a"}"#, "neither key and value nor entries"),
-            (r#"{"entries":[{"key":"","value":""}]}"#, "the key is empty"),
+            (r#"{"key":"a"}"#, "neither key and value nor items"),
+            (r#"{"items":[{"key":"","value":""}]}"#, "the key is empty"),
             (r#"{"key":"a","value":"1"#, "EOF"),
         ] {
             let error = found(text).unwrap_err();

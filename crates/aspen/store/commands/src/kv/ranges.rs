@@ -56,7 +56,7 @@ impl Cursor {
         }
         if let Some(mut token) = token {
             let invalid =
-                || Failure::usage("invalid token: use the one that the last scan printed");
+                || Failure::usage("invalid token: use the one that the last list printed");
             let left = token.try_get_u8().ok().map(usize::from);
             parts.truncate(
                 left.filter(|left| (1..=parts.len()).contains(left)).ok_or_else(invalid)?,

@@ -1,19 +1,18 @@
-//! `kv scan`, `kv count` and `kv changes`: many rows, written as they come.
+//! `kv ls`, `kv count` and `kv changes`: many rows, written as they come.
 //!
 //! Invariant: memory holds one page, however much is read.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 
-use aspen_api::kv::{
-    Change, ChangesResult, Consistency, CountKeys, KeyValue, Order, ReadChanges, ScanKeys,
-};
+use aspen_api::kv::{Change, Consistency, CountKeys, KeyValue, Order, ReadChanges, ScanKeys};
 use aspen_api::{Key, KeyRange, Prefix, Revision};
 use aspen_client::Client;
 use aspen_command::options::ReadOptions;
 use aspen_command::values::{json_value, parse_token, shown_value, token_text};
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Failure, Outcome, Printer, streamed};
 use bytes::Bytes;
 use clap::Args;
+use net_commands::csv_row;
 use net_types::visible;
 use serde_json::{Value, json};
 
@@ -22,11 +21,14 @@ use super::show::{entry, existing, pair};
 
 /// Rows of one request. A page with large values has fewer.
 const PAGE_ROWS: u64 = 1_000;
+const ENTRY_KEYS: &[&str] =
+    &["key", "value", "version", "create_revision", "mod_revision", "expires_at_ms", "lease_id"];
+const CHANGE_KEYS: &[&str] = &["revision", "kind", "key", "value", "committed_at_ms"];
 
 /// Which keys.
 #[derive(Debug, Args)]
 pub(crate) struct RangeOptions {
-    /// Prefix of the keys [default: all keys]. Scan and count leave out the rows of the cluster's systems,
+    /// Prefix of the keys [default: all keys]. `ls` and `count` leave out the rows of the cluster's systems,
     /// unless the prefix names them, such as `_sys:`.
     #[arg(default_value = "", hide_default_value = true)]
     pub(super) prefix: Prefix,
@@ -81,25 +83,29 @@ pub(crate) struct ScanOptions {
     pub(crate) token: Option<Bytes>,
     #[command(flatten)]
     read: ReadOptions,
-    #[arg(from_global)]
-    json: bool,
 }
 
-/// Rows on stdout: lines, or the elements of a list in one JSON document.
-struct Rows {
+/// A list on stdout, as lines, JSON or CSV. It prints nothing before its first row or its end, so a failed
+/// request leaves stdout empty.
+struct Rows<'p> {
     out: BufWriter<io::StdoutLock<'static>>,
-    is_json: bool,
+    printer: &'p Printer,
+    /// The columns of CSV.
+    keys: &'static [&'static str],
     count: u64,
 }
 
-impl Rows {
-    /// Begins with the list called `name`.
-    fn start(is_json: bool, name: &str) -> io::Result<Self> {
-        let mut out = BufWriter::new(io::stdout().lock());
-        if is_json {
-            write!(out, "{{{}:[", Value::from(name))?;
+impl<'p> Rows<'p> {
+    fn new(printer: &'p Printer, keys: &'static [&'static str]) -> Self {
+        Self { out: BufWriter::new(io::stdout().lock()), printer, keys, count: 0 }
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        match self.count {
+            0 if self.printer.is_json() => write!(self.out, "{{\"items\":["),
+            0 if self.printer.is_csv() => writeln!(self.out, "{}", self.keys.join(",")),
+            _ => Ok(()),
         }
-        Ok(Self { out, is_json, count: 0 })
     }
 
     fn row(
@@ -107,27 +113,36 @@ impl Rows {
         line: impl FnOnce() -> String,
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
+        self.begin()?;
         let comma = if self.count > 0 { "," } else { "" };
         self.count += 1;
-        if self.is_json {
-            write!(self.out, "{comma}{}", visible(&json().to_string()))
-        } else {
-            writeln!(self.out, "{}", visible(&line()))
+        if self.printer.is_json() {
+            return write!(self.out, "{comma}{}", visible(&json().to_string()));
         }
+        let line = if self.printer.is_csv() { csv_row(self.keys, &json()) } else { line() };
+        if self.printer.is_csv() && !self.out.get_ref().is_terminal() {
+            return writeln!(self.out, "{line}");
+        }
+        writeln!(self.out, "{}", visible(&line))
     }
 
-    /// Ends the document with further fields.
-    fn finish(mut self, fields: &Value) -> io::Result<u64> {
-        if self.is_json {
-            let fields = fields.to_string();
-            writeln!(self.out, "],{}", fields.strip_prefix('{').unwrap_or(&fields))?;
+    /// Ends the list. JSON gets the count and the other `fields`.
+    fn finish(mut self, mut fields: Value) -> io::Result<()> {
+        self.begin()?;
+        if self.printer.is_json() {
+            fields["count"] = self.count.into();
+            writeln!(self.out, "],{}", &fields.to_string()[1..])?;
         }
-        self.out.flush().map(|()| self.count)
+        self.out.flush()
     }
 }
 
 /// Lists keys.
-pub(super) async fn scan(client: &Client, options: ScanOptions) -> Result<Outcome, Failure> {
+pub(super) async fn scan(
+    client: &Client,
+    printer: &Printer,
+    options: ScanOptions,
+) -> Result<Outcome, Failure> {
     let mut left = if options.all { u64::MAX } else { options.limit };
     let range = options.range.range()?;
     let request = ScanKeys {
@@ -138,26 +153,24 @@ pub(super) async fn scan(client: &Client, options: ScanOptions) -> Result<Outcom
         ..ScanKeys::newest(range.clone())
     };
     let mut cursor = Cursor::new(parts(&options.range.prefix, range), request, options.token)?;
-    let mut rows = None;
+    let mut rows = Rows::new(printer, ENTRY_KEYS);
     let mut revision = Revision(0);
     while left > 0
         && let Some(page) = cursor.next(client, left.min(PAGE_ROWS) as u32).await?
     {
-        (left, revision) = (left.saturating_sub(page.entries.len() as u64), page.revision);
-        let out = rows.take().map_or_else(|| Rows::start(options.json, "entries"), Ok);
-        let out = out.and_then(|mut out| {
-            for found in &page.entries {
-                out.row(|| line(found, options.keys_only), || json_of(found, options.keys_only))?;
-            }
-            Ok(out)
+        left = left.saturating_sub(page.entries.len() as u64);
+        revision = page.revision;
+        let written = page.entries.iter().try_for_each(|found| {
+            rows.row(|| line(found, options.keys_only), || json_of(found, options.keys_only))
         });
-        match out {
-            Ok(out) => rows = Some(out),
-            Err(error) => return aspen_command::streamed(Err(error)),
+        if let Err(error) = written {
+            return streamed(Err(error));
         }
     }
-    let token = cursor.token(client).await?;
-    aspen_command::streamed(rows.map_or(Ok(None), |rows| finish(rows, token.as_deref(), revision)))
+    let token = cursor.token(client).await?.as_deref().map(token_text);
+    let fields = json!({ "is_truncated": token.is_some(), "continuation_token": token, "revision": revision.0 });
+    let note = token.map(|token| format!("more keys follow: continue with --token {token}"));
+    streamed(rows.finish(fields).map(|()| note))
 }
 
 fn line(found: &KeyValue, is_keys_only: bool) -> String {
@@ -170,18 +183,6 @@ fn json_of(found: &KeyValue, is_keys_only: bool) -> Value {
         fields.remove("value");
     }
     shown
-}
-
-fn finish(rows: Rows, token: Option<&[u8]>, revision: Revision) -> io::Result<Option<String>> {
-    let token = token.map(token_text);
-    let fields = json!({
-        "count": rows.count,
-        "is_truncated": token.is_some(),
-        "continuation_token": token,
-        "revision": revision.0,
-    });
-    rows.finish(&fields)?;
-    Ok(token.map(|token| format!("more keys follow: continue with --token {token}")))
 }
 
 /// Counts keys.
@@ -208,46 +209,34 @@ pub(crate) struct ChangesOptions {
     /// First revision to list.
     #[arg(long, value_name = "REVISION")]
     since: Revision,
-    #[arg(from_global)]
-    json: bool,
 }
 
 /// Tells what happened to keys since a revision.
-pub(super) async fn changes(client: &Client, options: ChangesOptions) -> Result<Outcome, Failure> {
+pub(super) async fn changes(
+    client: &Client,
+    printer: &Printer,
+    options: ChangesOptions,
+) -> Result<Outcome, Failure> {
     let mut pages = client.pages(ReadChanges {
         consistency: Consistency::Linearizable,
         ..ReadChanges::since(options.range.range()?, options.since)
     });
-    let mut rows: Option<Rows> = None;
+    let mut rows = Rows::new(printer, CHANGE_KEYS);
+    let mut revision = 0;
     while let Some(page) = pages.next().await {
         let page = page?;
-        match tell(options.json, &mut rows, &page) {
-            Ok(false) => {}
-            Ok(true) => {
-                let next = page.revision.0 + 1;
-                return aspen_command::streamed(Ok(Some(format!("continue with --since {next}"))));
-            }
-            Err(error) => return aspen_command::streamed(Err(error)),
+        let written =
+            page.changes.iter().try_for_each(|it| rows.row(|| change_line(it), || change_json(it)));
+        if let Err(error) = written {
+            return streamed(Err(error));
+        }
+        revision = page.revision.0;
+        if page.up_to >= page.revision {
+            break;
         }
     }
-    aspen_command::streamed(Ok(None))
-}
-
-/// Writes a page of changes; whether it was the last.
-fn tell(is_json: bool, rows: &mut Option<Rows>, page: &ChangesResult) -> io::Result<bool> {
-    let mut out = match rows.take() {
-        Some(rows) => rows,
-        None => Rows::start(is_json, "changes")?,
-    };
-    for change in &page.changes {
-        out.row(|| change_line(change), || change_json(change))?;
-    }
-    if page.up_to < page.revision {
-        *rows = Some(out);
-        return Ok(false);
-    }
-    let fields = json!({ "count": out.count, "revision": page.revision.0 });
-    out.finish(&fields).map(|_| true)
+    let note = format!("continue with --since {}", revision + 1);
+    streamed(rows.finish(json!({ "revision": revision })).map(|()| Some(note)))
 }
 
 pub(super) fn change_line(change: &Change) -> String {

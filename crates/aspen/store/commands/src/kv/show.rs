@@ -87,7 +87,7 @@ pub(super) fn batch_read(keys: &[Key], result: &BatchReadResult) -> Outcome {
     let results: Vec<_> = items().map(|(key, item)| existing(key, item)).collect();
     let lines: Vec<_> = items().filter_map(|(key, item)| Some(pair(key, item?))).collect();
     let missing = keys.len() - lines.len();
-    let outcome = Outcome::new(json!({ "count": results.len(), "results": results }), "");
+    let outcome = Outcome::new(net_commands::list_json(results), "");
     let outcome = Outcome { text: Text::lines(&lines), ..outcome };
     match missing {
         0 => outcome,
@@ -167,7 +167,7 @@ mod tests {
     fn batches_have_their_shapes() {
         let result = BatchReadResult { items: vec![Some(item(b"v")), None], revision: Revision(9) };
         let outcome = batch_read(&[key("a"), key("b")], &result);
-        let expected = json!({ "count": 2, "results": [
+        let expected = json!({ "count": 2, "items": [
             { "key": "a", "does_exist": true, "value": "v", "version": 2, "create_revision": 5,
               "mod_revision": 9 },
             { "key": "b", "does_exist": false, "value": null },

@@ -30,19 +30,21 @@ pub(crate) struct WatchOptions {
     /// Exit after this many changes. Changes of one revision stay together, so there may be more.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    #[arg(from_global)]
-    json: bool,
 }
 
 /// Writes changes until it is interrupted, the reader is gone, or enough were shown.
-pub(super) async fn watch(client: &Client, options: WatchOptions) -> Result<Outcome, Failure> {
+pub(super) async fn watch(
+    client: &Client,
+    is_json: bool,
+    options: WatchOptions,
+) -> Result<Outcome, Failure> {
     tokio::select! {
-        followed = follow(client, options) => followed,
+        followed = follow(client, is_json, options) => followed,
         () = output_closed() => aspen_command::streamed(Ok(None)),
     }
 }
 
-async fn follow(client: &Client, options: WatchOptions) -> Result<Outcome, Failure> {
+async fn follow(client: &Client, is_json: bool, options: WatchOptions) -> Result<Outcome, Failure> {
     let range = options.range.range()?;
     // Also with --since: this request does not wait, so a cluster that is down is noticed within --timeout.
     let next = next_revision(client, range.clone()).await?;
@@ -63,7 +65,7 @@ async fn follow(client: &Client, options: WatchOptions) -> Result<Outcome, Failu
             }
             failure
         })?;
-        match show(&page, &options, &mut left) {
+        match show(&page, is_json, &options, &mut left) {
             Ok(()) if left > 0 => {}
             Ok(()) => break,
             Err(error) => return aspen_command::streamed(Err(error)),
@@ -88,13 +90,18 @@ fn shown(changes: &[Change], left: u64) -> usize {
     wanted + rest.iter().take_while(|change| change.revision == changes[last].revision).count()
 }
 
-fn show(page: &ChangesResult, options: &WatchOptions, left: &mut u64) -> io::Result<()> {
+fn show(
+    page: &ChangesResult,
+    is_json: bool,
+    options: &WatchOptions,
+    left: &mut u64,
+) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let count = shown(&page.changes, *left);
     *left = left.saturating_sub(count as u64);
     for (at, change) in page.changes[..count].iter().enumerate() {
         let previous = page.previous.get(at).and_then(Option::as_ref);
-        let line = if options.json {
+        let line = if is_json {
             let mut shown = change_json(change);
             if options.previous {
                 let item = previous.map(|item| existing(&change.key, Some(item)));

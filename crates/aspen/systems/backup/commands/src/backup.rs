@@ -10,25 +10,30 @@ use aspen_backup::{
 };
 use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Session, Text};
+use aspen_command::{Columns, Failure, Outcome, Session, Text, columns};
 use aspen_logs::{ClusterLogs, Intent};
 use clap::{Args, Subcommand};
 use data_encoding::HEXLOWER;
 use net_backup::{BackupKey, Restore, is_s3};
 use net_commands::attach::Role;
 use net_commands::backup::{self, ArchiveCommand, Create, RestoreOnly, finish, key_notice, watch};
-use net_commands::{Column, Mesh, Printer};
+use net_commands::{Mesh, Printer};
 use net_types::Progress;
-use serde_json::{Value, json};
+use serde_json::json;
 
-const COLUMNS: &[Column] = &[
-    ("LOCATION", "location"),
-    ("CRON", "cron"),
-    ("KEEP", "keep"),
-    ("LAST BACKUP", "last_backup"),
-    ("NEXT", "next"),
-    ("FAILURE", "failure"),
-];
+const SCHEDULE: Columns<BackupSchedule> = columns!(|it| {
+    location: it.location,
+    cron: it.cron,
+    keep: NonZeroU64::new(it.keep),
+    last_backup: it.last_backup,
+    next: aspen_schedules::local_time(it.due_ms, &it.timezone),
+    failure: it.failure;
+    failure_count: it.failure_count,
+    last_backup_ms: it.last_backup_ms,
+    due_ms: it.due_ms,
+    timezone: it.timezone,
+    credentials: it.credentials,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -37,17 +42,12 @@ pub(crate) enum BackupCommand {
 Examples:
   aspen backup create ./backups
   aspen backup create s3://offsite/aspen --keep 14
-  aspen start --data-dir ./new --restore ./backups          a new cluster with all data
-  aspen mesh start --restore ./backups                     a new mesh with all data")]
+  aspen start --data-dir ./new --restore ./backups    a new cluster with all data
+  aspen mesh start --restore ./backups                a new mesh with all data")]
     Create(Create),
-    /// Have the cluster back itself up, or list the schedules. The first backup begins at once.
-    #[command(after_help = "\
-Examples:
-  aspen secret put backup/s3 AWS_ACCESS_KEY_ID=.. AWS_SECRET_ACCESS_KEY=.. AWS_ENDPOINT_URL=https://..
-  aspen backup schedule s3://offsite/aspen --cron \"0 3 * * *\" --keep 14 --credentials backup/s3
-  aspen backup schedule                                list the schedules
-  aspen backup schedule s3://offsite/aspen --remove")]
-    Schedule(Schedule),
+    /// Have the cluster back itself up.
+    #[command(subcommand)]
+    Schedule(ScheduleCommand),
     /// Undo a mistake in the running cluster: bring back keys, a bucket, a repository, a volume, a log or a
     /// file.
     ///
@@ -71,31 +71,55 @@ Examples:
     Archive(ArchiveCommand),
 }
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum ScheduleCommand {
+    /// Create a schedule, or replace that of the location. The first backup begins at once.
+    #[command(
+        alias = "set",
+        after_help = "\
+Example:
+  aspen secret put backup/s3 AWS_ACCESS_KEY_ID=.. AWS_SECRET_ACCESS_KEY=.. AWS_ENDPOINT_URL=https://..
+  aspen backup schedule create s3://offsite/aspen --cron \"0 3 * * *\" --keep 14 --credentials backup/s3"
+    )]
+    Create(NewSchedule),
+    /// List the schedules, with their last backups and failures.
+    #[command(after_help = "Example:\n  aspen backup schedule ls")]
+    Ls,
+    /// Show a schedule.
+    #[command(after_help = "Example:\n  aspen backup schedule show s3://offsite/aspen")]
+    Show {
+        /// The location of its backups.
+        location: String,
+    },
+    /// Remove a schedule. Its backups stay.
+    #[command(after_help = "Example:\n  aspen backup schedule rm s3://offsite/aspen")]
+    Rm {
+        /// The location of its backups.
+        location: String,
+    },
+}
+
 #[derive(Debug, Args)]
-pub(crate) struct Schedule {
+pub(crate) struct NewSchedule {
     /// s3://BUCKET/PREFIX, or a folder that all members have mounted at the same path.
-    #[arg(requires = "change")]
-    location: Option<String>,
+    location: String,
     /// When: minute, hour, day, month and weekday.
-    #[arg(long, value_name = "EXPRESSION", requires = "location", group = "change")]
-    cron: Option<String>,
-    /// The time zone of --cron [default: UTC]
-    #[arg(long, value_name = "ZONE", requires = "cron", conflicts_with = "remove")]
-    timezone: Option<String>,
+    #[arg(long, value_name = "EXPRESSION")]
+    cron: String,
+    /// The time zone of --cron.
+    #[arg(long, value_name = "ZONE", default_value = "UTC")]
+    timezone: String,
     /// Remove all but the newest scheduled backups [default: keep all]
-    #[arg(long, value_name = "COUNT", requires = "cron", conflicts_with = "remove")]
+    #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroU64>,
     /// The secret with the fields AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_ENDPOINT_URL and AWS_REGION
     /// [default: these variables in the environment of each node]
-    #[arg(long, value_name = "SECRET", requires = "cron", conflicts_with = "remove")]
+    #[arg(long, value_name = "SECRET")]
     credentials: Option<String>,
     /// The key that encrypts the backups. It is created if it is missing [default: backup.key in your config
     /// folder]
-    #[arg(long, value_name = "FILE", requires = "cron", conflicts_with = "remove")]
+    #[arg(long, value_name = "FILE")]
     backup_key_file: Option<PathBuf>,
-    /// Remove the schedule. Its backups stay.
-    #[arg(long, requires = "location", group = "change")]
-    remove: bool,
 }
 
 pub(crate) async fn run(session: &Session, command: BackupCommand) -> Result<Outcome, Failure> {
@@ -117,7 +141,7 @@ pub(crate) async fn run(session: &Session, command: BackupCommand) -> Result<Out
             let create = aspen_backup::create(client, &archive, progress.clone());
             finish(&archive, &watch(printer, &progress, create).await?, options, printer).await?;
         }
-        BackupCommand::Schedule(options) => schedule(session.client()?, options, printer).await?,
+        BackupCommand::Schedule(command) => return schedule(session.client()?, command).await,
         BackupCommand::Restore { options, delete } => {
             let paths = session.mesh(false)?;
             let opened =
@@ -184,32 +208,40 @@ async fn restore(
     )
 }
 
-fn row(schedule: &BackupSchedule) -> Value {
-    let mut row = json!(schedule);
-    row["next"] = json!(aspen_schedules::local_time(schedule.due_ms, &schedule.timezone));
-    row["keep"] = json!(NonZeroU64::new(schedule.keep));
-    row
+/// A location as the cluster stores it: the path of a folder is absolute.
+fn normalised(location: &str) -> String {
+    let folder = std::path::absolute(location).ok().filter(|_| !location.contains("://"));
+    let location = folder.map_or(location.to_owned(), |folder| folder.display().to_string());
+    location.trim_end_matches('/').to_owned()
 }
 
-async fn schedule(client: &Client, options: &Schedule, printer: &Printer) -> Result<(), Failure> {
-    let Some(location) = &options.location else {
-        let all = client.send(ListBackupSchedules {}).await?.schedules;
-        return printer.table(&all.iter().map(row).collect(), COLUMNS);
-    };
-    let folder = std::path::absolute(location).ok().filter(|_| !location.contains("://"));
-    let location = folder.map_or(location.clone(), |folder| folder.display().to_string());
-    let location = location.trim_end_matches('/').to_owned();
-    let Some(cron) = options.cron.clone() else {
-        client.send(RemoveBackupSchedule { location: location.clone() }).await?;
-        return printer
-            .result(&json!({ "location": location, "was_removed": true }), &Text::Nothing);
-    };
+async fn schedule(client: &Client, command: &ScheduleCommand) -> Result<Outcome, Failure> {
+    let all = async || client.send(ListBackupSchedules {}).await.map(|list| list.schedules);
+    match command {
+        ScheduleCommand::Create(options) => create_schedule(client, options).await,
+        ScheduleCommand::Ls => Ok(Outcome::list(&SCHEDULE, all().await?, "no schedules")),
+        ScheduleCommand::Show { location } => {
+            let location = normalised(location);
+            let found = all().await?.into_iter().find(|it| it.location == location);
+            let missing = format!("{location} has no schedule; see `aspen backup schedule ls`");
+            let found = found.ok_or_else(|| Failure::not_found(missing))?;
+            Ok(Outcome::record(&SCHEDULE, &found).with_sections(&["due_ms"], []))
+        }
+        ScheduleCommand::Rm { location } => {
+            let location = normalised(location);
+            client.send(RemoveBackupSchedule { location: location.clone() }).await?;
+            Ok(Outcome::new(json!({ "location": location, "was_removed": true }), "removed"))
+        }
+    }
+}
+
+async fn create_schedule(client: &Client, options: &NewSchedule) -> Result<Outcome, Failure> {
     let file = backup::key_file(options.backup_key_file.clone())?;
     let key = BackupKey::load_or_create(&file)?;
     let schedule = BackupSchedule {
-        location,
-        cron,
-        timezone: options.timezone.clone().unwrap_or_else(|| "UTC".to_owned()),
+        location: normalised(&options.location),
+        cron: options.cron.clone(),
+        timezone: options.timezone.clone(),
         keep: options.keep.map_or(0, NonZeroU64::get),
         credentials: options.credentials.clone(),
         due_ms: 0,
@@ -218,19 +250,19 @@ async fn schedule(client: &Client, options: &Schedule, printer: &Printer) -> Res
         failure: None,
         failure_count: 0,
     };
-    let set = client
-        .send(SetBackupSchedule { schedule, key: SecretText::new(HEXLOWER.encode(key.as_bytes())) })
-        .await?;
+    let secret = SecretText::new(HEXLOWER.encode(key.as_bytes()));
+    let set = client.send(SetBackupSchedule { schedule, key: secret }).await?;
     let text = format!(
-        "the first backup to {} begins now; `aspen backup schedule` shows its result",
+        "the first backup to {} begins now; `aspen backup schedule ls` shows its result",
         set.location
     );
-    printer.result(&row(&set), &Text::Lines(text))?;
-    printer.note(&key_notice(&file, &key));
-    printer
-        .note("Also keep the seal key (--seal-key-file): no backup has it, and secrets need it.");
-    if !is_s3(&set.location) {
-        printer.note("Any member may lead, so each one must have this folder.");
-    }
-    Ok(())
+    let outcome =
+        Outcome::new(SCHEDULE.json(&set), text).with_note(key_notice(&file, &key)).and_note(
+            "Also keep the seal key (--seal-key-file): no backup has it, and secrets need it.",
+        );
+    Ok(if is_s3(&set.location) {
+        outcome
+    } else {
+        outcome.and_note("Any member may lead, so each one must have this folder.")
+    })
 }

@@ -86,7 +86,7 @@ pub(crate) fn fault(schedule: &BackupSchedule, now_ms: u64) -> Option<String> {
     let late_ms = now_ms.saturating_sub(schedule.due_ms);
     match &schedule.failure {
         Some(why) => Some(format!(
-            "the backup to {location} has failed (see `aspen backup schedule`): {why}"
+            "the backup to {location} has failed (see `aspen backup schedule ls`): {why}"
         )),
         None if Duration::from_millis(late_ms) > OVERDUE_AFTER => Some(format!(
             "the backup to {location} is {} hours late. See the leader's log",
@@ -223,7 +223,7 @@ pub(crate) async fn remove(
         let absent = || {
             ApiError::new(
                 ErrorCode::NotFound,
-                format!("{location} has no schedule; `aspen backup schedule` lists them"),
+                format!("{location} has no schedule; `aspen backup schedule ls` lists them"),
             )
         };
         txn.get(&SCHEDULES, location).await?.ok_or_else(absent)?;

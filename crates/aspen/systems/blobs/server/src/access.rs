@@ -75,7 +75,7 @@ impl Clients {
         self.0.read(&node, most).flatten().unwrap_or(Access::Nothing)
     }
 
-    /// The team whose share of the room a node uses. It outlasts the grant, which may end during a call.
+    /// The team whose quota of the space a node uses. It outlasts the grant, which may end during a call.
     pub fn team(&self, node: NodeId) -> Option<String> {
         self.0.read(&node, |grants| grants.team.clone())?
     }

@@ -78,7 +78,7 @@ async fn deliver(
             reservation.iter_mut().for_each(|reservation| reservation.moved(len));
         }
     }
-    // Once the channel has room again, the answer has taken the last part.
+    // Once the channel has space again, the answer has taken the last part.
     wait(reservation.as_mut(), tell.reserve()).await.ok()?.ok().map(drop)
 }
 

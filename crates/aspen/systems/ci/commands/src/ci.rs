@@ -13,9 +13,9 @@ use aspen_ci::limits::{MAX_PIPELINE_BYTES, MAX_RUN_PAGE};
 use aspen_ci::requests::{CancelRun, GetRun, ListRuns, ReadArtifact, RepeatRun, StartRun};
 use aspen_ci::{Pipeline, Run};
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, ended_with};
+use aspen_command::{Failure, Globals, Outcome, Session, ended_with};
 use aspen_forge::RepoName;
-use aspen_forge_commands::forge::{failed, git, repo_or_origin};
+use aspen_forge_commands::forge::{git, repo_or_origin};
 use clap::{Args, Subcommand};
 use net_commands::process::Signals;
 use net_console::size;
@@ -32,20 +32,16 @@ pub(crate) struct CiArguments {
     /// The repository [default: that of the clone in this folder]
     #[arg(long, global = true, env = "ASPEN_REPO", value_name = "TEAM/NAME")]
     repo: Option<RepoName>,
-    #[arg(from_global)]
-    json: bool,
-    #[arg(from_global)]
-    quiet: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum CiCommand {
     /// List the runs of a repository, newest first.
     #[command(
-        visible_alias = "ls",
-        after_help = "Examples:\n  aspen ci runs team/app\n  aspen ci runs --patch 3"
+        alias = "runs",
+        after_help = "Examples:\n  aspen ci ls team/app\n  aspen ci ls --patch 3"
     )]
-    Runs {
+    Ls {
         /// The repository [default: that of the clone in this folder]
         #[arg(value_name = "REPO")]
         name: Option<RepoName>,
@@ -182,22 +178,20 @@ impl Named {
     }
 }
 
-impl CiArguments {
-    /// Carries out a command that needs no cluster.
-    pub(crate) fn offline(&self) -> Option<Result<Outcome, Failure>> {
-        let CiCommand::Check { file } = &self.command else { return None };
-        Some(check(file.clone()))
+pub(super) async fn run(session: &Session, arguments: CiArguments) -> Result<Outcome, Failure> {
+    let CiArguments { command, repo } = arguments;
+    // This command needs no cluster.
+    if let CiCommand::Check { file } = command {
+        return check(file);
     }
-}
-
-pub(super) async fn run(client: &Client, arguments: CiArguments) -> Result<Outcome, Failure> {
-    let CiArguments { command, repo, json: is_json, quiet: is_quiet } = arguments;
+    let client = aspen_forge_commands::forge::client(session)?;
+    let Globals { json: is_json, quiet: is_quiet, .. } = session.globals;
     let logs = |should_follow| Logs { client, should_follow, is_json, is_quiet };
     let started = async |run: Run, follow: bool| {
         if follow { logs(true).of_new(run).await } else { Ok(show::started(&run)) }
     };
     match command {
-        CiCommand::Runs { name, patch, limit } => {
+        CiCommand::Ls { name, patch, limit } => {
             let list = ListRuns {
                 patch,
                 limit: Some(limit),
@@ -217,7 +211,7 @@ pub(super) async fn run(client: &Client, arguments: CiArguments) -> Result<Outco
             let old = named.read(client, repo).await?.summary;
             let run = client.send(CancelRun { repo: old.repo, number: old.number }).await?;
             let verb = if run.summary.status.is_final() { "has stopped" } else { "is stopping" };
-            Ok(Outcome::new(show::json(&run), format!("the run {} {verb}", run.summary.id())))
+            Ok(show::details(&run).with_text(format!("the run {} {verb}", run.summary.id())))
         }
         CiCommand::Rerun { named, follow } => {
             let old = named.read(client, repo).await?.summary;
@@ -276,9 +270,10 @@ async fn save(
         }
         return download(client, run, job, &mut io::stdout()).await.map(|_| ended_with(0));
     }
-    let cannot = |error: io::Error| failed(format!("cannot write {}: {error}", path.display()));
+    let cannot =
+        |error: io::Error| Failure::other(format!("cannot write {}: {error}", path.display()));
     if path.exists() {
-        return Err(failed(format!(
+        return Err(Failure::other(format!(
             "{} exists already; remove it, or name another file with -o",
             path.display()
         )));
@@ -307,7 +302,7 @@ async fn download(
     loop {
         let bytes = client.send(read.clone()).await?.bytes;
         let written = out.write_all(&bytes).and_then(|()| out.flush());
-        written.map_err(|error| failed(format!("cannot write the archive: {error}")))?;
+        written.map_err(|error| Failure::other(format!("cannot write the archive: {error}")))?;
         if bytes.is_empty() {
             return Ok(read.from);
         }

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 /// Unfinished runs of a cluster. The leader has the file of each in memory, and waits for each submitted job.
 pub const MAX_ACTIVE_RUNS: usize = 500;
-/// Unfinished runs of a repository, so that it leaves room for the others. Further runs fail at once.
+/// Unfinished runs of a repository, so that it leaves space for the others. Further runs fail at once.
 pub const MAX_ACTIVE_RUNS_OF_REPO: usize = 48;
 /// The part of [`MAX_ACTIVE_RUNS`] that only protected refs get, so that unreviewed commits stop no release.
 pub const RESERVED_RUNS: usize = 100;

@@ -53,7 +53,7 @@ impl Pipelines {
         let rows = self.load(RunId { repo: self.forge.repo(repo).await?.id, number }).await?;
         rows.ok_or_else(|| {
             not_found(format!(
-                "there is no run {repo}/{number}; list the runs with: aspen ci runs {repo}"
+                "there is no run {repo}/{number}; list the runs with: aspen ci ls {repo}"
             ))
         })
     }

@@ -271,9 +271,9 @@ mod tests {
             ..LockHolder::default()
         };
         ClusterStatus {
-            summary: "1 of 2 nodes are up, node 1234567891 (db-1) leads".into(),
+            summary: "1 of 2 nodes are up, db-1 leads".into(),
             reasons: vec![
-                "Node 1234567891 (db-1): node 1234567892 (db-2) does not answer. Start it again"
+                "db-2: does not answer. Reads and writes still work. Fewer copies: 3 objects. Start it again"
                     .into(),
             ],
             member_count: 2,
@@ -292,7 +292,8 @@ mod tests {
         let lines = lines(&status(), 80);
         assert!(lines.iter().all(|line| line.chars().count() <= 80), "{lines:#?}");
         for shown in [
-            "! Node 1234567891 (db-1): node 1234567892 (db-2) does not answer. Start it again",
+            "! db-2: does not answer. Reads and writes still work. Fewer copies: 3 objects.",
+            "  Start it again",
             "db-1     follower        2 h  0.1.0    45 MiB  1,234       0",
             "db-2     SILENT 75 s       -  0.1.0         -      -       0",
             "read     0.25 ms    -",

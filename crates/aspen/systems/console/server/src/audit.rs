@@ -16,7 +16,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use maud::{Markup, html};
 pub(crate) use mesh::MeshAudit;
-use net_operators::describe::AuditLine;
+use net_operators::describe::AuditDescription;
 
 use crate::limits::{LATEST_ACTIONS, MAX_SEARCHED_AUDIT_ENTRIES};
 
@@ -36,7 +36,7 @@ struct Filter {
 }
 
 impl Filter {
-    fn takes(&self, deed: &AuditLine) -> bool {
+    fn takes(&self, deed: &AuditDescription) -> bool {
         // A delegated token is called `alice/ci`, and an operator's name may follow.
         let is_by = deed
             .by
@@ -48,7 +48,7 @@ impl Filter {
 }
 
 struct Found {
-    deeds: Vec<Arc<AuditLine>>,
+    deeds: Vec<Arc<AuditDescription>>,
     /// Where the rows and the mesh continue.
     next: Option<[Position; 2]>,
     /// What may be missing, and why.
@@ -60,7 +60,7 @@ async fn rows(
     visit: &Visit,
     before: Position,
     most: usize,
-) -> Result<(Vec<(Position, Arc<AuditLine>)>, bool), ApiError> {
+) -> Result<(Vec<(Position, Arc<AuditDescription>)>, bool), ApiError> {
     let Some(range) = AUDIT.scan().before(&(Hex(before.0), Hex(before.1))).range()? else {
         return Ok((Vec::new(), false));
     };
@@ -74,7 +74,7 @@ async fn rows(
         let AuditLine { at_ms, by, what, effect } = row.value;
         Ok((
             (row.key.0.0, row.key.1.0),
-            Arc::new(AuditLine { at_ms, by, what, effect: effect.word() }),
+            Arc::new(AuditDescription { at_ms, by, what, effect: effect.word() }),
         ))
     });
     Ok((rows.collect::<Result<_, ApiError>>()?, has_more))
@@ -130,14 +130,14 @@ async fn find(
     Ok(Found { deeds, next, gap })
 }
 
-fn author(deed: &AuditLine) -> Markup {
+fn author(deed: &AuditDescription) -> Markup {
     html! {
         @if deed.by.is_empty() { span.soft { "(no token)" } }
         @else { a href=(link("/audit", &[("who", deed.by.as_bytes())])) { (visible(&deed.by)) } }
     }
 }
 
-fn effect(deed: &AuditLine) -> Markup {
+fn effect(deed: &AuditDescription) -> Markup {
     let tone = match deed.effect {
         "done" => "good",
         "failed" | "refused" => "bad",
@@ -187,10 +187,10 @@ async fn list(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> PageResult
         td.soft { (when(deed.at_ms, visit.now_ms())) } td { (author(deed)) } td.wrap { (visible(&deed.what)) } td { (effect(deed)) }
     } } };
     let page = match &*who {
-        "" => Page::new("Audit").command(["audit"]),
+        "" => Page::new("Audit").command(["admin", "audit"]),
         who => Page::new(format!("Actions of {who}"))
             .under("Audit", "/audit")
-            .command(["audit", "--who", who]),
+            .command(["admin", "audit", "--who", who]),
     };
     page.show(html! {
         (search("q", &text, "Search names and actions", &[("who", who.as_bytes())]))

@@ -142,7 +142,7 @@ async fn show(visit: Visit) -> PageResult {
         @if daemon.is_wanted { a.button href=(link("/daemons/nodes", &fields)) { "Move" } (button("/daemons/stop", &fields, "Stop")) }
         @else { (button("/daemons/start", &fields, "Start")) }
     } });
-    page.command(["daemon", "status", &name]).command(["daemon", "logs", &name]).show(html! {
+    page.command(["daemon", "show", &name]).command(["daemon", "logs", &name]).show(html! {
         div #daemon data-live[is_live] {
             (about(&visit, &members, &daemon))
             (tabs("Events", views.into_iter().skip(daemon.settings.output.is_none().into())))

@@ -157,7 +157,7 @@ fn backups(backups: Option<&Backups>, now_ms: u64) -> Markup {
     html! { ul.box.feed {
         @if schedules.is_empty() { li {
             p { "No backup is scheduled. This command shows how to begin:" }
-            (commands(&["aspen backup schedule --help"]))
+            (commands(&["aspen backup schedule create --help"]))
         } }
         @for it in schedules { li {
             b.grow { (visible(&it.location)) }

@@ -120,7 +120,7 @@ async fn list(visit: Visit) -> PageResult {
         @if !found.is_empty() {
             (table(&["Name", "Kind", "Rights", " Tokens", "Last token ends", "Added"], rows))
         } @else if has_logins(&visit) {
-            (empty("No names found", "Each person gets a login of their own.", &["aspen user add alice --role developer"]))
+            (empty("No names found", "Each person gets a login of their own.", &["aspen user create alice --role developer"]))
         }
         (pager(None, next))
     })
@@ -168,7 +168,7 @@ async fn show(visit: Visit) -> PageResult {
 async fn new(visit: Visit) -> PageResult {
     visit.person.require(&aspen_api::Needs::Admin("create tokens"))?;
     let page = Page::new("Add a person or program").under("People", "/people");
-    let page = page.command(["user", "add", "alice", "--role", "developer"]);
+    let page = page.command(["user", "create", "alice", "--role", "developer"]);
     page.command(["token", "create", "billing", "--capability", "read:billing/"]).show(html! {
         form.card.stack.narrow method="post" action="/people/add" {
             label { "Name" input name="name" required autofocus autocapitalize="none" autocomplete="off"; }
@@ -299,7 +299,7 @@ async fn remove(visit: Visit, form: Form) -> PageResult {
         }
     };
     form.confirm(
-        below(&name, format!("Remove {name}?")).command(["user", "rm", &name]),
+        below(&name, format!("Remove {name}?")).command(["user", "rm", &name, "--yes"]),
         preview,
         "Remove",
     )?;

@@ -24,9 +24,9 @@ def add_keys(cluster, pattern, count):
 def fill(cluster):
     # Hooks submit jobs far faster than a process for each.
     for name in "ab":
-        cluster.cli("hook", "add", name, "--on", "kv:job/*", "--job", name)
+        cluster.cli("hook", "create", name, "--on", "kv:job/*", "--job", name)
     add_keys(cluster, "job/{}", 500 * PERCENT)
-    pending = lambda: time.sleep(2) or sum(it["pending"] for it in cluster.json("job", "status")["types"])
+    pending = lambda: time.sleep(2) or sum(it["pending"] for it in cluster.json("job", "status")["items"])
     eventually(lambda: pending() >= 1_000 * PERCENT, 900)
     add_keys(cluster, "flat/{}", 5_000 * PERCENT)
     add_keys(cluster, "tree/{}/leaf", 4_500 * PERCENT)

@@ -218,7 +218,7 @@ class Logs(Data):
         own, foreign = f"{self.name}/own", f"{self.name}/foreign"
         for log in own, foreign:
             self.cli("log", "append", log, "x")
-        other_id = self.cluster.json("log", "status", foreign)["id"]
+        other_id = self.cluster.json("log", "show", foreign)["id"]
         page = self.open("/logs", self.cluster.login(*(f"log-read:{it}" for it in (own, other_id[:8], "sy", "daemo"))))
         expect(page.locator("tbody a")).to_have_text([own])
         press(page, own)
@@ -257,4 +257,4 @@ class Daemons(Data):
         expect(page.locator("dd .badge")).to_have_text("stopped")
         press(page, "Start")
         expect(page.locator("dd .badge")).to_have_text("running")
-        eventually(lambda: f"move the daemon {name} to {target}" in self.cli("audit", "--who", owner.name))
+        eventually(lambda: f"move the daemon {name} to {target}" in self.cli("admin", "audit", "--who", owner.name))

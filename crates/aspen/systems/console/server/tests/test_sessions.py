@@ -17,7 +17,7 @@ class Sessions(Case):
             page.get_by_role("button", name="Log in").click()
             expect(page.locator(shown)).to_be_visible()
         expect(page).to_have_url("/tables?q=job")
-        self.cli("token", "revoke", login.name)
+        self.cli("token", "revoke", login.name, "--yes")
         eventually(lambda: page.reload().status == 401)
 
     def test_a_form_that_was_held_open_ends_with_its_token(self):
@@ -27,7 +27,7 @@ class Sessions(Case):
         door = http.client.HTTPSConnection("127.0.0.1", 7081, context=ssl._create_unverified_context())
         self.addCleanup(door.close)
         door.request("POST", "/logs/append", headers={"Cookie": cookie, "Origin": address(1), "Content-Length": len(body)})
-        self.cli("token", "revoke", login.name)
+        self.cli("token", "revoke", login.name, "--yes")
         eventually(lambda: page.reload().status == 401)
         door.send(body)
         self.assertEqual(door.getresponse().status, 401)

@@ -9,6 +9,7 @@ pub mod keys;
 pub mod limiter;
 pub mod limits;
 pub mod lock;
+pub mod objects;
 pub mod queue;
 pub mod registry;
 pub mod rwlock;
@@ -28,5 +29,6 @@ pub fn each_request(visitor: &mut impl RequestVisitor) {
     barrier::each_request(visitor);
     election::each_request(visitor);
     queue::each_request(visitor);
+    objects::each_request(visitor);
     registry::each_request(visitor);
 }

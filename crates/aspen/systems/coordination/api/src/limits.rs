@@ -30,6 +30,8 @@ pub const MAX_QUEUE_LABEL_BYTES: usize = 128;
 pub const MAX_QUEUE_ERROR_BYTES: usize = 256;
 
 const _: () = assert!(MAX_VALUE_BYTES <= MAX_QUEUE_BATCH_BYTES);
+/// Names of locks, queues and the like in one answer.
+pub const MAX_LISTED_OBJECTS: usize = 200;
 /// Bytes of the address of an instance.
 pub const MAX_SERVICE_ADDRESS_BYTES: usize = 512;
 /// Tags of an instance, and pairs of its metadata. An instance has 24 KiB at most.

@@ -2,13 +2,26 @@
 
 use aspen_api::Key;
 use aspen_client::Client;
-use aspen_command::values::json_value;
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_coordination::barrier::{BarrierEnter, BarrierLeave, BarrierResult, BarrierStatus};
+use aspen_coordination::objects::ObjectKind;
 use clap::Subcommand;
 use serde_json::json;
 
 use super::guarded::WaitOptions;
+use super::objects::{ListOptions, json_name, judged};
+
+const BARRIER: Columns<(Key, BarrierResult)> = columns!(|(name, it)| {
+    name: json_name(name),
+    state: match (it.is_success, it.required) {
+        (true, _) => "open",
+        (false, 0) => "none",
+        (false, _) => "waiting",
+    },
+    round: it.generation,
+    present: it.present,
+    required: it.required,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BarrierCommand {
@@ -48,9 +61,12 @@ Example:
         #[command(flatten)]
         wait: WaitOptions,
     },
+    /// List the barriers that have an open round.
+    #[command(after_help = "Example:\n  aspen coord barrier ls")]
+    Ls(ListOptions),
     /// Show the open round, or how many participants wait for one.
-    #[command(after_help = "Example:\n  aspen coord barrier status migration")]
-    Status {
+    #[command(after_help = "Example:\n  aspen coord barrier show migration")]
+    Show {
         /// The barrier's name.
         name: Key,
     },
@@ -79,37 +95,25 @@ pub(super) async fn run(client: &Client, command: BarrierCommand) -> Result<Outc
             let result = wait.repeat(is_success, leave).await?;
             Ok(shown(&name, &result, "left".to_owned(), "want to leave"))
         }
-        BarrierCommand::Status { name } => {
-            let result = client.send(BarrierStatus { name: name.clone() }).await?;
-            let BarrierResult { generation, required, present, .. } = result;
-            let (state, text) = match (result.is_success, required) {
-                (true, _) => ("open", format!("round {generation} with {present} participants")),
-                (false, 0) => ("none", "no participant waits".to_owned()),
-                (false, _) => ("waiting", format!("{present} of {required} participants wait")),
+        BarrierCommand::Ls(options) => {
+            let open = async |name| {
+                Ok(Some(client.send(BarrierStatus { name }).await?).filter(is_success))
             };
-            let mut json = json(&name, &result);
-            json["status"] = "success".into();
-            json["state"] = state.into();
-            Ok(Outcome::new(json, text))
+            options.list(client, ObjectKind::Barrier, &BARRIER, open).await
+        }
+        BarrierCommand::Show { name } => {
+            let result = client.send(BarrierStatus { name: name.clone() }).await?;
+            Ok(Outcome::record(&BARRIER, &(name, result)).with("status", "success"))
         }
     }
 }
 
-fn json(name: &Key, result: &BarrierResult) -> serde_json::Value {
-    json!({
-        "status": if result.is_success { "success" } else { "conflict" },
-        "name": json_value(name.as_bytes()),
-        "round": result.generation,
-        "required": result.required,
-        "present": result.present,
-    })
-}
-
 fn shown(name: &Key, result: &BarrierResult, text: String, what: &str) -> Outcome {
-    let outcome = Outcome::new(json(name, result), text);
-    if result.is_success {
-        return outcome;
-    }
-    let note = format!("{} of {} participants {what}", result.present, result.required);
-    Outcome { text: Text::Nothing, ..outcome }.negative().with_note(note)
+    let BarrierResult { generation, required, present, .. } = result;
+    let json = json!({ "name": json_name(name), "round": generation, "required": required, "present": present });
+    judged(
+        Outcome::new(json, text),
+        result.is_success,
+        &format!("{present} of {required} participants {what}"),
+    )
 }

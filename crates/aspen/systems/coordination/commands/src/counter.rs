@@ -1,23 +1,41 @@
 //! `counter`: counters. What can be typed, and the request that each verb sends.
 
-use aspen_api::Key;
+use aspen_api::{ApiError, Key};
 use aspen_client::Client;
-use aspen_command::values::json_value;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_coordination::counter::{
     CounterAdd, CounterCompareAndSet, CounterDelete, CounterGet, CounterSet, CounterSubtract,
     SignedCounterAdd, SignedCounterGet,
 };
+use aspen_coordination::objects::ObjectKind;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
+use super::objects::{ListOptions, json_name};
+
+/// A counter or a sequence.
+pub(super) const NUMBER: Columns<(Key, Value)> =
+    columns!(|(name, value)| { name: json_name(name), value: value });
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum CounterCommand {
+    /// List counters with their values.
+    #[command(after_help = "Example:\n  aspen coord counter ls")]
+    Ls {
+        #[command(flatten)]
+        options: ListOptions,
+        /// List the signed counters.
+        #[arg(long)]
+        signed: bool,
+    },
     /// Print a counter. A new counter is 0.
-    #[command(after_help = "\
+    #[command(
+        alias = "show",
+        after_help = "\
 Examples:
   aspen coord counter get visits
-  aspen coord counter get balance --signed")]
+  aspen coord counter get balance --signed"
+    )]
     Get {
         /// The counter's name.
         name: Key,
@@ -100,19 +118,22 @@ Example:
 
 pub(super) async fn run(client: &Client, command: CounterCommand) -> Result<Outcome, Failure> {
     match command {
-        CounterCommand::Get { name, signed } => {
-            let value = if signed {
-                client.send(SignedCounterGet { name: name.clone() }).await?.value().into()
-            } else {
-                client.send(CounterGet { name: name.clone() }).await?.value.into()
-            };
-            Ok(counted(&name, value))
+        CounterCommand::Ls { options, signed } => {
+            let kind = if signed { ObjectKind::SignedCounter } else { ObjectKind::Counter };
+            options
+                .list(client, kind, &NUMBER, async |name| get(client, name, signed).await.map(Some))
+                .await
         }
-        CounterCommand::Incr { name } => add(client, name, 1, false).await,
-        CounterCommand::Decr { name } => subtract(client, name, 1, false).await,
-        CounterCommand::Add { name, amount, signed } => add(client, name, amount, signed).await,
+        CounterCommand::Get { name, signed } => {
+            Ok(counted(&name, get(client, name.clone(), signed).await?))
+        }
+        CounterCommand::Incr { name } => add(client, name, 1, false, false).await,
+        CounterCommand::Decr { name } => add(client, name, 1, false, true).await,
+        CounterCommand::Add { name, amount, signed } => {
+            add(client, name, amount, signed, false).await
+        }
         CounterCommand::Sub { name, amount, signed } => {
-            subtract(client, name, amount, signed).await
+            add(client, name, amount, signed, true).await
         }
         CounterCommand::Set { name, value } => {
             client.send(CounterSet { name: name.clone(), value }).await?;
@@ -121,61 +142,52 @@ pub(super) async fn run(client: &Client, command: CounterCommand) -> Result<Outc
         CounterCommand::Cas { name, expected, new_value } => {
             let request = CounterCompareAndSet { name: name.clone(), expected, new_value };
             let result = client.send(request).await?;
-            let mut outcome = counted(&name, result.value.into());
-            outcome.json["is_success"] = result.is_success.into();
+            let outcome = counted(&name, result.value.into()).with("is_success", result.is_success);
             if result.is_success {
-                Ok(outcome)
-            } else {
-                outcome.json["status"] = "conflict".into();
-                Ok(outcome.negative().with_note(format!("the value is not {expected}")))
+                return Ok(outcome);
             }
+            Ok(outcome
+                .with("status", "conflict")
+                .negative()
+                .with_note(format!("the value is not {expected}")))
         }
         CounterCommand::Rm { name, signed } => {
             let request = CounterDelete { name: name.clone(), is_signed: signed };
             let was_deleted = client.send(request).await?.was_deleted;
-            let json = json!({ "status": "success", "name": json_value(name.as_bytes()), "was_deleted": was_deleted });
+            let json = json!({ "status": "success", "name": json_name(&name), "was_deleted": was_deleted });
             Ok(Outcome::new(json, if was_deleted { "deleted" } else { "was not there" }))
         }
     }
 }
 
-async fn add(client: &Client, name: Key, amount: u64, signed: bool) -> Result<Outcome, Failure> {
-    let value = if signed {
-        add_signed(client, &name, amount, false).await?
+async fn get(client: &Client, name: Key, is_signed: bool) -> Result<Value, ApiError> {
+    if is_signed {
+        Ok(client.send(SignedCounterGet { name }).await?.value().into())
     } else {
-        client.send(CounterAdd { name: name.clone(), amount }).await?.value.into()
-    };
-    Ok(counted(&name, value))
+        Ok(client.send(CounterGet { name }).await?.value.into())
+    }
 }
 
-async fn subtract(
+async fn add(
     client: &Client,
-    name: Key,
+    counter: Key,
     amount: u64,
-    signed: bool,
-) -> Result<Outcome, Failure> {
-    let value = if signed {
-        add_signed(client, &name, amount, true).await?
-    } else {
-        client.send(CounterSubtract { name: name.clone(), amount }).await?.value.into()
-    };
-    Ok(counted(&name, value))
-}
-
-async fn add_signed(
-    client: &Client,
-    name: &Key,
-    amount: u64,
+    is_signed: bool,
     is_subtraction: bool,
-) -> Result<Value, Failure> {
-    let request = SignedCounterAdd { name: name.clone(), amount, is_subtraction };
-    Ok(client.send(request).await?.value().into())
+) -> Result<Outcome, Failure> {
+    let name = counter.clone();
+    let value = if is_signed {
+        client.send(SignedCounterAdd { name, amount, is_subtraction }).await?.value().into()
+    } else if is_subtraction {
+        client.send(CounterSubtract { name, amount }).await?.value.into()
+    } else {
+        client.send(CounterAdd { name, amount }).await?.value.into()
+    };
+    Ok(counted(&counter, value))
 }
 
-fn counted(name: &Key, value: Value) -> Outcome {
+/// Prints the number alone.
+pub(super) fn counted(name: &Key, value: Value) -> Outcome {
     let text = value.to_string();
-    Outcome::new(
-        json!({ "status": "success", "name": json_value(name.as_bytes()), "value": value }),
-        text,
-    )
+    Outcome::record(&NUMBER, &(name.clone(), value)).with("status", "success").with_text(text)
 }

@@ -1,21 +1,22 @@
 //! `election`: one leader among many candidates. What can be typed, and the request that each verb sends.
 
-use std::io::{self, Write};
 use std::time::Duration;
 
 use aspen_api::{ApiError, Key};
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Failure, Outcome, Printer};
 use aspen_coordination::election::{
     ElectionCampaign, ElectionLeader, ElectionObserve, ElectionProclaim, ElectionRenew,
     ElectionResign, fence,
 };
 use aspen_coordination::lock::{Held, LockResult};
+use aspen_coordination::objects::ObjectKind;
 use clap::{Args, Subcommand};
 use net_types::visible;
 
 use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, WaitOptions};
-use super::held::{acquired, changed, held_json};
+use super::held::{HOLDER, acquired, changed, status};
+use super::objects::{ListOptions, judged};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ElectionCommand {
@@ -35,8 +36,14 @@ The command finds the election's name in ASPEN_LOCK and the fencing token in ASP
         #[command(flatten)]
         options: Box<LeaseOptions>,
     },
+    /// List the elections that have a leader.
+    #[command(after_help = "Example:\n  aspen coord election ls")]
+    Ls(ListOptions),
     /// Print what the leader tells, or its name. Exit code 3 if there is no leader.
-    #[command(after_help = "Example:\n  psql -h $(aspen coord election leader primary)")]
+    #[command(
+        alias = "show",
+        after_help = "Example:\n  psql -h $(aspen coord election leader primary)"
+    )]
     Leader {
         /// The election's name.
         name: Key,
@@ -80,11 +87,13 @@ pub(crate) struct ObserveOptions {
     /// Longest wait for each leader. Exit code 1 if there is none in time.
     #[command(flatten)]
     wait: WaitOptions,
-    #[arg(from_global)]
-    json: bool,
 }
 
-pub(super) async fn run(client: &Client, command: ElectionCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(
+    client: &Client,
+    printer: &Printer,
+    command: ElectionCommand,
+) -> Result<Outcome, Failure> {
     match command {
         ElectionCommand::Campaign { name, note, options } => {
             let candidate = options.holder()?;
@@ -92,14 +101,17 @@ pub(super) async fn run(client: &Client, command: ElectionCommand) -> Result<Out
             let candidacy = Candidacy { name, candidate, note, ttl_ms };
             guarded::run(client, &candidacy, &options, Alone::Hold).await
         }
+        ElectionCommand::Ls(options) => {
+            let leader =
+                async |name| Ok(client.send(ElectionLeader { name }).await?.held.map(Some));
+            options.list(client, ObjectKind::Election, &HOLDER, leader).await
+        }
         ElectionCommand::Leader { name } => {
             let leader = client.send(ElectionLeader { name: name.clone() }).await?.held;
-            let mut json = held_json("success", &name, leader.as_ref());
-            json["does_exist"] = leader.is_some().into();
             let text = leader.as_ref().map_or("no leader".to_owned(), address);
-            Ok(Outcome::new(json, text))
+            Ok(status(&name, leader.as_ref()).with("does_exist", leader.is_some()).with_text(text))
         }
-        ElectionCommand::Observe(options) => observe(client, options).await,
+        ElectionCommand::Observe(options) => observe(client, printer, options).await,
         ElectionCommand::Proclaim { name, token, note } => {
             let proclaim = ElectionProclaim { name: name.clone(), fencing_token: token, note };
             let result = client.send(proclaim).await?;
@@ -118,8 +130,12 @@ fn address(leader: &Held) -> String {
     if leader.note.is_empty() { leader.holder.clone() } else { leader.note.clone() }
 }
 
-async fn observe(client: &Client, options: ObserveOptions) -> Result<Outcome, Failure> {
-    let ObserveOptions { name, mut known, count, wait, json } = options;
+async fn observe(
+    client: &Client,
+    printer: &Printer,
+    options: ObserveOptions,
+) -> Result<Outcome, Failure> {
+    let ObserveOptions { name, mut known, count, wait } = options;
     for _ in 0..count.unwrap_or(u64::MAX) {
         let ask = async |timeout_ms| {
             client
@@ -128,22 +144,15 @@ async fn observe(client: &Client, options: ObserveOptions) -> Result<Outcome, Fa
         };
         let result = wait.repeat(|result: &LockResult| result.is_success, ask).await?;
         let Some(leader) = result.held.filter(|_| result.is_success) else {
-            let outcome = Outcome::new(held_json("conflict", &name, None), "");
-            let outcome = Outcome { text: Text::Nothing, ..outcome };
-            return Ok(outcome.negative().with_note("there is no new leader"));
+            return Ok(judged(status(&name, None), false, "there is no new leader"));
         };
         known = leader.fencing_token;
-        let line = if json {
-            held_json("success", &name, Some(&leader)).to_string()
-        } else {
-            format!("{}\t{}", leader.fencing_token, address(&leader))
-        };
-        // A reader that has seen enough, such as `head`, is no failure.
-        if writeln!(io::stdout(), "{}", visible(&line)).is_err() {
+        let line = format!("{known}\t{}", address(&leader));
+        if !printer.event(visible(&line).as_bytes(), &status(&name, Some(&leader)).json)? {
             break;
         }
     }
-    Ok(Outcome { text: Text::Written, ..Outcome::new(serde_json::Value::Null, "") })
+    Ok(Outcome::written())
 }
 
 /// The leadership that this process asks for.

@@ -5,11 +5,21 @@ use aspen_api::{ApiError, Key};
 use aspen_command::dates::date_ms;
 use aspen_command::show::shown_time;
 use aspen_command::values::{json_value, shown_value};
-use aspen_command::{Outcome, Text};
+use aspen_command::{Columns, Outcome, columns};
 use aspen_coordination::lock::Held;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::guarded::Acquired;
+use super::objects::{json_name, judged};
+
+pub(super) const HOLDER: Columns<(Key, Option<Held>)> = columns!(|(name, held)| {
+    name: json_name(name),
+    holder: held.as_ref().map(|held| &held.holder),
+    fencing_token: held.as_ref().map(|held| held.fencing_token),
+    deadline_ms: held.as_ref().map(|held| date_ms(held.deadline_ms)),
+    note: held.as_ref().map(|held| &held.note).filter(|note| !note.is_empty());
+    is_held: held.is_some(),
+});
 
 /// The answer to a request that acquires something. `held` is the caller's own grant, or the one in its way.
 pub(super) fn acquired(
@@ -19,55 +29,25 @@ pub(super) fn acquired(
     fence: impl Fn(&Held, &Key) -> Result<Compare, ApiError>,
 ) -> Result<Acquired, ApiError> {
     let Some(own) = held.filter(|_| is_success) else {
-        let outcome = refused(name, held);
+        let outcome = changed(name, false, held, "");
         return Ok(Acquired { is_success: false, token: None, fence: None, outcome });
     };
     let token = own.fencing_token;
     let key = json_value(fence(own, name)?.key.as_bytes());
     let fence = json!({ "key": key, "create_revision": token }).to_string();
-    let outcome = Outcome::new(held_json("success", name, held), token.to_string());
+    let outcome = changed(name, true, held, &token.to_string());
     Ok(Acquired { is_success, token: Some(token), fence: Some(fence), outcome })
 }
 
 /// The answer to a request that renews or releases something; `word` says what was done.
 pub(super) fn changed(name: &Key, is_success: bool, held: Option<&Held>, word: &str) -> Outcome {
-    if is_success {
-        Outcome::new(held_json("success", name, held), word)
-    } else {
-        refused(name, held)
-    }
+    let why = format!("{} is {}", shown_value(name.as_bytes()), held_text(held));
+    judged(status(name, held).with_text(word), is_success, &why)
 }
 
-/// The answer to a question.
+/// Who holds something.
 pub(super) fn status(name: &Key, held: Option<&Held>) -> Outcome {
-    Outcome::new(held_json("success", name, held), held_text(held))
-}
-
-fn refused(name: &Key, held: Option<&Held>) -> Outcome {
-    let note = format!("{} is {}", shown_value(name.as_bytes()), held_text(held));
-    let outcome = Outcome::new(held_json("conflict", name, held), "");
-    Outcome { text: Text::Nothing, ..outcome }.negative().with_note(note)
-}
-
-/// Who holds something, for `--json`.
-pub(super) fn held_json(status: &str, name: &Key, held: Option<&Held>) -> Value {
-    let name = json_value(name.as_bytes());
-    let mut json = json!({ "status": status, "name": name, "is_held": held.is_some() });
-    if let (Some(held), Some(fields)) = (held, json.as_object_mut()) {
-        fields.extend(holder_fields(held));
-    }
-    json
-}
-
-/// The fields about a holder.
-pub(super) fn holder_fields(held: &Held) -> impl Iterator<Item = (String, Value)> {
-    let fields = [
-        ("holder", held.holder.clone().into()),
-        ("note", held.note.clone().into()),
-        ("fencing_token", held.fencing_token.into()),
-        ("deadline_ms", date_ms(held.deadline_ms).into()),
-    ];
-    fields.into_iter().map(|(name, value)| (name.to_owned(), value))
+    Outcome::record(&HOLDER, &(name.clone(), held.cloned())).with("status", "success")
 }
 
 /// Who holds something, in a line.

@@ -6,10 +6,12 @@ use aspen_api::{ApiError, Key};
 use aspen_client::Client;
 use aspen_command::{Failure, Outcome};
 use aspen_coordination::lock::{Held, LockAcquire, LockRelease, LockRenew, LockStatus};
+use aspen_coordination::objects::ObjectKind;
 use clap::Subcommand;
 
 use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
-use super::held::{acquired, changed, status};
+use super::held::{HOLDER, acquired, changed, status};
+use super::objects::ListOptions;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LockCommand {
@@ -50,9 +52,12 @@ ASPEN_FENCE as a condition, so that a command that lost the lock cannot write:
         /// The fencing token that "lock acquire" printed.
         token: u64,
     },
+    /// List the locks that are held.
+    #[command(after_help = "Example:\n  aspen lock ls")]
+    Ls(ListOptions),
     /// Show who holds a lock.
-    #[command(after_help = "Example:\n  aspen lock status deploy")]
-    Status {
+    #[command(after_help = "Example:\n  aspen lock show deploy")]
+    Show {
         /// The lock's name.
         name: Key,
     },
@@ -76,7 +81,11 @@ pub(super) async fn run(client: &Client, command: LockCommand) -> Result<Outcome
             let result = client.send(release).await?;
             Ok(changed(&name, result.is_success, result.held.as_ref(), "released"))
         }
-        LockCommand::Status { name } => {
+        LockCommand::Ls(options) => {
+            let held = async |name| Ok(client.send(LockStatus { name }).await?.held.map(Some));
+            options.list(client, ObjectKind::Lock, &HOLDER, held).await
+        }
+        LockCommand::Show { name } => {
             let held = client.send(LockStatus { name: name.clone() }).await?.held;
             Ok(status(&name, held.as_ref()))
         }

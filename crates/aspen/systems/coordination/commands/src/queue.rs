@@ -9,19 +9,21 @@ use std::time::Duration;
 
 use aspen_api::Key;
 use aspen_client::Client;
-use aspen_command::values::{json_value, millis};
-use aspen_command::{Failure, Outcome, input};
+use aspen_command::values::millis;
+use aspen_command::{Failure, Outcome, input, list_pages};
 use aspen_coordination::limits::{MAX_QUEUE_BATCH, MAX_QUEUE_BATCH_BYTES};
+use aspen_coordination::objects::ObjectKind;
 use aspen_coordination::queue::{
     NewItem, QueueAck, QueueCreate, QueueDelete, QueueEnqueue, QueueExtend, QueueNack, QueuePart,
     QueuePeek, QueuePurge, QueueRedrive, QueueSettings, QueueStatus, Receipt, Verdict,
 };
 use clap::{Args, Subcommand};
 use consume::Dequeue;
-use net_commands::input::parse_duration;
+use net_commands::input::{confirm, parse_duration};
 use serde_json::json;
 
 use super::guarded::parse_ttl;
+use super::objects::{ListOptions, json_name, judged};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
@@ -47,6 +49,9 @@ Example:
     Rm {
         /// The queue's name.
         name: Key,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Add an item, and print its id.
     #[command(after_help = "\
@@ -157,9 +162,12 @@ Examples:
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_ttl)]
         visibility: Duration,
     },
-    /// Count the items of a queue.
-    #[command(after_help = "Example:\n  aspen queue status mail")]
-    Status {
+    /// List queues, and count their items.
+    #[command(after_help = "Example:\n  aspen queue ls")]
+    Ls(ListOptions),
+    /// Show a queue's counts and settings.
+    #[command(after_help = "Example:\n  aspen queue show mail")]
+    Show {
         /// The queue's name.
         name: Key,
     },
@@ -198,6 +206,9 @@ Examples:
         /// Remove only dead letters.
         #[arg(long)]
         dead: bool,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -231,16 +242,19 @@ pub(super) async fn run(client: &Client, command: QueueCommand) -> Result<Outcom
             let settings = QueueSettings { visibility_timeout_ms, ttl_ms, max_attempts };
             let create = QueueCreate { name: name.clone(), settings };
             let was_created = client.send(create).await?.was_created;
-            let json = json!({ "name": json_value(name.as_bytes()), "was_created": was_created });
+            let json = json!({ "name": json_name(&name), "was_created": was_created });
             Ok(if was_created {
                 Outcome::new(json, "created")
             } else {
                 Outcome::new(json, "exists already, with its old settings").negative()
             })
         }
-        QueueCommand::Rm { name } => {
+        QueueCommand::Rm { name, yes } => {
+            if !yes {
+                confirm(&format!("Delete the queue {name} with all its items?"))?;
+            }
             let was_deleted = client.send(QueueDelete { name: name.clone() }).await?.was_deleted;
-            let json = json!({ "name": json_value(name.as_bytes()), "was_deleted": was_deleted });
+            let json = json!({ "name": json_name(&name), "was_deleted": was_deleted });
             Ok(Outcome::new(json, if was_deleted { "deleted" } else { "was not there" }))
         }
         QueueCommand::Enqueue { name, payload, file, options, dedup_id } => {
@@ -278,9 +292,16 @@ pub(super) async fn run(client: &Client, command: QueueCommand) -> Result<Outcom
             let extend = QueueExtend { name, receipt, visibility_timeout_ms: millis(visibility) };
             Ok(settled(client.send(extend).await?.is_success, "extended"))
         }
-        QueueCommand::Status { name } => {
+        QueueCommand::Ls(options) => {
+            let status = async |name| {
+                Ok(Some(client.send(QueueStatus { name }).await?)
+                    .filter(|it| it.settings.is_some()))
+            };
+            options.list(client, ObjectKind::Queue, &show::QUEUE, status).await
+        }
+        QueueCommand::Show { name } => {
             let status = client.send(QueueStatus { name: name.clone() }).await?;
-            Ok(show::status(&name, &status))
+            Ok(show::status(name, status))
         }
         QueueCommand::Redrive { name, item, all: _ } => {
             let count = client.send(QueueRedrive { name, item_id: item }).await?.count;
@@ -290,7 +311,11 @@ pub(super) async fn run(client: &Client, command: QueueCommand) -> Result<Outcom
                 _ => Ok(outcome),
             }
         }
-        QueueCommand::Purge { name, dead } => {
+        QueueCommand::Purge { name, dead, yes } => {
+            if !yes {
+                let what = if dead { "dead letters" } else { "items" };
+                confirm(&format!("Remove all {what} of the queue {name}?"))?;
+            }
             let purge = QueuePurge { name, is_dead_only: dead };
             Ok(moved(client.send(purge).await?.count, "removed"))
         }
@@ -324,32 +349,13 @@ async fn list(
     limit: usize,
 ) -> Result<Outcome, Failure> {
     let first = QueuePeek { name, part, after: 0, limit: limit.clamp(1, MAX_QUEUE_BATCH) as u32 };
-    let mut pages = client.pages(first);
-    let mut items = Vec::new();
-    let mut is_truncated = false;
-    while items.len() < limit
-        && let Some(page) = pages.next().await
-    {
-        let page = page?;
-        items.extend(page.items);
-        is_truncated = page.is_truncated;
-    }
-    is_truncated |= items.len() > limit;
-    items.truncate(limit);
-    Ok(show::items(&items, is_truncated))
+    list_pages(client, first, limit, &show::ITEM, "no items", |page| (page.items, 0)).await
 }
 
 /// The outcome of a request with a receipt.
 fn settled(is_success: bool, word: &str) -> Outcome {
-    let status = if is_success { "success" } else { "conflict" };
-    let outcome = Outcome::new(json!({ "status": status, "is_success": is_success }), word);
-    if is_success {
-        outcome
-    } else {
-        Outcome { text: aspen_command::Text::Nothing, ..outcome }
-            .negative()
-            .with_note("an item's time was over, or it was acknowledged or given back before")
-    }
+    let why = "an item's time was over, or it was acknowledged or given back before";
+    judged(Outcome::new(json!({ "is_success": is_success }), word), is_success, why)
 }
 
 fn moved(count: u64, word: &str) -> Outcome {

@@ -4,13 +4,19 @@ use std::time::Duration;
 
 use aspen_api::Key;
 use aspen_client::Client;
-use aspen_command::values::{json_value, parse_rate};
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::show::duration;
+use aspen_command::values::parse_rate;
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_coordination::limiter::{Rate, RateAcquire, RateAvailable, RateReset, RateResult};
+use aspen_coordination::objects::ObjectKind;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::guarded::WaitOptions;
+use super::objects::{ListOptions, json_name, judged};
+
+/// A rate limiter stores no rate, so a list cannot show its tokens.
+const LIMITER: Columns<(Key, ())> = columns!(|(name, ())| { name: json_name(name) });
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RateLimitCommand {
@@ -39,8 +45,14 @@ Examples:
         #[command(flatten)]
         wait: WaitOptions,
     },
+    /// List the rate limiters in use.
+    #[command(after_help = "Example:\n  aspen coord ratelimit ls")]
+    Ls(ListOptions),
     /// Print how many tokens there are.
-    #[command(after_help = "Example:\n  aspen coord ratelimit available mails --rate 100/min")]
+    #[command(
+        alias = "show",
+        after_help = "Example:\n  aspen coord ratelimit available mails --rate 100/min"
+    )]
     Available {
         #[command(flatten)]
         limiter: Limiter,
@@ -82,9 +94,13 @@ pub(super) async fn run(client: &Client, command: RateLimitCommand) -> Result<Ou
         RateLimitCommand::Acquire { limiter, tokens, wait } => {
             acquire(client, &limiter, tokens, wait).await
         }
+        RateLimitCommand::Ls(options) => {
+            options.list(client, ObjectKind::RateLimiter, &LIMITER, async |_| Ok(Some(()))).await
+        }
         RateLimitCommand::Available { limiter } => {
             let available = RateAvailable { name: limiter.name.clone(), rate: limiter.rate() };
-            Ok(shown(&limiter.name, &client.send(available).await?))
+            let result = RateResult { is_success: true, ..client.send(available).await? };
+            Ok(shown(&limiter.name, &result))
         }
         RateLimitCommand::Reset { limiter } => {
             let reset = RateReset { name: limiter.name.clone(), rate: limiter.rate() };
@@ -105,24 +121,15 @@ async fn acquire(
         client.send(RateAcquire { name, tokens, timeout_ms, rate }).await
     };
     let result = wait.repeat(|result: &RateResult| result.is_success, ask).await?;
-    let outcome = shown(&limiter.name, &result);
-    if result.is_success {
-        return Ok(outcome);
-    }
-    let wait = Duration::from_millis(result.retry_after_ms);
-    let note = format!("too few tokens; try again in {}", humantime::format_duration(wait));
-    Ok(Outcome { text: Text::Nothing, ..outcome }.negative().with_note(note))
+    Ok(shown(&limiter.name, &result))
 }
 
 /// Prints the tokens that are left.
 fn shown(name: &Key, result: &RateResult) -> Outcome {
-    let json = json!({
-        "status": if result.is_success { "success" } else { "conflict" },
-        "name": json_value(name.as_bytes()),
-        "available": result.available,
-        "retry_after_ms": result.retry_after_ms,
-    });
-    Outcome::new(json, result.available.to_string())
+    let &RateResult { is_success, available, retry_after_ms } = result;
+    let json = json!({ "name": json_name(name), "available": available, "retry_after_ms": retry_after_ms });
+    let why = format!("too few tokens; try again in {}", duration(retry_after_ms));
+    judged(Outcome::new(json, available.to_string()), is_success, &why)
 }
 
 #[cfg(test)]

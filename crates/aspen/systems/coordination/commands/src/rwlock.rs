@@ -4,17 +4,23 @@ use std::time::Duration;
 
 use aspen_api::{ApiError, Key};
 use aspen_client::Client;
-use aspen_command::values::json_value;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Columns, Failure, Outcome, columns};
+use aspen_coordination::objects::ObjectKind;
 use aspen_coordination::rwlock::{
     RwLockDowngrade, RwLockHolders, RwLockRead, RwLockRelease, RwLockRenew, RwLockResult,
     RwLockStatus, RwLockWrite, fence,
 };
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
 use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
-use super::held::{acquired, changed, held_text, holder_fields};
+use super::held::{HOLDER, acquired, changed, held_text};
+use super::objects::{ListOptions, json_name};
+
+const RWLOCK: Columns<(Key, RwLockHolders)> = columns!(|(name, it)| {
+    name: json_name(name),
+    mode: mode(it.is_write, !it.holders.is_empty()),
+    holder_count "HOLDERS": it.holders.len(),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RwLockCommand {
@@ -51,9 +57,12 @@ Examples:
     /// Release a lock. Exit code 1 if it has ended.
     #[command(after_help = "Example:\n  aspen coord rwlock release catalog 812 --holder me")]
     Release(Grant),
+    /// List the locks that are held.
+    #[command(after_help = "Example:\n  aspen coord rwlock ls")]
+    Ls(ListOptions),
     /// Show who holds a lock.
-    #[command(after_help = "Example:\n  aspen coord rwlock status catalog")]
-    Status {
+    #[command(after_help = "Example:\n  aspen coord rwlock show catalog")]
+    Show {
         /// The lock's name.
         name: Key,
     },
@@ -100,9 +109,16 @@ pub(super) async fn run(client: &Client, command: RwLockCommand) -> Result<Outco
             let release = RwLockRelease { name: name.clone(), holder, fencing_token };
             Ok(shown(&name, &client.send(release).await?, "released"))
         }
-        RwLockCommand::Status { name } => {
+        RwLockCommand::Ls(options) => {
+            let held = async |name| {
+                Ok(Some(client.send(RwLockStatus { name }).await?)
+                    .filter(|it| !it.holders.is_empty()))
+            };
+            options.list(client, ObjectKind::RwLock, &RWLOCK, held).await
+        }
+        RwLockCommand::Show { name } => {
             let holders = client.send(RwLockStatus { name: name.clone() }).await?;
-            Ok(status(&name, &holders))
+            Ok(status(name, holders))
         }
     }
 }
@@ -184,18 +200,16 @@ fn mode(is_write: bool, is_held: bool) -> &'static str {
 }
 
 fn shown(name: &Key, result: &RwLockResult, word: &str) -> Outcome {
-    let mut outcome = changed(name, result.is_success, result.held.as_ref(), word);
-    outcome.json["mode"] = mode(result.is_write, result.held.is_some()).into();
-    outcome
+    let outcome = changed(name, result.is_success, result.held.as_ref(), word);
+    outcome.with("mode", mode(result.is_write, result.held.is_some()))
 }
 
-fn status(name: &Key, RwLockHolders { is_write, holders }: &RwLockHolders) -> Outcome {
-    let mode = mode(*is_write, !holders.is_empty());
-    let shown: Vec<Value> =
-        holders.iter().map(|held| Value::Object(holder_fields(held).collect())).collect();
-    let lines = holders.iter().map(|held| held_text(Some(held)));
-    let lines: Vec<_> = std::iter::once(mode.to_owned()).chain(lines).collect();
-    let name = json_value(name.as_bytes());
-    let json = json!({ "status": "success", "name": name, "mode": mode, "holders": shown });
-    Outcome::new(json, lines.join("\n"))
+fn status(name: Key, lock: RwLockHolders) -> Outcome {
+    let holders = || lock.holders.iter();
+    let shown =
+        Vec::from_iter(holders().map(|held| HOLDER.json(&(name.clone(), Some(held.clone())))));
+    let mut lines = vec![mode(lock.is_write, !shown.is_empty()).to_owned()];
+    lines.extend(holders().map(|held| held_text(Some(held))));
+    let outcome = Outcome::record(&RWLOCK, &(name, lock)).with("status", "success");
+    outcome.with("holders", shown).with_text(lines.join("\n"))
 }

@@ -6,23 +6,32 @@ use aspen_api::{ApiError, Key};
 use aspen_client::Client;
 use aspen_command::dates::date_ms;
 use aspen_command::show::shown_time;
-use aspen_command::values::{json_value, shown_value};
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::values::shown_value;
+use aspen_command::{Columns, Failure, Outcome, columns};
+use aspen_coordination::objects::ObjectKind;
 use aspen_coordination::semaphore::{
     SemaphoreAcquire, SemaphoreHolders, SemaphoreRelease, SemaphoreRenew, SemaphoreResult,
     SemaphoreStatus,
 };
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
+use super::objects::{ListOptions, json_name, judged};
+
+const SEMAPHORE: Columns<(Key, SemaphoreHolders)> = columns!(|(name, it)| {
+    name: json_name(name),
+    available: available(it),
+    capacity: it.capacity,
+    holder_count "HOLDERS": it.holders.len(),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SemaphoreCommand {
     /// Acquire permits, and hold them while a command runs.
     #[command(after_help = "\
 Examples:
-  aspen coord semaphore acquire builds --capacity 3 -- make           at most three builds at a time
+  aspen coord semaphore acquire builds --capacity 3 -- make    at most three builds at a time
   aspen coord semaphore acquire memory --capacity 64 --permits 16 -- ./train.sh
   aspen coord semaphore acquire builds --capacity 3 --holder me --ttl 10min")]
     Acquire {
@@ -63,9 +72,12 @@ Examples:
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
         permits: Option<u64>,
     },
+    /// List the semaphores that have holders.
+    #[command(after_help = "Example:\n  aspen coord semaphore ls")]
+    Ls(ListOptions),
     /// Show who holds permits.
-    #[command(after_help = "Example:\n  aspen coord semaphore status builds")]
-    Status {
+    #[command(after_help = "Example:\n  aspen coord semaphore show builds")]
+    Show {
         /// The semaphore's name.
         name: Key,
     },
@@ -89,9 +101,16 @@ pub(super) async fn run(client: &Client, command: SemaphoreCommand) -> Result<Ou
             let release = SemaphoreRelease { name: name.clone(), holder, permits };
             Ok(shown(&name, &client.send(release).await?, "released"))
         }
-        SemaphoreCommand::Status { name } => {
+        SemaphoreCommand::Ls(options) => {
+            let held = async |name| {
+                Ok(Some(client.send(SemaphoreStatus { name }).await?)
+                    .filter(|it| !it.holders.is_empty()))
+            };
+            options.list(client, ObjectKind::Semaphore, &SEMAPHORE, held).await
+        }
+        SemaphoreCommand::Show { name } => {
             let holders = client.send(SemaphoreStatus { name: name.clone() }).await?;
-            Ok(status(&name, &holders))
+            Ok(status(name, holders))
         }
     }
 }
@@ -150,52 +169,38 @@ impl Lease for Semaphore {
 fn shown(name: &Key, result: &SemaphoreResult, word: &str) -> Outcome {
     let &SemaphoreResult { is_success, capacity, available, retry_after_ms } = result;
     let json = json!({
-        "status": if is_success { "success" } else { "conflict" },
-        "name": json_value(name.as_bytes()),
-        "capacity": capacity,
-        "available": available,
-        "retry_after_ms": retry_after_ms,
+        "name": json_name(name), "capacity": capacity, "available": available, "retry_after_ms": retry_after_ms,
     });
-    if is_success {
-        return Outcome::new(json, word);
-    }
     let name = shown_value(name.as_bytes());
-    let note = match capacity {
+    let why = match capacity {
         0 => format!("no permits of {name} are held"),
         _ => format!("{available} of {capacity} permits of {name} are free"),
     };
-    Outcome { text: Text::Nothing, ..Outcome::new(json, "") }.negative().with_note(note)
+    judged(Outcome::new(json, word), is_success, &why)
 }
 
-fn status(name: &Key, SemaphoreHolders { capacity, holders }: &SemaphoreHolders) -> Outcome {
-    let taken: u64 = holders.iter().map(|held| held.count).sum();
-    let available = capacity.saturating_sub(taken);
-    let shown: Vec<Value> = holders
-        .iter()
-        .map(|held| {
-            json!({ "holder": held.holder, "permits": held.count, "deadline_ms": date_ms(held.deadline_ms) })
-        })
-        .collect();
-    let first = if holders.is_empty() {
-        "free".to_owned()
-    } else {
-        format!("{available} of {capacity} permits are free")
-    };
-    let lines = holders.iter().map(|held| {
-        format!(
+fn available(semaphore: &SemaphoreHolders) -> u64 {
+    semaphore.capacity.saturating_sub(semaphore.holders.iter().map(|held| held.count).sum())
+}
+
+fn status(name: Key, semaphore: SemaphoreHolders) -> Outcome {
+    let mut lines = vec![match semaphore.holders.len() {
+        0 => "free".to_owned(),
+        _ => format!("{} of {} permits are free", available(&semaphore), semaphore.capacity),
+    }];
+    let mut holders = Vec::new();
+    for held in &semaphore.holders {
+        let deadline_ms = date_ms(held.deadline_ms);
+        lines.push(format!(
             "{} held by {} until {}",
             held.count,
             held.holder,
-            shown_time(date_ms(held.deadline_ms))
-        )
-    });
-    let lines: Vec<_> = std::iter::once(first).chain(lines).collect();
-    let json = json!({
-        "status": "success",
-        "name": json_value(name.as_bytes()),
-        "capacity": capacity,
-        "available": available,
-        "holders": shown,
-    });
-    Outcome::new(json, lines.join("\n"))
+            shown_time(deadline_ms)
+        ));
+        holders.push(
+            json!({ "holder": held.holder, "permits": held.count, "deadline_ms": deadline_ms }),
+        );
+    }
+    let outcome = Outcome::record(&SEMAPHORE, &(name, semaphore)).with("status", "success");
+    outcome.with("holders", holders).with_text(lines.join("\n"))
 }

@@ -2,11 +2,13 @@
 
 use aspen_api::Key;
 use aspen_client::Client;
-use aspen_command::values::json_value;
 use aspen_command::{Failure, Outcome};
+use aspen_coordination::objects::ObjectKind;
 use aspen_coordination::sequence::{Reserved, SequenceCurrent, SequenceNext, SequenceReserve};
 use clap::Subcommand;
-use serde_json::json;
+
+use super::counter::{NUMBER, counted};
+use super::objects::ListOptions;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SequenceCommand {
@@ -27,8 +29,11 @@ Example:
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         count: u64,
     },
+    /// List sequences with their last numbers.
+    #[command(after_help = "Example:\n  aspen coord sequence ls")]
+    Ls(ListOptions),
     /// Print the last number that was taken, 0 if none was.
-    #[command(after_help = "Example:\n  aspen coord sequence current invoices")]
+    #[command(alias = "show", after_help = "Example:\n  aspen coord sequence current invoices")]
     Current {
         /// The sequence's name.
         name: Key,
@@ -39,23 +44,21 @@ pub(super) async fn run(client: &Client, command: SequenceCommand) -> Result<Out
     match command {
         SequenceCommand::Next { name } => {
             let Reserved { start, .. } = client.send(SequenceNext { name: name.clone() }).await?;
-            Ok(number(&name, start))
+            Ok(counted(&name, start.into()))
         }
         SequenceCommand::Reserve { name, count } => {
             let reserve = SequenceReserve { name: name.clone(), count };
             let Reserved { start, count } = client.send(reserve).await?;
-            let mut outcome = number(&name, start);
-            outcome.json["count"] = count.into();
-            Ok(outcome)
+            Ok(counted(&name, start.into()).with("count", count))
+        }
+        SequenceCommand::Ls(options) => {
+            let last =
+                async |name| Ok(Some(client.send(SequenceCurrent { name }).await?.value.into()));
+            options.list(client, ObjectKind::Sequence, &NUMBER, last).await
         }
         SequenceCommand::Current { name } => {
             let current = client.send(SequenceCurrent { name: name.clone() }).await?;
-            Ok(number(&name, current.value))
+            Ok(counted(&name, current.value.into()))
         }
     }
-}
-
-fn number(name: &Key, value: u64) -> Outcome {
-    let name = json_value(name.as_bytes());
-    Outcome::new(json!({ "status": "success", "name": name, "value": value }), value.to_string())
 }

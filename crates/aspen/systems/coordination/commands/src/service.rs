@@ -8,17 +8,33 @@ use std::time::Duration;
 use aspen_api::{Key, LeaseId};
 use aspen_client::Client;
 use aspen_command::dates::date_ms;
-use aspen_command::values::{json_value, shown_value};
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Columns, Failure, Outcome, columns, list_pages};
 use aspen_coordination::limits::{MAX_SERVICE_LIFE, MAX_SERVICE_RESULTS};
 use aspen_coordination::registry::{
     Health, InstanceInfo, MetadataPair, ServiceDeregister, ServiceDiscover, ServiceGet,
-    ServiceHeartbeat, ServiceInstance, ServiceList, ServiceRegister, ServiceUpdate, ServiceUpdated,
-    Tag,
+    ServiceHeartbeat, ServiceInstance, ServiceList, ServiceName, ServiceRegister, ServiceUpdate,
+    ServiceUpdated, Tag,
 };
 use clap::{Args, Subcommand};
 use net_commands::input::parse_duration;
 use serde_json::{Value, json};
+
+use super::objects::{json_name, judged};
+
+const SERVICE: Columns<ServiceName> = columns!(|it| { name: json_name(&it.name) });
+
+const INSTANCE: Columns<ServiceInstance> = columns!(|it| {
+    address: it.info.address,
+    health: it.info.health.name(),
+    version: it.info.version,
+    instance_id "ID": json_name(&it.instance_id);
+    tags: Vec::from_iter(it.info.tags.iter().map(|tag| &tag.name)),
+    weight: it.info.weight,
+    metadata: Value::from_iter(it.info.metadata.iter().map(|pair| (&*pair.name, &*pair.value))),
+    fencing_token: it.fencing_token,
+    deadline_ms: it.deadline_ms.map(date_ms),
+    lease_id: it.lease_id.map(|lease| lease.0),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
@@ -39,7 +55,7 @@ Examples:
     Deregister {
         #[command(flatten)]
         instance: Instance,
-        /// The token that \"service register\" printed.
+        /// The token that "service register" printed.
         #[arg(required_unless_present = "force")]
         token: Option<u64>,
         /// Remove the instance without its token.
@@ -131,7 +147,7 @@ pub(crate) struct Instance {
 pub(crate) struct Registration {
     #[command(flatten)]
     instance: Instance,
-    /// The token that \"service register\" printed.
+    /// The token that "service register" printed.
     token: u64,
 }
 
@@ -221,20 +237,15 @@ impl Register {
 impl Registration {
     fn update(self) -> ServiceUpdate {
         let Self { instance: Instance { service, id: instance_id }, token: fencing_token } = self;
-        let health = None;
-        let version = None;
-        let tags = None;
-        let weight = None;
-        let metadata = None;
         ServiceUpdate {
             service,
             instance_id,
             fencing_token,
-            health,
-            version,
-            tags,
-            weight,
-            metadata,
+            health: None,
+            version: None,
+            tags: None,
+            weight: None,
+            metadata: None,
         }
     }
 }
@@ -246,8 +257,8 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<Outc
             if let Some((program, arguments)) = register.command.split_first() {
                 return keep::run(client, request, register.ttl, program, arguments).await;
             }
-            let service = json_value(request.service.as_bytes());
-            let id = json_value(request.instance_id.as_bytes());
+            let service = json_name(&request.service);
+            let id = json_name(&request.instance_id);
             let registered = client.send(request).await?;
             let token = registered.fencing_token;
             let deadline = registered.deadline_ms.map(date_ms);
@@ -274,13 +285,22 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<Outc
                 limit: limit.clamp(1, MAX_SERVICE_RESULTS) as u32,
                 after: None,
             };
-            discover(client, request, limit).await
+            list_pages(client, request, limit, &INSTANCE, "no instances", |page| {
+                (page.instances, page.damaged_count)
+            })
+            .await
         }
-        ServiceCommand::Ls { prefix } => list(client, prefix).await,
+        ServiceCommand::Ls { prefix } => {
+            let list = ServiceList { prefix, limit: MAX_SERVICE_RESULTS as u32, after: None };
+            list_pages(client, list, usize::MAX, &SERVICE, "no services", |page| {
+                (page.services, page.damaged_count)
+            })
+            .await
+        }
         ServiceCommand::Show { instance: Instance { service, id } } => {
             let get = ServiceGet { service: service.clone(), instance_id: id.clone() };
             match client.send(get).await?.instance {
-                Some(found) => Ok(Outcome::new(instance(&found), line(&found))),
+                Some(found) => Ok(Outcome::record(&INSTANCE, &found)),
                 None => {
                     Err(Failure::not_found(format!("the service {service} has no instance {id}")))
                 }
@@ -303,83 +323,9 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<Outc
     }
 }
 
-async fn discover(
-    client: &Client,
-    request: ServiceDiscover,
-    limit: usize,
-) -> Result<Outcome, Failure> {
-    let mut pages = client.pages(request);
-    let mut found = Vec::new();
-    let mut damaged = 0;
-    while found.len() < limit
-        && let Some(page) = pages.next().await
-    {
-        let page = page?;
-        damaged = page.damaged_count.saturating_add(damaged);
-        found.extend(page.instances);
-    }
-    let is_truncated = found.len() > limit || pages.request().is_some();
-    found.truncate(limit);
-    let shown: Vec<_> = found.iter().map(instance).collect();
-    let json = json!({ "count": shown.len(), "instances": shown, "is_truncated": is_truncated });
-    let lines: Vec<_> = found.iter().map(line).collect();
-    let outcome =
-        Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged);
-    if is_truncated {
-        Ok(outcome.and_note("there are more instances; show them with --limit"))
-    } else {
-        Ok(outcome)
-    }
-}
-
-async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
-    let list = ServiceList { prefix, limit: MAX_SERVICE_RESULTS as u32, after: None };
-    let mut pages = client.pages(list);
-    let mut services = Vec::new();
-    let mut damaged = 0;
-    while let Some(page) = pages.next().await {
-        let page = page?;
-        damaged = page.damaged_count.saturating_add(damaged);
-        services.extend(page.services.into_iter().map(|service| service.name));
-    }
-    let names: Vec<_> = services.iter().map(|name| json_value(name.as_bytes())).collect();
-    let lines: Vec<_> = services.iter().map(|name| shown_value(name.as_bytes())).collect();
-    let json = json!({ "count": names.len(), "services": names });
-    Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged))
-}
-
-/// An instance as JSON.
-fn instance(found: &ServiceInstance) -> Value {
-    let info = &found.info;
-    let metadata = info.metadata.iter().map(|pair| (pair.name.clone(), pair.value.clone().into()));
-    json!({
-        "instance_id": json_value(found.instance_id.as_bytes()),
-        "address": info.address,
-        "health": info.health.name(),
-        "version": info.version,
-        "tags": info.tags.iter().map(|tag| &tag.name).collect::<Vec<_>>(),
-        "weight": info.weight,
-        "metadata": Value::Object(metadata.collect()),
-        "fencing_token": found.fencing_token,
-        "deadline_ms": found.deadline_ms.map(date_ms),
-        "lease_id": found.lease_id.map(|lease| lease.0),
-    })
-}
-
-fn line(found: &ServiceInstance) -> String {
-    let info = &found.info;
-    let id = shown_value(found.instance_id.as_bytes());
-    format!("{}\t{}\t{}\t{id}", info.address, info.health.name(), info.version)
-}
-
 fn updated(result: &ServiceUpdated) -> Outcome {
-    let status = if result.is_success { "success" } else { "conflict" };
-    let json = json!({ "status": status, "is_success": result.is_success, "deadline_ms": result.deadline_ms.map(date_ms) });
-    if result.is_success {
-        Outcome::new(json, "updated")
-    } else {
-        Outcome { text: Text::Nothing, ..Outcome::new(json, "") }
-            .negative()
-            .with_note("the instance is not registered with this token; register it again")
-    }
+    let json =
+        json!({ "is_success": result.is_success, "deadline_ms": result.deadline_ms.map(date_ms) });
+    let why = "the instance is not registered with this token; register it again";
+    judged(Outcome::new(json, "updated"), result.is_success, why)
 }

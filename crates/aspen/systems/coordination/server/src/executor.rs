@@ -113,7 +113,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
         }
         let (sender, arriving) = mpsc::channel(MAX_WAITING_OPERATIONS);
         objects.insert(key.clone(), asked.team.clone(), sender.clone()).map_err(busy)?;
-        // A new channel has room.
+        // A new channel has space.
         let _ = sender.try_send(asked);
         self.runtime.spawn(serve(self.clone(), key, arriving));
         Ok(())

@@ -17,6 +17,7 @@ mod limiter;
 pub mod limits;
 mod lock;
 mod machine;
+mod names;
 mod object;
 mod queue;
 mod record;

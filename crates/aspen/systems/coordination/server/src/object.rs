@@ -54,7 +54,7 @@ pub(crate) struct Object<S, M: Machine> {
     pub(crate) waiting: VecDeque<PendingOperation<M>>,
     /// The log time up to which they were looked at.
     looked_ms: LogTime,
-    /// Whether the last transaction had no room for all that could be carried out.
+    /// Whether the last transaction had no space for all that could be carried out.
     has_more: bool,
     /// Who pays for the last transaction.
     payer: Payer,
@@ -85,7 +85,7 @@ struct Outcome<M: Machine> {
 }
 
 impl<M: Machine> Outcome<M> {
-    /// Whether one transaction has room for a further operation.
+    /// Whether one transaction has space for a further operation.
     fn has_room(&self) -> bool {
         self.answers.len() < MAX_GROUPED_OPERATIONS
             && self.rows.len() < MAX_GROUPED_ROWS
@@ -266,7 +266,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         Ok(newest.item.map(|item| item.mod_revision) == version)
     }
 
-    /// Applies operations in the order in which they came, as many as one transaction has room for.
+    /// Applies operations in the order in which they came, as many as one transaction has space for.
     fn apply(&mut self, machine: &mut M, now_ms: LogTime) -> Outcome<M> {
         let answers = Vec::new();
         let rows = Vec::new();

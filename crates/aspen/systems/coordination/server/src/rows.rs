@@ -94,6 +94,6 @@ fn held(record: &Bytes) -> Option<Held> {
 
 /// The key of a row of an object.
 pub(crate) fn row_key(object: &Key, name: &[u8]) -> Key {
-    // Names of rows are short, and keys of services have room for them beside the longest name of an object.
+    // Names of rows are short, and keys of services have space for them beside the longest name of an object.
     Key::new([object.as_bytes(), &[0], name].concat()).unwrap_or_else(|_| object.clone())
 }

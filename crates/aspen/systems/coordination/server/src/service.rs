@@ -7,7 +7,7 @@ use aspen_api::{KeyValueStore, family};
 
 use crate::executor::Executor;
 use crate::leader_mark::LeaderMark;
-use crate::{barrier, counter, election, limiter, lock, queue, rwlock, semaphore, sequence};
+use crate::{barrier, counter, election, limiter, lock, names, queue, rwlock, semaphore, sequence};
 
 /// Counters, locks and the like over a store. Operations run on the runtime that adds the service to a
 /// registry: in a node, the runtime of consensus.
@@ -89,5 +89,6 @@ impl<S: KeyValueStore + Clone> Service for CoordinationService<S> {
             .on(&queues, queue::status)
             .on(&queues, queue::redrive)
             .on(&queues, queue::purge)
+            .on(&store, names::list)
     }
 }

@@ -3,10 +3,9 @@
 //! It reads rows and asks no leader, so it works without one and may be a moment old. Invariant: its cost has
 //! a limit, whatever is stored; a count that stopped at the limit says so.
 
-use aspen_api::LogTime;
 use aspen_api::kv::{KeyValue, ScanKeys, ScanResult};
 use aspen_api::limits::MAX_SCAN_LIMIT;
-use aspen_api::{ApiError, ErrorCode, Key, KeyRange, Prefix, Request};
+use aspen_api::{ApiError, ErrorCode, Key, KeyRange, LogTime, Prefix, Request};
 use aspen_coordination::lock::Held;
 use aspen_coordination::queue::QueueStatusResult;
 use aspen_table::AnyTable;
@@ -183,12 +182,12 @@ fn load_items(
     Ok(has_more)
 }
 
-fn range_of(table: &dyn AnyTable) -> Result<KeyRange, ApiError> {
+pub(crate) fn range_of(table: &dyn AnyTable) -> Result<KeyRange, ApiError> {
     let all = Prefix::new(table.prefix()).map(KeyRange::from);
     all.map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))
 }
 
-fn page_of(
+pub(crate) fn page_of(
     start: impl Into<Bytes>,
     end: impl Into<Bytes>,
     limit: u32,

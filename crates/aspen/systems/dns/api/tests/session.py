@@ -84,7 +84,7 @@ def scenario_12_records(client):
     first = client.ask("example.com", "SOA").answer[0][0].serial
     cli("dns", "rm", "example.com", "CAA")
     until("the new serial number", lambda: client.ask("example.com", "SOA").answer[0][0].serial > first)
-    assert cli("dns", "resolve", "www.example.com")["records"][1]["data"]["addresses"] == ["10.0.0.5", "10.0.0.6"]
+    assert cli("dns", "resolve", "www.example.com")["items"][1]["data"]["addresses"] == ["10.0.0.5", "10.0.0.6"]
 
 
 def sizes(client):
@@ -232,7 +232,7 @@ def scenario_12_deletion(client):
     client.node.cli("dns", "set", "a.example.com", "A", "10.0.0.1")
     client.node.cli("dns", "zone", "create", "example.com")
     until("the record", lambda: client.dig("a.example.com"))
-    assert client.node.cli("dns", "zone", "rm", "example.com", "--records")["deleted_records"] == 1
+    assert client.node.cli("dns", "zone", "rm", "example.com", "--records", "--yes")["deleted_records"] == 1
     until("the deletion", lambda: client.ask("a.example.com", "A").rcode() == dns.rcode.REFUSED)
     client.node.kill()
 

@@ -2,10 +2,10 @@
 
 mod zone;
 
-use std::time::Duration;
-
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::show::duration;
+use aspen_command::values::shown_value;
+use aspen_command::{Columns, Failure, Outcome, Text, columns, list_pages};
 use aspen_dns::limits::{MAX_DNS_RESULTS, MAX_DNS_TTL};
 use aspen_dns::{
     DnsDeleteRecords, DnsGetRecords, DnsRecord, DnsResolve, DnsScanRecords, DnsSetRecord, Domain,
@@ -15,6 +15,14 @@ use clap::Subcommand;
 use net_commands::input::parse_duration;
 use serde_json::{Value, json};
 pub(crate) use zone::ZoneCommand;
+
+const RECORD: Columns<DnsRecord> = columns!(|it| {
+    name: it.domain.as_str(),
+    type: it.record_type.name(),
+    ttl_seconds: it.ttl_seconds,
+    values: values(it).join(", ");
+    data: serde_json::from_str::<Value>(&it.data_json).ok(),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DnsCommand {
@@ -44,10 +52,13 @@ Nodes with --dns-port answer queries: dig @127.0.0.1 -p 5300 api.example.com")]
         ttl: Option<u32>,
     },
     /// Show the records of a name.
-    #[command(after_help = "\
+    #[command(
+        alias = "show",
+        after_help = "\
 Examples:
   aspen dns get api.example.com
-  aspen --json dns get example.com MX")]
+  aspen --json dns get example.com MX"
+    )]
     Get {
         /// The name.
         name: Domain,
@@ -123,10 +134,20 @@ pub(super) async fn run(client: &Client, command: DnsCommand) -> Result<Outcome,
             if records.is_empty() {
                 Err(Failure::not_found(missing(&name, record_type)))
             } else {
-                Ok(listed(&records, false))
+                Ok(answer(&records))
             }
         }
-        DnsCommand::Ls { prefix, limit } => list(client, prefix, limit).await,
+        DnsCommand::Ls { prefix, limit } => {
+            let scan = DnsScanRecords {
+                prefix,
+                limit: limit.clamp(1, MAX_DNS_RESULTS) as u32,
+                after: None,
+            };
+            list_pages(client, scan, limit, &RECORD, "no records", |page| {
+                (page.records, page.damaged_count)
+            })
+            .await
+        }
         DnsCommand::Rm { name, record_type } => {
             let delete = DnsDeleteRecords { domain: name.clone(), record_type };
             let count = client.send(delete).await?.count;
@@ -140,7 +161,7 @@ pub(super) async fn run(client: &Client, command: DnsCommand) -> Result<Outcome,
             let resolve = DnsResolve { domain: name.clone(), record_type };
             let found = client.send(resolve).await?;
             if found.was_found {
-                Ok(listed(&found.records, false))
+                Ok(answer(&found.records))
             } else {
                 Err(Failure::not_found(missing(&name, Some(record_type))))
             }
@@ -156,59 +177,22 @@ fn missing(name: &Domain, record_type: Option<RecordType>) -> String {
     }
 }
 
-async fn list(client: &Client, prefix: String, limit: usize) -> Result<Outcome, Failure> {
-    let page = limit.clamp(1, MAX_DNS_RESULTS) as u32;
-    let mut pages = client.pages(DnsScanRecords { prefix, limit: page, after: None });
-    let mut records = Vec::new();
-    let mut damaged = 0;
-    while records.len() < limit
-        && let Some(page) = pages.next().await
-    {
-        let page = page?;
-        damaged = page.damaged_count.saturating_add(damaged);
-        records.extend(page.records);
-    }
-    let is_truncated = records.len() > limit || pages.request().is_some();
-    records.truncate(limit);
-    let outcome = listed(&records, is_truncated).with_damaged(damaged);
-    if is_truncated {
-        Ok(outcome.and_note("there are more records; show them with --limit"))
-    } else {
-        Ok(outcome)
-    }
-}
-
-fn listed(records: &[DnsRecord], is_truncated: bool) -> Outcome {
-    let shown: Vec<_> = records.iter().map(document).collect();
-    let lines: Vec<_> = records.iter().flat_map(lines).collect();
-    let json = json!({ "count": shown.len(), "records": shown, "is_truncated": is_truncated });
-    Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }
-}
-
-fn document(record: &DnsRecord) -> Value {
-    let data = serde_json::from_str(&record.data_json).unwrap_or(Value::Null);
-    json!({
-        "name": record.domain.as_str(),
-        "type": record.record_type.name(),
-        "ttl_seconds": record.ttl_seconds,
-        "data": data,
-    })
-}
-
-/// A line for each value.
-fn lines(record: &DnsRecord) -> Vec<String> {
+/// The values of a record, as in a zone file.
+fn values(record: &DnsRecord) -> Vec<String> {
     let data = RecordData::from_json(record.record_type, &record.data_json);
-    let values = data.map_or_else(|_| vec![record.data_json.clone()], |data| data.texts());
-    let ttl = record.ttl_seconds.map_or("-".to_owned(), |ttl| {
-        humantime::format_duration(Duration::from_secs(ttl.into())).to_string().replace(' ', "")
-    });
-    let name = &record.domain;
-    let record_type = record.record_type.name();
-    let line = |value: &String| {
-        format!(
-            "{name}\t{ttl}\t{record_type}\t{}",
-            aspen_command::values::shown_value(value.as_bytes())
-        )
-    };
-    values.iter().map(line).collect()
+    data.map_or_else(|_| vec![record.data_json.clone()], |data| data.texts())
+}
+
+/// Prints a line for each value, as `dig` does. A table would cut long values.
+fn answer(records: &[DnsRecord]) -> Outcome {
+    let mut lines = Vec::new();
+    for record in records {
+        let ttl = record.ttl_seconds.map_or("-".into(), |ttl| duration(u64::from(ttl) * 1_000));
+        let start =
+            format!("{}\t{}\t{}", record.domain, ttl.replace(' ', ""), record.record_type.name());
+        lines.extend(
+            values(record).iter().map(|it| format!("{start}\t{}", shown_value(it.as_bytes()))),
+        );
+    }
+    Outcome { text: Text::lines(&lines), ..Outcome::list(&RECORD, records, "no records") }
 }

@@ -8,12 +8,12 @@ use std::path::Path;
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_client::Client;
-use aspen_command::show::shown_time as date;
-use aspen_command::{Failure, Outcome, input, taken};
+use aspen_command::{Columns, Failure, Outcome, Session, columns, input, list_pages, taken};
 use aspen_documents::limits::{MAX_IMPORT_BYTES, MAX_WRITTEN_JSON_BYTES};
 use aspen_documents::*;
+use net_commands::input::confirm;
 use net_commands::{Printer, Text};
-use net_console::{Number, Table, size};
+use net_console::size;
 use rand_core::{OsRng, RngCore};
 use serde_json::{Value, json};
 
@@ -22,10 +22,29 @@ pub(crate) use self::args::DocCommand;
 /// How long one request of `doc watch` waits.
 const WAIT_MS: u64 = 20_000;
 
-pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome, Failure> {
+const DOCUMENT: Columns<Document> = columns!(|it| {
+    name: it.name,
+    url: it.id.url(),
+    changes: it.changes,
+    size_bytes: it.bytes,
+    updated_at_ms: it.updated_at_ms;
+    created_at_ms: it.created_at_ms,
+    heads: texts(&it.heads),
+});
+
+const CHANGE: Columns<ChangeInfo> = columns!(|it| {
+    id "CHANGE": it.id.to_string(),
+    time_ms: it.time_ms,
+    actor: it.actor,
+    message: it.message;
+    operations: it.operations,
+});
+
+pub(super) async fn run(session: &Session, command: DocCommand) -> Result<Outcome, Failure> {
+    let client = session.client()?;
     let edit = async |name, path, json, message: Option<String>| {
         let edit = EditDocument { name, path, json, message: message.unwrap_or_default() };
-        Ok(Outcome::new(as_json(&client.send(edit).await?), "OK"))
+        Ok(Outcome::new(DOCUMENT.json(&client.send(edit).await?), "OK"))
     };
     match command {
         DocCommand::Create { name, content } => Ok(with_url(
@@ -45,11 +64,24 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
             edit(name, path, Some(fitted(to_json(typed(value)?, text)?)?), message).await
         }
         DocCommand::Unset { name, path, message } => edit(name, path, None, message).await,
-        DocCommand::Ls { prefix } => list(client, prefix.unwrap_or_default()).await,
-        DocCommand::Show { name } => show(client, name).await,
-        DocCommand::History { name, limit } => history(client, name, limit.get()).await,
-        DocCommand::Watch { name, path, json } => {
-            watch(client, name, path.unwrap_or_default(), json).await
+        DocCommand::Ls { prefix } => {
+            let list = ListDocuments { prefix: prefix.unwrap_or_default(), after: None };
+            list_pages(client, list, usize::MAX, &DOCUMENT, "no documents", |page| {
+                (page.documents, 0)
+            })
+            .await
+        }
+        DocCommand::Show { name } => {
+            let show = ShowDocument { name, known_heads: Vec::new(), wait_ms: 0 };
+            Ok(Outcome::record(&DOCUMENT, &client.send(show).await?))
+        }
+        DocCommand::History { name, limit } => {
+            let list = GetDocumentHistory { name, before: None };
+            list_pages(client, list, limit.get(), &CHANGE, "no changes", |page| (page.changes, 0))
+                .await
+        }
+        DocCommand::Watch { name, path } => {
+            watch(client, &session.printer(), name, path.unwrap_or_default()).await
         }
         DocCommand::Fork { source, name } => {
             let mut random = [0; 16];
@@ -63,9 +95,11 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
         DocCommand::Merge { name, from } => {
             let merged =
                 upload(client, name, None, IfAbsent::Fail, download(client, from).await?).await?;
-            Ok(Outcome::new(as_json(&merged), "merged"))
+            Ok(Outcome::new(DOCUMENT.json(&merged), "merged"))
         }
-        DocCommand::Export { name, file, json } => export(client, name, &file, json).await,
+        DocCommand::Export { name, file } => {
+            export(client, name, &file, session.globals.json).await
+        }
         DocCommand::Import { name, file, url } => {
             let file = input::read(&file, MAX_IMPORT_BYTES, "file")?;
             if file.is_empty() {
@@ -73,7 +107,10 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
             }
             Ok(with_url(&upload(client, name, url, IfAbsent::Restore, file).await?))
         }
-        DocCommand::Rm { name } => {
+        DocCommand::Rm { name, yes } => {
+            if !yes {
+                confirm(&format!("Remove the document {name} with its history?"))?;
+            }
             let name = client.send(RemoveDocument { name }).await?.name;
             Ok(Outcome::new(json!({ "name": name, "was_deleted": true }), "removed"))
         }
@@ -125,89 +162,15 @@ fn texts(heads: &[ChangeId]) -> Vec<String> {
     heads.iter().map(ToString::to_string).collect()
 }
 
-fn as_json(it: &Document) -> Value {
-    json!({
-        "name": it.name, "url": it.id.url(), "heads": texts(&it.heads), "changes": it.changes,
-        "size_bytes": it.bytes, "created_at_ms": it.created_at_ms, "updated_at_ms": it.updated_at_ms,
-    })
-}
-
 fn with_url(document: &Document) -> Outcome {
-    Outcome::new(as_json(document), document.id.url())
-}
-
-async fn show(client: &Client, name: String) -> Result<Outcome, Failure> {
-    let it = client.send(ShowDocument { name, known_heads: Vec::new(), wait_ms: 0 }).await?;
-    let lines = [
-        ("name", it.name.clone()),
-        ("url", it.id.url()),
-        ("changes", Number(it.changes).to_string()),
-        ("size", size(it.bytes)),
-        ("created", date(it.created_at_ms)),
-        ("updated", date(it.updated_at_ms)),
-        ("heads", texts(&it.heads).join(" ")),
-    ];
-    Ok(Outcome::new(as_json(&it), lines.map(|(name, value)| format!("{name:9}{value}")).join("\n")))
-}
-
-async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
-    let mut pages = client.pages(ListDocuments { prefix, after: None });
-    let mut all = Vec::new();
-    let mut table = Table::new(&["NAME", "URL", " CHANGES", " SIZE", "UPDATED"]);
-    while let Some(page) = pages.next().await {
-        for it in page?.documents {
-            all.push(as_json(&it));
-            table.row([
-                it.name,
-                it.id.url(),
-                Number(it.changes).to_string(),
-                size(it.bytes),
-                date(it.updated_at_ms),
-            ]);
-        }
-    }
-    Ok(Outcome::new(
-        json!({ "count": all.len(), "documents": all }),
-        table.lines(usize::MAX).join("\n"),
-    ))
-}
-
-async fn history(client: &Client, name: String, limit: usize) -> Result<Outcome, Failure> {
-    let mut pages = client.pages(GetDocumentHistory { name, before: None });
-    let mut changes = Vec::new();
-    while changes.len() <= limit
-        && let Some(page) = pages.next().await
-    {
-        changes.extend(page?.changes);
-    }
-    let is_truncated = changes.len() > limit;
-    let mut all = Vec::new();
-    let mut table = Table::new(&["CHANGE", "TIME", "ACTOR", "MESSAGE"]);
-    for ChangeInfo { id, actor, time_ms, operations, message } in changes.into_iter().take(limit) {
-        let id = id.to_string();
-        let time = time_ms.map(date).unwrap_or_default();
-        all.push(json!({ "id": id, "actor": actor, "time_ms": time_ms, "operations": operations, "message": message }));
-        table.row([
-            id,
-            time,
-            actor.chars().take(8).collect(),
-            message.replace(char::is_control, " "),
-        ]);
-    }
-    let json = json!({ "count": all.len(), "changes": all, "is_truncated": is_truncated });
-    let outcome = Outcome::new(json, table.lines(usize::MAX).join("\n"));
-    Ok(if is_truncated {
-        outcome.with_note("there are older changes; raise --limit")
-    } else {
-        outcome
-    })
+    Outcome::new(DOCUMENT.json(document), document.id.url())
 }
 
 async fn watch(
     client: &Client,
+    printer: &Printer,
     name: String,
     path: String,
-    json: bool,
 ) -> Result<Outcome, Failure> {
     let get = GetDocument { name: name.clone(), path, at: Vec::new() };
     let mut wait = ShowDocument { name, known_heads: Vec::new(), wait_ms: WAIT_MS };
@@ -224,8 +187,8 @@ async fn watch(
         };
         let line = value.to_string();
         let event = json!({ "value": value, "heads": texts(&heads) });
-        if last.as_ref() != Some(&line) && !Printer::new(json).event(line.as_bytes(), &event)? {
-            return Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") });
+        if last.as_ref() != Some(&line) && !printer.event(line.as_bytes(), &event)? {
+            return Ok(Outcome::written());
         }
         (wait.known_heads, last) = (heads, Some(line));
     }

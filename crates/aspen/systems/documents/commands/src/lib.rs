@@ -10,7 +10,7 @@ pub fn entries() -> Vec<Entry> {
         Entry::subcommands(
             "doc",
             "Edit JSON documents together, also offline (Automerge)",
-            async |session, command| doc::run(session.client()?, command).await,
+            doc::run,
         )
         .section(Section::Data),
     ]

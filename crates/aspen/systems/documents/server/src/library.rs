@@ -224,10 +224,10 @@ impl Library {
         self.compute(&team, apply).await
     }
 
-    /// Resizes a charge. To make room it unloads documents, the least recently used first. A team that has
+    /// Resizes a charge. To make space it unloads documents, the least recently used first. A team that has
     /// filled its quota loses only its own.
     pub(crate) fn reserve(&self, charge: &mut Permit, bytes: u64) -> Result<(), ApiError> {
-        // The search reads all slots, so it makes room for further documents too.
+        // The search reads all slots, so it makes space for further documents too.
         let ample = bytes + MAX_LOADED_MEMORY / 32;
         if charge.resize(bytes).is_ok() {
             return Ok(());
@@ -285,7 +285,7 @@ impl Library {
     }
 }
 
-/// Leaves room for as many slots again, so that a full map is not searched for each new name.
+/// Leaves space for as many slots again, so that a full map is not searched for each new name.
 fn forget_unused(slots: &mut HashMap<String, Arc<Slot>>) {
     slots.retain(|_, slot| Arc::get_mut(slot).is_none_or(|slot| slot.loaded.get_mut().is_some()));
     slots.shrink_to(2 * slots.len());

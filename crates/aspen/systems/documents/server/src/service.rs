@@ -80,7 +80,7 @@ impl Service for Documents {
 }
 
 /// Runs a handler beside the thread of consensus. It runs to its end even if the caller hangs up, so the
-/// request counts in the caller's share of memory until then.
+/// request counts in the caller's quota of memory until then.
 fn on_pool<R: Request, F: Future<Output = ApiResult<R::Reply>> + Send + 'static>(
     handler: fn(Arc<Library>, Caller, R) -> F,
 ) -> impl Fn(Arc<Library>, Caller, R) -> BoxFuture<'static, ApiResult<R::Reply>> {

@@ -39,7 +39,7 @@ export async function cli(...words) {
 export const log = (n) => read(`${n}.log`);
 export const node = (n) => `ws://127.0.0.1:${firstPort + n}`;
 export const address = (n, token) => `${node(n)}/documents?token=${token}`;
-export const leader = async () => Number((await cli("cluster", "status")).nodes.find((it) => it.is_leader)?.node_id);
+export const leader = async () => Number((await cli("cluster", "status")).items.find((it) => it.is_leader)?.node_id);
 export const peakMiB = (n) => fs.readFileSync(`/proc/${children[n].pid}/status`, "utf8").match(/VmHWM:\s+(\d+)/)[1] >> 10;
 
 export async function token(right, ...flags) {

@@ -164,7 +164,7 @@ const drills = {
     const [url, doc, raw] = [generateAutomergeUrl(), A.from({ a: 1 }), await Raw.open(3, writer)];
     raw.sync(url, A.getHeads(doc), [A.save(doc)]);
     await raw.next("sync", hasHeads(doc));
-    await cli("doc", "rm", url.replace("automerge:", "team/"));
+    await cli("doc", "rm", "--yes", url.replace("automerge:", "team/"));
     await raw.next("doc-unavailable");
     raw.sync(url, A.getHeads(doc), [A.save(doc)]);
     await raw.next("doc-unavailable");

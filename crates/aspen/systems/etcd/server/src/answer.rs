@@ -199,7 +199,7 @@ pub(crate) struct ResponseSender {
 pub(crate) struct Disconnected;
 
 impl ResponseSender {
-    /// Sends a message once there is room for it.
+    /// Sends a message once there is space for it.
     pub(crate) async fn send(&self, message: &impl Message) -> Result<(), Disconnected> {
         let part = self.format.write(message).map(|part| match self.format {
             Format::Grpc => part,
@@ -214,7 +214,7 @@ impl ResponseSender {
         self.parts.send(part).await.map_err(|_| Disconnected)
     }
 
-    /// Sends a part of a message once there is room for it.
+    /// Sends a part of a message once there is space for it.
     pub(crate) async fn send_part(&self, part: Bytes) -> Result<(), Disconnected> {
         self.parts.send(Ok(part)).await.map_err(|_| Disconnected)
     }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use aspen_api::Prefix;
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Failure, Outcome, Session};
 use aspen_federation::limits::MAX_INVITATION_BYTES;
 use aspen_federation::{
     Follow, GetFederation, Invitation, Item, ItemKind, ListConflicts, NameCluster, SetSource,
     Share, SourceState, Unfollow, Unshare,
 };
 use clap::{ArgGroup, Args, Subcommand};
+use net_commands::input::confirm;
 use net_commands::{Exit, Printer};
 use net_console::Number;
 use serde_json::json;
@@ -23,18 +24,8 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Looks between two lines about its progress.
 const LOOKS_PER_LINE: u64 = 20;
 
-#[derive(Debug, Args)]
-pub(crate) struct FederationArguments {
-    #[command(subcommand)]
-    command: Command,
-    #[arg(from_global)]
-    json: bool,
-    #[arg(from_global)]
-    quiet: bool,
-}
-
 #[derive(Debug, Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// Let another cluster follow data, and print its invitation. Repeat it to add more, or for a new
     /// invitation.
     #[command(
@@ -60,6 +51,9 @@ enum Command {
         /// Delete the keys that have its values.
         #[arg(long)]
         delete_keys: bool,
+        /// Do not ask before deleting keys.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Change how a cluster is followed.
     #[command(group = ArgGroup::new("setting").required(true).multiple(true), after_help = "Example:\n  aspen federation set paris --priority 10 --forward true")]
@@ -106,7 +100,7 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-struct ShareArguments {
+pub(crate) struct ShareArguments {
     /// Your name for the other cluster.
     #[arg(long, value_name = "NAME")]
     with: String,
@@ -134,7 +128,7 @@ struct ShareArguments {
 }
 
 #[derive(Debug, Args)]
-struct FollowArguments {
+pub(crate) struct FollowArguments {
     /// The invitation, or - for standard input.
     invitation: String,
     /// Your name for the source, in place of its own.
@@ -157,11 +151,9 @@ struct FollowArguments {
     detach: bool,
 }
 
-pub(super) async fn run(
-    client: &Client,
-    arguments: FederationArguments,
-) -> Result<Outcome, Failure> {
-    let printer = &Printer::new(arguments.json).quiet(arguments.quiet || arguments.json);
+pub(super) async fn run(session: &Session, command: Command) -> Result<Outcome, Failure> {
+    let client = session.client()?;
+    let printer = &session.printer();
     let done = |name: &str, text: &str| {
         Outcome::new(json!({ "status": "success", "name": name }), format!("{text} {name}"))
     };
@@ -169,14 +161,19 @@ pub(super) async fn run(
         client.send(SetSource { name: name.clone(), priority, forwards, is_paused }).await?;
         Ok(done(&name, text))
     };
-    match arguments.command {
+    match command {
         Command::Share(arguments) => share(client, printer, arguments).await,
         Command::Follow(arguments) => follow(client, printer, arguments).await,
         Command::Unshare { name } => {
             client.send(Unshare { with: name.clone() }).await?;
             Ok(done(&name, "ended the share with"))
         }
-        Command::Unfollow { name, delete_keys } => {
+        Command::Unfollow { name, delete_keys, yes } => {
+            if delete_keys && !yes {
+                confirm(&format!(
+                    "Stop following {name}, and delete the keys that have its values?"
+                ))?;
+            }
             client.send(Unfollow { name: name.clone(), should_delete: delete_keys }).await?;
             wait(client, printer, &name).await?;
             Ok(done(&name, "stopped following"))
@@ -186,7 +183,7 @@ pub(super) async fn run(
         }
         Command::Pause { name } => set(name, None, None, Some(true), "paused").await,
         Command::Resume { name } => set(name, None, None, Some(false), "resumed").await,
-        Command::Status => Ok(show::status(&client.send(GetFederation {}).await?)),
+        Command::Status => show::status(printer, &client.send(GetFederation {}).await?),
         Command::Ls => Ok(show::clusters(&client.send(GetFederation {}).await?)),
         Command::Conflicts { name } => {
             Ok(show::conflicts(&client.send(ListConflicts { source: name }).await?))
@@ -266,7 +263,7 @@ async fn follow(
     }
     show::notes(&source).iter().for_each(|note| printer.progress(note));
     Ok(Outcome::new(
-        show::source(&source),
+        show::SOURCE.json(&source),
         format!("following {}: {}", source.name, Item::list(&source.items)),
     ))
 }

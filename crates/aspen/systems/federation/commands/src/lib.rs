@@ -7,10 +7,10 @@ use aspen_command::{Entry, Section};
 /// The commands.
 pub fn entries() -> Vec<Entry> {
     vec![
-        Entry::arguments(
+        Entry::subcommands(
             "federation",
             "Share keys, repositories and documents with other clusters, and follow theirs",
-            async |session, command| federation::run(session.client()?, command).await,
+            federation::run,
         )
         .section(Section::Network),
     ]

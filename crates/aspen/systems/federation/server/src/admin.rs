@@ -275,7 +275,7 @@ impl Federation {
                     || is_narrower(&old.value) =>
             {
                 Err(conflict(format!(
-                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen federation unfollow {0} --delete-keys\" and ask for a new invitation",
+                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen federation unfollow {0} --delete-keys --yes\" and ask for a new invitation",
                     old.key
                 )))
             }

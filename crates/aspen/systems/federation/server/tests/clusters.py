@@ -21,7 +21,7 @@ class Cluster(Nodes):
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
                 self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
-        eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["nodes"]) == self.count)
+        eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["items"]) == self.count)
         self.cli("federation", "name", self.name)
 
     def restart(self):
@@ -44,4 +44,4 @@ class Cluster(Nodes):
         self.cli("--timeout", "10m", "kv", "import", "-", input="".join(f"{key}={value}\n" for key, value in values.items()))
 
     def keys(self, prefix):
-        return {it["key"]: it["value"] for it in self.json("kv", "scan", prefix, "--all")["entries"]}
+        return {it["key"]: it["value"] for it in self.json("kv", "ls", prefix, "--all")["items"]}

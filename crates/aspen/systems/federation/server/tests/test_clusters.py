@@ -101,7 +101,7 @@ class Outages(Network):
         copied = berlin.source(paris)["keys"]
         self.assertLess(copied, len(values))
         for key in ["config/000000", "config/099999"]:
-            paris.cli("kv", "delete", key)
+            paris.cli("kv", "rm", key)
             del values[key]
         eventually(lambda: berlin.source(paris)["keys"] > copied)
         berlin.restart()
@@ -115,7 +115,7 @@ class Outages(Network):
         berlin.follow(paris, "--keys config/")
         paris.cli("backup", "create", "backups")
         backed_up, same = paris.keys("config/"), berlin.json("kv", "get", "config/same")["mod_revision"]
-        paris.cli("kv", "delete", "config/deleted")
+        paris.cli("kv", "rm", "config/deleted")
         paris.load({"config/changed": "new", "config/added": "new"})
         eventually(lambda: berlin.keys("config/") == paris.keys("config/"))
         berlin.cli("kv", "set", "config/own", "1")
@@ -154,7 +154,7 @@ class Rights(Network):
         paris, berlin = self.cluster("paris", 1), self.cluster("berlin", 1)
         token = berlin.cli("-q", "token", "create", "mal", "--capability", "admin").strip()
         berlin.follow(paris, "--keys config/", ASPEN_TOKEN=token)
-        berlin.cli("token", "revoke", "mal")
+        berlin.cli("token", "revoke", "mal", "--yes")
         eventually(lambda: berlin.source(paris)["state"] == "ended")
         paris.cli("kv", "set", "config/a", "1")
         self.assertEqual(berlin.keys("config/"), {})

@@ -139,7 +139,7 @@ impl Patch {
         self.approvals.iter().filter(move |own| own.is_lapsed == is_lapsed).map(|own| &own.reviewer)
     }
 
-    /// Replaces a person's approval. Lapsed approvals must not fill the list, so the oldest one makes room.
+    /// Replaces a person's approval. Lapsed approvals must not fill the list, so the oldest one makes space.
     fn approve(&mut self, reviewer: Holder, credential: Credential) {
         self.approvals.retain(|other| other.reviewer.person() != reviewer.person());
         if self.approvals.len() >= MAX_APPROVALS + 2 {

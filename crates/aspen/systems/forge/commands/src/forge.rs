@@ -18,15 +18,10 @@ pub fn client(session: &Session) -> Result<&Client, Failure> {
         .client)
 }
 
-/// A failure of git or of a file on this machine.
-pub fn failed(message: impl Into<String>) -> Failure {
-    Failure::other(message)
-}
-
 /// Runs the user's git in the current folder. Its output is captured, since it may quote a server.
 pub(super) fn try_git(arguments: &[&str]) -> Result<Output, Failure> {
     let output = Command::new("git").args(arguments).stdin(Stdio::null()).output();
-    output.map_err(|error| failed(format!("cannot run git: {error}. Install git")))
+    output.map_err(|error| Failure::other(format!("cannot run git: {error}. Install git")))
 }
 
 /// What git prints, without the last line end. Fails if git fails.
@@ -35,7 +30,7 @@ pub fn git(arguments: &[&str]) -> Result<String, Failure> {
     if !status.success() {
         let verb = arguments[0];
         let why = String::from_utf8_lossy(&stderr);
-        return Err(failed(format!("git {verb} failed: {}", why.trim())));
+        return Err(Failure::other(format!("git {verb} failed: {}", why.trim())));
     }
     Ok(String::from_utf8_lossy(&stdout).trim_end_matches('\n').to_owned())
 }

@@ -1,4 +1,4 @@
-//! `issue`: reports and tasks of a repository.
+//! `repo issue`: reports and tasks of a repository.
 
 use aspen_client::Client;
 use aspen_command::{Failure, Outcome};

@@ -1,4 +1,4 @@
-//! `patch`: branches that people review and merge.
+//! `repo patch`: branches that people review and merge.
 
 use aspen_ci::requests::ListRuns;
 use aspen_ci::{RunStatus, RunSummary};
@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::forge::reviews::{CommentArguments, ListArguments, Reviews, SetArguments, details};
-use super::forge::{failed, git, remotes, repo_or_origin, text_of, try_git};
+use super::forge::{git, remotes, repo_or_origin, text_of, try_git};
 
 #[derive(Debug, Args)]
 pub(crate) struct PatchArguments {
@@ -335,7 +335,8 @@ async fn checkout(patches: &Reviews<'_>, number: u64, force: bool) -> Result<Out
     let remote = match remotes().into_iter().find(|(_, other)| other == repo) {
         Some((remote, _)) => remote,
         None => {
-            let unreachable = || failed("no member tells its HTTP address. Add a git remote");
+            let unreachable =
+                || Failure::other("no member tells its HTTP address. Add a git remote");
             repo.clone_url(addresses(client).await?.first().ok_or_else(unreachable)?, false)
         }
     };
@@ -349,7 +350,7 @@ async fn checkout(patches: &Reviews<'_>, number: u64, force: bool) -> Result<Out
         && holds(&["show-ref", "--verify", &local])?
         && !holds(&["merge-base", "--is-ancestor", &local, &head])?
     {
-        return Err(failed(format!(
+        return Err(Failure::other(format!(
             "your branch {branch} has commits that the patch lacks. Pass --force to drop them"
         )));
     }

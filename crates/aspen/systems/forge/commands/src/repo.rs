@@ -5,13 +5,13 @@ pub(super) mod remote;
 
 use std::time::Duration;
 
-use aspen_api::{ClusterTicket, ErrorCode, NamedRight, Scope};
+use aspen_api::{ClusterTicket, NamedRight, Scope};
 use aspen_auth::{Capability, Token};
 use aspen_client::Client;
 use aspen_command::members::addresses;
-use aspen_command::show::{fields, shown_time};
+use aspen_command::show::shown_time;
 use aspen_command::values::parse_life;
-use aspen_command::{Exit, Failure, Outcome, Text, TokenSource};
+use aspen_command::{Columns, Failure, Outcome, TokenSource, columns, taken};
 use aspen_forge::requests::{
     ClearRepo, ConfigureRepo, CreatePijulPassword, CreateRepo, GetRepo, ListRepos, NewSettings,
     RemoveRepo, RepoDetails,
@@ -21,9 +21,26 @@ use aspen_identity::IssueToken;
 use clap::{Args, Subcommand};
 use net_commands::input::confirm;
 use net_console::size;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::forge::repo_or_origin;
+
+const REPO: Columns<Repo> = columns!(|it| {
+    name: it.name.as_str(),
+    size_bytes: it.bytes,
+    pushed_ms: it.pushed_ms,
+    description: it.settings.description;
+    default_branch: it.settings.default_branch.as_str(),
+    protected: Vec::from_iter(it.settings.protected.iter().map(Branch::as_str)),
+    required_approvals: it.settings.required_approvals,
+    protected_tags: Vec::from_iter(it.settings.protected_tags.iter().map(TagPattern::as_str)),
+    requires_run: it.settings.requires_run,
+    secrets: it.settings.secrets.name(),
+    open_issue_count: it.open_issues,
+    open_patch_count: it.open_patches,
+    created_ms: it.created_ms,
+    id: it.id.to_string(),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RepoCommand {
@@ -90,7 +107,7 @@ Examples:
         /// The repository.
         name: RepoName,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Remove all commits, branches and tags of a repository. Its issues, patches and settings stay.
@@ -102,7 +119,7 @@ Example, to replace the history, or to refill a repository after a restore:
         /// The repository.
         name: RepoName,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Create a token for a person, and print it. Needs the capability `admin` if the cluster requires tokens.
@@ -122,7 +139,7 @@ Examples:
   aspen repo login --with-token < alice.token     save a token of \"aspen repo token\"
   aspen repo login --url https://git.example.com  if git reaches the cluster by a name
 
-The commands repo, patch, issue and ci use the saved token, unless you pass --token.")]
+The commands repo and ci use the saved token, unless you pass --token.")]
     Login(login::LoginArguments),
     /// Remove the saved token, and the git settings of "repo login".
     #[command(after_help = "Example:\n  aspen repo logout")]
@@ -310,11 +327,7 @@ async fn create(client: &Client, request: CreateRepo) -> Result<Outcome, Failure
     // The addresses come first, so that a failure leaves no repository behind.
     let addresses = addresses(client).await?;
     let is_pijul = request.is_pijul;
-    let created = client.send(request).await;
-    let repo = created.map_err(|error| match error.code {
-        ErrorCode::Conflict => Failure::new(Exit::Exists, error.message),
-        _ => error.into(),
-    })?;
+    let repo = client.send(request).await.map_err(taken)?;
     let name = &repo.name;
     let address = addresses.first().map_or("", String::as_str);
     let url = name.clone_url(address, is_pijul);
@@ -352,14 +365,7 @@ async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
     while let Some(page) = pages.next().await {
         repos.extend(page?.repos);
     }
-    let line = |repo: &Repo| {
-        let pushed = repo.pushed_ms.map_or("empty".to_owned(), shown_time);
-        format!("{}\t{}\t{pushed}\t{}", repo.name, size(repo.bytes), repo.settings.description)
-    };
-    let json =
-        json!({ "count": repos.len(), "repos": repos.iter().map(document).collect::<Vec<_>>() });
-    let text = Text::lines(&repos.iter().map(line).collect::<Vec<_>>());
-    Ok(Outcome { text, ..Outcome::new(json, "") })
+    Ok(Outcome::list(&REPO, repos, "no repositories"))
 }
 
 async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure> {
@@ -377,65 +383,29 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
     )))
 }
 
-fn document(repo: &Repo) -> Value {
-    let settings = &repo.settings;
-    json!({
-        "name": repo.name.as_str(),
-        "id": repo.id.to_string(),
-        "description": settings.description,
-        "default_branch": settings.default_branch.as_str(),
-        "protected": settings.protected.iter().map(Branch::as_str).collect::<Vec<_>>(),
-        "required_approvals": settings.required_approvals,
-        "protected_tags": settings.protected_tags.iter().map(TagPattern::as_str).collect::<Vec<_>>(),
-        "requires_run": settings.requires_run,
-        "secrets": settings.secrets.name(),
-        "created_ms": repo.created_ms,
-        "pushed_ms": repo.pushed_ms,
-        "size_bytes": repo.bytes,
-        "open_issue_count": repo.open_issues,
-        "open_patch_count": repo.open_patches,
-    })
-}
-
 fn details(
     RepoDetails { repo, is_pijul, channels }: &RepoDetails,
     addresses: &[String],
 ) -> Outcome {
-    let channels: Vec<_> = channels.iter().map(Branch::as_str).collect();
-    let for_git = |text: String| (!is_pijul).then_some(text);
-    let settings = &repo.settings;
     let name = &repo.name;
     let urls: Vec<_> = addresses.iter().map(|address| name.clone_url(address, *is_pijul)).collect();
-    let protected: Vec<_> = settings.protected.iter().map(Branch::as_str).collect();
-    let tags: Vec<_> = settings.protected_tags.iter().map(TagPattern::as_str).collect();
-    let lines = fields([
-        ("name", Some(name.to_string())),
-        ("description", Some(settings.description.clone()).filter(|text| !text.is_empty())),
-        (
-            "clone",
-            is_pijul.then(|| format!("$(aspen repo pijul-url {name})")).or(urls.first().cloned()),
-        ),
-        ("browse", addresses.first().map(|address| format!("{address}/repos/{name}"))),
-        ("channels", Some(channels.join(" ")).filter(|text| !text.is_empty())),
-        ("default branch", for_git(settings.default_branch.to_string())),
-        ("protected", Some(protected.join(" ")).filter(|text| !text.is_empty())),
-        ("approvals", Some(settings.required_approvals.to_string()).filter(|count| count != "0")),
-        ("protected tags", Some(tags.join(" ")).filter(|text| !text.is_empty())),
-        ("required run", settings.requires_run.then(|| "yes".to_owned())),
-        ("secrets for", for_git(format!("{} runs", settings.secrets.name()))),
-        ("size", Some(size(repo.bytes))),
-        ("created", Some(shown_time(repo.created_ms))),
-        ("pushed", repo.pushed_ms.map(shown_time)),
-        ("open issues", Some(repo.open_issues.to_string())),
-        ("open patches", for_git(repo.open_patches.to_string())),
-    ]);
-    let mut json = document(repo);
-    json["kind"] = json!(if *is_pijul { "pijul" } else { "git" });
+    let mut outcome = Outcome::record(&REPO, repo);
+    let mut hidden = Vec::from_iter(repo.settings.description.is_empty().then_some("description"));
+    let mut lines = Vec::new();
     if *is_pijul {
-        json["channels"] = json!(channels);
+        let channels: Vec<_> = channels.iter().map(Branch::as_str).collect();
+        hidden.extend(["default_branch", "required_approvals", "requires_run", "secrets"]);
+        hidden.push("open_patch_count");
+        lines.push(format!("channels  {}", channels.join(" ")));
+        lines.push(format!("clone     $(aspen repo pijul-url {name})"));
+        outcome = outcome.with("channels", channels);
+    } else {
+        lines.extend(urls.first().map(|url| format!("clone     {url}")));
     }
-    if let Some(url) = urls.first() {
-        (json["url"], json["urls"]) = (json!(url), json!(urls));
+    if let Some(address) = addresses.first() {
+        lines.push(format!("browse    {address}/repos/{name}"));
+        outcome = outcome.with("url", urls.first()).with("urls", &urls);
     }
-    Outcome::new(json, lines.join("\n"))
+    let kind = if *is_pijul { "pijul" } else { "git" };
+    outcome.with_sections(&hidden, [lines.join("\n")]).with("kind", kind)
 }

@@ -86,7 +86,7 @@ impl Edit {
         let found = (1..).zip(loaded.review.comments()).find(|(own, _)| *own == place);
         let (_, entry) = found.ok_or_else(|| {
             not_found(format!(
-                "{kind} {number} has no comment {place}; see \"aspen {kind} show {number}\""
+                "{kind} {number} has no comment {place}; see \"aspen repo {kind} show {number}\""
             ))
         })?;
         editor.ensure_may_change(&entry.author)?;

@@ -144,7 +144,7 @@ impl Edit {
 
     pub(crate) fn git(&self) -> Git {
         let folder = self.forge.folder.join(format!("{}.git", self.row.repo.content_id));
-        let team = Some(crate::shares::team_of(&self.row.repo.name).into());
+        let team = Some(crate::quotas::team_of(&self.row.repo.name).into());
         Git { program: self.forge.program.clone(), folder, quarantine: None, team }
     }
 
@@ -223,7 +223,7 @@ impl Edit {
         self.row.repo.pushed_ms = Some(self.forge.site.member.wall().0);
     }
 
-    /// Tells pipelines of a commit. Returns whether the transaction has room for that.
+    /// Tells pipelines of a commit. Returns whether the transaction has space for that.
     pub(crate) fn tell(&mut self, event: &Event) -> bool {
         self.events += 1;
         if self.starts_pipelines && self.events <= MAX_EVENTS_PER_TRANSACTION {

@@ -27,8 +27,8 @@ use crate::limits::{
 };
 use crate::process::{Process, ProcessLimits, read_up_to};
 use crate::program::Program;
+use crate::quotas::Scratch;
 use crate::scrub::Reason;
-use crate::shares::Scratch;
 use crate::{ApiResult, unavailable};
 
 /// Git in one bare repository.

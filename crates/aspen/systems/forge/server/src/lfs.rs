@@ -31,7 +31,7 @@ use crate::limits::{
     GIT_REQUEST_TIME, MAX_LFS_ADDRESS_BYTES, MAX_LFS_BATCH_BYTES, MAX_LFS_BATCH_OBJECTS,
     MAX_LFS_OBJECT_BYTES,
 };
-use crate::shares::UploadShare;
+use crate::quotas::UploadShare;
 use crate::{ApiResult, Forge, PasswordRefusal, Person, invalid, not_found, rows, too_large};
 
 const JSON: &str = "application/vnd.git-lfs+json";

@@ -36,6 +36,7 @@ mod process;
 mod program;
 mod push;
 mod quarantine;
+mod quotas;
 mod receive;
 mod repos;
 mod reviewed_diff;
@@ -44,7 +45,6 @@ mod rows;
 mod rules;
 mod scrub;
 mod service;
-mod shares;
 mod steps;
 mod tags;
 mod transfer;
@@ -87,7 +87,7 @@ pub struct Forge {
     locks: KeyedMutex<RepoName>,
     /// Held while repositories or tokens are counted and one is added.
     creating: tokio::sync::Mutex<()>,
-    caches: shares::Caches,
+    caches: quotas::Caches,
     chores: maintenance::MaintenanceQueue,
     grants: mesh::Grants,
 }
@@ -111,7 +111,7 @@ impl Forge {
             cleared: tokio::sync::OnceCell::new(),
             locks: KeyedMutex::default(),
             creating: tokio::sync::Mutex::default(),
-            caches: shares::Caches::new(site.room.clone()),
+            caches: quotas::Caches::new(site.room.clone()),
             chores: maintenance::MaintenanceQueue::default(),
             grants: mesh::Grants::default(),
         })

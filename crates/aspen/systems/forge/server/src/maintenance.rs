@@ -217,7 +217,7 @@ async fn join(
     let index = scratch.file(&format!("joined-{hash}.idx"));
     let pack = index.with_extension("pack");
     if on_disk(move || Ok(object_ids(&indexes)? == object_ids(&[index])?)).await? {
-        forge.store_pack(&pack, Some(&crate::shares::team_of(repo))).await
+        forge.store_pack(&pack, Some(&crate::quotas::team_of(repo))).await
     } else {
         Err(unavailable("git has built a pack with other objects than it was given"))
     }

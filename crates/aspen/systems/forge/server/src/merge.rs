@@ -73,7 +73,7 @@ pub(crate) async fn merge(
             // A folder that one side has moved takes the other side's new files along.
             depth::check(&scratch.git, &[commit], &[]).await?;
             let objects = pack(&forge, (&git, &scratch), commit, [onto, head]).await?;
-            let team = crate::shares::team_of(&edit.row.repo.name);
+            let team = crate::quotas::team_of(&edit.row.repo.name);
             (commit, Some(objects.store(&forge, Some(&team)).await?))
         }
     };

@@ -448,7 +448,7 @@ impl Push {
     }
 
     /// Opens, revises or closes the patch of a branch that has changed. Returns whether the transaction has
-    /// room for its event.
+    /// space for its event.
     async fn follow(
         &self,
         edit: &mut Edit,

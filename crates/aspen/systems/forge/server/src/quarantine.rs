@@ -14,8 +14,8 @@ use net_disk::DiskUsage;
 use tempfile::TempDir;
 
 use crate::limits::{MAX_PUSH_BYTES, PACK_CHECK_BYTES_PER_SECOND, PACK_CHECK_TIME};
+use crate::quotas::Scratch;
 use crate::rows::{BLOB_NAME, PackRow};
-use crate::shares::Scratch;
 use crate::{ApiResult, Forge, Git, file_error, invalid, on_disk, unavailable};
 
 /// Checks objects like `git fsck`, and that all objects exist that they refer to. It tolerates the harmless

@@ -139,7 +139,7 @@ impl Forge {
             )));
         }
         if self.site.room.has_quotas() {
-            crate::shares::check_count(name, &all)?;
+            crate::quotas::check_count(name, &all)?;
         }
         let repo = Repo {
             name: name.clone(),

@@ -44,7 +44,7 @@ impl Forge {
                 Ok(Loaded { review, size })
             }
             Some((found, _)) => Err(not_found(format!(
-                "{} has no {} {number}; see \"aspen {} show {number}\"",
+                "{} has no {} {number}; see \"aspen repo {} show {number}\"",
                 repo.name,
                 kind.name(),
                 found.name()

@@ -218,7 +218,7 @@ impl Edit {
         loaded: &mut Loaded,
         action: Action,
     ) -> ApiResult<bool> {
-        // The rest of the room is for the changes that end a review.
+        // The rest of the space is for the changes that end a review.
         let percent = match action {
             Action::Comment { .. } => 80,
             Action::Revise { .. } | Action::Retarget { .. } | Action::Reopen {} => 90,
@@ -286,7 +286,7 @@ impl Edit {
         }
     }
 
-    /// Tells pipelines of the head of a patch. Returns whether the transaction has room for that.
+    /// Tells pipelines of the head of a patch. Returns whether the transaction has space for that.
     pub(crate) fn tell_of_patch(&mut self, actor: &Actor, cause: Cause, summary: &Summary) -> bool {
         let Some(patch) = &summary.patch else { return true };
         let base = (patch.base.to_ref(), self.branch(&patch.base).ok());

@@ -170,7 +170,7 @@ class Pijul(unittest.TestCase):
         cluster.cli("repo", "create", self.name + "-other", "--pijul")
         for wrong in [url + "-other", url + "-absent", self.url(1, self.credentials[:-64] + "0" * 64)]:
             self.assertIn("401", self.work("pull", "-a", wrong, code=1))
-        cluster.cli("token", "revoke", "leaver")
+        cluster.cli("token", "revoke", "leaver", "--yes")
         eventually(lambda: "401" in cluster.run("sh", "-c", f"cd {self.work.path}; pijul pull -a 2>&1", code=None))
 
     def test_damaged_changes_are_rejected(self):
@@ -298,7 +298,7 @@ class Pijul(unittest.TestCase):
         self.work.record("after")
         self.work("push", "-a")
         caches = self.caches()
-        content = cluster.json("sql", "table", "rows", "repos", self.name)["rows"][0]["content_id"]
+        content = cluster.json("sql", "table", "rows", "repos", self.name)["items"][0]["content_id"]
         self.assertIn(content, cluster.cli("sql", "table", "rows", "pijul_log"))
         cluster.cli("repo", "rm", self.name, "--yes")
         eventually(lambda: content not in cluster.cli("sql", "table", "rows", "pijul_log") and not any(map(os.path.exists, caches)))

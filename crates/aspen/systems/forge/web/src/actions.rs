@@ -201,6 +201,7 @@ impl Action {
         let question = Page::new(format!("Merge #{number} into {}?", patch.base.as_str()))
             .under(&review.title, page_of(&self.links, &review))
             .command([
+                "repo",
                 "patch",
                 "merge",
                 &number.to_string(),

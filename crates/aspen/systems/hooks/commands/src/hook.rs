@@ -20,19 +20,19 @@ use aspen_hooks::requests::{
 use aspen_hooks::{EventType, Header, Hook, HookName, InvalidHook, Source, Target};
 use aspen_jobs::JobType;
 use clap::{ArgGroup, Args, Subcommand};
-use net_commands::input::{parse_duration, read_file};
+use net_commands::input::{confirm, parse_duration, read_file};
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HookCommand {
-    /// Add a hook: each event of a source starts a webhook, a job or a plugin.
+    /// Create a hook: each event of a source starts a webhook, a job or a plugin.
     #[command(after_help = "\
 Examples:
-  aspen hook add deploy --on 'kv:app/config/*' --url https://ci.example.com/hook
-  aspen hook add thumbnails --on 'blob:photos/*' --only blob_added --job resize
-  aspen hook add alert --on 'job:*' --only job_failed --file alert.sh
-  aspen hook add chat --on 'repo:team/*' --only patch_opened,run_finished --url https://chat.example.com/in
-  aspen hook add audit --on members --plugin auditor
+  aspen hook create deploy --on 'kv:app/config/*' --url https://ci.example.com/hook
+  aspen hook create thumbnails --on 'blob:photos/*' --only blob_added --job resize
+  aspen hook create alert --on 'job:*' --only job_failed --file alert.sh
+  aspen hook create chat --on 'repo:team/*' --only patch_opened,run_finished --url https://chat.example.com/in
+  aspen hook create audit --on members --plugin auditor
 
 Sources and their events:
   kv:KEY, kv:PREFIX*       write_committed, delete_committed, ttl_expired
@@ -45,7 +45,7 @@ Sources and their events:
   manual                   none; use \"hook trigger\" or \"hook create-url\"
 
 With --url, the command prints the secret that signs the requests (Standard Webhooks).")]
-    Add(Box<AddArguments>),
+    Create(Box<CreateArguments>),
     /// List hooks, and how they are doing.
     #[command(after_help = "Examples:\n  aspen hook ls\n  aspen --json hook ls")]
     Ls,
@@ -90,6 +90,9 @@ Examples:
     Rm {
         /// The hook.
         name: HookName,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Start one hook now, or all hooks that watch a type of events.
     #[command(after_help = "\
@@ -132,7 +135,7 @@ The cluster cannot show the URL again. Its path works at the HTTP port of every 
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true).multiple(true))]
-pub(crate) struct AddArguments {
+pub(crate) struct CreateArguments {
     /// The name of the hook.
     name: HookName,
     /// What the hook watches; see the list below.
@@ -190,8 +193,10 @@ fn parse_data(text: &str) -> Result<String, String> {
 
 pub(super) async fn run(client: &Client, command: HookCommand) -> Result<Outcome, Failure> {
     match command {
-        HookCommand::Add(arguments) => add(client, *arguments).await,
-        HookCommand::Ls => Ok(shown::list(&client.send(ListHooks {}).await?.hooks)),
+        HookCommand::Create(arguments) => create(client, *arguments).await,
+        HookCommand::Ls => {
+            Ok(Outcome::list(&shown::HOOK, client.send(ListHooks {}).await?.hooks, "no hooks"))
+        }
         HookCommand::Show { name, secret } => {
             let details = client.send(GetHook { name, should_include_secret: secret }).await?;
             match details.secret.as_ref().map(|secret| secret.expose()) {
@@ -208,7 +213,12 @@ pub(super) async fn run(client: &Client, command: HookCommand) -> Result<Outcome
             let secret = rotated.secret.as_ref().map(|secret| secret.expose());
             Ok(Outcome::new(json!({ "secret": secret }), secret.unwrap_or_default()))
         }
-        HookCommand::Rm { name } => {
+        HookCommand::Rm { name, yes } => {
+            if !yes {
+                confirm(&format!(
+                    "Remove the hook {name} with its secret and its pending events?"
+                ))?;
+            }
             let missing = format!("no hook is called {name}");
             Ok(removed(client.send(RemoveHook { name }).await?.was_deleted, "removed", &missing))
         }
@@ -239,8 +249,8 @@ fn removed(was_deleted: bool, done: &str, missing: &str) -> Outcome {
     Outcome::new(json!({ "was_deleted": was_deleted }), if was_deleted { done } else { missing })
 }
 
-async fn add(client: &Client, arguments: AddArguments) -> Result<Outcome, Failure> {
-    let AddArguments {
+async fn create(client: &Client, arguments: CreateArguments) -> Result<Outcome, Failure> {
+    let CreateArguments {
         name,
         on,
         mut only,
@@ -271,9 +281,9 @@ async fn add(client: &Client, arguments: AddArguments) -> Result<Outcome, Failur
     let json = json!({ "status": "success", "name": name.as_str(), "secret": secret });
     Ok(match secret {
         Some(secret) => Outcome::new(json, secret).with_note(format!(
-            "added the hook {name}; its receiver verifies requests with this secret"
+            "created the hook {name}; its receiver verifies requests with this secret"
         )),
-        None => Outcome::new(json, "added"),
+        None => Outcome::new(json, "created"),
     })
 }
 
@@ -284,8 +294,8 @@ async fn create_url(
 ) -> Result<Outcome, Failure> {
     // The addresses come first, so that a failure leaves no URL behind.
     let addresses = addresses(client).await?;
-    let ttl_ms = u64::try_from(expires.as_millis()).unwrap_or(u64::MAX);
-    let created = client.send(CreateHookUrl { name: name.clone(), ttl_ms }).await?;
+    let created =
+        client.send(CreateHookUrl { name: name.clone(), ttl_ms: millis(expires) }).await?;
     let path = created.path.expose();
     let id = created.url.id;
     let expires_ms = created.url.expires_ms;

@@ -79,7 +79,7 @@ impl Feed {
     }
 
     /// Submits the events that the hook wants, in order. A batch without capacity is halved. A single event
-    /// waits for room, and becomes a gap if it is larger than the hook's whole quota.
+    /// waits for space, and becomes a gap if it is larger than the hook's whole quota.
     pub(crate) async fn submit(&mut self, mut events: Vec<Event>) -> ApiResult<()> {
         let is_last = |event: &Event| Some(&event.position) == self.cursor.submitted.as_ref();
         events.drain(..events.iter().position(is_last).map_or(0, |last| last + 1));

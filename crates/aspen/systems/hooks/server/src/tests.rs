@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::*;
 
-mod room;
+mod quotas;
 
 struct Node {
     memory: Arc<MemoryStore>,
@@ -53,7 +53,7 @@ impl Node {
         Self::with(Default::default()).await
     }
 
-    /// With 1 MiB for jobs, so a hook has room for 23 small ones.
+    /// With 1 MiB for jobs, so a hook has space for 23 small ones.
     async fn small() -> Self {
         Self::with(aspen_jobs_server::Settings { job_storage_mib: 1, ..Default::default() }).await
     }

@@ -1,25 +1,28 @@
-//! `login` and `whoami`.
+//! `login` and `user whoami`.
 
 use std::io::{BufRead, Read};
 
 use aspen_api::ClusterTicket;
 use aspen_auth::{LOGIN, Token};
 use aspen_client::{Context, Target};
-use aspen_command::show::{fields, shown_time};
-use aspen_command::{Cluster, Credentials, Failure, Outcome, Session, TokenSource};
+use aspen_command::show::shown_time;
+use aspen_command::{
+    Cluster, Columns, Credentials, Failure, Outcome, Session, TokenSource, columns,
+};
 use aspen_forge_commands::repo::login::{GitSetup, parse_address, set_up_git};
 use aspen_identity::{LogIn, WhoAmI};
 use clap::Args;
 use serde_json::json;
 
 use super::context::{failed, with_override};
+use super::token::listed::rights;
 
 /// Bytes of a line with a login; logins are far shorter.
 const LONGEST_LINE: u64 = 64 << 10;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A login comes from \"aspen init\" or \"aspen user add\". Other users of this machine can read the
+A login comes from \"aspen init\" or \"aspen user create\". Other users of this machine can read the
 arguments of a command, so prefer standard input there.
 
 Examples:
@@ -56,7 +59,7 @@ impl LoginArguments {
             }
             Some(_) => Err(Failure::usage("the login is damaged; copy it again, whole")),
             None => Err(Failure::usage(
-                "a login starts with aspen-login-. An administrator creates one with: aspen user add NAME",
+                "a login starts with aspen-login-. An administrator creates one with: aspen user create NAME",
             )),
         }
     }
@@ -143,23 +146,15 @@ pub(super) async fn whoami(cluster: &Cluster) -> Result<Outcome, Failure> {
     let identity = client.send(WhoAmI {}).await?;
     let token = token_of(source);
     let claims = token.as_ref().map(Token::claims);
-    let rights: Vec<_> =
-        claims.iter().flat_map(|it| &it.capabilities).map(ToString::to_string).collect();
-    let expires_ms = claims.map(|it| it.expires_at.saturating_mul(1_000));
-    let role = identity.role.map(|role| role.name());
-    let context = target.context.as_ref().map(Context::name);
     let requires_tokens = identity.ticket.is_some();
-    let json = json!({
-        "name": identity.holder, "role": role, "capabilities": rights, "expires_ms": expires_ms,
-        "context": context, "requires_tokens": requires_tokens,
+    let columns: Columns<()> = columns!(|()| {
+        name: identity.holder,
+        role: identity.role.map(|role| role.name()),
+        capabilities: claims.map(|it| rights(&it.capabilities)).unwrap_or_default(),
+        expires_ms: claims.map(|it| it.expires_at.saturating_mul(1_000)),
+        context: target.context.as_ref().map(Context::name),
+        requires_tokens: requires_tokens,
     });
-    let lines = fields([
-        ("name", Some(identity.holder.unwrap_or_else(|| "(no token)".to_owned()))),
-        ("role", role.map(str::to_owned)),
-        ("capabilities", Some(rights.join(" ")).filter(|text| !text.is_empty())),
-        ("expires", expires_ms.map(shown_time)),
-        ("context", context.map(str::to_owned)),
-    ]);
     let note = (!requires_tokens).then(|| super::token::NOT_REQUIRED.to_owned());
-    Ok(Outcome { note, ..Outcome::new(json, lines.join("\n")) })
+    Ok(Outcome { note, ..Outcome::record(&columns, &()) })
 }

@@ -11,20 +11,18 @@ use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_client::Client;
 use aspen_command::members::known_members;
-use aspen_command::show::table;
 use aspen_command::values::parse_life;
-use aspen_command::{Failure, Outcome};
-use aspen_identity::{AddName, RenewToken, RevokeListedToken, UserRole};
+use aspen_command::{Columns, Failure, Outcome, columns};
+use aspen_identity::{AddName, ListTokens, RenewToken, RevokeListedToken, UserRole};
 use aspen_secrets::RevokeToken;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use net_console::Table;
 use net_crypto::limits::TOKEN_CLOCK_SKEW;
 use net_crypto::{KeyFile, load_key_file};
-use net_types::UnixMillis;
 use rand_core::{OsRng, RngCore};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use self::listed::{TOKEN, rights};
 use super::user;
 
 /// Usual life of a token that the cluster lists, and of another one.
@@ -49,7 +47,7 @@ Examples:
         /// The name of the program.
         #[arg(value_name = "NAME", required_unless_present = "key_file", conflicts_with = "name")]
         holder: Option<String>,
-        /// admin, developer or viewer; see "user add".
+        /// admin, developer or viewer; see "user create".
         #[arg(long, value_parser = super::user::parse_role)]
         role: Option<UserRole>,
         /// Print the token together with the cluster's ticket.
@@ -80,12 +78,15 @@ Examples:
         login: bool,
     },
     /// Remove a name with all its tokens and access keys, or revoke one token.
-    #[command(after_help = "\
+    #[command(
+        alias = "rm",
+        after_help = "\
 Examples:
   aspen token revoke billing
   aspen token revoke billing --id 3f9c0a7e51b2
   aspen token revoke aspentoken...
-  aspen token revoke ./leaked.token")]
+  aspen token revoke ./leaked.token"
+    )]
     Revoke {
         /// A name, the text of a token, or the path of a file with a token. A path needs a slash.
         #[arg(value_name = "NAME|TOKEN")]
@@ -93,6 +94,9 @@ Examples:
         /// Only the token of the name with this id, as "token ls" lists it.
         #[arg(long)]
         id: Option<String>,
+        /// Do not ask before a name is removed.
+        #[arg(long, short)]
+        yes: bool,
     },
     #[command(flatten)]
     Offline(OfflineTokenCommand),
@@ -242,14 +246,12 @@ fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
         token.narrows(parent).map_err(|error| Failure::usage(error.to_string()))?;
     }
     let text = token.to_text();
-    let mut json = described(&token);
-    json["token"] = text.expose().into();
     let readable = is_readable_by_others.then(|| {
         let file = file.display();
         format!("other users can read {file} and create such tokens: run chmod 600 on it")
     });
     let notes: Vec<_> = readable.into_iter().chain(open_prefix(&issue.capabilities)).collect();
-    let outcome = Outcome::new(json, text.expose());
+    let outcome = Outcome::new(CLAIMS.json(&token), text.expose()).with("token", text.expose());
     Ok(if notes.is_empty() { outcome } else { outcome.with_note(notes.join("\n")) })
 }
 
@@ -265,54 +267,30 @@ fn open_prefix(capabilities: &[Capability]) -> Option<String> {
     ))
 }
 
-fn described(token: &Token) -> Value {
-    let claims = token.claims();
-    let audience = match &claims.audience {
+const CLAIMS: Columns<Token> = columns!(|it| {
+    name: it.claims().holder(),
+    capabilities: rights(&it.claims().capabilities),
+    issued_ms: it.claims().issued_at.saturating_mul(1_000),
+    expires_ms: it.claims().expires_at.saturating_mul(1_000),
+    audience: match &it.claims().audience {
         Audience::Key { key } => key.to_string(),
         Audience::Bearer {} => "bearer".to_owned(),
-    };
-    let capabilities: Vec<_> = claims.capabilities.iter().map(ToString::to_string).collect();
-    json!({
-        "token_id": token.id().to_string(),
-        "issuer": claims.issuer.to_string(),
-        "name": claims.holder(),
-        "audience": audience,
-        "capabilities": capabilities,
-        "issued_at": claims.issued_at,
-        "expires_at": claims.expires_at,
-        "delegation_depth": claims.delegation_depth,
-    })
-}
+    },
+    delegation_depth: it.claims().delegation_depth,
+    issuer: it.claims().issuer.to_string(),
+    token_id: it.id().to_string(),
+});
 
 /// The token that the option `name` gives, as text or as a file with it.
 fn token_from(name: &str, given: &str) -> Result<Token, Failure> {
     aspen_client::token_from(given).map_err(|error| Failure::usage(format!("{name}: {error}")))
 }
 
-fn date(unix_seconds: u64) -> String {
-    match UnixMillis(unix_seconds.saturating_mul(1_000)) {
-        time if time > UnixMillis::LAST_DATE => format!("{unix_seconds} s after 1970"),
-        time => humantime::format_rfc3339_seconds(net_clock::date(time)).to_string(),
-    }
-}
-
 fn inspected(token: &Token) -> Outcome {
     let claims = token.claims();
-    let json = described(token);
     let now = net_clock::now().seconds();
     let skew = TOKEN_CLOCK_SKEW.as_secs();
-    let word = |name: &str| json[name].as_str().unwrap_or_default().to_owned();
-    let capabilities: Vec<_> = claims.capabilities.iter().map(ToString::to_string).collect();
-    let lines = [
-        format!("token_id\t{}", word("token_id")),
-        format!("issuer\t{}", claims.issuer),
-        format!("audience\t{}", word("audience")),
-        format!("capabilities\t{}", capabilities.join(" ")),
-        format!("issued_at\t{}", date(claims.issued_at)),
-        format!("expires_at\t{}", date(claims.expires_at)),
-        format!("delegation_depth\t{}", claims.delegation_depth),
-    ];
-    let outcome = Outcome::new(json, lines.join("\n"));
+    let outcome = Outcome::record(&CLAIMS, token);
     if claims.expires_at.saturating_add(skew) <= now {
         outcome.with_note("the token has expired")
     } else if claims.expires_at <= now {
@@ -341,7 +319,11 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
             };
             Ok(listed::issued(&client.send(request).await.map_err(aspen_command::taken)?, login))
         }
-        TokenCommand::Ls { name } => listed::list(client, name).await,
+        TokenCommand::Ls { name } => {
+            let mut tokens = client.send(ListTokens {}).await?.tokens;
+            tokens.retain(|token| name.as_ref().is_none_or(|name| *name == token.holder));
+            Ok(Outcome::list(&TOKEN, tokens, "no tokens"))
+        }
         TokenCommand::Renew { name, expires_in, login } => {
             if login {
                 user::ensure_logins(client).await?;
@@ -351,16 +333,18 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
                 login,
             ))
         }
-        TokenCommand::Revoke { token: holder, id: Some(id) } => {
+        TokenCommand::Revoke { token: holder, id: Some(id), .. } => {
             let revoked = client.send(RevokeListedToken { holder, id }).await?.tokens;
-            Ok(listed::shown(&revoked).with_note("this token is revoked"))
+            Ok(Outcome::list(&TOKEN, revoked, "").with_note("this token is revoked"))
         }
         TokenCommand::Revoke { token, .. }
             if token.len() > MAX_HOLDER_NAME_BYTES || token.contains('/') =>
         {
             revoke(client, &token).await
         }
-        TokenCommand::Revoke { token: name, .. } => user::remove(client, name, false).await,
+        TokenCommand::Revoke { token: name, yes, .. } => {
+            user::remove(client, name, false, yes).await
+        }
         TokenCommand::Keys => keys(client).await,
         TokenCommand::RevokeKey(arguments) => revoke_key::run(client, arguments).await,
     }
@@ -373,31 +357,19 @@ async fn keys(client: &Client) -> Result<Outcome, Failure> {
         keys.extend(page?.keys);
     }
     keys.sort_by_key(|key| key.added_ms);
-    let state = |key: &TokenKey| match (key.is_revoked, key.is_member) {
-        (true, _) => "revoked",
-        (false, true) => "member",
-        (false, false) => "former",
-    };
-    let json = keys.iter().map(|key| {
-        json!({
-            "key": key.key.to_string(),
-            "node_id": key.node_id.0,
-            "state": state(key),
-            "added_ms": key.added_ms,
-        })
-    });
     let machines = known_members(client).await.map(|told| told.machines).unwrap_or_default();
-    let mut rows = Table::new(&["MACHINE", "STATE", "ADDED", "KEY"]);
-    for key in &keys {
-        let added = date(key.added_ms / 1_000);
-        rows.row([
-            member_name(key.node_id, &machines),
-            state(key).to_owned(),
-            added,
-            key.key.to_string(),
-        ]);
-    }
-    Ok(table(json!({ "count": keys.len(), "keys": json.collect::<Vec<_>>() }), &rows, "no keys"))
+    let columns: Columns<TokenKey> = columns!(|it| {
+        machine: member_name(it.node_id, &machines),
+        state: match (it.is_revoked, it.is_member) {
+            (true, _) => "revoked",
+            (false, true) => "member",
+            (false, false) => "former",
+        },
+        added_ms: it.added_ms,
+        key: it.key.to_string();
+        node_id: it.node_id.0,
+    });
+    Ok(Outcome::list(&columns, keys, "no keys"))
 }
 
 async fn revoke(client: &Client, given: &str) -> Result<Outcome, Failure> {

@@ -5,17 +5,30 @@ use std::time::Duration;
 
 use aspen_auth::Capability;
 use aspen_client::Client;
-use aspen_command::show::{shown_time, table};
 use aspen_command::values::parse_life;
-use aspen_command::{Exit, Failure, Outcome, taken};
-use aspen_identity::{AddName, ListNames, RemoveName, RemovedName, UserRole, WhoAmI};
+use aspen_command::{Columns, Exit, Failure, Outcome, columns, taken};
+use aspen_identity::{AddName, ListNames, Principal, RemoveName, RemovedName, UserRole, WhoAmI};
 use aspen_table::AUDIT;
 use clap::Subcommand;
-use net_console::Table;
+use net_commands::input::confirm;
 use net_types::visible;
 use serde_json::json;
 
-use super::token::listed::{described, issued, rights};
+use super::token::listed::{TOKEN, issued, rights};
+use super::token::revoke_key::with_ended;
+
+const USER: Columns<Principal> = columns!(|it| {
+    name: it.name,
+    kind: if it.is_person { "person" } else { "program" },
+    role: it.role.map(|role| role.name()),
+    created_ms "ADDED": it.created_ms,
+    may_also: {
+        let of_role = it.role.map(UserRole::capabilities).unwrap_or_default();
+        let further = it.capabilities.iter().filter(|one| !of_role.contains(one));
+        Vec::from_iter(further.map(ToString::to_string))
+    };
+    capabilities: rights(&it.capabilities),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
@@ -27,10 +40,10 @@ Roles:
   viewer      read keys, logs and repositories; the policy \"viewer\" of secrets
 
 Examples:
-  aspen user add alice --role developer
-  aspen user add bob --role viewer --capability repo-admin:team/
+  aspen user create alice --role developer
+  aspen user create bob --role viewer --capability repo-admin:team/
   aspen token renew alice --login               a new login for alice")]
-    Add {
+    Create {
         /// Small letters, digits and the characters . _ - @
         name: String,
         /// admin, developer or viewer.
@@ -46,6 +59,12 @@ Examples:
     /// List people and programs.
     #[command(after_help = "Example:\n  aspen user ls")]
     Ls,
+    /// Show a person or a program with all its capabilities.
+    #[command(after_help = "Example:\n  aspen user show alice")]
+    Show {
+        /// The person or program.
+        name: String,
+    },
     /// Remove a person. Their tokens end, and so do the access keys, hook URLs and invitations that they own.
     #[command(after_help = "Examples:\n  aspen user rm alice --dry-run\n  aspen user rm alice")]
     Rm {
@@ -54,6 +73,9 @@ Examples:
         /// Only list what would end.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -64,7 +86,7 @@ pub(super) fn parse_role(text: &str) -> Result<UserRole, &'static str> {
 
 pub(super) async fn run(client: &Client, command: UserCommand) -> Result<Outcome, Failure> {
     match command {
-        UserCommand::Add { name, role, capabilities, expires_in } => {
+        UserCommand::Create { name, role, capabilities, expires_in } => {
             ensure_logins(client).await?;
             let request = AddName {
                 name,
@@ -75,8 +97,17 @@ pub(super) async fn run(client: &Client, command: UserCommand) -> Result<Outcome
             };
             Ok(issued(&client.send(request).await.map_err(taken)?, true))
         }
-        UserCommand::Ls => list(client).await,
-        UserCommand::Rm { name, dry_run } => remove(client, name, dry_run).await,
+        UserCommand::Ls => {
+            Ok(Outcome::list(&USER, client.send(ListNames {}).await?.names, "no names"))
+        }
+        UserCommand::Show { name } => {
+            let all = client.send(ListNames {}).await?.names;
+            let missing = format!("no person or program is called {name}; see \"aspen user ls\"");
+            let found = all.iter().find(|it| it.name == name);
+            let found = found.ok_or_else(|| Failure::not_found(missing))?;
+            Ok(Outcome::record(&USER, found).with_sections(&["may_also"], []))
+        }
+        UserCommand::Rm { name, dry_run, yes } => remove(client, name, dry_run, yes).await,
     }
 }
 
@@ -92,50 +123,24 @@ pub(super) async fn ensure_logins(client: &Client) -> Result<(), Failure> {
         .ok_or_else(|| Failure::new(Exit::Unavailable, text))
 }
 
-async fn list(client: &Client) -> Result<Outcome, Failure> {
-    let mut rows = Table::new(&["NAME", "KIND", "ROLE", "ADDED", "MAY ALSO"]);
-    let mut documents = Vec::new();
-    for one in client.send(ListNames {}).await?.names {
-        let kind = if one.is_person { "person" } else { "program" };
-        let role = one.role.map(|it| it.name());
-        let of_role = one.role.map(UserRole::capabilities).unwrap_or_default();
-        let further: Vec<_> =
-            one.capabilities.iter().filter(|it| !of_role.contains(it)).cloned().collect();
-        documents.push(json!({
-            "name": one.name, "kind": kind, "role": role, "capabilities": rights(&one.capabilities),
-            "created_ms": one.created_ms,
-        }));
-        let role = role.unwrap_or("-").to_owned();
-        let added = shown_time(one.created_ms);
-        rows.row([one.name, kind.to_owned(), role, added, rights(&further).join(" ")]);
-    }
-    Ok(table(json!({ "count": documents.len(), "users": documents }), &rows, "no names"))
-}
-
 pub(super) async fn remove(
     client: &Client,
     name: String,
     is_dry_run: bool,
+    yes: bool,
 ) -> Result<Outcome, Failure> {
+    if !yes && !is_dry_run {
+        confirm(&format!("Remove {name}, and end all tokens and access keys of that name?"))?;
+    }
     let RemovedName { ended, issued } =
         client.send(RemoveName { name: name.clone(), is_dry_run }).await?;
-    let mut rows = Table::new(&["ENDS", "NAME"]);
-    for kind in &ended {
-        for one in &kind.named {
-            rows.row([kind.kind.clone(), one.name.clone()]);
-        }
-        if let more @ 1.. = kind.count.saturating_sub(kind.named.len() as u64) {
-            rows.row([kind.kind.clone(), format!("and {more} more")]);
-        }
-    }
     let json = json!({
         "name": name, "is_dry_run": is_dry_run,
-        "ended": ended.iter().map(super::token::revoke_key::described).collect::<Vec<_>>(),
-        "issued_for_others": issued.iter().map(described).collect::<Vec<_>>(),
+        "issued_for_others": issued.iter().map(|it| TOKEN.json(it)).collect::<Vec<_>>(),
     });
     let done =
         if is_dry_run { "nothing was changed".to_owned() } else { format!("{name} is removed") };
-    let mut outcome = table(json, &rows, "").with_note(done);
+    let mut outcome = with_ended(json, &ended).with_note(done);
     match settings(client, &name).await {
         Ok(settings) if settings.is_empty() => {}
         Ok(settings) => {

@@ -9,7 +9,7 @@ use crate::JobType;
 use crate::limits::MAX_TEAM_BYTES;
 
 choice! {
-    /// Whose share of a limit something uses.
+    /// Whose quota of a limit something uses.
     #[derive(PartialOrd, Ord)]
     pub enum Team {
         /// Administrators, and everybody where no tokens are checked. They may use the whole limit.
@@ -38,7 +38,7 @@ impl Team {
         caller.team.clone().map_or(Self::Administrators {}, |name| Self::Named { name })
     }
 
-    /// The name of its share of the room for blobs. Administrators and hooks have no such share.
+    /// The name of its quota of the space for blobs. Administrators and hooks have no such share.
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Named { name } => Some(name),

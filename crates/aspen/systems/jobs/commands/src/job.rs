@@ -7,7 +7,7 @@ mod schedule;
 pub mod show;
 
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Text, TokenSource};
+use aspen_command::{Failure, Globals, Outcome, Session, Text};
 use aspen_jobs::requests::{
     Admission, Admitted, CancelJob, CancelJobs, GetJob, GetJobStats, ListJobs, RemoveJob, RetryJob,
 };
@@ -15,13 +15,14 @@ use aspen_jobs::{Job, JobId, JobStatus, JobType, NewJob, Tag, shortened};
 use aspen_worker::Link;
 use clap::{Args, Subcommand};
 use net_commands::input::confirm;
+use net_commands::list_json;
 use serde_json::json;
 
 use self::follow::Follow;
 use self::options::{CommandOptions, DataOptions, Timing, named};
 pub use self::options::{Settings, parse_pool, parse_variable};
 use self::rules::LimitArguments;
-use self::schedule::ScheduleArguments;
+use self::schedule::ScheduleCommand;
 
 /// Whether a command waits for the job that it submits.
 #[derive(Debug, Args)]
@@ -29,18 +30,15 @@ pub struct Launch {
     /// Print the id of the job, and do not wait for it.
     #[arg(long)]
     detach: bool,
-    #[arg(from_global)]
-    json: bool,
-    #[arg(from_global)]
-    quiet: bool,
 }
 
 impl Launch {
     /// Submits a job, and shows its output until it ends.
-    pub async fn run(self, client: &Client, job: NewJob) -> Result<Outcome, Failure> {
-        let Self { detach, json, quiet } = self;
+    pub async fn run(self, session: &Session, job: NewJob) -> Result<Outcome, Failure> {
+        let client = session.client()?;
+        let Globals { json, quiet, .. } = session.globals;
         let admitted = aspen_worker::submit(client, job).await?;
-        if detach {
+        if self.detach {
             Ok(submitted(client, admitted).await)
         } else {
             Follow { client, id: admitted.id, is_quiet: quiet || json }.run(json).await
@@ -51,13 +49,16 @@ impl Launch {
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobCommand {
     /// Submit a job for the workers of a type.
-    #[command(after_help = "\
+    #[command(
+        alias = "create",
+        after_help = "\
 Examples:
   aspen job submit resize --data '{\"width\": 200}' --wait
   aspen job submit mail --data-file mail.json --retries 5 --idempotency-key order-42
   aspen job submit publish --after resize-41 --after resize-42
 
-Prints the id of the job; with --wait, its result.")]
+Prints the id of the job; with --wait, its result."
+    )]
     Submit {
         /// The type of the job.
         #[arg(value_name = "TYPE")]
@@ -71,8 +72,6 @@ Prints the id of the job; with --wait, its result.")]
         settings: Settings,
         #[command(flatten)]
         timing: Timing,
-        #[arg(from_global)]
-        quiet: bool,
     },
     /// Run a script or a command on a worker, or a WebAssembly module on a node, and show its output.
     #[command(after_help = "\
@@ -96,7 +95,8 @@ Commands need a worker: aspen job worker start --allow-shell")]
         timing: Timing,
     },
     /// Submit a job at regular times, or once.
-    Schedule(Box<ScheduleArguments>),
+    #[command(subcommand)]
+    Schedule(ScheduleCommand),
     /// List jobs, the newest first.
     #[command(after_help = "\
 Examples:
@@ -112,7 +112,7 @@ Examples:
     },
     /// Show a job with its data and its result.
     #[command(
-        after_help = "Examples:\n  aspen job show resize-42\n  aspen --json job show resize-42 | jq .result"
+        after_help = "Examples:\n  aspen job show resize-42\n  aspen job show resize-42 --json | jq .result"
     )]
     Show {
         /// The job.
@@ -142,8 +142,6 @@ Examples:
     Wait {
         /// The job.
         id: JobId,
-        #[arg(from_global)]
-        quiet: bool,
     },
     /// Print what a job has logged. The newest 4 MiB are kept.
     #[command(after_help = "Example:\n  aspen job logs shell-7 --follow")]
@@ -153,8 +151,6 @@ Examples:
         /// Continue until the job is finished.
         #[arg(short, long)]
         follow: bool,
-        #[arg(from_global)]
-        json: bool,
     },
     /// Give failed or cancelled jobs all their attempts again, or start jobs that wait for their time.
     #[command(after_help = "\
@@ -205,31 +201,29 @@ pub(crate) struct Selection {
     ids: Vec<JobId>,
     #[command(flatten)]
     filter: Filter,
-    /// Do not ask before changing all selected jobs.
+    /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
 }
 
-pub(super) async fn run(
-    client: &Client,
-    token: &TokenSource,
-    command: JobCommand,
-) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: JobCommand) -> Result<Outcome, Failure> {
+    let client = session.client()?;
+    let follow = |id| Follow { client, id, is_quiet: session.globals.quiet };
     match command {
-        JobCommand::Submit { job_type, wait, data, settings, timing, quiet } => {
+        JobCommand::Submit { job_type, wait, data, settings, timing } => {
             let job = NewJob::new(job_type, data.bytes()?);
             let admitted = aspen_worker::submit(client, timing.of(settings.of(job))).await?;
             if wait {
-                Follow { client, id: admitted.id, is_quiet: quiet }.result().await
+                follow(admitted.id).result().await
             } else {
                 Ok(submitted(client, admitted).await)
             }
         }
         JobCommand::Run { launch, command, settings, timing } => {
-            let job = command.job(client, token, timing.is_late()).await?;
-            launch.run(client, timing.of(settings.of(job))).await
+            let job = command.job(session, timing.is_late()).await?;
+            launch.run(session, timing.of(settings.of(job))).await
         }
-        JobCommand::Schedule(arguments) => schedule::run(client, token, *arguments).await,
+        JobCommand::Schedule(command) => schedule::run(session, command).await,
         JobCommand::Ls { filter, limit } => {
             let mut jobs = list(client, filter, limit as usize + 1).await?;
             let has_more = jobs.len() > limit as usize;
@@ -243,13 +237,13 @@ pub(super) async fn run(
             details.result = client.load(details.result).await?;
             Ok(show::details(&details))
         }
-        JobCommand::Status => Ok(show::stats(&client.send(GetJobStats {}).await?)),
+        JobCommand::Status => Ok(show::stats(client.send(GetJobStats {}).await?)),
         JobCommand::Limit(arguments) => rules::limit(client, arguments).await,
         JobCommand::Pause { job_type } => rules::pause(client, job_type, true).await,
         JobCommand::Resume { job_type } => rules::pause(client, job_type, false).await,
-        JobCommand::Wait { id, quiet } => Follow { client, id, is_quiet: quiet }.result().await,
-        JobCommand::Logs { id, follow, json } => {
-            Follow { client, id, is_quiet: true }.logs(follow, json).await
+        JobCommand::Wait { id } => follow(id).result().await,
+        JobCommand::Logs { id, follow } => {
+            Follow { client, id, is_quiet: true }.logs(follow, session.globals.json).await
         }
         JobCommand::Retry(selection) => {
             let retry = async |id| Ok(show::standing(&client.send(RetryJob { id }).await?));
@@ -270,6 +264,10 @@ pub(super) async fn run(
             selection.change(client, "Cancel", cancel).await
         }
         JobCommand::Rm(selection) => {
+            if !selection.yes && !selection.ids.is_empty() {
+                let ids = show::texts(&selection.ids).join(", ");
+                confirm(&format!("Remove {ids} with the results and logs?"))?;
+            }
             let remove = async |id| Ok(client.send(RemoveJob { id }).await.map(|_| "removed")?);
             selection.change(client, "Remove", remove).await
         }
@@ -373,7 +371,7 @@ impl Selection {
             changed.push(json!({ "id": id.to_string(), "status": status }));
         }
         let note = changed.is_empty().then(|| "no job was changed".to_owned());
-        let outcome = Outcome::new(json!({ "count": changed.len(), "jobs": changed }), "");
+        let outcome = Outcome::new(list_json(changed), "");
         Ok(Outcome { text: Text::lines(&lines), note, ..outcome })
     }
 }

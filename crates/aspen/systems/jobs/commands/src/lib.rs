@@ -11,16 +11,10 @@ pub fn entries() -> Vec<Entry> {
         Entry::subcommands(
             "job",
             "Run work that completes even if its worker dies, now or on a schedule",
-            async |session, command| {
-                let cluster = session.cluster()?;
-                job::run(&cluster.client, &cluster.source, command).await
-            },
+            job::run,
         )
         .section(Section::Work),
-        Entry::subcommands("job worker", "Run jobs on this machine", async |session, command| {
-            let cluster = session.cluster()?;
-            worker::run(&cluster.client, &cluster.source, command).await
-        }),
+        Entry::subcommands("job worker", "Run jobs on this machine", worker::run),
     ]
 }
 

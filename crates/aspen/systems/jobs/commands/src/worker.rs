@@ -1,19 +1,24 @@
-//! `worker`: a process that runs a command for each job.
+//! `job worker`: a process that runs a command for each job.
 
 #[cfg(target_os = "linux")]
 mod confine;
 #[cfg_attr(not(target_os = "linux"), path = "worker/unsupported.rs")]
 mod start;
 
-use aspen_client::Client;
-use aspen_command::{Failure, Outcome, TokenSource};
-use aspen_jobs::JobType;
-use aspen_jobs::requests::GetJobStats;
+use aspen_command::{Columns, Failure, Outcome, Session, columns};
+use aspen_jobs::requests::{GetJobStats, WorkerInfo};
 use clap::Subcommand;
-use net_console::Table;
-use serde_json::json;
 
 use self::start::Start;
+use crate::job::show::texts;
+
+const WORKER: Columns<WorkerInfo> = columns!(|it| {
+    name: it.name,
+    running: it.running,
+    slots: it.slots,
+    types: texts(&it.types),
+    sandbox: it.sandbox,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WorkerCommand {
@@ -22,36 +27,24 @@ pub(crate) enum WorkerCommand {
     /// List the workers.
     #[command(after_help = "Example:\n  aspen job worker ls")]
     Ls,
+    /// Show a worker.
+    #[command(after_help = "Example:\n  aspen job worker show build-1")]
+    Show {
+        /// The worker's name.
+        name: String,
+    },
 }
 
-pub(super) async fn run(
-    client: &Client,
-    token: &TokenSource,
-    command: WorkerCommand,
-) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: WorkerCommand) -> Result<Outcome, Failure> {
+    let cluster = session.cluster()?;
+    let workers = async || cluster.client.send(GetJobStats {}).await.map(|stats| stats.workers);
     match command {
-        WorkerCommand::Start(start) => start.run(client, token).await,
-        WorkerCommand::Ls => list(client).await,
+        WorkerCommand::Start(start) => start.run(&cluster.client, &cluster.source).await,
+        WorkerCommand::Ls => Ok(Outcome::list(&WORKER, workers().await?, "no workers")),
+        WorkerCommand::Show { name } => {
+            let found = workers().await?.into_iter().find(|worker| worker.name == name);
+            let missing = format!("no worker is called {name}; see \"aspen job worker ls\"");
+            Ok(Outcome::record(&WORKER, &found.ok_or_else(|| Failure::not_found(missing))?))
+        }
     }
-}
-
-async fn list(client: &Client) -> Result<Outcome, Failure> {
-    let mut rows = Table::new(&["NAME", " RUNNING", " SLOTS", "TYPES", "SANDBOX"]);
-    let mut all = Vec::new();
-    for worker in client.send(GetJobStats {}).await?.workers {
-        let types: Vec<&str> = worker.types.iter().map(JobType::as_str).collect();
-        rows.row([
-            worker.name.clone(),
-            worker.running.to_string(),
-            worker.slots.to_string(),
-            types.join(", "),
-            worker.sandbox.clone().unwrap_or_else(|| "-".to_owned()),
-        ]);
-        all.push(json!({ "name": worker.name, "running": worker.running, "slots": worker.slots, "types": types, "sandbox": worker.sandbox }));
-    }
-    Ok(aspen_command::show::table(
-        json!({ "count": all.len(), "workers": all }),
-        &rows,
-        "no workers",
-    ))
 }

@@ -158,7 +158,7 @@ impl Launch {
         }
     }
 
-    /// Creates the job's control group, with room for the processes of its sandbox.
+    /// Creates the job's control group, with space for the processes of its sandbox.
     fn create_cgroup(&self, own: u64) -> io::Result<()> {
         self.cgroups
             .iter()

@@ -163,14 +163,14 @@ pub(crate) fn interrupted(may_be_stored: bool) -> ApiError {
 struct Term<'s> {
     site: &'s Site,
     commands: mpsc::Receiver<Command>,
-    /// Commands that have not found room in a transaction yet.
+    /// Commands that have not found space in a transaction yet.
     queued: VecDeque<Command>,
     job_table: JobTable,
     workers: Workers,
     /// The revision of the head row; 0 before the first job.
     head: Revision,
     has_stored: bool,
-    /// Whether the last transaction had room for none of the requests that waited.
+    /// Whether the last transaction had space for none of the requests that waited.
     were_requests_left_out: bool,
 }
 
@@ -284,7 +284,7 @@ impl<'s> Term<'s> {
         Ok(settled)
     }
 
-    /// Applies what has room in the transaction.
+    /// Applies what has space in the transaction.
     fn apply(&mut self, settled: &[u64]) {
         let Self { job_table, workers, queued, were_requests_left_out, .. } = self;
         // The job table's own work comes first, so that a flood of requests cannot starve it. But it fills only

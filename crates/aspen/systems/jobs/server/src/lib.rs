@@ -37,7 +37,7 @@ use crate::service::JobService;
 
 const STORAGE_MIB: u32 = (limits::DEFAULT_JOB_STORAGE_BYTES >> 20) as u32;
 
-/// How long a node keeps finished jobs, and how much room jobs get. The settings of the leader count.
+/// How long a node keeps finished jobs, and how much space jobs get. The settings of the leader count.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub struct Settings {
@@ -49,8 +49,8 @@ pub struct Settings {
     #[arg(long, env = "ASPEN_FAILED_JOB_RETENTION", value_name = "TIME", default_value = "30days")]
     #[arg(value_parser = humantime::parse_duration)]
     pub failed_job_retention: Duration,
-    /// The room that teams share for jobs with their data, results and logs. Jobs get at most a fifth of the
-    /// room on the disk, and blobs leave that room free.
+    /// The space that teams share for jobs with their data, results and logs. Jobs get at most a fifth of the
+    /// space on the disk, and blobs leave that space free.
     #[arg(long, env = "ASPEN_JOB_STORAGE_MIB", value_name = "MIB", default_value_t = STORAGE_MIB)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub job_storage_mib: u32,

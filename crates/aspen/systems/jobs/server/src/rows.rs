@@ -365,7 +365,7 @@ impl Draft {
         self.visits += count;
     }
 
-    /// Whether the transaction has room for a further request.
+    /// Whether the transaction has space for a further request.
     pub(crate) fn has_room(&self) -> bool {
         self.changed.len() < MAX_JOB_TURN_ROWS
             && self.new_bytes < MAX_JOB_TURN_BYTES
@@ -378,12 +378,12 @@ impl Draft {
         self.visit(MAX_SEARCHED_OPEN_JOBS);
     }
 
-    /// Whether it has room to load a further job. Half of its rows are left for requests.
+    /// Whether it has space to load a further job. Half of its rows are left for requests.
     pub(crate) fn has_room_to_load(&self) -> bool {
         self.changed.len() < MAX_JOB_TURN_ROWS / 2
     }
 
-    /// Whether it has room to park a further job, after its requests.
+    /// Whether it has space to park a further job, after its requests.
     pub(crate) fn has_room_to_park(&self) -> bool {
         self.changed.len() < MAX_JOB_PARKING_ROWS && self.new_bytes < 2 * MAX_JOB_TURN_BYTES
     }

@@ -17,7 +17,7 @@ use aspen_table::{AUDIT, Hex};
 use clap::Args;
 use net_commands::admin::{AdminCommand, NodeCommand, run as run_admin};
 use net_commands::attach::Role;
-use net_commands::audit::AuditLine;
+use net_commands::audit::AuditDescription;
 use net_commands::operators::Signer;
 use net_commands::paths::Paths;
 use net_commands::{Mesh, Printer};
@@ -131,7 +131,7 @@ pub(crate) async fn run(session: &Session, arguments: AdminArguments) -> Result<
 pub async fn deeds(
     client: &Client,
     seen: &RefCell<BTreeSet<(u64, u64, &'static str)>>,
-) -> Result<Vec<AuditLine>, Failure> {
+) -> Result<Vec<AuditDescription>, Failure> {
     let newest = seen.borrow().last().map_or(0, |(revision, ..)| *revision);
     let scan = AUDIT.scan().from(&(Hex(newest.saturating_sub(AUDIT_OVERLAP)), Hex(0)));
     let rows = scan.consistency(Consistency::Stale).all(client).await?.complete()?;
@@ -139,7 +139,7 @@ pub async fn deeds(
         seen.borrow_mut().insert((row.key.0.0, row.key.1.0, row.value.effect.word()))
     });
     Ok(new
-        .map(|row| AuditLine {
+        .map(|row| AuditDescription {
             at_ms: row.value.at_ms,
             by: row.value.by,
             what: row.value.what,

@@ -25,7 +25,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
     match command {
         LogCommand::Append(AppendLog { log, .. })
         | LogCommand::Tail(TailLog { log, .. })
-        | LogCommand::Status { log: Some(log) }
+        | LogCommand::Show { log: Some(log) }
         | LogCommand::Trim { log, .. }
             if is_for_operators(log) =>
         {
@@ -38,7 +38,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         {
             Ok(vec![Intent::Operate {}])
         }
-        LogCommand::Status { log: None } | LogCommand::Scrub { .. } => Ok(vec![Intent::Operate {}]),
+        LogCommand::Show { log: None } | LogCommand::Scrub { .. } => Ok(vec![Intent::Operate {}]),
         LogCommand::Move { .. } => {
             Ok(vec![Intent::Operate {}, Intent::Read { prefix: prefix("")? }])
         }
@@ -52,7 +52,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         }
         LogCommand::Tail(TailLog { log, .. })
         | LogCommand::Ls { prefix: log }
-        | LogCommand::Status { log: Some(log) } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
+        | LogCommand::Show { log: Some(log) } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
         LogCommand::Trim { log, .. }
         | LogCommand::Set { log, .. }
         | LogCommand::Recover(RecoverLog { log: Some(log), .. })
@@ -112,7 +112,7 @@ pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure>
         }
         DaemonCommand::Ls => Ok(vec![daemon("")?]),
         DaemonCommand::Fork(fork) => Ok(vec![daemon(&fork.parent)?, daemon(&fork.name)?]),
-        DaemonCommand::Status { name }
+        DaemonCommand::Show { name }
         | DaemonCommand::Why { name }
         | DaemonCommand::Lineage { name }
         | DaemonCommand::Skip { name, .. }
@@ -122,7 +122,7 @@ pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure>
         | DaemonCommand::Stop { name }
         | DaemonCommand::Scale { name, .. }
         | DaemonCommand::Start { name }
-        | DaemonCommand::Rm { name } => Ok(vec![daemon(name)?]),
+        | DaemonCommand::Rm { name, .. } => Ok(vec![daemon(name)?]),
     }
 }
 

@@ -7,11 +7,7 @@ use aspen_command::{Entry, Section};
 /// The commands.
 pub fn entries() -> Vec<Entry> {
     vec![
-        Entry::subcommands(
-            "nix",
-            "Host binary caches for Nix, and build on workers",
-            async |session, command| nix::run(session.client()?, command).await,
-        )
-        .section(Section::Code),
+        Entry::subcommands("nix", "Host binary caches for Nix, and build on workers", nix::run)
+            .section(Section::Code),
     ]
 }

@@ -5,8 +5,7 @@ mod cache;
 mod path;
 mod source;
 
-use aspen_client::Client;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Failure, Outcome, Session};
 use aspen_nix::NixRemoved;
 use clap::Subcommand;
 use net_console::{Number, size};
@@ -29,11 +28,11 @@ Examples:
     Build(Box<build::BuildArguments>),
 }
 
-pub(super) async fn run(client: &Client, command: NixCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: NixCommand) -> Result<Outcome, Failure> {
     match command {
-        NixCommand::Cache(command) => cache::run(client, command).await,
-        NixCommand::Path(command) => path::run(client, command).await,
-        NixCommand::Build(arguments) => build::run(client, *arguments).await,
+        NixCommand::Cache(command) => cache::run(session.client()?, command).await,
+        NixCommand::Path(command) => path::run(session.client()?, command).await,
+        NixCommand::Build(arguments) => build::run(session, *arguments).await,
     }
 }
 

@@ -51,7 +51,7 @@ class Cluster(Nodes):
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
                 self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
-        eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["nodes"]) == self.count)
+        eventually(lambda: sum(node["is_voter"] for node in self.json("cluster", "status")["items"]) == self.count)
         self.authority = self.home / "ca.pem"
         self.authority.write_text(self.cli("cluster", "authority"))
         self.tls = ssl.create_default_context(cafile=self.authority)
@@ -87,7 +87,7 @@ class Cache:
         return run("nix", *verb.split(), self.name, *words, **options)
 
     def names(self):
-        return sorted(it["path"].split("-", 1)[1] for it in self.cli("path ls")["paths"])
+        return sorted(it["path"].split("-", 1)[1] for it in self.cli("path ls")["items"])
 
     def get(self, file, token=..., at=1, **headers):
         return self.cluster.http(at, "GET", f"/nix/{self.name}/{file}", self.reader if token is ... else token, **headers)

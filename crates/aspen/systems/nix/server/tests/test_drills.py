@@ -112,7 +112,7 @@ class Drills(Case):
 
     def test_a_lookup_counts_as_a_use(self):
         def used():
-            return self.cache.cli("path ls")["paths"][0]["used_at_ms"]
+            return self.cache.cli("path ls")["items"][0]["used_at_ms"]
 
         self.cache.add("a")
         self.cache.cli("cache set", "--min-age", "1s")

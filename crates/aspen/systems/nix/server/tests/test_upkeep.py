@@ -61,9 +61,9 @@ class Upkeep(Case):
         cache, link = self.cache, self.it.home / "result"
         cache.put_archive(nar(b"a"))
         cache.put_info("a", nar(b"a"), token=self.it.token("ada", "admin"))
-        self.assertEqual(cache.cli("path ls")["paths"][0]["uploaded_by"], "ada")
+        self.assertEqual(cache.cli("path ls")["items"][0]["uploaded_by"], "ada")
         link.symlink_to(f"/nix/store/{path_hash('a')}-a")
         for words in [("path pin", f"{link}/"), ("path unpin", link), ("cache gc",), ("cache set", "--priority", 7)]:
             cache.cli(*words)
         for text in [" pin ", " unpin ", f"old paths from the Nix cache {cache.name}", "priority 7"]:
-            self.assertIn(text, self.it.cli("audit"))
+            self.assertIn(text, self.it.cli("admin", "audit"))

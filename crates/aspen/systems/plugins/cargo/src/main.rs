@@ -95,7 +95,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   cargo aspen-plugin keygen
-  aspen plugin key add PUBLIC-KEY --name ann    have a cluster trust your plugins")]
+  aspen plugin key create PUBLIC-KEY --name ann    have a cluster trust your plugins")]
     Keygen {
         /// The new file. By default aspen/plugin-signing-key in your configuration folder.
         #[arg(long, value_name = "FILE")]

@@ -11,10 +11,7 @@ pub fn entries() -> Vec<Entry> {
         Entry::subcommands(
             "plugin",
             "Install and call programs that extend the cluster",
-            async |session, command| {
-                plugin::check(&command)?;
-                plugin::run(session.client()?, command).await
-            },
+            plugin::run,
         )
         .section(Section::Work),
         Entry::subcommands(

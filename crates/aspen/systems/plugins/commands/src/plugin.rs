@@ -9,7 +9,7 @@ mod show;
 
 use aspen_api::Key;
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Failure, Outcome, Session};
 use aspen_plugin_api::requests::{Change, ChangePlugin, Line, ListPlugins, ReloadPlugins};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -19,7 +19,9 @@ use self::install::Install;
 #[derive(Debug, Subcommand)]
 pub(crate) enum PluginCommand {
     /// Install a plugin, or a new version of it, on all nodes.
-    #[command(after_help = "\
+    #[command(
+        alias = "create",
+        after_help = "\
 Examples:
   aspen plugin install target/wasm32-unknown-unknown/release/aspen_my_plugin.wasm
   aspen plugin install my_plugin.wasm --approve    also if it asks for new permissions
@@ -29,7 +31,8 @@ The manifest is plugin.json in this folder if that belongs to the plugin. Otherw
 manifest that the module was built with. Options replace fields of the manifest.
 
 A new plugin gets the permissions that its manifest asks for. If a new version asks for more, the \
-present version keeps running until \"aspen plugin approve\".")]
+present version keeps running until \"aspen plugin approve\"."
+    )]
     Install(Box<Install>),
     /// List the plugins of the cluster.
     #[command(after_help = "Example:\n  aspen plugin ls")]
@@ -77,8 +80,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   aspen plugin rm my-plugin
-  aspen plugin rm my-plugin --purge          says how many keys that deletes
-  aspen plugin rm my-plugin --purge --yes    with all keys under its prefixes")]
+  aspen plugin rm my-plugin --purge    with all keys under its prefixes; counts them and asks")]
     Rm {
         /// The plugin.
         name: String,
@@ -88,8 +90,8 @@ Examples:
         /// Delete all keys under its prefixes, too, also those that it has not written.
         #[arg(long)]
         purge: bool,
-        /// Confirm the deletion of keys. Without it, --purge only says how many keys it would delete.
-        #[arg(long, requires = "purge")]
+        /// Do not ask before --purge deletes keys.
+        #[arg(long, short)]
         yes: bool,
     },
     /// Have all nodes load a plugin again, or all plugins.
@@ -175,25 +177,20 @@ pub(crate) struct Wait {
     no_wait: bool,
 }
 
-/// Checks the arguments.
-pub(super) fn check(command: &PluginCommand) -> Result<(), Failure> {
-    match command {
-        PluginCommand::Install(install) => install.check(),
-        _ => Ok(()),
-    }
-}
+const NO_WAIT: Wait = Wait { wait: false, no_wait: true };
 
-pub(super) async fn run(client: &Client, command: PluginCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: PluginCommand) -> Result<Outcome, Failure> {
+    // An invalid module is rejected without a connection.
+    if let PluginCommand::Install(install) = &command {
+        install.check()?;
+    }
+    let client = session.client()?;
     match command {
         PluginCommand::Install(install) => install::run(client, *install).await,
         PluginCommand::Ls => Ok(show::list(&plugins(client).await?)),
         PluginCommand::Show { name } => show::info(client, &name).await,
         PluginCommand::Enable { name, wait } => change(client, name, Change::Enable {}, wait).await,
-        PluginCommand::Disable { name } => {
-            let wait = Wait { wait: false, no_wait: true };
-            let change = Change::Disable {};
-            self::change(client, name, change, wait).await
-        }
+        PluginCommand::Disable { name } => change(client, name, Change::Disable {}, NO_WAIT).await,
         PluginCommand::Approve { name, wait } => {
             change(client, name, Change::Approve {}, wait).await
         }
@@ -202,11 +199,10 @@ pub(super) async fn run(client: &Client, command: PluginCommand) -> Result<Outco
         }
         PluginCommand::Rm { name, force, purge, yes } => {
             if purge && !yes {
-                keys::check_none(client, &name).await?;
+                keys::confirm_purge(client, &name).await?;
             }
             let change = Change::Remove { is_forced: force, should_purge: purge };
-            let wait = Wait { wait: false, no_wait: true };
-            self::change(client, name, change, wait).await
+            self::change(client, name, change, NO_WAIT).await
         }
         PluginCommand::Reload { name, wait } => {
             client.send(ReloadPlugins { name: name.clone() }).await?;
@@ -224,7 +220,7 @@ pub(super) async fn run(client: &Client, command: PluginCommand) -> Result<Outco
             call::run(client, name, &request, fields).await
         }
         PluginCommand::Metrics { name } => show::metrics(client, name.as_deref()).await,
-        PluginCommand::Logs(logs) => logs::run(client, logs).await,
+        PluginCommand::Logs(logs) => logs::run(client, logs, session.globals.json).await,
     }
 }
 

@@ -1,21 +1,23 @@
-//! `plugin-keys`: authors whose plugins the cluster trusts.
+//! `plugin key`: authors whose plugins the cluster trusts.
 
 use aspen_client::Client;
-use aspen_command::values::shown_value;
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_plugin_api::requests::{AddAuthor, Author, ListAuthors, RemoveAuthor};
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
+
+const AUTHOR: Columns<Author> =
+    columns!(|it| { name: it.name, added_at_ms: it.added_at_ms, key: it.key });
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PluginKeysCommand {
     /// Trust an author: nodes run what the author signs, also where they refuse other plugins.
     #[command(after_help = "\
 Example:
-  aspen plugin key add 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c --name Ada
+  aspen plugin key create 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c --name Ada
 
 \"cargo aspen-plugin keygen\" prints the public key of an author.")]
-    Add {
+    Create {
         /// The author's public key, 64 hexadecimal digits.
         key: String,
         /// A name for people.
@@ -37,24 +39,16 @@ Example:
 
 pub(super) async fn run(client: &Client, command: PluginKeysCommand) -> Result<Outcome, Failure> {
     match command {
-        PluginKeysCommand::Add { key, name } => {
+        PluginKeysCommand::Create { key, name } => {
             client.send(AddAuthor { key: key.clone(), name: name.clone() }).await?;
             let json = json!({ "status": "success", "key": key, "name": name });
             Ok(Outcome::new(json, format!("the cluster trusts {name}")))
         }
-        PluginKeysCommand::Ls => {
-            let authors = client.send(ListAuthors {}).await?.authors;
-            let json = |author: &Author| -> Value {
-                json!({ "key": author.key, "name": author.name, "added_at_ms": author.added_at_ms })
-            };
-            let line = |author: &Author| {
-                format!("{}\t{}", author.key, shown_value(author.name.as_bytes()))
-            };
-            let keys: Vec<_> = authors.iter().map(json).collect();
-            let lines: Vec<_> = authors.iter().map(line).collect();
-            let outcome = Outcome::new(json!({ "count": keys.len(), "keys": keys }), "");
-            Ok(Outcome { text: Text::lines(&lines), ..outcome })
-        }
+        PluginKeysCommand::Ls => Ok(Outcome::list(
+            &AUTHOR,
+            client.send(ListAuthors {}).await?.authors,
+            "no trusted authors",
+        )),
         PluginKeysCommand::Rm { key } => {
             client.send(RemoveAuthor { key: key.clone() }).await?;
             Ok(Outcome::new(json!({ "status": "removed", "key": key }), "removed"))

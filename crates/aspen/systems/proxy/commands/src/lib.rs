@@ -6,9 +6,5 @@ use aspen_command::Entry;
 
 /// The commands.
 pub fn entries() -> Vec<Entry> {
-    vec![Entry::subcommands(
-        "service proxy",
-        "Forward TCP connections through a node",
-        async |session, command| proxy::run(session.client()?, command).await,
-    )]
+    vec![Entry::subcommands("service proxy", "Forward TCP connections through a node", proxy::run)]
 }

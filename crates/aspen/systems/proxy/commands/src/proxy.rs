@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
-use aspen_client::Client;
 use aspen_command::members::{find, known_members};
-use aspen_command::{Exit, Failure, Outcome, Text};
+use aspen_command::{Failure, Outcome, Session};
 use aspen_proxy::{ForwardError, Forwarder};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -19,8 +18,6 @@ pub(crate) struct ProxyOptions {
     /// Go through this node [default: any that allows the target]
     #[arg(long, value_name = "MACHINE")]
     node: Option<String>,
-    #[arg(from_global)]
-    json: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -50,7 +47,8 @@ Example:
     },
 }
 
-pub(super) async fn run(client: &Client, command: ProxyCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: ProxyCommand) -> Result<Outcome, Failure> {
+    let client = session.client()?;
     let (target, options) = match command {
         ProxyCommand::Start { target, options } => (Some(target), options),
         ProxyCommand::Forward { options } => (None, options),
@@ -69,7 +67,8 @@ pub(super) async fn run(client: &Client, command: ProxyCommand) -> Result<Outcom
     let (addr, listener) = listener.map_err(|error| {
         Failure::usage(format!("cannot listen on {}: {error}", options.local_addr))
     })?;
-    announce(addr, options.json)?;
+    let announced = json!({ "local_addr": addr.to_string() });
+    session.printer().event(format!("listening on {addr}").as_bytes(), &announced)?;
     let work = async {
         match &target {
             Some(target) => forwarder.serve(listener, target).await,
@@ -80,23 +79,7 @@ pub(super) async fn run(client: &Client, command: ProxyCommand) -> Result<Outcom
         () = work => {}
         _ = tokio::signal::ctrl_c() => {}
     }
-    Ok(Outcome { text: Text::Written, ..Outcome::new(json!({}), "") })
-}
-
-/// Says where to connect to, for people and for scripts.
-fn announce(addr: SocketAddr, is_json: bool) -> Result<(), Failure> {
-    use std::io::Write;
-    let line = if is_json {
-        json!({ "local_addr": addr.to_string() }).to_string()
-    } else {
-        format!("listening on {addr}")
-    };
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{line}").and_then(|()| out.flush()).map_err(|error| Failure {
-        exit: Exit::Failed,
-        code: "OUTPUT_FAILED",
-        message: format!("cannot write the address: {error}"),
-    })
+    Ok(Outcome::written())
 }
 
 fn refused(error: ForwardError) -> Failure {

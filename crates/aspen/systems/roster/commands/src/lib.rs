@@ -6,11 +6,14 @@ use aspen_roster::{ListPrograms, Program, RosterEntry};
 use net_commands::attach::Role;
 use net_commands::channel::{self, ChannelCommand};
 use net_commands::rpc::{self, RpcCommand, Search};
-use net_commands::{Column, Mesh, Printer};
-use serde_json::{Value, json};
+use net_commands::{Columns, Mesh, Printer, columns};
 
-const COLUMNS: &[Column] =
-    &[("NODE", "node"), ("NAME", "name"), ("ADDRESS", "address"), ("RIGHTS", "rights")];
+const PROGRAM: Columns<RosterEntry> = columns!(|it| {
+    node: it.addr.entity_id.node_id().to_string(),
+    name: it.name,
+    address: it.addr.addrs.first().map(ToString::to_string),
+    rights: it.rights.iter().map(ToString::to_string).collect::<Vec<_>>(),
+});
 
 /// The commands.
 pub fn entries() -> Vec<Entry> {
@@ -34,7 +37,7 @@ pub fn entries() -> Vec<Entry> {
     );
     let about = "List the running programs that publish, subscribe, serve or call";
     let programs = Entry::arguments("service programs", about, async |session, ()| {
-        ls(session.client()?, &session.printer()).await.map(|()| Outcome::written())
+        ls(session.client()?).await
     });
     vec![
         channel.section(Section::Network).scope(Scope::Both),
@@ -65,22 +68,14 @@ async fn as_program(
     result.map(|()| Outcome::written())
 }
 
-fn row(entry: &RosterEntry) -> Value {
-    json!({
-        "node": entry.addr.entity_id.node_id().to_string(),
-        "name": entry.name,
-        "address": entry.addr.addrs.first().map(ToString::to_string),
-        "rights": entry.rights.iter().map(ToString::to_string).collect::<Vec<_>>(),
-    })
-}
-
-async fn ls(client: &Client, printer: &Printer) -> Result<(), Failure> {
-    let mut rows = Vec::new();
-    let mut after = None;
+async fn ls(client: &Client) -> Result<Outcome, Failure> {
+    let mut all = Vec::<RosterEntry>::new();
     loop {
+        let after = all.last().map(|last| last.addr.entity_id);
         let page = client.send(ListPrograms { after }).await?.entries;
-        let Some(last) = page.last() else { return printer.table(&rows.into(), COLUMNS) };
-        after = Some(last.addr.entity_id);
-        rows.extend(page.iter().map(row));
+        if page.is_empty() {
+            return Ok(Outcome::list(&PROGRAM, all, "no programs are running"));
+        }
+        all.extend(page);
     }
 }

@@ -1,16 +1,23 @@
 //! `s3`: access keys for programs that speak S3.
 
 use aspen_api::codec::Wire;
-use aspen_api::kv::{Consistency, Order, ScanKeys};
-use aspen_api::{KeyRange, KeyValueStore, SecretText};
+use aspen_api::kv::{KeyValue, ScanKeys};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, SecretText};
 use aspen_auth::Capability;
 use aspen_auth::s3::{CreateS3Key, RevokeS3Key, S3Key, id_of, key_rows};
 use aspen_client::Client;
-use aspen_command::{Exit, Failure, Outcome, Text};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use clap::Subcommand;
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
 use rand_core::{OsRng, RngCore};
 use serde_json::json;
+
+const KEY: Columns<(String, S3Key)> = columns!(|(id, key)| {
+    access_key_id: id,
+    name: key.name,
+    capabilities: Vec::from_iter(key.capabilities.iter().map(Capability::to_string)),
+    created_ms: key.created_ms,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum S3Command {
@@ -28,7 +35,7 @@ Examples:
   aspen s3 key create --name backups --capability full:backups/
   aspen s3 key create --name viewer --capability read:films/2024/ --capability read:music/")]
     Create {
-        /// What the key is for. Keys and tokens with one name have one share of the room for blobs.
+        /// What the key is for. Keys and tokens with one name are one team, with one quota.
         #[arg(long, default_value = "")]
         name: String,
         /// What the key allows: read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX, where names begin
@@ -39,8 +46,14 @@ Examples:
     /// List access keys, without their secrets.
     #[command(after_help = "Example:\n  aspen s3 key ls")]
     Ls,
+    /// Show an access key, without its secret.
+    #[command(after_help = "Example:\n  aspen s3 key show ASPENMFRGGZDFMZTWQ2LK")]
+    Show {
+        /// The access key's id.
+        id: String,
+    },
     /// Revoke an access key.
-    #[command(after_help = "Example:\n  aspen s3 key revoke ASPENMFRGGZDFMZTWQ2LK")]
+    #[command(alias = "rm", after_help = "Example:\n  aspen s3 key revoke ASPENMFRGGZDFMZTWQ2LK")]
     Revoke {
         /// The access key's id.
         id: String,
@@ -51,7 +64,11 @@ pub(super) async fn run(client: &Client, command: S3Command) -> Result<Outcome, 
     let S3Command::Key(command) = command;
     match command {
         KeyCommand::Create { name, capabilities } => create(client, name, capabilities).await,
-        KeyCommand::Ls => list(client).await,
+        KeyCommand::Ls => Ok(Outcome::list(&KEY, all_keys(client).await?, "no access keys")),
+        KeyCommand::Show { id } => match all_keys(client).await?.iter().find(|key| key.0 == id) {
+            Some(key) => Ok(Outcome::record(&KEY, key)),
+            None => Err(Failure::not_found(format!("there is no access key {id}"))),
+        },
         KeyCommand::Revoke { id } => {
             let deleted = client.send(RevokeS3Key { id: id.clone() }).await?.was_deleted;
             let json = json!({ "status": "success", "access_key_id": id, "was_deleted": deleted });
@@ -79,39 +96,15 @@ async fn create(
     Ok(Outcome::new(json, format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}")))
 }
 
-async fn list(client: &Client) -> Result<Outcome, Failure> {
+async fn all_keys(client: &Client) -> Result<Vec<(String, S3Key)>, Failure> {
     let prefix = key_rows().map_err(|error| Failure::usage(error.to_string()))?;
-    let scan = ScanKeys {
-        range: KeyRange::from(prefix),
-        order: Order::Ascending,
-        is_keys_only: false,
-        limit: Some(10_000),
-        continuation_token: None,
-        consistency: Consistency::Linearizable,
-        revision: None,
+    let scan = ScanKeys { limit: Some(10_000), ..ScanKeys::newest(prefix) };
+    let read = |KeyValue { key, item }| match (id_of(&key), S3Key::from_bytes(item.value)) {
+        (Some(id), Ok(found)) => Ok((id.to_string(), found)),
+        _ => {
+            let text = format!("the access key {key} cannot be read");
+            Err(ApiError::new(ErrorCode::InternalError, text).into())
+        }
     };
-    let found = client.scan(scan).await?.entries;
-    let mut keys = Vec::new();
-    let mut lines = Vec::new();
-    for entry in &found {
-        let (Some(id), Ok(key)) = (id_of(&entry.key), S3Key::from_bytes(entry.item.value.clone()))
-        else {
-            return Err(Failure {
-                exit: Exit::Failed,
-                code: "INTERNAL_ERROR",
-                message: format!("the access key {} cannot be read", entry.key),
-            });
-        };
-        let capabilities: Vec<String> =
-            key.capabilities.iter().map(Capability::to_string).collect();
-        lines.push(format!("{id}\t{}\t{}", capabilities.join(" "), key.name));
-        keys.push(json!({
-            "access_key_id": id,
-            "name": key.name,
-            "capabilities": capabilities,
-            "created_ms": key.created_ms,
-        }));
-    }
-    let outcome = Outcome::new(json!({ "count": keys.len(), "keys": keys }), "");
-    Ok(Outcome { text: Text::lines(&lines), ..outcome })
+    client.scan(scan).await?.entries.into_iter().map(read).collect()
 }

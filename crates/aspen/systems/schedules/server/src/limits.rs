@@ -1,6 +1,6 @@
 //! Limits of schedules.
 
-/// Schedules of a cluster; teams [share](aspen_jobs_server::JobQuota) them. The leader has them in memory,
+/// Schedules of a cluster; teams [divide](aspen_jobs_server::JobQuota) them. The leader has them in memory,
 /// about 500 bytes each.
 pub const MAX_SCHEDULES: usize = 10_000;
 /// Bytes of the name of a schedule, which becomes part of a tag.

@@ -92,7 +92,7 @@ async fn follow(site: &Site, metrics: &Metrics) {
                     due_times.note(name, row.map(|row| row.value.schedule), now_ms);
                 }
             }
-            Some(Update::Failed(error)) => tracing::info!(%error, "schedules cannot be read"),
+            Some(Update::Failed(error)) => tracing::debug!(%error, "cannot read the schedules"),
             Some(Update::Current(_)) | None => due_times.start_due(site, now_ms).await,
         }
     }

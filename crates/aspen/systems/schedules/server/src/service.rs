@@ -30,7 +30,7 @@ use crate::rows::{self, DATA, FILES, SCHEDULES, Stored};
 use crate::runner;
 
 /// Schedules over the store of a node. The lock lets one schedule be set at a time, so that two cannot take the
-/// same room.
+/// same space.
 pub(crate) struct ScheduleService(pub(crate) Site, pub(crate) Arc<Metrics>, pub(crate) Mutex<()>);
 
 type ApiResult<T> = Result<T, ApiError>;

@@ -14,35 +14,19 @@ pub fn entries() -> Vec<Entry> {
         Entry::subcommands(
             "secret",
             "Store passwords, encrypt data, and issue certificates",
-            async |session, command| {
-                let cluster = session.cluster()?;
-                secret::run(&cluster.client, &cluster.source, command).await
-            },
+            secret::run,
         )
         .section(Section::Data),
         Entry::arguments(
             "secret run",
             "Run a command with secrets as environment variables",
-            async |session, command| {
-                let cluster = session.cluster()?;
-                run::run(&cluster.client, &cluster.source, command).await
-            },
+            run::run,
         ),
         Entry::subcommands(
             "secret transit",
             "Encrypt and sign with keys that stay in the cluster",
-            async |session, command| {
-                let cluster = session.cluster()?;
-                transit::run(&cluster.client, &cluster.source, command).await
-            },
+            transit::run,
         ),
-        Entry::subcommands(
-            "secret pki",
-            "Issue and revoke certificates",
-            async |session, command| {
-                let cluster = session.cluster()?;
-                pki::run(&cluster.client, &cluster.source, command).await
-            },
-        ),
+        Entry::subcommands("secret pki", "Issue and revoke certificates", pki::run),
     ]
 }

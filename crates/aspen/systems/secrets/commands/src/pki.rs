@@ -1,11 +1,10 @@
-//! `pki`: a certificate authority.
+//! `secret pki`: a certificate authority.
 
 mod files;
 
 use std::path::PathBuf;
 
-use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Text, TokenSource};
+use aspen_command::{Failure, Outcome, Session, Text};
 use aspen_secrets::Operation;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -111,6 +110,14 @@ Examples:
         #[command(flatten)]
         mount: Mount,
     },
+    /// Print an issued certificate.
+    #[command(after_help = "Example:\n  aspen secret pki show 5d:0e:6f:... | openssl x509 -text")]
+    Show {
+        #[command(flatten)]
+        mount: Mount,
+        /// The serial number.
+        serial: String,
+    },
     /// Revoke a certificate. Programs that read the authority's list reject it.
     #[command(after_help = "\
 Example:
@@ -129,12 +136,8 @@ Example:
     },
 }
 
-pub(super) async fn run(
-    client: &Client,
-    source: &TokenSource,
-    command: PkiCommand,
-) -> Result<Outcome, Failure> {
-    let secrets = Secrets::new(client, source)?;
+pub(super) async fn run(session: &Session, command: PkiCommand) -> Result<Outcome, Failure> {
+    let secrets = Secrets::of(session)?;
     match command {
         PkiCommand::Root { mount, name, ttl } => {
             let arguments = json!({ "common_name": name, "ttl": ttl });
@@ -163,8 +166,15 @@ pub(super) async fn run(
         PkiCommand::Issue { mount, options } => issue(&secrets, &mount, &options).await,
         PkiCommand::Ls { mount } => {
             let serials = secrets.list(&mount.under("certs")).await?;
-            let json = json!({ "count": serials.len(), "serial_numbers": serials });
-            Ok(Outcome { text: Text::lines(&serials), ..Outcome::new(json, "") })
+            Ok(Outcome::plain_list("serial_number", &serials, "no certificates"))
+        }
+        PkiCommand::Show { mount, serial } => {
+            let path = mount.under(&format!("cert/{serial}"));
+            let answer = secrets.call(Operation::Read, &path, json!({})).await?;
+            let is_revoked = answer["revocation_time"].as_u64().is_some_and(|time| time > 0);
+            let note = is_revoked.then(|| "this certificate is revoked".to_owned());
+            let certificate = shown(&answer["certificate"]);
+            Ok(Outcome { note, ..Outcome::new(answer, certificate) })
         }
         PkiCommand::Revoke { mount, serial } => {
             let arguments = json!({ "serial_number": serial });

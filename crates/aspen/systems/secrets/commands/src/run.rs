@@ -1,10 +1,9 @@
-//! `run`: runs a command with secrets as environment variables.
+//! `secret run`: runs a command with secrets as environment variables.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-use aspen_client::Client;
-use aspen_command::{Failure, Outcome, TokenSource, ended_with};
+use aspen_command::{Failure, Outcome, Session, ended_with};
 use clap::Args;
 use net_commands::process::{Process, Signals};
 use serde_json::Value;
@@ -37,16 +36,12 @@ pub(crate) struct RunArguments {
     command: Vec<OsString>,
 }
 
-pub(super) async fn run(
-    client: &Client,
-    source: &TokenSource,
-    arguments: RunArguments,
-) -> Result<Outcome, Failure> {
-    let secrets = Secrets::new(client, source)?;
+pub(super) async fn run(session: &Session, arguments: RunArguments) -> Result<Outcome, Failure> {
+    let secrets = Secrets::of(session)?;
     let variables =
         variables(&secrets, &arguments.mount, &arguments.paths, &arguments.prefix).await?;
     // The command may run for months, and needs no connection.
-    client.shutdown().await;
+    session.client()?.shutdown().await;
     let Some((program, rest)) = arguments.command.split_first() else {
         return Err(Failure::usage("pass a command after --"));
     };

@@ -2,11 +2,11 @@
 
 mod fields;
 
-use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Text, TokenSource};
+use aspen_command::{Failure, Outcome, Session};
 use aspen_secrets::Operation;
 use clap::{Args, Subcommand};
 pub(super) use fields::shown;
+use net_commands::input::confirm;
 use serde_json::{Map, Value, json};
 
 use super::secrets_call::{Secrets, SecretsResponse};
@@ -46,7 +46,9 @@ pub(crate) struct Fields {
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretCommand {
     /// Write a secret: a new version with these fields alone.
-    #[command(after_help = "\
+    #[command(
+        alias = "create",
+        after_help = "\
 Others on this machine can see what you type as arguments. Files and standard input stay private.
 If a file has one line, its line end is left out. Write FIELD=\\@TEXT for a text that starts with @.
 
@@ -54,7 +56,8 @@ Examples:
   aspen secret put app/db user=app password=@password.txt
   pwgen 32 1 | aspen secret put app/db user=app password=-
   aspen secret put app/db @db.json
-  aspen secret put app/db user=app --if-version 0      only if there is no such secret")]
+  aspen secret put app/db user=app --if-version 0      only if there is no such secret"
+    )]
     Put {
         #[command(flatten)]
         place: SecretPath,
@@ -70,11 +73,14 @@ Examples:
         fields: Fields,
     },
     /// Print a secret.
-    #[command(after_help = "\
+    #[command(
+        alias = "show",
+        after_help = "\
 Examples:
   aspen secret get app/db
   aspen secret get app/db --version 1
-  export PGPASSWORD=$(aspen secret get app/db --field password)")]
+  export PGPASSWORD=$(aspen secret get app/db --field password)"
+    )]
     Get {
         #[command(flatten)]
         place: SecretPath,
@@ -124,12 +130,18 @@ Examples:
         /// Versions.
         #[arg(long, value_delimiter = ',', required = true)]
         versions: Vec<u64>,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Erase a secret with all its versions. This cannot be undone, and later backups do not have it.
     #[command(after_help = "Example:\n  aspen secret rm app/db")]
     Rm {
         #[command(flatten)]
         place: SecretPath,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Print the versions of a secret and its settings, or change them.
     #[command(after_help = "\
@@ -182,12 +194,8 @@ impl MetadataChanges {
     }
 }
 
-pub(super) async fn run(
-    client: &Client,
-    source: &TokenSource,
-    command: SecretCommand,
-) -> Result<Outcome, Failure> {
-    let secrets = Secrets::new(client, source)?;
+pub(super) async fn run(session: &Session, command: SecretCommand) -> Result<Outcome, Failure> {
+    let secrets = Secrets::of(session)?;
     match command {
         SecretCommand::Put { place, fields } => {
             write(&secrets, Operation::Write, &place, &fields).await
@@ -201,8 +209,7 @@ pub(super) async fn run(
         }
         SecretCommand::Ls { folder, mount } => {
             let names = secrets.list(&under(&mount, "metadata", &folder)).await?;
-            let json = json!({ "count": names.len(), "names": names });
-            Ok(Outcome { text: Text::lines(&names), ..Outcome::new(json, "") })
+            Ok(Outcome::plain_list("name", &names, "no secrets"))
         }
         SecretCommand::Delete { place, versions } if versions.is_empty() => {
             check_exists(&secrets, &place).await?;
@@ -215,11 +222,17 @@ pub(super) async fn run(
         SecretCommand::Undelete { place, versions } => {
             change(&secrets, &place, "undelete", &versions, "restored").await
         }
-        SecretCommand::Destroy { place, versions } => {
+        SecretCommand::Destroy { place, versions, yes } => {
+            if !yes {
+                confirm(&format!("Erase the versions {versions:?} of {}?", place.path))?;
+            }
             Ok(change(&secrets, &place, "destroy", &versions, "erased").await?.with_note(COPIES))
         }
-        SecretCommand::Rm { place } => {
+        SecretCommand::Rm { place, yes } => {
             check_exists(&secrets, &place).await?;
+            if !yes {
+                confirm(&format!("Erase the secret {} with all its versions?", place.path))?;
+            }
             secrets.call(Operation::Delete, &place.under("metadata"), json!({})).await?;
             Ok(done(&place, "erased").with_note(COPIES))
         }
@@ -320,6 +333,6 @@ async fn metadata(
         return Ok(done(place, "changed"));
     }
     let about = secrets.call(Operation::Read, &path, json!({})).await?;
-    let lines = fields::metadata_lines(&about);
-    Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(about, "") })
+    let text = fields::metadata_text(&about);
+    Ok(Outcome::new(about, text))
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use aspen_api::SecretText;
 use aspen_client::{Client, read_secret_file};
-use aspen_command::{Exit, Failure, TokenSource};
+use aspen_command::{Exit, Failure, Session, TokenSource};
 use aspen_secrets::{Operation, ROOT_TOKEN_FILE, SecretsCall};
 use serde_json::Value;
 
@@ -46,6 +46,12 @@ impl<'c> Secrets<'c> {
     /// Finds the token. It sends nothing yet.
     pub fn new(client: &'c Client, source: &TokenSource) -> Result<Self, Failure> {
         Ok(Self { client, token: find_token(source)? })
+    }
+
+    /// The secrets system of the chosen cluster.
+    pub fn of(session: &'c Session) -> Result<Self, Failure> {
+        let cluster = session.cluster()?;
+        Self::new(&cluster.client, &cluster.source)
     }
 
     pub(crate) async fn ask(

@@ -1,13 +1,13 @@
-//! `transit`: encryption and signatures with keys that stay in the cluster.
+//! `secret transit`: encryption and signatures with keys that stay in the cluster.
 
 use std::io::{Read, Write};
 
-use aspen_client::Client;
-use aspen_command::{Exit, Failure, Outcome, Text, TokenSource};
+use aspen_command::{Columns, Exit, Failure, Outcome, Session, Text, columns};
 use aspen_secrets::Operation;
 use aspen_secrets::limits::{MAX_JSON_BYTES, MAX_PLAINTEXT_BYTES};
 use clap::{Args, Subcommand, ValueEnum};
 use data_encoding::BASE64;
+use net_commands::input::confirm;
 use serde_json::{Value, json};
 
 use super::secrets_call::Secrets;
@@ -31,9 +31,9 @@ impl KeyPath {
 /// What belongs to a text without being part of it.
 #[derive(Debug, Args)]
 pub(crate) struct Bound {
-    /// Derive the key from this text. Only for keys with --derived.
+    /// Derive the key from this text. Only for keys with --derived. Vault calls it the context.
     #[arg(long, value_name = "TEXT")]
-    context: Option<String>,
+    derive_from: Option<String>,
     /// Text that must be the same when the ciphertext is decrypted, such as the id of a row.
     #[arg(long, value_name = "TEXT")]
     associated_data: Option<String>,
@@ -41,7 +41,8 @@ pub(crate) struct Bound {
 
 impl Bound {
     fn add_to(&self, mut arguments: Value) -> Value {
-        for (name, text) in [("context", &self.context), ("associated_data", &self.associated_data)]
+        for (name, text) in
+            [("context", &self.derive_from), ("associated_data", &self.associated_data)]
         {
             if let Some(text) = text {
                 arguments[name] = json!(BASE64.encode(text.as_bytes()));
@@ -79,7 +80,7 @@ Examples:
         /// The type: the last two sign, the others encrypt.
         #[arg(long = "type", value_enum, default_value = "aes256-gcm96")]
         kind: KeyType,
-        /// Give each --context a key of its own.
+        /// Give each text of --derive-from a key of its own.
         #[arg(long)]
         derived: bool,
     },
@@ -95,6 +96,15 @@ Examples:
     Show {
         #[command(flatten)]
         key: KeyPath,
+    },
+    /// Erase a key with all its versions. Data that it has encrypted is lost.
+    #[command(after_help = "Example:\n  aspen secret transit rm orders")]
+    Rm {
+        #[command(flatten)]
+        key: KeyPath,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Add a new version of a key. Older ones still decrypt and verify.
     #[command(after_help = "Example:\n  aspen secret transit rotate orders")]
@@ -145,7 +155,7 @@ Example:
     Verify {
         #[command(flatten)]
         key: KeyPath,
-        /// The signature that "transit sign" printed.
+        /// The signature that "secret transit sign" printed.
         signature: String,
     },
     /// Create a key for your own program, and print it in base64 and encrypted.
@@ -166,12 +176,8 @@ Example:
     },
 }
 
-pub(super) async fn run(
-    client: &Client,
-    source: &TokenSource,
-    command: TransitCommand,
-) -> Result<Outcome, Failure> {
-    let secrets = Secrets::new(client, source)?;
+pub(super) async fn run(session: &Session, command: TransitCommand) -> Result<Outcome, Failure> {
+    let secrets = Secrets::of(session)?;
     match command {
         TransitCommand::Create { key, kind, derived } => {
             let kind = kind.to_possible_value().map(|value| value.get_name().to_owned());
@@ -181,12 +187,12 @@ pub(super) async fn run(
         }
         TransitCommand::Ls { mount } => {
             let names = secrets.list(&format!("{}/keys", mount.trim_matches('/'))).await?;
-            let json = json!({ "count": names.len(), "names": names });
-            Ok(Outcome { text: Text::lines(&names), ..Outcome::new(json, "") })
+            Ok(Outcome::plain_list("name", &names, "no keys"))
         }
         TransitCommand::Show { key } => {
             secrets.call(Operation::Read, &key.under("keys"), json!({})).await.map(described)
         }
+        TransitCommand::Rm { key, yes } => remove(&secrets, &key, yes).await,
         TransitCommand::Rotate { key } => {
             let path = format!("{}/rotate", key.under("keys"));
             secrets.call(Operation::Write, &path, json!({})).await?;
@@ -224,17 +230,33 @@ pub(super) async fn run(
     }
 }
 
-/// A key as a line: its name, its type and its newest version.
+async fn remove(secrets: &Secrets<'_>, key: &KeyPath, yes: bool) -> Result<Outcome, Failure> {
+    let name = &key.name;
+    if !yes {
+        confirm(&format!("Erase the key {name}? Nobody can decrypt its ciphertexts afterwards."))?;
+    }
+    // The engine erases a key only after this setting.
+    let path = key.under("keys");
+    let allowed = json!({ "deletion_allowed": true });
+    secrets.call(Operation::Write, &format!("{path}/config"), allowed).await?;
+    secrets.call(Operation::Delete, &path, json!({})).await?;
+    Ok(Outcome::new(json!({ "name": name, "was_deleted": true }), "erased"))
+}
+
+/// A key with its public keys. Its JSON is the document of Vault.
 fn described(about: Value) -> Outcome {
-    let part = |name: &str| super::secret::shown(&about[name]);
-    let line = format!("{}\t{}\tversion {}", part("name"), part("type"), part("latest_version"));
+    const KEY: Columns<Value> = columns!(|it| {
+        name: it["name"],
+        type: it["type"],
+        latest_version: it["latest_version"],
+    });
     let publics = about["keys"].as_object().into_iter().flatten();
     let publics = publics.filter_map(|(number, key)| {
         let public = key["public_key"].as_str().filter(|key| !key.is_empty())?;
         Some(format!("public key of version {number}:\n{}", public.trim_end()))
     });
-    let lines: Vec<_> = std::iter::once(line).chain(publics).collect();
-    Outcome { text: Text::lines(&lines), ..Outcome::new(about, "") }
+    let outcome = Outcome::record(&KEY, &about).with_sections(&[], publics);
+    Outcome { json: about, ..outcome }
 }
 
 /// Prints one field of an answer.

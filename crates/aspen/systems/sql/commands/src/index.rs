@@ -5,19 +5,28 @@ use std::time::Duration;
 use aspen_api::Prefix;
 use aspen_api::cluster::GetMembers;
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_sql::{
     CreateIndex, IndexColumn, IndexSpec, IndexState, IndexStatus, Indexed, ListIndexes, RemoveIndex,
 };
 use clap::{ArgGroup, Subcommand};
 use net_commands::Printer;
-use net_console::{Number, Table, size};
-use serde_json::{Value, json};
+use net_console::Number;
+use serde_json::json;
 
 /// Time between two looks at an index that is being built.
 const LOOK: Duration = Duration::from_millis(100);
 /// Looks between two lines about its progress.
 const LOOKS_PER_LINE: u64 = 20;
+
+const INDEX: Columns<IndexStatus> = columns!(|it| {
+    name: it.spec.name,
+    state: it.state.name(),
+    prefix: it.spec.prefix.to_string(),
+    on: it.spec.on.to_string(),
+    keys: it.keys,
+    memory_bytes: it.bytes,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IndexCommand {
@@ -45,6 +54,12 @@ Examples:
     /// List the indexes.
     #[command(after_help = "Example:\n  aspen sql index ls")]
     Ls,
+    /// Show an index.
+    #[command(after_help = "Example:\n  aspen sql index show owner")]
+    Show {
+        /// The index's name.
+        name: String,
+    },
     /// Remove an index. Its keys stay.
     #[command(after_help = "Example:\n  aspen sql index rm owner")]
     Rm {
@@ -81,31 +96,19 @@ pub(super) async fn run(client: &Client, command: IndexCommand) -> Result<Outcom
                 .await
                 .map_err(slow)??;
             Ok(Outcome::new(
-                as_json(&status),
+                INDEX.json(&status),
                 format!("the index {} is ready; keys: {}", spec.name, Number(status.keys)),
             ))
         }
         IndexCommand::Ls => {
+            Ok(Outcome::list(&INDEX, client.send(ListIndexes {}).await?.indexes, "no indexes"))
+        }
+        IndexCommand::Show { name } => {
             let indexes = client.send(ListIndexes {}).await?.indexes;
-            let mut text = Table::new(&["INDEX", "PREFIX", "ON", "STATE", " KEYS", " MEMORY"]);
-            for IndexStatus { spec: IndexSpec { name, prefix, on }, state, keys, bytes } in &indexes
-            {
-                let state = state.name().to_owned();
-                let keys = Number(*keys).to_string();
-                text.row([
-                    name.clone(),
-                    prefix.to_string(),
-                    on.to_string(),
-                    state,
-                    keys,
-                    size(*bytes),
-                ]);
-            }
-            let all: Vec<_> = indexes.iter().map(as_json).collect();
-            Ok(Outcome::new(
-                json!({ "count": all.len(), "indexes": all }),
-                text.lines(usize::MAX).join("\n"),
-            ))
+            let index = indexes.iter().find(|index| index.spec.name == name);
+            let missing =
+                || Failure::not_found(format!("no index {name:?}. See: aspen sql index ls"));
+            Ok(Outcome::record(&INDEX, index.ok_or_else(missing)?))
         }
         IndexCommand::Rm { name } => {
             client.send(RemoveIndex { name: name.clone() }).await?;
@@ -118,9 +121,8 @@ pub(super) async fn run(client: &Client, command: IndexCommand) -> Result<Outcom
 async fn built(client: &Client, spec: &IndexSpec) -> Result<IndexStatus, Failure> {
     let mut ready =
         Err(Failure::not_connected("the index is defined, but no member tells its state"));
-    for member in
-        client.send(GetMembers { asker: None }).await?.state.nodes.iter().filter(|it| it.is_voter)
-    {
+    let members = client.send(GetMembers { asker: None }).await?;
+    for member in members.state.nodes.iter().filter(|it| it.is_voter) {
         for look in 1.. {
             let list = client.send_to(&member.addr, ListIndexes {});
             let Some(Ok(list)) =
@@ -144,8 +146,8 @@ async fn built(client: &Client, spec: &IndexSpec) -> Result<IndexStatus, Failure
                 }
                 IndexState::Building if look % LOOKS_PER_LINE == 0 => {
                     Printer::new(false).progress(&format!(
-                        "node {}: {} keys so far",
-                        member.node_id,
+                        "{}: {} keys so far",
+                        members.name(member.node_id),
                         Number(status.keys)
                     ));
                 }
@@ -154,11 +156,4 @@ async fn built(client: &Client, spec: &IndexSpec) -> Result<IndexStatus, Failure
         }
     }
     ready
-}
-
-fn as_json(IndexStatus { spec, state, keys, bytes }: &IndexStatus) -> Value {
-    json!({
-        "name": spec.name, "prefix": spec.prefix.to_string(), "on": spec.on.to_string(),
-        "state": state.name(), "keys": keys, "memory_bytes": bytes,
-    })
 }

@@ -7,11 +7,7 @@ use aspen_command::{Entry, Section};
 /// The commands.
 pub fn entries() -> Vec<Entry> {
     vec![
-        Entry::subcommands(
-            "volume",
-            "Create file systems that many machines mount",
-            async |session, command| volume::run(session.client()?, command).await,
-        )
-        .section(Section::Data),
+        Entry::subcommands("volume", "Create file systems that many machines mount", volume::run)
+            .section(Section::Data),
     ]
 }

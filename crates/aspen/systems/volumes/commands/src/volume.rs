@@ -4,16 +4,24 @@ mod files;
 
 use std::path::PathBuf;
 
-use aspen_client::Client;
-use aspen_command::show::shown_time as date;
-use aspen_command::{Failure, Outcome, taken};
+use aspen_command::{Columns, Failure, Outcome, Session, columns, list_pages, taken};
 use aspen_volumes::{
     CreateVolume, ListVolumes, RemoveVolume, SetVolumeQuota, ShowVolume, VolumeInfo,
 };
 use clap::Subcommand;
 use net_commands::input::{confirm, parse_bytes};
-use net_console::{Number, Table, size};
-use serde_json::{Value, json};
+use net_console::size;
+use serde_json::json;
+
+const VOLUME: Columns<VolumeInfo> = columns!(|it| {
+    name: it.volume.name,
+    inodes: it.inodes,
+    used_bytes: it.used_bytes,
+    quota_bytes: it.quota_bytes,
+    free_bytes: it.free_bytes,
+    created_at_ms: it.created_at_ms;
+    id: format!("{:016x}", it.volume.id),
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
@@ -62,7 +70,7 @@ Examples:
         /// The volume.
         name: String,
         /// Do not ask.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
         /// Remove it although it is mounted.
         #[arg(long)]
@@ -90,7 +98,8 @@ fn owner() -> (u32, u32) {
     (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw())
 }
 
-pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: VolumeCommand) -> Result<Outcome, Failure> {
+    let client = session.client()?;
     match command {
         VolumeCommand::Create { name, quota } => {
             let (uid, gid) = owner();
@@ -102,14 +111,13 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<Outco
             Ok(Outcome::new(json!({ "name": name, "quota_bytes": quota }), "created")
                 .with_note(note))
         }
-        VolumeCommand::Ls { prefix } => list(client, prefix.unwrap_or_default()).await,
+        VolumeCommand::Ls { prefix } => {
+            let list = ListVolumes { prefix: prefix.unwrap_or_default(), after: None };
+            list_pages(client, list, usize::MAX, &VOLUME, "no volumes", |page| (page.volumes, 0))
+                .await
+        }
         VolumeCommand::Show { name } => {
-            let info = client.send(ShowVolume { name }).await?;
-            let line = |(title, value): (&&str, String)| {
-                format!("{:9}{value}", title.trim().to_lowercase())
-            };
-            let lines: Vec<_> = TITLES.iter().zip(cells(&info)).map(line).collect();
-            Ok(Outcome::new(as_json(&info), lines.join("\n")))
+            Ok(Outcome::record(&VOLUME, &client.send(ShowVolume { name }).await?))
         }
         VolumeCommand::Set { name, quota, no_quota: _ } => {
             client.send(SetVolumeQuota { name: name.clone(), quota_bytes: quota }).await?;
@@ -124,50 +132,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<Outco
             Ok(Outcome::new(json!({ "name": name, "was_deleted": true }), "removed"))
         }
         VolumeCommand::Files { name, path } => files::list(client, &name, &path).await,
-        VolumeCommand::Put(transfer) => transfer.put(client).await,
-        VolumeCommand::Get(transfer) => transfer.get(client).await,
+        VolumeCommand::Put(transfer) => transfer.put(session).await,
+        VolumeCommand::Get(transfer) => transfer.get(session).await,
     }
-}
-
-const TITLES: [&str; 6] = ["NAME", " INODES", " USED", " QUOTA", " FREE", "CREATED"];
-
-fn cells(it: &VolumeInfo) -> [String; 6] {
-    let inodes = Number(it.inodes).to_string();
-    let quota = it.quota_bytes.map_or("none".into(), size);
-    [
-        it.volume.name.clone(),
-        inodes,
-        size(it.used_bytes),
-        quota,
-        size(it.free_bytes),
-        date(it.created_at_ms),
-    ]
-}
-
-fn as_json(it: &VolumeInfo) -> Value {
-    json!({
-        "name": it.volume.name,
-        "id": format!("{:016x}", it.volume.id),
-        "inodes": it.inodes,
-        "used_bytes": it.used_bytes,
-        "quota_bytes": it.quota_bytes,
-        "free_bytes": it.free_bytes,
-        "created_at_ms": it.created_at_ms,
-    })
-}
-
-async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
-    let mut pages = client.pages(ListVolumes { prefix, after: None });
-    let mut table = Table::new(&TITLES);
-    let mut all = Vec::new();
-    while let Some(page) = pages.next().await {
-        for info in page?.volumes {
-            all.push(as_json(&info));
-            table.row(cells(&info));
-        }
-    }
-    Ok(Outcome::new(
-        json!({ "count": all.len(), "volumes": all }),
-        table.lines(usize::MAX).join("\n"),
-    ))
 }

@@ -66,7 +66,7 @@ fn rotate(path: &Path, file: &File) {
     older.push(".1");
     loop {
         std::thread::sleep(INTERVAL);
-        // The file is emptied even if the disk has no room for the copy.
+        // The file is emptied even if the disk has no space for the copy.
         if file.metadata().is_ok_and(|it| it.len() > MAX_LOG_BYTES)
             && let Err(error) = fs::copy(path, &older).and(file.set_len(0))
         {

@@ -19,7 +19,7 @@ def timed(cluster, script):
 
 
 def volume(cluster):
-    mount = Mount(cluster, "--volume", "bench")
+    mount = Mount(cluster, "bench")
     cluster.callback(mount.close)
     return mount
 

@@ -33,12 +33,12 @@ def attempt(call):
 class Mount(os.PathLike):
     """A mount in the background."""
 
-    def __init__(self, cluster, *flags):
-        self.cluster, self.flags, self.path = cluster, flags, cluster.folder()
+    def __init__(self, cluster, source, *flags):
+        self.cluster, self.source, self.flags, self.path = cluster, source, flags, cluster.folder()
         self.start()
 
     def start(self):
-        told = json.loads(self.cluster.run("aspen-fuse", "--json", "--mount-point", self.path, *self.flags))
+        told = json.loads(self.cluster.run("aspen", "mount", "--json", self.source, self.path, *self.flags))
         self.pid, self.log = told["pid"], Path(told["log_file"])
 
     def __fspath__(self):
@@ -83,10 +83,10 @@ class Case(unittest.TestCase):
         self.cli = self.cluster.cli
 
     def source(self):
-        return ["--keys", f"{self.name}/"]
+        return f"keys:{self.name}/"
 
     def mount(self, *flags):
-        mount = Mount(self.cluster, *self.source(), *flags)
+        mount = Mount(self.cluster, self.source(), *flags)
         self.mounts.append(mount)
         self.addCleanup(mount.close)
         return mount
@@ -126,7 +126,7 @@ class VolumeCase(Case):
         self.cli("volume", "create", self.name)
 
     def source(self):
-        return ["--volume", self.name]
+        return self.name
 
     def repository(self):
         """A git repository on the local disk, with some hundred files, a link and a program."""

@@ -21,7 +21,7 @@ class Keys(Case):
 
     def values(self, before=""):
         prefix = f"{before}{self.name}/"
-        return {it["key"].removeprefix(prefix): it["value"] for it in self.cluster.json("kv", "scan", prefix, "--all")["entries"]}
+        return {it["key"].removeprefix(prefix): it["value"] for it in self.cluster.json("kv", "ls", prefix, "--all")["items"]}
 
     def changes(self, since, count):
         return list(map(json.loads, self.cli("--json", "kv", "watch", f"{self.name}/", "--since", since, "--count", count).splitlines()))
@@ -63,7 +63,7 @@ class Keys(Case):
                 self.set("a", value)
                 eventually(lambda: (mount / "a").read_text() == value)
             self.set("b/c", "new")
-            self.cli("kv", "delete", f"{self.name}/a")
+            self.cli("kv", "rm", f"{self.name}/a")
             eventually(lambda: os.listdir(mount) == ["b"])
             self.assertEqual(((mount / "b/c").read_text(), (mount / "a").exists()), ("new", False))
             self.assertEqual(mmap.mmap(old.fileno(), 0, prot=mmap.PROT_READ)[:], b"first")
@@ -73,12 +73,12 @@ class Keys(Case):
         self.sh(mount, "echo 1 > kept; echo 1 | tee set again; touch -d @1000 set; chmod 700 set again")
         kept = (mount / "kept").stat().st_mtime_ns
         self.set("set", "2")
-        self.cli("kv", "delete", f"{self.name}/again")
+        self.cli("kv", "rm", f"{self.name}/again")
         self.set("again", "2")
         [change], other = self.changes(self.item("set")["mod_revision"], 1), self.mount()
         self.assertEqual((other / "set").stat().st_mtime_ns, change["committed_at_ms"] * 10**6)
         self.assertEqual(self.sh(other, "stat -c %a set again"), "700\n644\n")
-        self.cli("kv", "compact", self.item("again")["mod_revision"])
+        self.cli("kv", "compact", "--yes", self.item("again")["mod_revision"])
         other = self.mount()
         self.assertEqual([(other / name).stat().st_mtime_ns for name in ("kept", "set")], [kept, change["revision"] * 10**6])
 

@@ -17,7 +17,7 @@ class Program(Case):
         self.cli("kv", "set", f"{self.name}/a", "1")
 
     def fuse(self, folder, *flags, **options):
-        return self.cluster.run("aspen-fuse", "--mount-point", folder, *self.source(), *flags, **options)
+        return self.cluster.run("aspen", "mount", self.source(), folder, *flags, **options)
 
     def cover(self, path, *flags):
         self.cluster.run("mount", *flags, path)
@@ -26,7 +26,7 @@ class Program(Case):
     def fstab(self, source, options):
         """Installs the helper and one line, and returns the mount point."""
         folder, files = self.cluster.folder(), self.cluster.folder()
-        (files / "mount.fuse.aspen").symlink_to(PROGRAMS / "aspen-fuse")
+        (files / "mount.fuse.aspen").symlink_to(PROGRAMS / "aspen")
         (files / "fstab").write_text(f"{source} {folder} fuse.aspen {options} 0 0\n")
         self.cover("/sbin", "-t", "overlay", "-o", f"lowerdir={files}:/sbin", "overlay")
         self.cover("/etc", "-t", "overlay", "-o", f"lowerdir={files}:/etc", "overlay")
@@ -55,7 +55,7 @@ class Program(Case):
     def test_signals_unmount_a_busy_folder_and_save_no_half_file(self):
         for number in signal.SIGINT, signal.SIGTERM:
             folder = self.cluster.folder()
-            process = self.spawn("env", "--default-signal=INT", "aspen-fuse", "-f", "--json", "--mount-point", folder, *self.source())
+            process = self.spawn("env", "--default-signal=INT", "aspen", "mount", "-f", "--json", self.source(), folder)
             process.stdout.readline()
             file = os.open(folder / "a", os.O_WRONLY | os.O_TRUNC)
             os.write(file, b"half")
@@ -102,7 +102,7 @@ class Program(Case):
         os.mknod("/run/fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
         os.chmod("/run/fuse", 0o666)
         self.cover("/dev/fuse", "--bind", "/run/fuse")
-        self.sh(home, f"mkdir m; cp {PROGRAMS}/aspen-fuse .; cp {self.cluster.login('full:')} login; chown -R daemon .")
+        self.sh(home, f"mkdir m; cp {PROGRAMS}/aspen .; cp {self.cluster.login('full:')} login; chown -R daemon .")
         user = f"setpriv --reuid daemon --regid daemon --clear-groups env -i HOME={home} PATH=/usr/bin"
         for number in signal.SIGKILL, signal.SIGTERM:
             told = json.loads(self.sh(home, f"{user} ./aspen mount --json keys:{self.name}/ m/ --ticket login"))
@@ -123,7 +123,7 @@ class Program(Case):
         login = self.cluster.login("full:")
         file = self.mount("--ticket", login.name) / "a"
         self.assertEqual(file.read_text(), "1")
-        self.cli("token", "revoke", login.name)
+        self.cli("token", "revoke", login.name, "--yes")
         eventually(lambda: attempt(file.read_text) is None)
         self.fails("EACCES", file.read_text)
         self.cli("kv", "set", f"{self.name}/a", "2")

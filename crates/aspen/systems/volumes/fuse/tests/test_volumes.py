@@ -279,4 +279,4 @@ class Faults(VolumeCase):
                 self.fails("EACCES EROFS", call)
             self.assertTrue((mount / "a").read_bytes() == data)
         stranger = self.cluster.login("volume-write:other")
-        self.cluster.run("aspen-fuse", "--mount-point", self.cluster.folder(), *self.source(), "--ticket", stranger, code=5)
+        self.cluster.run("aspen", "mount", self.source(), self.cluster.folder(), "--ticket", stranger, code=5)

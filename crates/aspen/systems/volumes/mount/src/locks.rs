@@ -84,7 +84,7 @@ impl Mount {
         new.into_iter().for_each(|new| table.lock(new));
         let locks = table.distinct();
         let session = own.unwrap_or_else(|| self.session.id());
-        // An unlock may split a range, so new locks leave room.
+        // An unlock may split a range, so new locks leave space.
         if locks.len() > if new.is_some() { MAX_FILE_LOCKS / 2 } else { MAX_FILE_LOCKS } {
             return Err(Errno::ENOLCK);
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use net_blobs::Inventory;
 use net_daemons::{DaemonHost, DaemonInfo};
 use net_health::{Fault, Handover, Status};
-use net_redex::{Logs, NO_LEADER};
+use net_redex::{Logs, NO_LEADER, gone_node};
 use net_types::lock;
 
 /// Tells faults in words.
@@ -38,7 +38,9 @@ impl Parts {
 
 /// The list of all logs finds those without a leader.
 fn of_log(text: String) -> Option<Fault> {
-    (!text.ends_with(NO_LEADER)).then(|| Fault::new(Status::Degraded, "logs", text))
+    let caused_by = gone_node(&text).map(|node| node.0).into_iter().collect();
+    (!text.ends_with(NO_LEADER))
+        .then(|| Fault { caused_by, ..Fault::new(Status::Degraded, "logs", text) })
 }
 
 fn of_daemon(daemon: &DaemonInfo) -> Option<Fault> {
@@ -48,9 +50,11 @@ fn of_daemon(daemon: &DaemonInfo) -> Option<Fault> {
         ("crash loop", _) => ("is in a crash loop".to_owned(), "logs"),
         ("failed", _) => ("has failed".to_owned(), "logs"),
         ("stopped", _) => ("was stopped by its node".to_owned(), "start"),
-        (phase, _) => (format!("is {phase}"), "status"),
+        (phase, _) => (format!("is {phase}"), "show"),
     };
     // The reason may have the names and events of a team, so only the command shows it.
     let fault = Fault::new(Status::Degraded, "daemons", format!("a daemon {state}"));
+    // A daemon that has not failed by itself waits for its logs.
+    let fault = Fault { kind: "daemon".to_owned(), needs_majority: verb == "show", ..fault };
     Some(fault.about(&daemon.name, &format!("daemon {verb}")))
 }

@@ -49,7 +49,9 @@ pub(super) struct Surveys(Mutex<BTreeMap<Question, Run>>);
 impl Run {
     fn start(datasets: &[Arc<dyn Dataset>], question: &Question, nodes: Nodes) -> Self {
         let ids: Vec<u64> = nodes.iter().map(|(node, _)| *node).collect();
-        let partial = Arc::new(Mutex::new(Survey::new(question.clone(), &ids)));
+        let offline = nodes.iter().filter(|(_, faults)| faults.is_none()).map(|(node, _)| *node);
+        let empty = Survey::new(question.clone(), &ids).with_offline(offline.collect());
+        let partial = Arc::new(Mutex::new(empty));
         let survey = partial.clone();
         let counts =
             |dataset: &&Arc<dyn Dataset>| !question.is_for_good || dataset.needs_handover();

@@ -40,8 +40,8 @@ pub enum NodeCommand {
     #[command(after_help = "\
 Examples:
   aspen admin cordon --node db-2                the machine db-2
-  aspen admin cordon --node 3d40                the node whose id begins so
-  aspen admin cordon                            the node of this machine")]
+  aspen admin cordon --node 3d40                in a mesh: the node whose id begins so
+  aspen admin cordon                            in a mesh: the node of this machine")]
     Cordon(Consent),
     /// End a cordon or a drain
     #[command(alias = "resume")]

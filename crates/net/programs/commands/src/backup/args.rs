@@ -61,6 +61,15 @@ Examples:
   aspen backup ls ./backups
   aspen backup ls s3://offsite/prod")]
     Ls(Location),
+    /// Show a backup, with the things that it lacks
+    #[command(after_help = "Example:\n  aspen backup show ./backups 20270301-030000-5f3a9c")]
+    Show {
+        /// The archive.
+        #[command(flatten)]
+        at: Location,
+        /// The backup
+        id: String,
+    },
     /// Read all files of the backups, and name those that are damaged or missing
     #[command(after_help = "\
 Examples:
@@ -78,7 +87,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   aspen backup rm ./backups 20270301-030000-5f3a9c
-  aspen backup rm ./backups                            only free space, as after an interrupted backup")]
+  aspen backup rm ./backups                           only free space, as after an interrupted backup")]
     Rm {
         /// The archive.
         #[command(flatten)]
@@ -86,5 +95,8 @@ Examples:
         /// The backups
         #[arg(value_name = "ID")]
         ids: Vec<String>,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
     },
 }

@@ -60,7 +60,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   aspen blob ls
-  aspen --json blob ls | jq -r '.[].hash'")]
+  aspen --json blob ls | jq -r '.items[].hash'")]
     Ls,
     /// Show a blob: its size, its names, and the nodes that store it
     #[command(after_help = "\

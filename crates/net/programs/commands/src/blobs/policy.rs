@@ -6,10 +6,14 @@ use net_blobs::{Blobs, ColdLocation, Policy, Tier};
 use serde_json::json;
 
 use super::{PolicyOptions, names};
-use crate::{Column, Exit, Failure, Printer};
+use crate::{Columns, Exit, Failure, Printer, columns};
 
-const COLUMNS: &[Column] =
-    &[("PREFIX", "prefix"), ("ERASURE", "erasure"), ("COLD", "cold"), ("AFTER", "after")];
+const POLICY: Columns<(String, Policy)> = columns!(|(prefix, it)| {
+    prefix: prefix,
+    erasure: if let Tier::Shards(code) = &it.tier { Some(code.to_string()) } else { None },
+    cold: if let Tier::Cold(place) = &it.tier { Some(&place.location) } else { None },
+    after_ms: it.after_ms,
+});
 /// The age of a blob from which on a policy applies by default.
 const AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
 
@@ -45,13 +49,5 @@ pub(super) async fn run(
         let text = format!("no policy has the prefix {prefix:?}. Set one with --erasure or --cold");
         return Err(Failure::new(Exit::NotFound, text));
     }
-    let rows = all.into_iter().map(|(prefix, Policy { tier, after_ms })| {
-        let (erasure, cold) = match tier {
-            Tier::Shards(code) => (Some(code.to_string()), None),
-            Tier::Cold(place) => (None, Some(place.location)),
-        };
-        let after = humantime::format_duration(Duration::from_millis(after_ms)).to_string();
-        json!({ "prefix": prefix, "erasure": erasure, "cold": cold, "after": after, "after_ms": after_ms })
-    });
-    printer.table(&rows.collect(), COLUMNS)
+    printer.list(&POLICY, all)
 }

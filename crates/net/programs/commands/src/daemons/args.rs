@@ -21,11 +21,11 @@ Examples:
 Examples:
   aspen daemon ls")]
     Ls,
-    /// Show a daemon: its node, its state, and how far it has read
+    /// Show a daemon: its state, its node, and how far it has read
     #[command(after_help = "\
 Examples:
-  aspen daemon status counter")]
-    Status {
+  aspen daemon show counter")]
+    Show {
         /// Name of the daemon
         name: String,
     },
@@ -44,12 +44,12 @@ Examples:
     /// Move a daemon to a node while events arrive, and keep it there
     #[command(after_help = "\
 Examples:
-  aspen daemon migrate counter --to 3d40
+  aspen daemon migrate counter --to db-2
   aspen daemon migrate counter --auto")]
     Migrate {
         /// Name of the daemon
         name: String,
-        /// Id of the node, or its beginning; see `aspen mesh graph`
+        /// Name of the node, as `aspen top` shows it, or the start of its id
         #[arg(long, value_name = "NODE", required_unless_present = "auto")]
         to: Option<String>,
         /// Let the mesh choose its node again
@@ -85,7 +85,7 @@ Examples:
     Skip {
         /// Name of the daemon or of its replica
         name: String,
-        /// Sequence number of the event, as `daemon status` shows it
+        /// Sequence number of the event, as `daemon show` shows it
         event: u64,
     },
     /// Change the number of replicas that share the events of a daemon
@@ -131,13 +131,17 @@ Examples:
         /// Name of the daemon
         name: String,
     },
-    /// Remove a daemon that was stopped. Its input and output logs stay
+    /// Remove a daemon that was stopped, with its state. Its input and output logs stay
     #[command(after_help = "\
 Examples:
-  aspen daemon rm counter")]
+  aspen daemon rm counter
+  aspen daemon rm counter --yes    do not ask for confirmation")]
     Rm {
         /// Name of the daemon
         name: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 

@@ -1,28 +1,35 @@
-//! `daemon status`, `daemon why` and `daemon lineage`.
+//! `daemon show`, `daemon why` and `daemon lineage`.
 
 use data_encoding::HEXLOWER;
 use net_daemons::{Ancestor, Daemons, NodeScore, group_of};
-use net_node::NodeId;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::{Column, Failure, Printer};
+use super::Described;
+use crate::mesh::node_id;
+use crate::{Columns, Failure, Printer, columns};
 
-const SCORES: &[Column] = &[
-    ("NODE", "node"),
-    ("ZONE", "zone"),
-    ("REPLICAS IN ZONE", "replicas_in_zone"),
-    ("POINTS", "points"),
-    ("OTHER DAEMONS", "other_daemons"),
-    ("CPU %", "cpu_percent"),
-    ("TO INPUTS", "distance_ms"),
-    ("NOTE", "note"),
-];
-const ANCESTORS: &[Column] = &[
-    ("ANCESTOR", "name"),
-    ("STATE", "state"),
-    ("FORKED AT EVENT", "forked_at"),
-    ("PROOF", "proof"),
-];
+/// The score of a node, and whether the daemon runs there.
+const SCORE: Columns<(NodeScore, bool)> = columns!(|(it, is_host)| {
+    node: node_id(it.node),
+    zone: it.zone,
+    replicas_in_zone: it.siblings[0],
+    points: known(it, it.points()),
+    other_daemons: known(it, it.daemons.into()),
+    cpu_percent "CPU %": known(it, it.cpu_percent),
+    distance_ms "TO INPUTS": known(it, it.distance_ms),
+    note: note(it, *is_host);
+    replicas_on_machine: it.siblings[1],
+    replicas_on_node: it.siblings[2],
+});
+const ANCESTOR: Columns<Ancestor> = columns!(|it| {
+    name "ANCESTOR": it.name,
+    state: it.is_present.map_or("unknown", |is| if is { "exists" } else { "removed" }),
+    forked_at "FORKED AT EVENT": it.forked_at,
+    proof: it.fault.as_deref().unwrap_or("valid");
+    identity: it.identity,
+    state_hash: HEXLOWER.encode(&it.state_hash),
+    chain_head: HEXLOWER.encode(&it.chain_head),
+});
 
 /// The reasons against a node.
 pub(crate) fn obstacles(score: &NodeScore) -> Vec<String> {
@@ -44,36 +51,33 @@ pub(crate) fn obstacles(score: &NodeScore) -> Vec<String> {
         .collect()
 }
 
-fn score(score: &NodeScore, host: Option<u64>) -> Value {
-    let here = (host == Some(score.node)).then(|| "runs here".to_owned());
+/// A number of a score, if its node has answered.
+fn known(score: &NodeScore, number: f64) -> Option<u64> {
+    score.has_answered.then_some(number.round() as u64)
+}
+
+fn note(score: &NodeScore, is_host: bool) -> Option<String> {
+    let here = is_host.then(|| "runs here".to_owned());
     let notes: Vec<_> = here.into_iter().chain(obstacles(score)).collect();
-    let known = |number: f64| score.has_answered.then_some(number.round() as u64);
-    json!({
-        "node": NodeId(score.node).to_string(),
-        "zone": score.zone,
-        "replicas_in_zone": score.siblings[0],
-        "replicas_on_machine": score.siblings[1],
-        "replicas_on_node": score.siblings[2],
-        "points": known(score.points()),
-        "other_daemons": known(score.daemons.into()),
-        "cpu_percent": known(score.cpu_percent),
-        "distance_ms": known(score.distance_ms),
-        "note": (!notes.is_empty()).then(|| notes.join("; ")),
-    })
+    (!notes.is_empty()).then(|| notes.join("; "))
 }
 
 pub(super) async fn why(daemons: &Daemons, name: &str, printer: &Printer) -> Result<(), Failure> {
     let found = daemons.why(name).await?;
-    let node = found.host.map(|node| NodeId(node).to_string());
-    let mut record =
-        json!({ "name": name, "node": node, "reason": found.reason, "outlook": found.outlook });
-    let scores = found.nodes.iter().map(|it| score(it, found.host)).collect();
+    let host = found.host;
+    let mut record = json!({ "name": name, "node": host.map(node_id), "reason": found.reason, "outlook": found.outlook });
+    let scores = found.nodes.into_iter().map(|score| {
+        let is_host = host == Some(score.node);
+        (score, is_host)
+    });
     if printer.is_json() {
-        record["nodes"] = scores;
+        record["nodes"] = scores.map(|score| SCORE.json(&score)).collect();
         return printer.record(&record);
     }
-    printer.record(&record)?;
-    printer.table(&scores, SCORES)
+    if !printer.is_csv() {
+        printer.record(&record)?;
+    }
+    printer.list(&SCORE, scores)
 }
 
 pub(super) async fn lineage(
@@ -82,21 +86,10 @@ pub(super) async fn lineage(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let ancestors = daemons.lineage(name).await?;
-    let row = |ancestor: &Ancestor| {
-        json!({
-            "name": ancestor.name,
-            "identity": ancestor.identity,
-            "state": ancestor.is_present.map_or("unknown", |is| if is { "exists" } else { "removed" }),
-            "forked_at": ancestor.forked_at,
-            "state_hash": HEXLOWER.encode(&ancestor.state_hash),
-            "chain_head": HEXLOWER.encode(&ancestor.chain_head),
-            "proof": ancestor.fault.as_deref().unwrap_or("valid"),
-        })
-    };
     if ancestors.is_empty() {
         printer.note(&format!("{name} is not a fork"));
     }
-    printer.table(&ancestors.iter().map(row).collect(), ANCESTORS)?;
+    printer.list(&ANCESTOR, &ancestors)?;
     match ancestors.iter().find(|ancestor| ancestor.fault.is_some()) {
         Some(ancestor) => Err(Failure::other(format!(
             "{name} cannot prove that it descends from {}",
@@ -107,23 +100,20 @@ pub(super) async fn lineage(
 }
 
 /// A daemon. The first replica has the name of its group, so it also tells how the others are.
-pub(super) async fn status(daemons: &Daemons, name: &str) -> Result<Value, Failure> {
-    let first = daemons.show(name).await?;
-    let mut status = super::shown(&first);
+pub(super) async fn describe(daemons: &Daemons, name: &str) -> Result<Described, Failure> {
+    let mut first = daemons.show(name).await?;
+    let mut problems = Vec::new();
     if first.settings.replicas > 1 && group_of(name).1 == 0 {
-        let mut lag = first.lag;
-        let mut problems = Vec::new();
         for name in (1..first.settings.replicas).map(|index| format!("{name}/{index}")) {
             let found = daemons.show(&name).await;
-            lag = lag.zip(found.as_ref().ok().and_then(|it| it.lag)).map(|(a, b)| a.max(b));
+            first.lag =
+                first.lag.zip(found.as_ref().ok().and_then(|it| it.lag)).map(|(a, b)| a.max(b));
             let problem = found.map_or_else(
                 |error| Some(error.to_string()),
                 |it| it.reason.or((it.phase != first.phase).then_some(it.phase)),
             );
             problems.extend(problem.map(|problem| format!("{name}: {problem}")));
         }
-        status["lag"] = json!(lag);
-        status["replica_problems"] = json!((!problems.is_empty()).then(|| problems.join("; ")));
     }
-    Ok(status)
+    Ok((first, (!problems.is_empty()).then(|| problems.join("; "))))
 }

@@ -8,7 +8,7 @@ use net_node::NodeId;
 use net_types::UnixMillis;
 
 use crate::admin::clock;
-use crate::audit::{AuditLine, history};
+use crate::audit::{AuditDescription, history};
 use crate::{Failure, Mesh, Printer};
 
 const BLOBS: &[Column] = &[
@@ -64,7 +64,7 @@ pub async fn blobs(blobs: &Blobs, query: &Query, printer: &Printer) -> Result<Li
 #[net_task::boxed(?Send)]
 pub async fn audit(
     mesh: &Mesh,
-    mut deeds: Vec<AuditLine>,
+    mut deeds: Vec<AuditDescription>,
     query: &Query,
     printer: &Printer,
 ) -> Result<List, Failure> {
@@ -78,7 +78,7 @@ pub async fn audit(
     }
     deeds.sort_by_key(|deed| deed.at_ms);
     let now_ms = net_clock::now().0;
-    for (at, AuditLine { at_ms, by, what, effect }) in deeds.into_iter().enumerate().rev() {
+    for (at, AuditDescription { at_ms, by, what, effect }) in deeds.into_iter().enumerate().rev() {
         let tone = if matches!(effect, "failed" | "refused") { Tone::Bad } else { Tone::Plain };
         let cells = [
             Cell::millis(now_ms.saturating_sub(at_ms)),

@@ -8,7 +8,7 @@ use net_operators::limits::{MAX_ADMIN_TEXT_BYTES, MAX_FREEZE};
 use crate::admin::{parse_up_to, parse_word};
 use crate::preview::Consent;
 
-/// `ice`.
+/// The commands of `admin` for emergencies.
 #[derive(Debug, Subcommand)]
 pub enum IceCommand {
     /// Stop all changes on all nodes: moves, repairs, and changes of daemons. What runs keeps running
@@ -66,7 +66,7 @@ Examples:
     /// Sign a command of another operator, which then takes effect
     #[command(after_help = "\
 Examples:
-  aspen admin status                                      find its id, and read what you sign
+  aspen admin status                          find its id, and read what you sign
   aspen --identity bob admin sign 3fa2b1c0")]
     Sign {
         /// Id of the command, or its beginning

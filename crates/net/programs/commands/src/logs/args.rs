@@ -41,7 +41,7 @@ Examples:
   aspen log ls
   aspen log ls sensors/                                the logs whose names begin so
   aspen log ls sys/                                    the logs of the mesh itself
-  aspen --json log ls | jq -r '.[].log'")]
+  aspen --json log ls | jq -r '.items[].log'")]
     Ls {
         /// Beginning of the names [default: all logs]
         #[arg(default_value = "", hide_default_value = true)]
@@ -51,9 +51,9 @@ Examples:
     /// stores
     #[command(after_help = "\
 Examples:
-  aspen log status sensors/temperature
-  aspen log status                                     zone, bytes, damage and last scrub of each node")]
-    Status {
+  aspen log show sensors/temperature
+  aspen log show                                       zone, bytes, damage and last scrub of each node")]
+    Show {
         /// Name of the log
         log: Option<String>,
     },
@@ -61,7 +61,7 @@ Examples:
     /// a week, at a low pace
     #[command(after_help = "\
 Examples:
-  aspen log scrub                                      \"log status\" shows how far the nodes are
+  aspen log scrub                                      \"log show\" shows how far the nodes are
   aspen log scrub --wait                               fails if a log stays damaged, and lists these logs")]
     Scrub {
         /// Wait for the end, and show the result. After Ctrl-C the nodes continue
@@ -101,20 +101,24 @@ unless one fails; \"log set\" lets the nodes choose again.")]
     /// Drop old events
     #[command(after_help = "\
 Examples:
-  aspen log trim sensors/temperature --before 100000")]
+  aspen log trim sensors/temperature --before 100000
+  aspen log trim sensors/temperature --before 100000 --yes    do not ask for confirmation")]
     Trim {
         /// Name of the log
         log: String,
         /// Sequence number of the first event to keep. Space is freed in units of 4 MiB
         #[arg(long, value_name = "SEQ")]
         before: u64,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Continue logs with the copies that are left, after most of their replicas were lost
     #[command(after_help = "\
 Examples:
   aspen log recover --all                              every log that has lost its majority, and the list of logs
-  aspen log status orders                              which replicas are left, and how far each one is
-  aspen log recover orders --from 3d40b1d6             one log, with the copy of this node")]
+  aspen log show orders                                which replicas are left, and how far each one is
+  aspen log recover orders --from db-3                 one log, with the copy of this node")]
     Recover(RecoverLog),
     /// Remove a log with all its events
     #[command(after_help = "\
@@ -178,7 +182,7 @@ pub struct RecoverLog {
     /// Recover every log that has lost its majority
     #[arg(long, conflicts_with = "log")]
     pub all: bool,
-    /// Node whose copy is used; the first digits are enough [default: the node with the newest copy]
+    /// Node whose copy is used [default: the node with the newest copy]
     #[arg(long, value_name = "NODE")]
     pub from: Option<String>,
     /// Do not ask for confirmation

@@ -1,4 +1,4 @@
-//! `log scrub`, and `log status` without a name: the replicas of each node.
+//! `log scrub`, and `log show` without a name: the replicas of each node.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -57,7 +57,7 @@ pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result
     if !waits {
         let count = begun.values().flatten().count();
         printer
-            .note(&format!("{count} nodes read their logs; \"log status\" shows how far they are"));
+            .note(&format!("{count} nodes read their logs; \"log show\" shows how far they are"));
         return ensure_all(&begun);
     }
     let mut usages =
@@ -97,7 +97,7 @@ fn ensure_sound(usages: &ByNode<Usage>) -> Result<(), Failure> {
         return Ok(());
     }
     let mut text = String::from(
-        "these logs are still damaged. The nodes keep trying to repair them, and \"log status NAME\" names the \
+        "these logs are still damaged. The nodes keep trying to repair them, and \"log show NAME\" names the \
          files. Restore a log without a sound replica from a backup, or remove it with \"log rm NAME\":",
     );
     for (DamagedLog { name, replicas, .. }, count) in damaged {

@@ -4,13 +4,13 @@ use futures_util::StreamExt;
 use futures_util::stream::iter;
 use net_node::NodeId;
 use net_redex::{Logs, LogsError, NAMES_LOG, Report};
-use serde_json::{Value, json};
 
 use super::RecoverLog;
 use crate::input::confirm;
-use crate::{Column, Exit, Failure, Mesh, Printer};
+use crate::{Columns, Exit, Failure, Mesh, Printer, columns};
 
-const COLUMNS: &[Column] = &[("LOG", "log"), ("NODE", "node"), ("NEXT", "next")];
+const RECOVERED: Columns<Plan> =
+    columns!(|it| { log: it.log, node: it.node.to_string(), next: it.next });
 /// Logs that are looked at or recovered at once.
 const AT_ONCE: usize = 16;
 
@@ -58,9 +58,9 @@ impl Plan {
         Ok(Self { log: log.to_owned(), node, next, loss })
     }
 
-    async fn run(&self, logs: &Logs) -> Result<Value, Failure> {
+    async fn run(&self, logs: &Logs) -> Result<&Self, Failure> {
         logs.recover(&self.log, self.node).await?;
-        Ok(json!({ "log": self.log, "node": self.node.to_string(), "next": self.next }))
+        Ok(self)
     }
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn run(
     if !options.yes {
         confirm(&format!("Continue {name} with this copy?"))?;
     }
-    printer.record(&plan.run(&logs).await?)
+    printer.record(&RECOVERED.json(plan.run(&logs).await?))
 }
 
 /// The plan for a log, if it needs a recovery.
@@ -132,7 +132,7 @@ async fn all(
     if plans.is_empty() && failures.is_empty() {
         printer.note("no log needs a recovery");
     }
-    printer.table(&rows.into(), COLUMNS)?;
+    printer.list(&RECOVERED, rows)?;
     let Some(exit) = failures.first().map(|failure| failure.exit) else { return Ok(()) };
     // A freeze refuses them all for the same reason.
     if exit == Exit::Denied {
@@ -155,6 +155,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use net_redex::Manifest;
+    use serde_json::{Value, json};
 
     use super::*;
 

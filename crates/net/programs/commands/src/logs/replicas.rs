@@ -6,7 +6,7 @@ use net_redex::{Logs, LogsError, Report};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::node;
+use crate::mesh::node_ids;
 use crate::{Exit, Failure, Mesh, Printer};
 
 /// Time between two looks at the log.
@@ -60,8 +60,7 @@ async fn wait(
                 }
             }
             Ok(Report { log: found, .. }) if is_done(&found.manifest.members) => {
-                let replicas: Vec<_> =
-                    found.manifest.members.iter().map(|id| node(Some(*id))).collect();
+                let replicas = node_ids(&found.manifest.members);
                 return printer.record(&json!({ "log": log, "replicas": replicas }));
             }
             Ok(_) | Err(LogsError::Unreachable(_)) => {}
@@ -70,7 +69,7 @@ async fn wait(
         sleep(LOOK).await;
     }
     let message = format!(
-        "the replicas of {log} have not changed yet. The nodes keep trying; see why with: aspen log status {log}"
+        "the replicas of {log} have not changed yet. The nodes keep trying; see why with: aspen log show {log}"
     );
     Err(Failure::new(Exit::Timeout, message))
 }

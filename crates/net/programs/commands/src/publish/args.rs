@@ -11,8 +11,8 @@ use clap::Args;
 #[command(after_help = "\
 Examples:
   aspen channel pub sensors/temperature 21.5 21.6
-  aspen channel pub notes -- --help              events that begin with a hyphen go after --
-  tail -f app.log | aspen channel pub logs/app   one event per line
+  aspen channel pub notes -- --help                events that begin with a hyphen go after --
+  tail -f app.log | aspen channel pub logs/app     one event per line
   aspen channel pub pictures --file door.jpg")]
 pub struct Publish {
     /// Name of the channel, such as sensors/temperature
@@ -36,10 +36,10 @@ pub struct Publish {
 #[command(after_help = "\
 Examples:
   aspen channel sub sensors/temperature
-  aspen --json channel sub sensors/                  all channels below it, with channel and publisher
-  aspen --json channel sub /                         all channels of the mesh
-  aspen channel sub jobs --group workers             each event goes to one member of the group
-  aspen channel sub sensors/temperature -c 1         one event")]
+  aspen --json channel sub sensors/              all channels below it, with channel and publisher
+  aspen --json channel sub /                     all channels of the mesh
+  aspen channel sub jobs --group workers         each event goes to one member of the group
+  aspen channel sub sensors/temperature -c 1     one event")]
 pub struct Subscribe {
     /// Channel name, such as sensors/temperature; sensors/ for all channels below it, / for all channels
     pub channel: String,

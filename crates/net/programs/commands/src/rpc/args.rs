@@ -68,7 +68,7 @@ pub struct Search {
 pub struct Target {
     /// Service and method, such as greeter.hello. The service is enough if it has one method
     pub method: String,
-    /// Node to call: its id or identity, or the first digits [default: any node that serves the method]
+    /// Node to call: its name, or the start of its id [default: any node that serves the method]
     #[arg(long, value_name = "NODE")]
     pub on: Option<String>,
     /// Which nodes count.

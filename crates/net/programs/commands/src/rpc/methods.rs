@@ -152,5 +152,5 @@ pub(super) async fn show(mesh: &Mesh, target: &Target, printer: &Printer) -> Res
     if variants.is_empty() {
         return Err(super::not_served(&name, target.filter.only.as_deref()));
     }
-    printer.result(&variants.into(), &Text::lines(&texts))
+    printer.result(&crate::list_json(variants), &Text::lines(&texts))
 }

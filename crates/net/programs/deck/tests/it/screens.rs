@@ -70,7 +70,7 @@ fn the_failures_are_the_faults_of_the_verdict() {
     let silent =
         Fault { nodes: vec![node(2)], ..Fault::new(Status::Unhealthy, "node", "does not answer") };
     let short = Fault::new(Status::Degraded, "logs", "1 log lacks copies")
-        .about("totals", "aspen log status");
+        .about("totals", "aspen log show");
     mesh.verdict = verdict(vec![short, silent]);
     let mut model = model(mesh);
     keys(&mut model, "4");
@@ -81,7 +81,7 @@ fn the_failures_are_the_faults_of_the_verdict() {
     );
     assert_eq!((&*shown[3], &*shown[4]), ("> db-3 does not answer", "    aspen mesh health"));
     assert_eq!(shown[5], "  logs 1 log lacks copies (totals)");
-    assert_eq!((&*shown[6], &*shown[7]), ("    aspen log status totals", ""));
+    assert_eq!((&*shown[6], &*shown[7]), ("    aspen log show totals", ""));
     keys(&mut model, ">");
     let shown = screen(&mut model, 80, 24);
     assert_eq!((&*shown[2], &*shown[3]), ("Node db-3", "State       silent 12 s"));

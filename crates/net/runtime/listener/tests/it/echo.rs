@@ -68,7 +68,7 @@ impl Opened {
                 (family.name(), metric.get_counter().get_value().max(gauge))
             })
             .collect();
-        values[format!("net_door_{name}").as_str()] as u64
+        values[format!("net_listener_{name}").as_str()] as u64
     }
 
     /// Waits until a metric of the listener has a value.

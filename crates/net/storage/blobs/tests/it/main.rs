@@ -4,7 +4,7 @@
 mod encryption;
 mod folders;
 mod mesh;
+mod quotas;
 mod scrubs;
-mod shares;
 mod sharing;
 mod sweeps;

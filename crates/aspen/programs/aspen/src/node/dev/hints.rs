@@ -6,6 +6,7 @@ use std::path::Path;
 
 use aspen_client::Context;
 use aspen_command::select_context;
+use aspen_secrets::ROOT_TOKEN_FILE;
 
 use super::out;
 use super::ticket_slot::TicketSlot;
@@ -24,6 +25,10 @@ const COMMANDS: [&str; 6] = [
 /// Makes the cluster the current context, and prints commands that reach it.
 pub(crate) fn say(slot: &TicketSlot) {
     out::line(format!("ticket: {}", slot.path().display()));
+    out::line(format!(
+        "token for secrets: {}",
+        slot.path().with_file_name(ROOT_TOKEN_FILE).display()
+    ));
     let selected = slot.is_found_by_clients().then(|| select_context(Context::DEV)).flatten();
     let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
     let variable = ["ASPEN_TICKET", "ASPEN_CONTEXT"].into_iter().find(is_set);

@@ -195,13 +195,10 @@ impl Observation<'_> {
     }
 }
 
-/// The same with the verdict, and what to do without a leader.
+/// The same with the verdict.
 pub(super) fn with_verdict(status: ClusterStatus, verdict: &Verdict) -> ClusterStatus {
-    let is_stuck = status.cluster.is_some() && status.leader.is_none();
-    let advice = "If most voters are lost for good, continue with a remaining member: `aspen cluster recover --help`";
-    let reasons =
-        verdict.lines().into_iter().take(MAX_REASONS).chain(is_stuck.then(|| advice.to_owned()));
-    ClusterStatus { health: verdict.status.name().to_owned(), reasons: reasons.collect(), ..status }
+    let reasons = verdict.folded().lines().into_iter().take(MAX_REASONS).collect();
+    ClusterStatus { health: verdict.status.name().to_owned(), reasons, ..status }
 }
 
 /// The same for callers that may not see the names of locks, queues, services and plugins.

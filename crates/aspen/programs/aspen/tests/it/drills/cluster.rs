@@ -27,7 +27,7 @@ pub(super) struct Shells {
     pub(super) clients: String,
 }
 
-/// How clients reach one node: `ASPEN_TICKET`, `HTTP`, and a variable for each door, such as `S3`.
+/// How clients reach one node: `ASPEN_TICKET`, `HTTP`, and a variable for each listener, such as `S3`.
 pub(super) type Addresses = Vec<(String, String)>;
 
 struct Running {
@@ -75,7 +75,7 @@ impl Cluster {
         retry("three voters", || {
             let status = cluster.admin("cluster status");
             let voters =
-                status["nodes"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
+                status["items"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
             (voters.count() == NODES.len()).then_some(()).ok_or_else(|| status.to_string())
         });
         let authority = cluster.admin("cluster authority");
@@ -167,10 +167,8 @@ impl Cluster {
         let running = self.running();
         let open: Vec<_> = running.values().filter(|running| running.takes_clients).collect();
         let node = &open[turn.checked_rem(open.len())?].node;
-        let listeners = node
-            .log
-            .lines()
-            .filter_map(|line| line.split_once("a door is open: ")?.1.split_once('='));
+        let listeners =
+            node.log.lines().filter_map(|line| line.split_once("listening: ")?.1.split_once('='));
         let mut all: Addresses =
             listeners.map(|(name, at)| (name.to_uppercase(), at.into())).collect();
         all.push(("HTTP".into(), node.field("http")));
@@ -234,7 +232,7 @@ impl Cluster {
         retry("a leader", || {
             let status = self.admin("cluster status");
             let leader =
-                status["nodes"].as_array().unwrap().iter().find(|n| n["is_leader"] == true);
+                status["items"].as_array().unwrap().iter().find(|n| n["is_leader"] == true);
             leader.and_then(|node| node["node_id"].as_u64()).ok_or_else(|| status.to_string())
         })
     }

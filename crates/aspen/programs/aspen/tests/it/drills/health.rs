@@ -43,7 +43,7 @@ impl Cluster {
             let gauge = format!("net_health_status{{status=\"{status}\"}} 1");
             let told = json!([
                 self.admin("top")["health"],
-                self.admin("deck")["status"],
+                self.admin("top --overview")["status"],
                 page["health"],
                 self.page("metrics").contains(&gauge).then_some(status),
             ]);
@@ -56,7 +56,7 @@ impl Cluster {
     }
 
     fn replicas(&self, log: &str) -> Vec<String> {
-        let status = self.admin(&format!("log status {log}"));
+        let status = self.admin(&format!("log show {log}"));
         let name = |replica: &Value| replica["machine"].as_str().unwrap_or("unknown").to_owned();
         let mut all: Vec<String> =
             status["replicas"].as_array().unwrap().iter().map(name).collect();
@@ -87,7 +87,7 @@ fn members_leave_only_without_a_loss() {
         let machines = cluster.wait_for_health("degraded")["faults"][0]["machines"].take();
         if machines.as_array().unwrap().len() == 3 { Ok(()) } else { Err(machines.to_string()) }
     });
-    for line in ["cluster remove 3", "log rm orders --yes", "log trim orders --before 1"] {
+    for line in ["cluster remove 3", "log rm orders --yes", "log trim orders --before 1 --yes"] {
         assert!(cluster.expect(5, line).contains("frozen"), "{line}");
     }
     cluster.admin("admin thaw");
@@ -107,7 +107,7 @@ fn members_leave_only_without_a_loss() {
     cluster.wait_for_health("healthy");
     assert_eq!(cluster.expect(0, "log tail orders --from 0 --end"), "a\n");
     retry("the audit", || {
-        let audit = cluster.expect(0, "audit");
+        let audit = cluster.expect(0, "admin audit");
         let lines =
             ["remove 3  [done]", "was not allowed to remove the log orders", "to 1 replicas"];
         if lines.iter().all(|line| audit.contains(line)) { Ok(()) } else { Err(audit) }
@@ -192,13 +192,13 @@ fn lost_contents_have_names_and_do_not_look_intact() {
         { "kind": "object", "name": "photos/cat.jpg", "condition": "lost" },
         { "kind": "value", "name": "film", "condition": "lost" },
     ]);
-    assert_eq!(cluster.run(&["--json", "cluster", "lost"]).document()["lost"], lost);
+    assert_eq!(cluster.run(&["--json", "cluster", "lost"]).document()["items"], lost);
     assert!(s3("", &[]).contains(&lost_etag));
     assert!(s3("/cat.jpg", &["--head"]).contains(" 404 "));
     assert!(s3("/cat.jpg", &[]).contains("ContentsLost"));
 
     put("/cat.jpg", &["-T", file]);
-    cluster.admin("kv delete film");
+    cluster.admin("kv rm film");
     cluster.admin("cluster lost");
     assert!(!s3("", &[]).contains(&lost_etag));
 }

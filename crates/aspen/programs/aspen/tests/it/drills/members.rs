@@ -77,7 +77,7 @@ fn a_majority_is_lost_and_the_last_member_recovers() {
     let losses = drill.losses(PATIENCE / 8);
     assert!(losses.iter().all(|loss| loss.probe == "blobs-shards"), "{losses:?}");
     cluster.wait_for_health("unhealthy");
-    let lost = cluster.run(&["--json", "cluster", "lost"]).document()["lost"].take();
+    let lost = cluster.run(&["--json", "cluster", "lost"]).document()["items"].take();
     let is_of_shards =
         |unit: &serde_json::Value| unit["name"].as_str().unwrap().starts_with("shards/");
     assert!(lost.as_array().unwrap().iter().all(is_of_shards), "{lost}");

@@ -145,7 +145,7 @@ fn a_cache_follows_its_lock_file_and_never_keeps_a_job_failing() {
     alice.json("ci rerun team/app/6");
     alice.prints(7, "cache");
 
-    assert_eq!(alice.json("ci cache ls --repo team/app")["caches"][0]["ref"], "refs/heads/main");
+    assert_eq!(alice.json("ci cache ls --repo team/app")["items"][0]["ref"], "refs/heads/main");
     let reader = User::new(&folder, &node, "reader", &["repo-read:team/app"]);
     assert_eq!(reader.run("ci cache rm k --repo team/app").code, 5);
     assert_eq!(alice.run("ci cache rm other --repo team/app").code, 3);

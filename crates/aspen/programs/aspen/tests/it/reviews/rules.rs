@@ -201,12 +201,12 @@ fn an_approval_ends_with_its_token() {
     let bob = reviewer(&folder, &node);
     alice.propose("one", "main", ("one", "1\n"));
     bob.cli(&["repo", "patch", "approve", "1"]);
-    alice.cli(&["token", "revoke", "bob"]);
+    alice.cli(&["token", "revoke", "bob", "--yes"]);
     let token = alice.cli(&["repo", "token", "bob", "--repo", "team/"]);
     alice.fails(&["repo", "patch", "merge", "1"], FAILED, "0 of the 1 approvals");
-    let listed = &alice.json(&["repo", "patch", "ls"])["patches"][0];
+    let listed = &alice.json(&["repo", "patch", "ls"])["items"][0];
     assert_eq!((&listed["approvals"], &listed["lapsed_approvals"]), (&json!([]), &json!(["bob"])));
-    assert!(alice.cli(&["repo", "patch", "show", "1"]).contains("bob (token revoked or expired)"));
+    assert!(alice.cli(&["repo", "patch", "show", "1"]).contains("lapsed approvals  bob"));
     assert!(crate::pages::text(&node, "/patches/1").contains("No longer counted: bob"));
     bob.cli(&["--token", &token, "repo", "patch", "approve", "1"]);
     alice.cli(&["repo", "patch", "merge", "1"]);
@@ -272,7 +272,7 @@ fn the_start_of_an_id_must_fit_only_one_head() {
     bob.cli(&["repo", "patch", "approve", "1", "--commit", &good[..7]]);
     alice.git(&["push", "--force", "origin", &format!("{evil}:refs/heads/fix")]);
     for verb in ["approve", "merge"] {
-        bob.fails(&["patch", verb, "1", "--commit", &good[..7]], FAILED, "all 40 digits");
+        bob.fails(&["repo", "patch", verb, "1", "--commit", &good[..7]], FAILED, "all 40 digits");
     }
     bob.cli(&["repo", "patch", "approve", "1", "--commit", &evil]);
 }
@@ -346,7 +346,7 @@ fn edited_and_removed_texts_leave_the_store() {
     ] {
         assert!(shown.contains(part), "{shown}");
     }
-    let listed = &bob.json(&["repo", "issue", "ls", "--state", "closed"])["issues"][0];
+    let listed = &bob.json(&["repo", "issue", "ls", "--state", "closed"])["items"][0];
     assert_eq!((&listed["title"], &listed["comment_count"]), (&json!("Login"), &json!(2)));
     let scan = aspen_api::kv::ScanKeys::newest("forge:".parse::<aspen_api::Prefix>().unwrap());
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -1,4 +1,4 @@
-//! One token at all doors, and the end of a name at all of them.
+//! One token at all listeners, and the end of a name at all of them.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ impl Listeners<'_> {
         ran.text().parse().unwrap()
     }
 
-    /// The doors that a token opens.
+    /// The listeners that a token opens.
     fn opened_by(&self, token: &str) -> String {
         let [plain, vault] =
             ["Authorization: ", "X-Vault-Token: "].map(|it| format!("{it}{token}"));
@@ -70,9 +70,9 @@ fn each_role_opens_its_doors_until_its_name_is_removed() {
         ("--role viewer", "browse clone etcd-get"),
         ("--capability full:other/ --capability repo-admin:other/", ""),
     ] {
-        let token = node.text(&format!("user add alice {rights}"), "token");
+        let token = node.text(&format!("user create alice {rights}"), "token");
         assert_eq!(listeners.opened_by(&token), open, "{rights}");
-        node.json("user rm alice");
+        node.json("user rm alice --yes");
         assert_eq!(listeners.opened_by(&token), "", "{rights}");
     }
 }
@@ -81,15 +81,20 @@ fn each_role_opens_its_doors_until_its_name_is_removed() {
 fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     let (node, _) = cluster();
     let laptop = Machine::new();
-    laptop.json(&format!("login {}", node.text("user add alice --role admin", "login")));
-    assert_eq!(laptop.text("whoami", "role"), "admin");
+    laptop.json(&format!("login {}", node.text("user create alice --role admin", "login")));
+    assert_eq!(laptop.text("user whoami", "role"), "admin");
+    assert_eq!(node.text("user show alice", "role"), "admin");
     let mut git = laptop.command(Path::new("git"));
     git.args(["ls-remote", &format!("https://{}:7080/git/team/app.git", node.host)]);
     assert_eq!(Ran::finish(git, b"").stderr, "");
     // A login is a guest of the mesh, and reaches logs, files and the commands of operators all the same.
-    for line in
-        ["log create events", "log append events one", "blob put .gitconfig", "daemon ls", "deck"]
-    {
+    for line in [
+        "log create events",
+        "log append events one",
+        "blob put .gitconfig",
+        "daemon ls",
+        "top --overview",
+    ] {
         assert_eq!(laptop.cli(&format!("--json {line}")).code, 0, "{line}");
     }
     for line in [
@@ -125,11 +130,11 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
         until(line, || fs::read_to_string(&out).unwrap().contains("one").then_some(()));
         child
     });
-    laptop.json("hook add mine --on kv:none --job none --force");
+    laptop.json("hook create mine --on kv:none --job none --force");
     assert!(opens_s3(&own) && opens_s3(&of_billing));
-    assert_eq!(laptop.cli("--json user rm alice").refusal().1, "CONFLICT");
+    assert_eq!(laptop.cli("--json user rm alice --yes").refusal().1, "CONFLICT");
 
-    let removed = node.json("user rm alice");
+    let removed = node.json("user rm alice --yes");
     assert_eq!(removed["issued_for_others"][0]["name"], "billing");
     assert_eq!(
         removed["ended"].as_array().unwrap().iter().find(|it| it["kind"] == "token").unwrap()["count"],
@@ -142,10 +147,10 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     assert!(!opens_s3(&own) && opens_s3(&of_billing));
     laptop.refuses(&["join", &invitation], "was revoked");
     // A new person with the name does not bring the old login back.
-    node.json("user add alice --role admin");
+    node.json("user create alice --role admin");
     assert!(laptop.cli("user whoami").stderr.contains("revoked"));
-    assert_eq!(node.text(&format!("--token {billing} whoami"), "name"), "billing");
-    node.json("token revoke billing");
+    assert_eq!(node.text(&format!("--token {billing} user whoami"), "name"), "billing");
+    node.json("token revoke billing --yes");
     assert!(!opens_s3(&of_billing));
     let audit = node.cli("admin audit --who alice");
     for line in ["log in on", "add the program billing with read:billing/", "invite a node"] {
@@ -166,7 +171,7 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
     let listeners = Listeners(&node);
     let log_in = || listeners.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
     for of_alice in ["config", "role/ci"] {
-        let alice = node.text("user add alice --role admin", "token");
+        let alice = node.text("user create alice --role admin", "token");
         for (path, body) in [("config", config), ("role/ci", role)] {
             let token =
                 format!("X-Vault-Token: {}", if path == of_alice { &alice } else { &admin });
@@ -185,7 +190,7 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
             serde_json::from_slice(&fs::read(node.path("body")).unwrap()).unwrap();
         let token = answer["auth"]["client_token"].as_str().unwrap();
         assert_eq!(listeners.opened_by(token), "vault");
-        assert!(node.json("user rm alice")["ended"].to_string().contains("JWT"));
+        assert!(node.json("user rm alice --yes")["ended"].to_string().contains("JWT"));
         assert_eq!((log_in(), &*listeners.opened_by(token)), (400, ""), "{of_alice}");
     }
     until("the audit", || {

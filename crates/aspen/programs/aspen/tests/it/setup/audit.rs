@@ -9,7 +9,7 @@ use super::Machine;
 use crate::process::until;
 
 fn lines_of(node: &Machine, name: &str) -> Vec<Value> {
-    let audit = node.cli(&format!("--json audit --who {name}"));
+    let audit = node.cli(&format!("--json admin audit --who {name}"));
     audit.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
@@ -48,14 +48,14 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
     let [invitation, ..] = first.init(&[]);
     second.spawn(&["join", &invitation]);
     second.printed();
-    laptop.json(&format!("login {}", first.text("user add alice --role admin", "login")));
+    laptop.json(&format!("login {}", first.text("user create alice --role admin", "login")));
     until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
     laptop.json("admin freeze --reason test --ttl 1h --yes");
-    assert_eq!(first.json("admin status")[0]["by"], "alice");
+    assert_eq!(first.json("admin status")["items"][0]["by"], "alice");
     laptop.json("admin thaw");
     until("the thaw", || (laptop.cli("cluster health").code == 0).then_some(()));
     laptop.json("log append events one two");
-    let token = first.text("user add eve --role admin", "token");
+    let token = first.text("user create eve --role admin", "token");
     let ticket = first.text("cluster ticket", "ticket");
     tokio::runtime::Runtime::new().unwrap().block_on(replay(&ticket, &token));
     let blob = laptop.text("blob put .gitconfig", "hash");
@@ -64,21 +64,21 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
     let commands = [
         ("daemon run native:counter --name count --input events", "created the daemon count"),
         ("daemon stop count", "stopped the daemon count"),
-        ("daemon rm count", "removed the daemon count"),
-        ("log trim events --before 1", "trimmed the log events"),
+        ("daemon rm count --yes", "removed the daemon count"),
+        ("log trim events --before 1 --yes", "trimmed the log events"),
         ("log rm events --yes", "removed the log events"),
         (&format!("blob unpin {blob}"), "unpinned the blob"),
         ("blob gc", "deleted the blobs"),
         (&format!("admin cordon --node {}", second.host), "cordon"),
         (&format!("admin drain --node {} --force", second.host), "drained"),
-        (&format!("operator --operator-key key add bob --key {key}"), "add the operator"),
-        ("ice --operator-key key freeze --reason again --yes", "again"),
+        (&format!("admin operator --operator-key key create bob --key {key}"), "add the operator"),
+        ("admin --operator-key key freeze --reason again --yes", "again"),
     ];
     for (command, _) in commands {
         let ran = laptop.cli(command);
         assert_eq!(ran.code, 0, "{command}: {}", ran.stderr);
     }
-    assert_eq!(first.json("admin status")[0]["by"], "alice (operator bob)");
+    assert_eq!(first.json("admin status")["items"][0]["by"], "alice (operator bob)");
     until("all lines", || {
         let lines = lines_of(&first, "alice");
         let has = |what| lines.iter().any(|line| line["what"].as_str().unwrap().contains(what));

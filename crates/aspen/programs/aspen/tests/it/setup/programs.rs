@@ -6,7 +6,7 @@ use aspen_api::ErrorCode;
 use aspen_client::{Client, ClientOptions, ticket_from, token_from};
 use aspen_roster::{Announcement, Program, RosterCursor, SyncProgram};
 use net_node::caps::CapabilitySet;
-use net_node::{CallOptions, Description, Offer, PeerAddr, ServeError, Topic};
+use net_node::{CallOptions, Description, Offer, OfferError, PeerAddr, ServeError, Topic};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
@@ -59,7 +59,7 @@ fn a_service_outlasts_its_leader_and_ends_with_its_token() {
     node.spawn(&[]);
     until("the service in a new roster", || answers(&node));
 
-    node.json("token revoke shop");
+    node.json("token revoke shop --yes");
     assert_eq!(until("the end", || program.refusal()).code, ErrorCode::Unauthorized);
     until("a roster without it", || (call(&node, "shop.price").code == 3).then_some(()));
 }
@@ -74,14 +74,15 @@ fn events_pass_between_tokens_until_one_is_revoked() {
     let worker = login(&node, "worker", "consume:heat/");
     let mut command = node.command(crate::cli::program());
     command
-        .args(["--ticket", &worker, "sub", "heat/", "--group", "workers"])
+        .args(["--ticket", &worker, "channel", "sub", "heat/", "--group", "workers"])
         .stdout(File::create(node.path("events")).unwrap());
     let mut subscriber = command.spawn().unwrap();
     assert_eq!(
-        node.cli(&format!("--ticket {sensor} pub heat/roof 20 --subscribers 2 --wait 3s")).code,
+        node.cli(&format!("--ticket {sensor} channel pub heat/roof 20 --subscribers 2 --wait 3s"))
+            .code,
         3
     );
-    node.json(&format!("--ticket {sensor} pub heat/roof 21 --wait 1m"));
+    node.json(&format!("--ticket {sensor} channel pub heat/roof 21 --wait 1m"));
     until("the event", || (fs::read(node.path("events")).unwrap() == b"21\n").then_some(()));
     for (login, line) in [
         (&sensor, "pub door 1"),
@@ -90,10 +91,10 @@ fn events_pass_between_tokens_until_one_is_revoked() {
         (&screen, "sub heat/ --group workers"),
         (&other, "pub heat/a 1"),
     ] {
-        let ran = node.cli(&format!("--ticket {login} {line}"));
+        let ran = node.cli(&format!("--ticket {login} channel {line}"));
         assert!(ran.code == 5 && ran.stderr.contains("capability"), "{line}: {}", ran.stderr);
     }
-    node.json("token revoke worker");
+    node.json("token revoke worker --yes");
     assert_eq!(until("the end", || subscriber.try_wait().unwrap()).code(), Some(5));
 }
 
@@ -123,8 +124,8 @@ fn conditions_schemas_and_reservations_stay_within_the_rights() {
     });
     let id = server.node().node_id();
     let rpc = format!("--ticket {web} rpc");
-    until("the schema", || node.json(&format!("{rpc} ls --field item")).get(0).cloned());
-    assert_eq!(node.json(&format!("{rpc} ls")).as_array().unwrap().len(), 1);
+    until("the schema", || node.json(&format!("{rpc} ls --field item"))["items"].get(0).cloned());
+    assert_eq!(node.json(&format!("{rpc} ls"))["count"], 1);
     assert_eq!(node.json(&format!("{rpc} call shop --where gpu.memory_gb>=40")), 3);
     assert_eq!(node.cli(&format!("{rpc} call shop --where gpu.memory_gb>=50 --on {id}")).code, 3);
     assert!(node.cli(&format!("{rpc} show shop.price")).text().contains("item"));
@@ -133,23 +134,11 @@ fn conditions_schemas_and_reservations_stay_within_the_rights() {
     let hidden = runtime.block_on(caller.node().description(id, "shop.refund", &options));
     assert!(hidden.unwrap_err().to_string().contains("capability_denied"));
 
-    assert_eq!(node.cli(&format!("--ticket {web} reserve shop.gpu -- true")).code, 5);
-    let mut command = node.command(crate::cli::program());
-    command.args([
-        "--ticket",
-        &shop,
-        "reserve",
-        "shop.gpu",
-        "--",
-        "sh",
-        "-c",
-        "echo $$; exec sleep 120",
-    ]);
-    let mut holder = command.stdout(File::create(node.path("pid")).unwrap()).spawn().unwrap();
-    let pid: u32 =
-        until("the turn", || fs::read_to_string(node.path("pid")).ok()?.trim().parse().ok());
-    assert_eq!(node.json("mesh reservations")[0]["resource"], "shop.gpu");
+    // Programs can still claim a resource. The command line has `lock` for a cluster.
+    assert!(matches!(caller.node().claim("shop.gpu"), Err(OfferError::NoRight(_))));
+    let claim = server.node().claim("shop.gpu").unwrap();
+    assert!(runtime.block_on(claim.held()));
+    assert_eq!(server.node().claims()["shop.gpu"], [id]);
     node.json("token revoke shop");
-    assert_eq!(until("the end", || holder.try_wait().unwrap()).code(), Some(5));
-    assert!(!fs::exists(format!("/proc/{pid}")).unwrap());
+    assert_eq!(until("the end", || server.refusal()).code, ErrorCode::Unauthorized);
 }

@@ -145,6 +145,14 @@ impl Consensus {
         look(&self.raft.metrics().borrow_watched())
     }
 
+    /// Whether a follower has answered this leader lately.
+    pub(super) fn answers(&self, metrics: &RaftMetrics<Types>, follower: u64) -> bool {
+        let Some(answered) = metrics.heartbeat.as_ref().and_then(|all| all.get(&follower)) else {
+            return true;
+        };
+        follower == self.own().0 || answered.is_some_and(|at| at.elapsed() < self.patience())
+    }
+
     /// Looks at the members.
     pub(super) fn members<T>(&self, look: impl FnOnce(&Membership) -> T) -> T {
         self.server(|server| look(server.membership_config.membership()))

@@ -268,6 +268,14 @@ impl VoterProbe {
         text.map(|text| self.consensus.with_names(&text))
     }
 
+    /// The silent voters, if they are too many for a leader.
+    pub(crate) fn offline_voters(&self) -> Vec<u64> {
+        if self.is_removed() || self.lost_quorum().is_none() {
+            return Vec::new();
+        }
+        lock(&self.found).silent.keys().copied().collect()
+    }
+
     /// Waits until too many voters are silent for a leader, and says so.
     pub(crate) async fn quorum_lost(&self) -> ApiError {
         loop {

@@ -149,7 +149,12 @@ impl Maintenance {
                 let followers = followers.map(|(id, matched)| (*id, next_index(matched)));
                 (next_index(&metrics.cluster_committed), followers.collect::<Vec<_>>())
             });
-            for node in lock(&self.stalls).observe(committed, followers, now) {
+            let mut stalled = lock(&self.stalls).observe(committed, followers, now);
+            // The log has said already that a silent follower does not answer.
+            stalled.retain(|id| {
+                self.consensus.metrics(|metrics| self.consensus.answers(metrics, *id))
+            });
+            for node in stalled {
                 let seconds = STALLED_AFTER.as_secs();
                 tracing::warn!(
                     "node {node} has stored nothing for {seconds} s although others have: its own log \

@@ -71,6 +71,11 @@ pub(super) struct Members {
     pub(super) token_rule: Mutex<TokenRule>,
 }
 
+/// Members for the log, which replaces `node` and a number with the member's name.
+fn listed<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
+    ids.into_iter().map(|id| format!("node {id}")).collect::<Vec<_>>().join(", ")
+}
+
 impl Members {
     pub(super) fn new(consensus: Arc<Consensus>, replica: Replica) -> Self {
         let voters_changed_at = Mutex::new(None);
@@ -306,7 +311,7 @@ impl Members {
         if found.as_ref().is_err_and(|error| error.code == ErrorCode::NotFound)
             && let Some(entity) = self.expunge_left(id).await?
         {
-            tracing::info!(node = %id, entity_id = %entity, "expunged after it had left");
+            tracing::info!(entity_id = %entity, "expunged node {id} after it had left");
             return Ok(self.state());
         }
         let entity = found?;
@@ -320,7 +325,7 @@ impl Members {
             ChangeMembers::RemoveNodes(BTreeSet::from([id.0]))
         };
         self.consensus.change(change, false).await?;
-        tracing::info!(node = %id, entity_id = %entity, "expunged");
+        tracing::info!(entity_id = %entity, "expunged node {id}");
         Ok(self.state())
     }
 
@@ -415,12 +420,15 @@ impl Members {
             let now_voting: Vec<u64> = members.voter_ids().collect();
             // The first voters of a cluster are no change after which it has to settle.
             if !voters.is_empty() && voters != now_voting {
-                tracing::info!(voters = ?now_voting, "voters changed");
+                tracing::info!("the voters are now {}", listed(&now_voting));
                 *lock(&self.voters_changed_at) = Some(self.consensus.config.clock.now());
             }
             voters = now_voting;
             if leader != now_leading {
-                tracing::info!(leader = ?now_leading, "leader changed");
+                match now_leading {
+                    Some(id) => tracing::info!("node {id} is the leader now"),
+                    None => tracing::info!("no leader is known"),
+                }
                 leader = now_leading;
             }
             if !watch.changed().await {
@@ -448,7 +456,7 @@ impl Members {
                 () = tokio::time::sleep(pause), if change.is_some() => {}
             }
             let Some(UnfinishedChange { voters, .. }) = change else { continue };
-            tracing::info!(?voters, "finishing a change of the voters");
+            tracing::info!("finishing a change of the voters to {}", listed(&voters));
             if let Err(error) = self.consensus.raft.change_membership(voters, false).await {
                 tracing::debug!(%error, "the change is not finished yet");
                 tokio::time::sleep(FINISH_PAUSE).await;

@@ -1,6 +1,9 @@
 //! Computes a node's health status, and the reasons for it, from what the node observes. It has no I/O.
 
+use std::collections::BTreeSet;
+
 use aspen_api::cluster::{HealthCheck, HealthReason, HealthStatus};
+use net_health::{Fault, Names, NodeHealth, Status, Verdict};
 
 use crate::disk_space::{DiskSpace, QuorumSpace};
 use crate::net::SkewedClock;
@@ -25,6 +28,10 @@ pub(super) struct Observed {
     pub(super) leadership: Leadership,
     /// Which voters keep a leader from being elected, if it is known.
     pub(super) absence: Option<String>,
+    /// The numbers of all voters.
+    pub(super) voters: Vec<u64>,
+    /// The voters that do not answer, if they are too many for a leader.
+    pub(super) offline_voters: Vec<u64>,
     /// Committed entries that are not applied here.
     pub(super) lag: u64,
     /// A leader's followers: entries that each lacks, and whether it answers.
@@ -39,6 +46,60 @@ pub(super) struct Observed {
     pub(super) different: Vec<(u64, bool, String)>,
     /// Members whose clocks are off.
     pub(super) odd_clocks: Vec<SkewedClock>,
+}
+
+impl Observed {
+    /// Why no leader can act, if that is so.
+    fn leader_problem(&self) -> Option<String> {
+        let lack = self.leadership.lack().filter(|_| self.is_running)?;
+        Some(self.absence.clone().unwrap_or(lack))
+    }
+
+    fn silent_followers(&self) -> impl Iterator<Item = u64> {
+        self.followers.iter().filter(|(_, _, answers)| !answers).map(|(id, ..)| *id)
+    }
+
+    /// The members that do not answer, in the words of the cluster's verdict. `is_serving`: whether nothing
+    /// else prevents reads or writes.
+    fn outage(&self, is_serving: bool, name: &dyn Fn(u64) -> String) -> Option<Verdict> {
+        let offline: BTreeSet<u64> =
+            self.silent_followers().chain(self.offline_voters.iter().copied()).collect();
+        let all: BTreeSet<u64> = offline.iter().chain(&self.voters).copied().collect();
+        let member = |node: u64| NodeHealth {
+            node,
+            name: name(node),
+            is_up: !offline.contains(&node),
+            is_voter: self.voters.contains(&node),
+            ..NodeHealth::default()
+        };
+        (!offline.is_empty()).then(|| {
+            let faults = offline.iter().copied().map(Fault::offline).collect();
+            let verdict =
+                Verdict::new(all.into_iter().map(member).collect(), faults, &Names::default());
+            let status = if is_serving { Status::Degraded } else { Status::Unhealthy };
+            Verdict { status, ..verdict }.folded()
+        })
+    }
+}
+
+/// The node's faults for the cluster's verdict, which describes an outage itself. Their causes are the
+/// numbers of members.
+pub(super) fn faults(mut observed: Observed, node: &dyn Fn(u64) -> String) -> Vec<Fault> {
+    let unreached = |id: u64| {
+        let text =
+            format!("its follower {} does not answer. Check the network between them", node(id));
+        Fault { caused_by: vec![id], ..Fault::new(Status::Degraded, "store", text) }
+    };
+    let unreached: Vec<Fault> = observed.silent_followers().map(unreached).collect();
+    observed.followers.retain(|(_, _, answers)| *answers);
+    observed.offline_voters.clear();
+    let leader_problem = observed.leader_problem();
+    let fault = |reason: HealthReason| {
+        let status = if reason.prevents.is_some() { Status::Unhealthy } else { Status::Degraded };
+        let needs_majority = leader_problem.as_ref() == Some(&reason.text);
+        Fault { needs_majority, ..Fault::new(status, "store", reason.text) }
+    };
+    judge(&observed, node).1.into_iter().map(fault).chain(unreached).collect()
 }
 
 /// Says how a clock is off, and what to do.
@@ -69,7 +130,7 @@ fn disk_space_problem(
         (DiskSpace::Ample, true) if disk_space.is_majority_full => Some((
             writable,
             "the data disks of too many voters are almost full: writes that add data are refused. Delete keys \
-             with `aspen kv delete PREFIX --prefix`, or enlarge the disks",
+             with `aspen kv rm PREFIX --prefix`, or enlarge the disks",
         )),
         (DiskSpace::Ample, _) => None,
         (DiskSpace::Scarce, true) => Some((
@@ -127,14 +188,25 @@ pub(super) fn judge(
             format!("the state of this node differs from that of the others {how}. {replace_own}");
         note(true, Some(HealthCheck::Readable), &text);
     }
-    if let Some(text) = observed.leadership.lack().filter(|_| observed.is_running) {
-        note(true, Some(HealthCheck::Readable), observed.absence.as_ref().unwrap_or(&text));
+    let leader_problem = observed.leader_problem();
+    let lost_majority = observed
+        .outage(false, node)
+        .filter(|outage| leader_problem.is_some() && outage.lacks_majority())
+        .map(|outage| outage.lines().concat());
+    if let Some(text) = lost_majority.as_ref().or(leader_problem.as_ref()) {
+        note(true, Some(HealthCheck::Readable), text);
     }
     let leads = matches!(observed.leadership, Leadership::Own { .. });
     let mut hampered = Vec::new();
     let mut note = |prevents, text: String| hampered.push(HealthReason { prevents, text });
-    if let Some((prevents, text)) = disk_space_problem(observed.disk_space, leads) {
+    let disk_space = disk_space_problem(observed.disk_space, leads);
+    if let Some((prevents, text)) = disk_space {
         note(prevents, text.to_owned());
+    }
+    if lost_majority.is_none() && observed.silent_followers().next().is_some() {
+        let is_serving =
+            broken.is_empty() && disk_space.is_none_or(|(prevents, _)| prevents.is_none());
+        observed.outage(is_serving, node).iter().for_each(|it| note(None, it.lines().concat()));
     }
     if observed.lag > HEALTHY_LAG {
         note(None, format!("{} committed entries are not applied here yet", observed.lag));
@@ -143,18 +215,8 @@ pub(super) fn judge(
         note(None, format!("a member needs a snapshot, which cannot be written here: {error}"));
     }
     for (id, lag, answers) in &observed.followers {
-        if *lag > HEALTHY_LAG {
+        if *answers && *lag > HEALTHY_LAG {
             note(None, format!("{} is {lag} entries behind", node(*id)));
-        }
-        if !answers {
-            note(
-                None,
-                format!(
-                    "{0} does not answer. Start it again. If it is lost for good, add a new node, and run \
-                     `aspen cluster remove {0}`",
-                    node(*id)
-                ),
-            );
         }
     }
     for (id, _, how) in observed.different.iter().filter(|(_, is_own, _)| !is_own) {
@@ -208,6 +270,8 @@ mod tests {
             is_running: true,
             leadership: Leadership::Other { leader: 2, is_heard: true },
             absence: None,
+            voters: vec![1, 2, 3],
+            offline_voters: vec![],
             lag: HEALTHY_LAG,
             followers: vec![(3, HEALTHY_LAG, true)],
             stalled: vec![],
@@ -259,7 +323,7 @@ mod tests {
                 Some(Alive),
                 Some("has ended"),
             ),
-            (full(own(true)), Degraded, Some(Writable), Some("kv delete PREFIX")),
+            (full(own(true)), Degraded, Some(Writable), Some("kv rm PREFIX")),
             (full(good().leadership), Degraded, None, Some("would refuse")),
             (gone(own(true)), Degraded, Some(Writable), Some("used up")),
             (gone(good().leadership), Degraded, Some(Readable), Some("stores nothing")),
@@ -322,6 +386,31 @@ mod tests {
             let says = reason.is_none_or(|text| reasons[0].text.contains(text));
             assert!(says, "{reasons:?} {reason:?}");
             assert_eq!(reasons.first().and_then(|reason| reason.prevents), prevents, "{reasons:?}");
+        }
+    }
+
+    #[test]
+    fn silent_members_are_one_reason() {
+        let leading = |is_answered, followers| Observed {
+            leadership: Leadership::Own { is_answered },
+            followers,
+            ..good()
+        };
+        let one = leading(true, vec![(2, 0, true), (3, 5_000, false)]);
+        let two = leading(false, vec![(2, 0, false), (3, 5_000, false)]);
+        let alone =
+            Observed { leadership: Leadership::Unknown, offline_voters: vec![2, 3], ..good() };
+        for (observed, start, command) in [
+            (one, "node 3: does not answer. Reads and writes still work", "cluster remove"),
+            (two, "node 2, node 3: do not answer. 2 of 3 voters", "cluster recover"),
+            (alone, "node 2, node 3: do not answer. 2 of 3 voters", "cluster recover"),
+        ] {
+            let (_, reasons) = judge(&observed, &named);
+            assert_eq!(reasons.len(), 1, "{reasons:?}");
+            let text = &reasons[0].text;
+            assert!(text.starts_with(start) && text.contains(command), "{text}");
+            let is_effect = |fault: &Fault| fault.needs_majority || !fault.caused_by.is_empty();
+            assert!(faults(observed, &named).iter().all(is_effect));
         }
     }
 

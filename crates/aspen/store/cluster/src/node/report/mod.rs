@@ -13,6 +13,7 @@ use aspen_api::cluster::{
 use aspen_api::limits::{MAX_CLUSTER_PEERS, MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS};
 use aspen_api::service::Origin;
 use aspen_api::{ApiError, ClusterId, ClusterTicket, ErrorCode, MemberId, MeshKey};
+use net_health::Fault;
 use net_metrics::{Families, collector};
 use net_types::limits::MAX_TICKET_PEERS;
 use net_types::{PeerAddr, lock};
@@ -27,7 +28,7 @@ use crate::condition::ensure;
 use crate::disk_space::DiskSpace;
 use crate::limits::SNAPSHOT_RETRY;
 use crate::types::{LogId, Types, next_index};
-use health::{Observed, judge};
+use health::{Observed, faults, judge};
 
 fn state_of(state: ServerState) -> RaftState {
     match state {
@@ -69,11 +70,30 @@ impl ClusterNode {
         self.health().can(health_check)
     }
 
+    /// The node's faults, for the verdict about the cluster.
+    pub fn faults(&self) -> Vec<Fault> {
+        let node_id = |id: &u64| Some(self.member_addr(MemberId(*id))?.entity_id.node_id().0);
+        let mut faults = faults(self.observe(), &|id| self.member_name(MemberId(id)));
+        for fault in &mut faults {
+            fault.text = self.0.consensus.with_names(&fault.text);
+            fault.caused_by = fault.caused_by.iter().filter_map(node_id).collect();
+        }
+        faults
+    }
+
     fn judge(&self) -> (HealthStatus, Vec<HealthReason>) {
+        let (status, mut reasons) = judge(&self.observe(), &|id| self.member_name(MemberId(id)));
+        reasons.iter_mut().for_each(|it| it.text = self.0.consensus.with_names(&it.text));
+        (status, reasons)
+    }
+
+    fn observe(&self) -> Observed {
         let absence = self.0.voter_probe.absence();
+        let offline_voters = self.0.voter_probe.offline_voters();
+        let voters = self.0.consensus.members(|members| members.voter_ids().collect());
         let different = self.different();
         let now = self.0.consensus.config.clock.now();
-        let observed = self.0.consensus.metrics(|metrics| Observed {
+        self.0.consensus.metrics(|metrics| Observed {
             own: self.0.consensus.own().0,
             is_damaged: self.0.condition.is_damaged(),
             unreadable: self.0.consensus.store.damage().map(str::to_owned),
@@ -82,6 +102,8 @@ impl ClusterNode {
             is_running: metrics.running_state.is_ok(),
             leadership: self.0.consensus.leadership(metrics),
             absence,
+            voters,
+            offline_voters,
             lag: next_index(&metrics.cluster_committed)
                 .saturating_sub(next_index(&metrics.last_applied)),
             followers: self.followers(metrics),
@@ -91,10 +113,7 @@ impl ClusterNode {
             refusals: self.0.consensus.greeter.refusals(),
             different: different.clone(),
             odd_clocks: self.0.consensus.peers.agreed.odd(),
-        });
-        let (status, mut reasons) = judge(&observed, &|id| self.member_name(MemberId(id)));
-        reasons.iter_mut().for_each(|it| it.text = self.0.consensus.with_names(&it.text));
-        (status, reasons)
+        })
     }
 
     /// Members whose state differs from that of the others, whether each is this node, and how.
@@ -117,16 +136,10 @@ impl ClusterNode {
     /// A leader's followers: entries that each lacks, and whether it answers.
     fn followers(&self, metrics: &RaftMetrics<Types>) -> Vec<(u64, u64, bool)> {
         let last = metrics.last_log_index.map_or(0, |index| index + 1);
-        let is_silent = |id: &u64| {
-            let Some(answered) = metrics.heartbeat.as_ref().and_then(|all| all.get(id)) else {
-                return false;
-            };
-            let is_late = answered.is_none_or(|at| at.elapsed() >= self.0.consensus.patience());
-            *id != self.0.consensus.own().0 && is_late
-        };
+        let answers = |id: &u64| self.0.consensus.answers(metrics, *id);
         let followers = metrics.replication.iter().flatten();
         followers
-            .map(|(id, matched)| (*id, last.saturating_sub(next_index(matched)), !is_silent(id)))
+            .map(|(id, matched)| (*id, last.saturating_sub(next_index(matched)), answers(id)))
             .collect()
     }
 

@@ -103,7 +103,7 @@ impl Drop for Slot {
         };
         let slot = Arc::new(Slot(self.0.clone()));
         for turn in group {
-            // A proposal that was given up drops its share of the slot here.
+            // A proposal that was given up drops its quota of the slot here.
             let _ = turn.send(SlotPermit { _slot: slot.clone() });
         }
     }

@@ -21,7 +21,7 @@ use net_types::{Instant, UnixMillis};
 use crate::net::TimeEstimate;
 use crate::node::consensus::AppliedTime;
 
-/// Longest time between a proposal and its effect on the state, with room to spare.
+/// Longest time between a proposal and its effect on the state, with space to spare.
 const PROPOSAL_LIFE_MS: u64 = 2 * DEFAULT_REQUEST_DEADLINE.as_millis() as u64;
 
 /// Log time as this node stamps it while it leads.

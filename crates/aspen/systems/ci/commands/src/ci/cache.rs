@@ -1,14 +1,20 @@
 //! `ci cache`: the files that jobs keep for later runs.
 
+use aspen_ci::SavedCache;
 use aspen_ci::requests::{CacheList, ListCaches, RemoveCaches};
-use aspen_ci::short_name;
 use aspen_client::Client;
-use aspen_command::show::{relative, table};
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_forge::RepoName;
 use clap::Subcommand;
-use net_console::{Table, size};
-use serde_json::json;
+
+const CACHE: Columns<SavedCache> = columns!(|it| {
+    key: it.key,
+    ref "FOR": it.ref_name.as_str(),
+    level: it.level.name(),
+    is_shared: it.is_shared,
+    size_bytes: it.archive.bytes,
+    saved_ms: it.saved_ms,
+});
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CacheCommand {
@@ -46,22 +52,5 @@ pub(super) async fn run(
 }
 
 fn list(CacheList { caches }: &CacheList) -> Outcome {
-    let mut rows = Table::new(&["KEY", "FOR", "LEVEL", " SIZE", "SAVED"]);
-    let mut all = Vec::new();
-    for cache in caches {
-        let level = cache.level.name();
-        let bytes = cache.archive.bytes;
-        rows.row([
-            cache.key.clone(),
-            short_name(&cache.ref_name).to_owned(),
-            format!("{level}{}", if cache.is_shared { ", shared" } else { "" }),
-            size(bytes),
-            relative(cache.saved_ms),
-        ]);
-        all.push(json!({
-            "key": cache.key, "ref": cache.ref_name.as_str(), "level": level, "is_shared": cache.is_shared,
-            "size_bytes": bytes, "saved_ms": cache.saved_ms,
-        }));
-    }
-    table(json!({ "count": all.len(), "caches": all }), &rows, "the repository has no caches")
+    Outcome::list(&CACHE, caches, "the repository has no caches")
 }

@@ -10,7 +10,6 @@ use aspen_ci::{JobState, Run, RunStatus, RunSummary};
 use aspen_client::Client;
 use aspen_command::values::json_value;
 use aspen_command::{Exit, Failure, Outcome, ended_with};
-use aspen_forge_commands::forge::failed;
 use aspen_worker::retry;
 use futures_util::future::try_join_all;
 use net_commands::process::Signals;
@@ -21,7 +20,7 @@ use serde_json::json;
 use super::show;
 
 /// Time for which a run must stand still before the user is told why.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HINT_DELAY: Duration = Duration::from_secs(2);
 /// Bytes of a line that wait for its end.
 const MAX_LINE_BYTES: usize = 64 << 10;
 /// The exit code if no program reads the output any more: 128 and SIGPIPE.
@@ -129,7 +128,7 @@ impl Logs<'_> {
         while !run.summary.status.is_final() {
             let news = run.summary.note.clone().filter(|note| told.as_ref() != Some(note));
             let wait_ms =
-                if news.is_some() { PATIENCE.as_millis() as u64 } else { MAX_RUN_WAIT_MS };
+                if news.is_some() { HINT_DELAY.as_millis() as u64 } else { MAX_RUN_WAIT_MS };
             let RunSummary { repo, number, version: known_version, .. } = run.summary;
             run = self.ask(GetRun { repo, number, known_version, wait_ms }).await?;
             if let Some(news) = news.filter(|_| run.summary.version == known_version) {
@@ -157,7 +156,7 @@ impl Logs<'_> {
             } else if log.from > read.from {
                 say(&format!(
                     "[{} older bytes of the log of {job} are not kept: a log keeps 4 MiB, or less while the \
-                     room for jobs is almost full (aspen start --job-storage-mib)]",
+                     quota for jobs is almost full (aspen start --job-storage-mib)]",
                     log.from - read.from
                 ));
             }
@@ -170,7 +169,7 @@ impl Logs<'_> {
             self.write(job, width, rest.drain(..end).as_slice()).map_err(|error| {
                 match error.kind() {
                     io::ErrorKind::BrokenPipe => Halt::Closed,
-                    _ => Halt::Failed(failed(format!("cannot write the log: {error}"))),
+                    _ => Halt::Failed(Failure::other(format!("cannot write the log: {error}"))),
                 }
             })?;
             if is_last {

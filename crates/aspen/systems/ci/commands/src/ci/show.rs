@@ -2,87 +2,67 @@
 
 use aspen_ci::requests::RunList;
 use aspen_ci::{FileError, JobState, Run, RunJob, RunStatus, RunSummary};
-use aspen_command::Outcome;
-use aspen_command::show::{facts, relative, table};
-use net_console::{Table, age, size};
+use aspen_command::{Columns, Outcome, columns};
+use net_console::size;
 use serde_json::{Value, json};
 
-fn summary_json(run: &RunSummary) -> Value {
-    json!({
-        "id": run.id(),
-        "repo": run.repo.as_str(),
-        "number": run.number,
-        "name": run.name,
-        "status": run.status.name(),
-        "note": run.note,
-        "trigger": run.trigger.name(),
-        "actor": run.actor.as_str(),
-        "ref": run.ref_name.as_str(),
-        "commit": run.commit.to_string(),
-        "title": run.title,
-        "patch": run.patch,
-        "is_trusted": run.is_trusted,
-        "is_protected": run.is_protected,
-        "created_ms": run.created_ms,
-        "started_ms": run.started_ms,
-        "finished_ms": run.finished_ms,
-    })
-}
+const RUN: Columns<RunSummary> = columns!(|it| {
+    id "RUN": it.id(),
+    status: it.status.name(),
+    target "FOR": it.target(),
+    short_commit "COMMIT": format!("{:.8}", it.commit),
+    actor "BY": it.actor.as_str(),
+    created_ms: it.created_ms,
+    took_ms: took(it.started_ms, it.finished_ms),
+    title: it.title;
+    note: it.note,
+    name: it.name,
+    trigger: it.trigger.name(),
+    commit: it.commit.to_string(),
+    is_trusted: it.is_trusted,
+    is_protected: it.is_protected,
+    repo: it.repo.as_str(),
+    number: it.number,
+    ref: it.ref_name.as_str(),
+    patch: it.patch,
+    started_ms: it.started_ms,
+    finished_ms: it.finished_ms,
+});
 
-fn job_json(job: &RunJob) -> Value {
-    json!({
-        "stage": job.stage,
-        "name": job.name,
-        "status": job.state.name(),
-        "note": job.note,
-        "allow_failure": job.allow_failure,
-        "lacks_secrets": job.lacks_secrets,
-        "attempts": job.attempts,
-        "worker": job.worker,
-        "started_ms": job.started_ms,
-        "finished_ms": job.finished_ms,
-        "artifact_bytes": job.artifact.map(|artifact| artifact.bytes),
-    })
-}
+const JOB: Columns<RunJob> = columns!(|it| {
+    stage: it.stage,
+    name "JOB": it.name,
+    status: it.state.name(),
+    took_ms: took(it.started_ms, it.finished_ms),
+    remark "NOTE": remark(it);
+    note: it.note,
+    allow_failure: it.allow_failure,
+    lacks_secrets: it.lacks_secrets,
+    attempts: it.attempts,
+    worker: it.worker,
+    started_ms: it.started_ms,
+    finished_ms: it.finished_ms,
+    artifact_bytes: it.artifact.map(|artifact| artifact.bytes),
+});
+
+const ARTIFACT: Columns<RunJob> = columns!(|it| {
+    job: it.name,
+    size_bytes: it.artifact.map(|artifact| artifact.bytes),
+});
 
 pub(super) fn errors_json(errors: &[FileError]) -> Value {
     errors.iter().map(|error| json!({ "place": error.place, "problem": error.problem })).collect()
 }
 
-pub(super) fn json(run: &Run) -> Value {
-    let mut json = summary_json(&run.summary);
-    json["errors"] = errors_json(&run.errors);
-    json["jobs"] = run.jobs.iter().map(job_json).collect();
-    json
-}
-
-fn took(started_ms: Option<u64>, finished_ms: Option<u64>) -> Option<String> {
-    Some(age(finished_ms?.saturating_sub(started_ms?) / 1_000))
+fn took(started_ms: Option<u64>, finished_ms: Option<u64>) -> Option<u64> {
+    Some(finished_ms?.saturating_sub(started_ms?))
 }
 
 pub(super) fn list(page: &RunList) -> Outcome {
-    let mut rows =
-        Table::new(&["RUN", "STATUS", "FOR", "COMMIT", "BY", "CREATED", " TOOK", "TITLE"]);
-    for run in &page.runs {
-        rows.row([
-            run.id(),
-            run.status.name().to_owned(),
-            run.target(),
-            format!("{:.8}", run.commit),
-            run.actor.to_string(),
-            relative(run.created_ms),
-            took(run.started_ms, run.finished_ms).unwrap_or_default(),
-            run.title.clone(),
-        ]);
-    }
-    let runs: Vec<Value> = page.runs.iter().map(summary_json).collect();
-    let json = json!({
-        "count": runs.len(),
-        "runs": runs,
-        "is_truncated": page.before.is_some(),
-        "has_waiting_events": page.has_waiting_events,
-    });
-    let outcome = table(json, &rows, "no runs. A push with the file .aspen/ci.json starts one");
+    let empty = "no runs. A push with the file .aspen/ci.json starts one";
+    let outcome = Outcome::list(&RUN, &page.runs, empty)
+        .with("is_truncated", page.before.is_some())
+        .with("has_waiting_events", page.has_waiting_events);
     if page.has_waiting_events {
         return outcome.with_note(
             "a push or a patch still waits for its run. If that lasts, the group's pipelines may have used their \
@@ -119,32 +99,12 @@ fn remark(job: &RunJob) -> String {
 }
 
 pub(super) fn details(run: &Run) -> Outcome {
-    let summary = &run.summary;
-    let trigger = summary.trigger.name();
-    let created = relative(summary.created_ms);
-    let mut parts = vec![facts([
-        ("run", Some(format!("{} ({})", summary.id(), summary.name))),
-        ("status", Some(summary.status.name().to_owned())),
-        ("note", summary.note.clone()),
-        ("for", Some(summary.target())),
-        ("commit", Some(format!("{:.8} {}", summary.commit, summary.title))),
-        ("trigger", Some(format!("{trigger} by {}, {created}", summary.actor))),
-        ("took", took(summary.started_ms, summary.finished_ms)),
-    ])];
-    let mut rows = Table::new(&["STAGE", "JOB", "STATUS", " TOOK", "NOTE"]);
-    for job in &run.jobs {
-        let took = took(job.started_ms, job.finished_ms).unwrap_or_default();
-        rows.row([
-            job.stage.clone(),
-            job.name.clone(),
-            job.state.name().to_owned(),
-            took,
-            remark(job),
-        ]);
-    }
-    parts.extend((!run.jobs.is_empty()).then(|| rows.lines(usize::MAX).join("\n")));
-    parts.extend((!run.errors.is_empty()).then(|| error_lines(run)));
-    Outcome::new(json(run), parts.join("\n\n"))
+    let jobs = Outcome::list(&JOB, &run.jobs, "");
+    let repeated = ["short_commit", "repo", "number", "ref", "patch", "started_ms", "finished_ms"];
+    Outcome::record(&RUN, &run.summary)
+        .with_sections(&repeated, [jobs.section(), error_lines(run)])
+        .with("errors", errors_json(&run.errors))
+        .with("jobs", &jobs.json["items"])
 }
 
 fn error_lines(run: &Run) -> String {
@@ -170,7 +130,7 @@ pub(super) fn sentence(run: &Run) -> String {
 /// A new run. It has failed already if its file is invalid.
 pub(super) fn started(run: &Run) -> Outcome {
     let id = run.summary.id();
-    let outcome = Outcome::new(json(run), run.summary.id());
+    let outcome = details(run).with_text(&id);
     if matches!(run.summary.status, RunStatus::Failed | RunStatus::Blocked) {
         outcome.negative().with_note(sentence(run))
     } else {
@@ -179,11 +139,6 @@ pub(super) fn started(run: &Run) -> Outcome {
 }
 
 pub(super) fn artifacts(run: &Run) -> Outcome {
-    let mut rows = Table::new(&["JOB", " SIZE"]);
-    let mut all = Vec::new();
-    for (job, artifact) in run.jobs.iter().filter_map(|job| Some((&job.name, job.artifact?))) {
-        rows.row([job.clone(), size(artifact.bytes)]);
-        all.push(json!({ "job": job, "size_bytes": artifact.bytes }));
-    }
-    table(json!({ "count": all.len(), "artifacts": all }), &rows, "the run has no artifacts")
+    let jobs = run.jobs.iter().filter(|job| job.artifact.is_some());
+    Outcome::list(&ARTIFACT, jobs, "the run has no artifacts")
 }

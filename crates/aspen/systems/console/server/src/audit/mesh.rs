@@ -12,7 +12,7 @@ use aspen_api::{ApiError, Needs};
 use aspen_console_ui::Visit;
 use aspen_part::Site;
 use net_health::Names;
-use net_operators::describe::{AuditLine, PlainIds};
+use net_operators::describe::{AuditDescription, PlainIds};
 use net_operators::{AdminLog, Applied, MeshKey, Notes};
 use net_redex::LogsError;
 use tokio::sync::{Mutex, Notify, watch};
@@ -24,7 +24,7 @@ use crate::limits::{AUDIT_FOLLOW_TIME, AUDIT_LOG_TIMEOUT, AUDIT_WAIT, MAX_MESH_A
 #[derive(Default)]
 pub(super) struct AuditCache {
     /// By their time, and their number within that millisecond.
-    pub(super) deeds: BTreeMap<(u64, u64), Arc<AuditLine>>,
+    pub(super) deeds: BTreeMap<(u64, u64), Arc<AuditDescription>>,
     /// Whether the logs were read to their ends; absent during the first attempt.
     pub(super) outcome: Option<Result<(), String>>,
     /// Whether the oldest deeds were dropped.
@@ -33,9 +33,10 @@ pub(super) struct AuditCache {
 
 impl AuditCache {
     fn add(&mut self, entry: &Applied, names: &Names) {
-        let deed = AuditLine::with_reason(entry, &PlainIds);
+        let deed = AuditDescription::with_reason(entry, &PlainIds);
         let number = self.deeds.range((deed.at_ms, 0)..=(deed.at_ms, u64::MAX)).count() as u64;
-        let deed = AuditLine { by: names.apply(&deed.by), what: names.apply(&deed.what), ..deed };
+        let deed =
+            AuditDescription { by: names.apply(&deed.by), what: names.apply(&deed.what), ..deed };
         self.deeds.insert((deed.at_ms, number), Arc::new(deed));
         if self.deeds.len() > MAX_MESH_AUDIT_ENTRIES {
             self.is_cut = self.deeds.pop_first().is_some();

@@ -120,7 +120,7 @@ async fn confirmed(
     let name = job.id.to_string();
     let question = Page::new(format!("{verb} {name}?"))
         .under(&name, job_link(&job.id))
-        .command(["job", command, &name]);
+        .command(["job", command, &name].into_iter().chain((command == "rm").then_some("--yes")));
     form.confirm(
         question,
         html! { (summary(visit, &job)) p { (effect) } },

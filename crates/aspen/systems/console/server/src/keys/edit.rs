@@ -159,7 +159,7 @@ pub(super) async fn delete(visit: Visit, form: Form) -> PageResult {
         .under("Keys", "/keys")
         .under(&key, key_link("key", &key, None));
     let preview = html! { p { "The key has this value now:" } (boxed(&item.value)) (hidden("revision", item.mod_revision.to_string())) };
-    form.confirm(with_command(page, "delete", key.as_bytes(), &[]), preview, "Delete")?;
+    form.confirm(with_command(page, "rm", key.as_bytes(), &[]), preview, "Delete")?;
     write(&visit, form.required("revision")?, WriteOperation::Delete { key: key.clone() }).await?;
     done(&folder_link(folder_of(key.as_bytes())), &format!("Deleted {key}."))
 }

@@ -127,7 +127,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let page = in_folders("Keys", prefix, folder_link).actions(html! {
         @if let Some(own) = allowed(&visit, Action::Write, &wanted).first() { a.button.primary href=(key_link("new", own, None)) { "New key" } }
     });
-    with_command(page, "scan", first.as_bytes(), &[]).show(html! {
+    with_command(page, "ls", first.as_bytes(), &[]).show(html! {
         (search("prefix", wanted.as_text().unwrap_or_default(), "Keys that start with", &[]))
         @if rows.is_empty() {
             (empty("No keys here", "Keys hold settings and other small values. A slash in a key makes a folder.", &["aspen kv set app/name Aspen"]))

@@ -34,7 +34,7 @@ impl Events {
             ApiError::new(
                 ErrorCode::ServiceUnavailable,
                 format!(
-                    "the log has no leader, or does not answer. See why with: aspen log status {name}"
+                    "the log has no leader, or does not answer. See why with: aspen log show {name}"
                 ),
             )
         };

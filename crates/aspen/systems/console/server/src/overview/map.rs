@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use super::{ChartedMember, milliseconds};
 
 const CENTRE: (f64, f64) = (230.0, 132.0);
-/// With more members, only the lines of one member leave room for their labels.
+/// With more members, only the lines of one member leave space for their labels.
 const FULLY_LINKED: usize = 5;
 const STAR: &str = "M0-8 2.2-2.9 7.6-2.5 3.5 1.2 4.7 6.5 0 3.7-4.7 6.5-3.5 1.2-7.6-2.5-2.2-2.9z";
 

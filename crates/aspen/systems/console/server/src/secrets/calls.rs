@@ -26,7 +26,7 @@ fn session_of(visit: &Visit) -> Option<blake3::Hash> {
 
 pub(super) async fn ask_for_token() -> PageResult {
     Page::new("Secrets").show(html! { form.card.stack.narrow method="post" action="/secrets/unlock" {
-        p { "Secrets need a token, also where nothing else does. The first token is in the file " code { (ROOT_TOKEN_FILE) } ", beside the ticket." }
+        p { "Secrets need a token, also where nothing else does. The first token is in the file " code { (ROOT_TOKEN_FILE) } ": in the data folder of the first node, or at the path that " code { "aspen dev" } " prints." }
         label { "Token" input type="password" name="token" required autofocus; }
         div { button.primary { "Open the secrets" } }
     } })

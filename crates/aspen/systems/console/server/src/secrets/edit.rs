@@ -149,7 +149,7 @@ pub(super) async fn erase(visit: Visit, form: Form) -> PageResult {
         (versions(&visit, &secret, &about, |_, _| false)) (hidden("seen", &seen))
     };
     form.confirm(
-        secret.with_command(under(format!("Erase {}?", secret.path), &secret), "rm", &[]),
+        secret.with_command(under(format!("Erase {}?", secret.path), &secret), "rm", &["--yes"]),
         preview,
         "Erase",
     )?;

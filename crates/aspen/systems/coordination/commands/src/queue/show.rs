@@ -2,24 +2,69 @@
 
 use aspen_api::Key;
 use aspen_command::dates::date_ms;
-use aspen_command::values::{json_value, shown_value};
-use aspen_command::{Outcome, Text};
+use aspen_command::values::json_value;
+use aspen_command::{Columns, Outcome, Text, columns};
 use aspen_coordination::queue::{Delivered, Enqueued, ItemState, QueueItem, QueueStatusResult};
+use net_commands::list_json;
 use serde_json::{Value, json};
+
+use crate::objects::json_name;
+
+pub(super) const QUEUE: Columns<(Key, QueueStatusResult)> = columns!(|(name, it)| {
+    name: json_name(name),
+    ready: it.ready,
+    delayed: it.delayed,
+    in_flight: it.in_flight,
+    dead: it.dead;
+    total_enqueued: it.total_enqueued,
+    total_acknowledged: it.total_acknowledged,
+    visibility_timeout_ms: it.settings.as_ref().map(|it| it.visibility_timeout_ms),
+    ttl_ms: it.settings.as_ref().and_then(|it| it.ttl_ms),
+    max_attempts: it.settings.as_ref().map(|it| it.max_attempts),
+});
+
+pub(super) const ITEM: Columns<QueueItem> = columns!(|QueueItem { item_id, info, payload }| {
+    item_id "ID": item_id,
+    state: state(&info.state)["state"],
+    attempts: info.attempts,
+    consumer: state(&info.state)["consumer"],
+    reason: state(&info.state)["reason"],
+    last_error: info.last_error,
+    payload: json_value(payload);
+    group: info.group,
+    enqueued_at_ms: date_ms(info.enqueued_at_ms),
+    expires_at_ms: info.expires_at_ms.map(date_ms),
+    until_ms: state(&info.state)["until_ms"],
+    deadline_ms: state(&info.state)["deadline_ms"],
+    since_ms: state(&info.state)["since_ms"],
+});
+
+/// The fields that depend on the state of an item.
+fn state(state: &ItemState) -> Value {
+    match state {
+        ItemState::Ready {} => json!({ "state": "ready" }),
+        ItemState::Delayed { until_ms } => {
+            json!({ "state": "delayed", "until_ms": date_ms(*until_ms) })
+        }
+        ItemState::InFlight { consumer, deadline_ms } => {
+            json!({ "state": "in_flight", "consumer": consumer, "deadline_ms": date_ms(*deadline_ms) })
+        }
+        ItemState::Dead { reason, since_ms } => {
+            json!({ "state": "dead", "reason": reason.name(), "since_ms": date_ms(*since_ms) })
+        }
+    }
+}
 
 pub(super) fn enqueued(items: &[Enqueued]) -> Outcome {
     let shown =
         |item: &Enqueued| json!({ "item_id": item.item_id, "is_duplicate": item.is_duplicate });
     let json = match items {
-        [item] => {
-            let mut json = shown(item);
-            json["status"] = "success".into();
-            json
-        }
-        _ => json!({ "status": "success", "items": items.iter().map(shown).collect::<Vec<_>>() }),
+        [item] => shown(item),
+        _ => list_json(items.iter().map(shown).collect()),
     };
     let lines: Vec<_> = items.iter().map(|item| item.item_id.to_string()).collect();
-    let outcome = Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") };
+    let outcome =
+        Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with("status", "success");
     match items.iter().filter(|item| item.is_duplicate).count() {
         0 => outcome,
         1 if items.len() == 1 => outcome.with_note("not added: the queue got this item before"),
@@ -29,100 +74,15 @@ pub(super) fn enqueued(items: &[Enqueued]) -> Outcome {
     }
 }
 
-/// An item as JSON.
-fn item(item: &QueueItem) -> Value {
-    let info = &item.info;
-    let mut json = json!({
-        "item_id": item.item_id,
-        "attempts": info.attempts,
-        "enqueued_at_ms": date_ms(info.enqueued_at_ms),
-        "payload": json_value(&item.payload),
-    });
-    let (state, more) = match &info.state {
-        ItemState::Ready {} => ("ready", json!({})),
-        ItemState::Delayed { until_ms } => ("delayed", json!({ "until_ms": date_ms(*until_ms) })),
-        ItemState::InFlight { consumer, deadline_ms } => {
-            ("in_flight", json!({ "consumer": consumer, "deadline_ms": date_ms(*deadline_ms) }))
-        }
-        ItemState::Dead { reason, since_ms } => {
-            ("dead", json!({ "reason": reason.name(), "since_ms": date_ms(*since_ms) }))
-        }
-    };
-    json["state"] = state.into();
-    let texts = [("group", &info.group), ("last_error", &info.last_error)];
-    let texts =
-        texts.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text.clone()?.into())));
-    if let (Some(json), Value::Object(more)) = (json.as_object_mut(), more) {
-        json.extend(more);
-        json.extend(texts);
-        json.extend(
-            info.expires_at_ms.map(|at_ms| ("expires_at_ms".to_owned(), date_ms(at_ms).into())),
-        );
-    }
-    json
-}
-
 /// An item that this process took, as JSON.
 pub(super) fn delivered(delivered: &Delivered) -> Value {
-    let mut json = item(&delivered.item);
+    let mut json = ITEM.json(&delivered.item);
     json["receipt"] = delivered.receipt.to_string().into();
     json
 }
 
-/// A list of items.
-pub(super) fn items(items: &[QueueItem], is_truncated: bool) -> Outcome {
-    let shown: Vec<_> = items.iter().map(item).collect();
-    let json = json!({ "count": shown.len(), "items": shown, "is_truncated": is_truncated });
-    let lines: Vec<_> = items.iter().map(line).collect();
-    let outcome = Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") };
-    if is_truncated {
-        outcome.with_note("there are more items; show them with --limit")
-    } else {
-        outcome
-    }
-}
-
-fn line(item: &QueueItem) -> String {
-    let info = &item.info;
-    let state = match &info.state {
-        ItemState::Ready {} => "ready".to_owned(),
-        ItemState::Delayed { .. } => "delayed".to_owned(),
-        ItemState::InFlight { consumer, .. } => format!("in flight at {consumer}"),
-        ItemState::Dead { reason, .. } => match &info.last_error {
-            Some(error) => format!("{}: {error}", reason.name()),
-            None => reason.name().to_owned(),
-        },
-    };
-    let id = item.item_id;
-    let attempts = info.attempts;
-    format!("{id}\t{state}\t{attempts} attempts\t{}", shown_value(&item.payload))
-}
-
-pub(super) fn status(name: &Key, status: &QueueStatusResult) -> Outcome {
-    let mut json = json!({
-        "name": json_value(name.as_bytes()),
-        "does_exist": status.settings.is_some(),
-        "ready": status.ready,
-        "delayed": status.delayed,
-        "in_flight": status.in_flight,
-        "dead": status.dead,
-        "total_enqueued": status.total_enqueued,
-        "total_acknowledged": status.total_acknowledged,
-    });
-    let Some(settings) = &status.settings else {
-        return Outcome::new(json, "there is no such queue");
-    };
-    json["visibility_timeout_ms"] = settings.visibility_timeout_ms.into();
-    json["ttl_ms"] = settings.ttl_ms.into();
-    json["max_attempts"] = settings.max_attempts.into();
-    let counts = [
-        ("ready", status.ready),
-        ("delayed", status.delayed),
-        ("in flight", status.in_flight),
-        ("dead letters", status.dead),
-        ("enqueued in total", status.total_enqueued),
-        ("acknowledged in total", status.total_acknowledged),
-    ];
-    let lines = counts.map(|(name, count)| format!("{name}\t{count}"));
-    Outcome::new(json, lines.join("\n"))
+pub(super) fn status(name: Key, status: QueueStatusResult) -> Outcome {
+    let does_exist = status.settings.is_some();
+    let outcome = Outcome::record(&QUEUE, &(name, status)).with("does_exist", does_exist);
+    if does_exist { outcome } else { outcome.with_text("there is no such queue") }
 }

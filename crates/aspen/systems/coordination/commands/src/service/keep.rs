@@ -18,7 +18,7 @@ use tokio::process::Command;
 use tokio::time::sleep;
 
 /// Longest time to tell the cluster that the server has ended. The registration ends by itself.
-const FAREWELL: Duration = Duration::from_secs(5);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Registers an instance, runs a command to its end, and deregisters the instance.
 pub(super) async fn run(
@@ -44,9 +44,9 @@ pub(super) async fn run(
         },
         Err(failure) => Err(failure),
     };
-    let farewell = registration.end().await;
+    let deregistered = registration.end().await;
     let outcome = ended_with(code?);
-    match farewell {
+    match deregistered {
         Ok(()) => Ok(outcome),
         Err(error) => Ok(outcome.with_note(format!("the instance ends within {ttl:?}: {error}"))),
     }
@@ -103,6 +103,6 @@ impl Registration<'_> {
         let instance_id = self.request.instance_id.clone();
         let fencing_token = Some(self.fencing_token);
         let deregister = ServiceDeregister { service, instance_id, fencing_token };
-        self.client.send_within(deregister, FAREWELL).await.map(|_| ())
+        self.client.send_within(deregister, DEREGISTER_TIMEOUT).await.map(|_| ())
     }
 }

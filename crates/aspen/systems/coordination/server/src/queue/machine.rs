@@ -33,7 +33,7 @@ choice! {
             /// Which of both.
             is_success: bool,
         } = 1,
-        /// The queue has no room.
+        /// The queue has no space.
         Full {} = 2,
         /// Items were added.
         Enqueued {

@@ -114,7 +114,7 @@ impl Queue {
         self.changes.push(RowChange::delete(row_name(PAYLOAD, id), payload_bytes));
     }
 
-    /// Whether the changes of one operation have room for `rows` more.
+    /// Whether the changes of one operation have space for `rows` more.
     pub(super) fn has_room(&self, rows: usize) -> bool {
         let freed: usize = self.changes.iter().map(|row| row.freed_bytes).sum();
         self.changes.len() + rows <= MAX_ROWS && freed < MAX_FREED

@@ -128,7 +128,7 @@ async fn a_name_may_be_as_long_as_a_key() {
     let node = Node::start();
     let name = Key::new("n".repeat(1_024)).unwrap();
     assert_eq!(node.ask(CounterGet { name }).unwrap().value, 0);
-    // Keys of services may be longer, and then leave no room for what is before them.
+    // Keys of services may be longer, and then leave no space for what is before them.
     let name = Key::new(format!("_system:{}", "n".repeat(1_272))).unwrap();
     let error = node.ask(CounterGet { name }).unwrap_err();
     assert_eq!(error.code, ErrorCode::TooLarge, "{error}");

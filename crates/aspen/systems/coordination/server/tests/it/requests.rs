@@ -1,6 +1,6 @@
 //! The numbers and bytes of all requests, which never change.
 
-use aspen_api::{Key, Request, RequestVisitor};
+use aspen_api::{Key, KeyRange, Request, RequestVisitor};
 use aspen_coordination::barrier::{BarrierEnter, BarrierLeave, BarrierStatus};
 use aspen_coordination::counter::{
     CounterAdd, CounterCompareAndSet, CounterDelete, CounterGet, CounterSet, CounterSubtract,
@@ -12,6 +12,7 @@ use aspen_coordination::election::{
 };
 use aspen_coordination::limiter::{Rate, RateAcquire, RateAvailable, RateReset};
 use aspen_coordination::lock::{LockAcquire, LockRelease, LockRenew, LockStatus};
+use aspen_coordination::objects::{ListObjects, ObjectKind};
 use aspen_coordination::queue::{
     NewItem, QueueAck, QueueCreate, QueueDelete, QueueDequeue, QueueEnqueue, QueueExtend,
     QueueNack, QueuePart, QueuePeek, QueuePurge, QueueRedrive, QueueSettings, QueueStatus, Receipt,
@@ -232,7 +233,9 @@ impl RequestVisitor for Declared {
 async fn requests_are_pinned() {
     let n = Key::new("n").unwrap();
     let coordination = [counters(&n), locks(&n), semaphores(&n), limiters(&n), elections(&n)];
-    let found = [coordination.concat(), queues(&n), services(&n)].concat();
+    let range = KeyRange::new("n", Some("o".into())).unwrap();
+    let list = line(&ListObjects { range, kind: ObjectKind::Queue, after: Some(n.clone()) });
+    let found = [coordination.concat(), queues(&n), vec![list], services(&n)].concat();
     let pinned: Vec<_> = include_str!("requests.txt").lines().collect();
     assert_eq!(found, pinned, "\n{}\n", found.join("\n"));
 

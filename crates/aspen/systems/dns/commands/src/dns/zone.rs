@@ -1,13 +1,22 @@
 //! `dns zone`: zones.
 
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Columns, Failure, Outcome, columns, list_pages};
 use aspen_dns::limits::MAX_DNS_RESULTS;
 use aspen_dns::{DnsDeleteZone, DnsGetZone, DnsListZones, DnsSetZone, DnsZone, Domain};
 use clap::Subcommand;
-use serde_json::{Value, json};
+use net_commands::input::confirm;
+use serde_json::json;
 
 use super::parse_ttl;
+
+const ZONE: Columns<DnsZone> = columns!(|it| {
+    name: it.name.as_str(),
+    is_enabled: it.is_enabled,
+    serial: it.serial,
+    description: it.description;
+    default_ttl_seconds: it.default_ttl_seconds,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ZoneCommand {
@@ -67,6 +76,9 @@ Examples:
         /// Delete its records too. Those of zones below it stay.
         #[arg(long)]
         records: bool,
+        /// Do not ask before deleting records.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -84,26 +96,17 @@ pub(super) async fn run(client: &Client, command: ZoneCommand) -> Result<Outcome
             change(client, set).await
         }
         ZoneCommand::Ls => {
-            let mut pages =
-                client.pages(DnsListZones { limit: MAX_DNS_RESULTS as u32, after: None });
-            let mut zones = Vec::new();
-            let mut damaged = 0;
-            while let Some(page) = pages.next().await {
-                let page = page?;
-                damaged = page.damaged_count.saturating_add(damaged);
-                zones.extend(page.zones);
+            let list = DnsListZones { limit: MAX_DNS_RESULTS as u32, after: None };
+            list_pages(client, list, usize::MAX, &ZONE, "no zones", |page| {
+                (page.zones, page.damaged_count)
+            })
+            .await
+        }
+        ZoneCommand::Show { name } => Ok(Outcome::record(&ZONE, &get(client, &name).await?)),
+        ZoneCommand::Rm { name, records, yes } => {
+            if records && !yes {
+                confirm(&format!("Delete the zone {name} with all its records?"))?;
             }
-            let shown: Vec<_> = zones.iter().map(document).collect();
-            let lines: Vec<_> = zones.iter().map(line).collect();
-            let json = json!({ "count": shown.len(), "zones": shown });
-            Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }
-                .with_damaged(damaged))
-        }
-        ZoneCommand::Show { name } => {
-            let zone = get(client, &name).await?;
-            Ok(Outcome::new(document(&zone), line(&zone)))
-        }
-        ZoneCommand::Rm { name, records } => {
             let delete = DnsDeleteZone { name: name.clone(), should_delete_records: records };
             let result = client.send(delete).await?;
             let text = match (result.was_deleted, records) {
@@ -126,19 +129,4 @@ async fn change(client: &Client, set: DnsSetZone) -> Result<Outcome, Failure> {
 async fn get(client: &Client, name: &Domain) -> Result<DnsZone, Failure> {
     let zone = client.send(DnsGetZone { name: name.clone() }).await?.zone;
     zone.ok_or_else(|| Failure::not_found(format!("there is no zone {name}")))
-}
-
-fn document(zone: &DnsZone) -> Value {
-    json!({
-        "name": zone.name.as_str(),
-        "is_enabled": zone.is_enabled,
-        "default_ttl_seconds": zone.default_ttl_seconds,
-        "description": zone.description,
-        "serial": zone.serial,
-    })
-}
-
-fn line(zone: &DnsZone) -> String {
-    let state = if zone.is_enabled { "enabled" } else { "disabled" };
-    format!("{}\t{state}\tserial {}\t{}", zone.name, zone.serial, zone.description)
 }

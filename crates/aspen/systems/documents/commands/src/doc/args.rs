@@ -90,8 +90,6 @@ Examples:
         name: String,
         /// A path such as tasks.0.title, or a JSON Pointer.
         path: Option<String>,
-        #[arg(from_global)]
-        json: bool,
     },
     /// Create a document with the content and the history of another one, and with a new URL.
     #[command(after_help = "Example:\n  aspen doc fork notes draft")]
@@ -117,8 +115,6 @@ Examples:
         name: String,
         /// The file, or - for stdout.
         file: PathBuf,
-        #[arg(from_global)]
-        json: bool,
     },
     /// Merge an Automerge file into a document. A missing document is created.
     #[command(after_help = "Example:\n  aspen doc import notes notes.automerge")]
@@ -136,5 +132,8 @@ Examples:
     Rm {
         /// The document's name.
         name: String,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
     },
 }

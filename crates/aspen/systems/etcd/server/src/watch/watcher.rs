@@ -170,7 +170,7 @@ impl Watcher {
         }
     }
 
-    /// Reads the previous values for which the page had no room. That happens for a single revision that
+    /// Reads the previous values for which the page had no space. That happens for a single revision that
     /// deleted more than a message of the store has. Returns the memory permits for them.
     async fn complete(&self, page: &mut ChangesResult) -> Option<OwnedSemaphorePermit> {
         let is_missing = |(change, before): &(&Change, &Option<Item>)| {

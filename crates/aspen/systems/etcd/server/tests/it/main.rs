@@ -6,5 +6,5 @@ mod coordination;
 mod http;
 mod keys;
 mod server;
-mod strangers;
+mod unauthenticated;
 mod watches;

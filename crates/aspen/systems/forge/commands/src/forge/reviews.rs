@@ -3,8 +3,8 @@
 //! Invariant: texts of people are indented, so a comment cannot imitate an approval.
 
 use aspen_client::Client;
-use aspen_command::show::{fields, shown_time};
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::show::shown_time;
+use aspen_command::{Columns, Failure, Outcome, columns};
 use aspen_forge::limits::MAX_FORGE_PAGE;
 use aspen_forge::requests::{ChangeReview, FileLine, GetReview, ListReviews, Step};
 use aspen_forge::{
@@ -14,6 +14,37 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
 use super::text_of;
+
+const ISSUE: Columns<Summary> = columns!(|it| {
+    number: it.number,
+    state: it.state.name(),
+    author: it.author.as_str(),
+    title: it.title;
+    created_ms: it.created_ms,
+    updated_ms: it.updated_ms,
+    comment_count: it.comment_count,
+});
+
+const PATCH: Columns<Summary> = columns!(|it| {
+    number: it.number,
+    state: it.state.name(),
+    author: it.author.as_str(),
+    branch: it.patch.as_ref().map(|patch| patch.branch.as_str()),
+    title: it.title;
+    base: it.patch.as_ref().map(|patch| patch.base.as_str()),
+    head: it.patch.as_ref().map(|patch| patch.head.to_string()),
+    approvals: approvers(it, false),
+    lapsed_approvals: approvers(it, true),
+    merge_strategy: it.patch.as_ref().and_then(|patch| Some(patch.merged.as_ref()?.strategy.name())),
+    merged_commit: it.patch.as_ref().and_then(|patch| Some(patch.merged.as_ref()?.commit.to_string())),
+    created_ms: it.created_ms,
+    updated_ms: it.updated_ms,
+    comment_count: it.comment_count,
+});
+
+fn columns_of(kind: ReviewKind) -> Columns<'static, Summary> {
+    if kind == ReviewKind::Issue { ISSUE } else { PATCH }
+}
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Wanted {
@@ -108,7 +139,7 @@ impl Reviews<'_> {
             }
             _ => summary.state.name().to_owned(),
         };
-        Ok(Outcome::new(document(&summary), text))
+        Ok(Outcome::new(columns_of(kind).json(&summary), text))
     }
 
     pub(crate) async fn list(&self, arguments: ListArguments) -> Result<Outcome, Failure> {
@@ -131,51 +162,20 @@ impl Reviews<'_> {
         }
         let is_truncated = all.len() > most;
         all.truncate(most);
-        let mut json = json!({ "count": all.len(), "is_truncated": is_truncated });
-        let name = if self.kind == ReviewKind::Issue { "issues" } else { "patches" };
-        json[name] = all.iter().map(document).collect();
-        let text = Text::lines(&all.iter().map(line).collect::<Vec<_>>());
-        let note = is_truncated.then(|| format!("there are more {name}; raise --limit"));
-        Ok(Outcome { text, note, ..Outcome::new(json, "") })
+        let empty = if self.kind == ReviewKind::Issue { "no issues" } else { "no patches" };
+        Ok(Outcome::list(&columns_of(self.kind), all, empty).with_truncation(is_truncated))
     }
 
     /// Prints the number of a new review.
     pub(crate) fn opened(&self, summary: &Summary) -> Outcome {
         let note = format!("opened {} {} in {}", self.kind.name(), summary.number, self.repo);
-        Outcome::new(document(summary), summary.number.to_string()).with_note(note)
+        Outcome::new(columns_of(self.kind).json(summary), summary.number.to_string())
+            .with_note(note)
     }
 }
 
-fn line(summary: &Summary) -> String {
-    let Summary { number, state, author, title, .. } = summary;
-    let branch = summary.patch.as_ref().map(|patch| format!("{}\t", patch.branch));
-    format!("{number}\t{}\t{author}\t{}{title}", state.name(), branch.unwrap_or_default())
-}
-
-fn approvers(patch: &Patch, is_lapsed: bool) -> Vec<&str> {
-    patch.approvers(is_lapsed).map(Holder::as_str).collect()
-}
-
-fn document(summary: &Summary) -> Value {
-    let mut json = json!({
-        "number": summary.number,
-        "title": summary.title,
-        "author": summary.author.as_str(),
-        "state": summary.state.name(),
-        "created_ms": summary.created_ms,
-        "updated_ms": summary.updated_ms,
-        "comment_count": summary.comment_count,
-    });
-    if let Some(patch) = &summary.patch {
-        (json["base"], json["branch"]) = (patch.base.as_str().into(), patch.branch.as_str().into());
-        (json["head"], json["approvals"]) =
-            (patch.head.to_string().into(), approvers(patch, false).into());
-        json["lapsed_approvals"] = approvers(patch, true).into();
-        json["merged"] = json!(patch.merged.as_ref().map(|merged| {
-            json!({ "strategy": merged.strategy.name(), "commit": merged.commit.to_string() })
-        }));
-    }
-    json
+fn approvers(summary: &Summary, is_lapsed: bool) -> Vec<&str> {
+    summary.patch.iter().flat_map(|patch| patch.approvers(is_lapsed)).map(Holder::as_str).collect()
 }
 
 fn indented(text: &str) -> impl Iterator<Item = String> {
@@ -227,34 +227,16 @@ fn entry(
 
 /// A review with its text and its timeline. `status` has further lines about a patch, each with its name.
 pub(crate) fn details(review: &Review, status: Vec<(&str, String)>) -> Outcome {
-    let summary = &review.summary;
-    let patch = review.summary.patch.as_ref();
-    let names = |is_lapsed| {
-        patch.map(|patch| approvers(patch, is_lapsed).join(", ")).filter(|all| !all.is_empty())
-    };
-    let mut lines = fields([
-        (summary.kind().name(), Some(summary.number.to_string())),
-        ("title", Some(summary.title.clone())),
-        ("state", Some(summary.state.name().to_owned())),
-        ("author", Some(summary.author.to_string())),
-        ("opened", Some(shown_time(summary.created_ms))),
-        ("branch", patch.map(|patch| format!("{} into {}", patch.branch, patch.base))),
-        ("commit", patch.map(|patch| patch.head.to_string())),
-        ("approved by", names(false)),
-        ("not counted", names(true).map(|all| format!("{all} (token revoked or expired)"))),
-    ]);
-    lines.extend(status.into_iter().flat_map(|(name, text)| fields([(name, Some(text))])));
+    let status: Vec<_> = status.iter().map(|(name, text)| format!("{name:<9}  {text}")).collect();
     let entries = review.timeline.iter().scan(0, |comments, own| {
         *comments += u64::from(matches!(own.action, Action::Comment { .. }));
         Some(entry(own, *comments))
     });
     let (blocks, timeline): (Vec<_>, Vec<_>) = entries.unzip();
     let text: Vec<_> = indented(&review.text).collect();
-    for block in [text].into_iter().chain(blocks).filter(|block| !block.is_empty()) {
-        lines.push(String::new());
-        lines.extend(block);
-    }
-    let mut json = document(summary);
-    (json["text"], json["timeline"]) = (json!(review.text), json!(timeline));
-    Outcome::new(json, lines.join("\n"))
+    let sections = [status, text].into_iter().chain(blocks).map(|lines| lines.join("\n"));
+    Outcome::record(&columns_of(review.summary.kind()), &review.summary)
+        .with_sections(&[], sections)
+        .with("text", &review.text)
+        .with("timeline", timeline)
 }

@@ -24,7 +24,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::TokenArguments;
-use crate::forge::{failed, git, try_git};
+use crate::forge::{git, try_git};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// Bytes of a line with a token; tokens are far shorter.
@@ -141,7 +141,7 @@ async fn obtain(
         ));
     }
     let holder = client.send(WhoAmI {}).await?.holder;
-    Ok((token, holder.ok_or_else(|| failed("the cluster ignored the token"))?))
+    Ok((token, holder.ok_or_else(|| Failure::other("the cluster ignored the token"))?))
 }
 
 fn token_file(ticket: &ClusterTicket) -> Result<TokenFile, Failure> {
@@ -173,7 +173,7 @@ fn remove_helper(key: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let why = String::from_utf8_lossy(&output.stderr);
-    Err(failed(format!("git config failed: {}", why.trim())))
+    Err(Failure::other(format!("git config failed: {}", why.trim())))
 }
 
 /// The file with the authority of a cluster's certificates.
@@ -197,7 +197,7 @@ async fn trust_authority(
     let file = authority_file(ticket)?;
     let folder = DirBuilder::new().recursive(true).mode(0o700).create(file.with_file_name(""));
     let written = folder.and_then(|()| std::fs::write(&file, certificate));
-    written.map_err(|error| failed(format!("cannot write {}: {error}", file.display())))?;
+    written.map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))?;
     let set = |url| {
         git(&["config", "--global", &format!("http.{url}.sslCAInfo"), &file.to_string_lossy()])
     };
@@ -283,7 +283,9 @@ pub async fn set_up_git(
     git(&["version"])?;
     let members = http_members(client).await?;
     if let Some(url) = urls.iter().chain(&members.addresses).find(|url| is_exposed(url)) {
-        return Err(failed(format!("git would send your login to {url} without encryption")));
+        return Err(Failure::other(format!(
+            "git would send your login to {url} without encryption"
+        )));
     }
     configure(client, ticket, &token, urls, members).await
 }

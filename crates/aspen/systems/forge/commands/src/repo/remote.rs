@@ -9,16 +9,13 @@ use std::time::Duration;
 
 use aspen_api::codec::Wire;
 use aspen_client::{Access, Client};
-use aspen_command::{Failure, Outcome, Text};
+use aspen_command::{Failure, Outcome};
 use aspen_forge::RepoName;
 use aspen_forge::requests::{GIT_METHOD, GIT_SERVICE, OpenGit};
 use bytes::{Bytes, BytesMut};
 use net_node::{RpcError, RpcSender};
-use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::pipe::{Receiver, Sender};
-
-use crate::forge::failed;
 
 /// Longer than the node allows, so that the node says why a call ends.
 const CALL_TIME: Duration = Duration::from_secs(2 * 3_600);
@@ -51,12 +48,12 @@ impl std::str::FromStr for Address {
 }
 
 fn of_pipe(error: io::Error) -> Failure {
-    failed(format!("the connection with git broke: {error}"))
+    Failure::other(format!("the connection with git broke: {error}"))
 }
 
 fn of_call(error: RpcError) -> Failure {
     match error {
-        RpcError::ServerError { detail, .. } => failed(detail),
+        RpcError::ServerError { detail, .. } => Failure::other(detail),
         error => Failure::not_connected(format!("the member was lost: {error}. Try again")),
     }
 }
@@ -80,12 +77,14 @@ pub(super) async fn run(client: &Client, repo: RepoName) -> Result<Outcome, Fail
             }
             "connect git-upload-pack" => false,
             "connect git-receive-pack" => true,
-            other => return Err(failed(format!("aspen:// addresses do not support {other:?}"))),
+            other => {
+                return Err(Failure::other(format!("aspen:// addresses do not support {other:?}")));
+            }
         };
         connect(client, OpenGit { repo, is_push }, input, output).await?;
         break;
     }
-    Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") })
+    Ok(Outcome::written())
 }
 
 async fn connect(

@@ -21,8 +21,8 @@ use crate::options::Options;
 use crate::person::Actor;
 use crate::push::{Command, Objects, Push, Tip};
 use crate::quarantine::Quarantine;
+use crate::quotas::team_of;
 use crate::rows::{self, REFS, SOURCE_REFS, SOURCES, SourceRefRow, SourceRow};
-use crate::shares::team_of;
 use crate::{ApiResult, Forge, Git, OpenRepo, conflict, invalid, random};
 
 const OPTIONS: Options = Options { patch: None, skips_pipelines: true, has_many_tags: false };

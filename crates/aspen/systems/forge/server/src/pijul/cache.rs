@@ -26,8 +26,8 @@ use crate::cache::{Position, remove};
 use crate::edit::{Edit, retry};
 use crate::limits::{PIJUL_CHECK_TIME, PIJUL_REPLAY_BATCH};
 use crate::quarantine::check_disk_space;
+use crate::quotas::{Scratch, team_of};
 use crate::rows::{self, PIJUL_CHANGES, PIJUL_LOG};
-use crate::shares::{Scratch, team_of};
 use crate::{ApiResult, file_error, invalid, on_disk};
 
 const DATABASE: &str = ".pijul/pristine/db";

@@ -201,8 +201,12 @@ fn frame(visit: &Visit, whole: &Review, main: Markup) -> Page {
     let number = whole.summary.number.to_string();
     let with = |page: Page, verb: &str, rest: &[&str]| {
         page.command(
-            [&[review.kind().name(), verb, &number], rest, &["--repo", visit.repo.name.as_str()]]
-                .concat(),
+            [
+                &["repo", review.kind().name(), verb, &number],
+                rest,
+                &["--repo", visit.repo.name.as_str()],
+            ]
+            .concat(),
         )
     };
     let main = html! { (main) @if visit.may_write() { (comment_form(&visit.links, review)) } };

@@ -56,9 +56,10 @@ async fn list(
             @if kind == ReviewKind::Issue && visit.may_write() { (issue_form(&visit.links)) }
         };
         let repo = visit.repo.name.as_str();
-        let page = visit.frame(tab, title, main).command([kind.name(), "ls", "--repo", repo]);
+        let page =
+            visit.frame(tab, title, main).command(["repo", kind.name(), "ls", "--repo", repo]);
         match kind {
-            ReviewKind::Issue => page.command(["issue", "create", "Title", "--repo", repo]),
+            ReviewKind::Issue => page.command(["repo", "issue", "create", "Title", "--repo", repo]),
             ReviewKind::Patch => {
                 page.program("git", ["push", "-o", "patch=Title", "origin", "BRANCH"])
             }

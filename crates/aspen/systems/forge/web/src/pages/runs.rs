@@ -52,7 +52,7 @@ pub(crate) async fn list(visit: Visit) -> ApiResult<Response> {
         };
         visit.frame(Tab::Runs, "Runs", html! { div #runs data-live { (main) } }).command([
             "ci",
-            "runs",
+            "ls",
             "--repo",
             visit.repo.name.as_str(),
         ])

@@ -1,14 +1,40 @@
 //! Hooks as text and as JSON.
 
-use aspen_command::show::shown_time;
-use aspen_command::{Exit, Outcome, Text};
-use aspen_hooks::requests::{Dispatch, HookDetails, HookStatus};
-use aspen_hooks::{EventType, Hook, Target};
-use serde_json::{Value, json};
+use aspen_command::{Columns, Exit, Outcome, columns};
+use aspen_hooks::requests::{Dispatch, HookDetails, HookStatus, HookUrl};
+use aspen_hooks::{Hook, Target};
+
+pub(super) const HOOK: Columns<HookStatus> = columns!(|it| {
+    name: it.hook.name.as_str(),
+    state: state(it),
+    source: it.hook.source.to_string(),
+    // It leaves out the path of a URL, which may be a secret.
+    destination "TARGET": it.hook.target.summary(),
+    pending: it.deliveries.map(|counts| counts.pending),
+    delivered: it.deliveries.map(|counts| counts.delivered),
+    failed: it.deliveries.map(|counts| counts.failed),
+    gap_count "GAPS": it.gap_count;
+    last_gap: it.last_gap,
+    problem: it.problem,
+    last_error: it.last_error,
+    target: target(&it.hook),
+    events: events(&it.hook),
+    event_count: it.event_count,
+    created_ms: it.created_ms,
+});
+
+const URL: Columns<HookUrl> = columns!(|it| { id "TRIGGER URL": it.id, expires_ms: it.expires_ms });
+
+const DISPATCH: Columns<Dispatch> = columns!(|it| {
+    name "HOOK": it.name.as_str(),
+    job_id "JOB": it.job.as_ref().map(ToString::to_string),
+    error: it.error,
+});
 
 /// The event types that start a hook.
-fn events(hook: &Hook) -> Vec<EventType> {
-    hook.source.events().iter().copied().filter(|event| hook.wants(*event)).collect()
+fn events(hook: &Hook) -> Vec<&'static str> {
+    let wanted = hook.source.events().iter().filter(|event| hook.wants(**event));
+    wanted.map(|event| event.name()).collect()
 }
 
 /// One word for how a hook is doing.
@@ -21,58 +47,14 @@ fn state(status: &HookStatus) -> &'static str {
     }
 }
 
-fn document(status: &HookStatus) -> Value {
-    let hook = &status.hook;
-    let target = match &hook.target {
-        Target::Webhook { url } => json!({ "url": url }),
-        Target::Job { job_type, retries } => {
-            json!({ "job_type": job_type.as_str(), "retries": retries })
+fn target(hook: &Hook) -> String {
+    match &hook.target {
+        Target::Webhook { url } => url.clone(),
+        Target::Job { job_type, retries: Some(retries) } => {
+            format!("job {job_type}, retries: {retries}")
         }
-        Target::Plugin { plugin, request } => json!({ "plugin": plugin, "request": request }),
-    };
-    let deliveries = status.deliveries.map(|counts| {
-        json!({ "pending": counts.pending, "delivered": counts.delivered, "failed": counts.failed })
-    });
-    json!({
-        "name": hook.name.as_str(),
-        "source": hook.source.to_string(),
-        "events": events(hook).iter().map(|event| event.name()).collect::<Vec<_>>(),
-        "target": target,
-        "state": state(status),
-        "created_ms": status.created_ms,
-        "event_count": status.event_count,
-        "gap_count": status.gap_count,
-        "last_gap": status.last_gap,
-        "problem": status.problem,
-        "deliveries": deliveries,
-        "last_error": status.last_error,
-    })
-}
-
-pub(super) fn list(hooks: &[HookStatus]) -> Outcome {
-    let line = |status: &HookStatus| {
-        let hook = &status.hook;
-        let deliveries = status.deliveries.unwrap_or_default();
-        let counts = [
-            (deliveries.pending, "pending"),
-            (deliveries.failed, "failed"),
-            (status.gap_count, "gaps"),
-        ];
-        let counts = counts.iter().filter(|(count, _)| *count > 0);
-        let counts: String = counts.map(|(count, what)| format!(", {what}: {count}")).collect();
-        format!(
-            "{}\t{}\t{}\t{}{counts}",
-            hook.name,
-            hook.source,
-            hook.target.summary(),
-            state(status)
-        )
-    };
-    let json =
-        json!({ "count": hooks.len(), "hooks": hooks.iter().map(document).collect::<Vec<_>>() });
-    Outcome {
-        text: Text::lines(&hooks.iter().map(line).collect::<Vec<_>>()),
-        ..Outcome::new(json, "")
+        Target::Job { .. } => hook.target.summary(),
+        Target::Plugin { plugin, request } => format!("plugin {plugin}, request {request}"),
     }
 }
 
@@ -80,76 +62,28 @@ pub(super) fn details(
     HookDetails { status, script, header_names, urls, .. }: &HookDetails,
 ) -> Outcome {
     let hook = &status.hook;
-    let target = match &hook.target {
-        Target::Webhook { url } => url.clone(),
-        Target::Job { job_type, retries: Some(retries) } => {
-            format!("job {job_type}, retries: {retries}")
-        }
-        Target::Job { .. } => hook.target.summary(),
-        Target::Plugin { plugin, request } => format!("plugin {plugin}, request {request}"),
-    };
-    let deliveries = status.deliveries.map(|counts| {
-        format!(
-            "{} pending, {} delivered, {} failed",
-            counts.pending, counts.delivered, counts.failed
-        )
-    });
-    let jobs = if status.deliveries.is_some_and(|counts| counts.failed > 0) {
-        format!("aspen job ls --type {} --status failed", hook.job_type())
+    let mut lines = Vec::new();
+    lines.extend((!header_names.is_empty()).then(|| format!("headers  {header_names}")));
+    lines.extend((!script.is_empty()).then(|| format!("script   {} bytes", script.len())));
+    lines.push(if status.deliveries.is_some_and(|counts| counts.failed > 0) {
+        format!("jobs     aspen job ls --type {} --status failed", hook.job_type())
     } else {
-        format!("aspen job ls --tag {}", hook.name.tag())
-    };
-    let fields = [
-        ("name", Some(hook.name.to_string())),
-        ("source", Some(hook.source.to_string())),
-        ("event types", Some(EventType::names(&events(hook))).filter(|names| !names.is_empty())),
-        ("target", Some(target)),
-        ("headers", Some(header_names.clone()).filter(|names| !names.is_empty())),
-        ("script", (!script.is_empty()).then(|| format!("{} bytes", script.len()))),
-        ("added", Some(shown_time(status.created_ms))),
-        ("state", Some(state(status).to_owned())),
-        ("problem", status.problem.clone()),
-        ("events", Some(status.event_count.to_string())),
-        (
-            "gaps",
-            status
-                .last_gap
-                .as_ref()
-                .map(|last| format!("{}; the last at {last}", status.gap_count)),
-        ),
-        ("deliveries", deliveries),
-        ("last error", status.last_error.clone()),
-        ("jobs", Some(jobs)),
-    ];
-    let own = urls.iter().map(|url| {
-        ("trigger URL", Some(format!("{}, until {}", url.id, shown_time(url.expires_ms))))
+        format!("jobs     aspen job ls --tag {}", hook.name.tag())
     });
-    let lines = fields
-        .into_iter()
-        .chain(own)
-        .filter_map(|(name, text)| Some(format!("{name:<12} {}", text?)));
-    let mut json = document(status);
-    json["script"] = json!((!script.is_empty()).then(|| String::from_utf8_lossy(script)));
-    json["headers"] = header_names.split_terminator(',').collect();
-    json["urls"] =
-        urls.iter().map(|url| json!({ "id": url.id, "expires_ms": url.expires_ms })).collect();
-    Outcome::new(json, lines.collect::<Vec<_>>().join("\n"))
+    let urls = Outcome::list(&URL, urls, "");
+    Outcome::record(&HOOK, status)
+        .with_sections(&["destination"], [lines.join("\n"), urls.section()])
+        .with("script", (!script.is_empty()).then(|| String::from_utf8_lossy(script)))
+        .with("headers", Vec::from_iter(header_names.split_terminator(',')))
+        .with("urls", &urls.json["items"])
 }
 
 pub(super) fn dispatches(all: &[Dispatch]) -> Outcome {
-    let mut lines = Vec::new();
-    let mut shown = Vec::new();
-    for Dispatch { name, job, error } in all {
-        let job = job.as_ref().map(ToString::to_string);
-        let failure = || format!("failed: {}", error.as_deref().unwrap_or_default());
-        lines.push(format!("{name}\t{}", job.clone().unwrap_or_else(failure)));
-        shown.push(json!({ "name": name.as_str(), "job_id": job, "error": error }));
-    }
     let count = all.iter().filter(|dispatch| dispatch.job.is_some()).count();
-    let json = json!({ "dispatched_count": count, "hooks": shown });
-    let outcome = Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") };
+    let outcome =
+        Outcome::list(&DISPATCH, all, "no hook watches this event").with("dispatched_count", count);
     match all.len() {
-        0 => Outcome { exit: Exit::NotFound, ..outcome.with_note("no hook watches this event") },
+        0 => Outcome { exit: Exit::NotFound, ..outcome },
         asked if asked > count => outcome.negative(),
         _ => outcome,
     }

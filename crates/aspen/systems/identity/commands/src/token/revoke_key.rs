@@ -3,16 +3,12 @@
 use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKey};
 use aspen_client::Client;
 use aspen_command::members::{find, known_members};
-use aspen_command::show::table;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Columns, Failure, Outcome, Text, columns};
 use clap::Args;
 use net_commands::input::confirm;
 use net_commands::say;
-use net_console::Table;
 use net_types::EntityId;
 use serde_json::{Value, json};
-
-use super::date;
 
 /// An administrator's token can do more than create credentials.
 const AFTER_A_THEFT: &str = "\
@@ -43,7 +39,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Do not ask.
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 
@@ -99,9 +95,9 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
             "End all tokens that this key has signed?".to_owned()
         } else {
             format!(
-                "{}\nTo keep what was created while the key was safe, pass --keep-before TIME.\nEnd these \
-                 credentials, and all tokens that this key has signed?",
-                rows(&ended).lines(usize::MAX).join("\n")
+                "{}\nTo keep what was created while the key was safe, pass --keep-before TIME. Rows without \
+                 a time cannot be kept.\nEnd these credentials, and all tokens that this key has signed?",
+                with_ended(json!({}), &ended).section()
             )
         })?;
     }
@@ -111,9 +107,8 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
         "key": key.to_string(),
         "is_dry_run": dry_run,
         "keep_before_ms": kept_ms,
-        "ended": ended.iter().map(described).collect::<Vec<_>>(),
     });
-    let mut outcome = table(json, &rows(&ended), "");
+    let mut outcome = with_ended(json, &ended);
     if kept_ms < keep_before_ms {
         outcome = outcome
             .with_note("the key was revoked already; a later --keep-before brings nothing back");
@@ -137,21 +132,24 @@ async fn list_loss(client: &Client, request: &RevokeTokenKey) -> Result<(), Fail
     Ok(())
 }
 
-pub(crate) fn described(kind: &EndedCredentials) -> Value {
+fn described(kind: &EndedCredentials) -> Value {
     let named = kind.named.iter().map(|one| json!({ "name": one.name, "since_ms": one.since_ms }));
     json!({ "kind": kind.kind, "count": kind.count, "named": named.collect::<Vec<_>>() })
 }
 
-fn rows(ended: &[EndedCredentials]) -> Table {
-    let mut rows = Table::new(&["ENDS", "SINCE", "NAME"]);
+/// A document with the credentials that end, and a table of them.
+pub(crate) fn with_ended(json: Value, ended: &[EndedCredentials]) -> Outcome {
+    const ROW: Columns<(String, Option<u64>, String)> =
+        columns!(|(kind, since_ms, name)| { ends: kind, since_ms: since_ms, name: name });
+    let mut rows = Vec::new();
     for EndedCredentials { kind, count, named } in ended {
-        for one in named {
-            let since = one.since_ms.map_or("cannot be kept".to_owned(), |ms| date(ms / 1_000));
-            rows.row([kind.clone(), since, one.name.clone()]);
-        }
+        rows.extend(named.iter().map(|one| (kind.clone(), one.since_ms, one.name.clone())));
         if let more @ 1.. = count.saturating_sub(named.len() as u64) {
-            rows.row([kind.clone(), String::new(), format!("and {more} more")]);
+            rows.push((kind.clone(), None, format!("and {more} more")));
         }
     }
-    rows
+    let table = Outcome::list(&ROW, rows, "").section();
+    let text = if table.is_empty() { Text::Nothing } else { Text::Lines(table) };
+    Outcome { text, ..Outcome::new(json, "") }
+        .with("ended", Vec::from_iter(ended.iter().map(described)))
 }

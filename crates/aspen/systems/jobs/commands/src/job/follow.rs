@@ -24,7 +24,7 @@ use tokio::signal::unix::SignalKind;
 use super::show;
 
 /// Time after which the user is told that no worker takes the job.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HINT_DELAY: Duration = Duration::from_secs(2);
 
 /// A job that the user waits for.
 pub(super) struct Follow<'c> {
@@ -79,7 +79,7 @@ impl Follow<'_> {
 
     /// Tells the user if the job has no worker. Never returns.
     async fn hint<T>(&self) -> T {
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(HINT_DELAY).await;
         let status =
             self.client.send(GetJob::now(self.id.clone())).await.map(|found| found.job.status);
         if status == Ok(JobStatus::Pending)

@@ -7,7 +7,7 @@ use aspen_api::SHELL_JOBS;
 use aspen_blobs::limits::MAX_VALUE_IN_MEMORY;
 use aspen_client::Client;
 use aspen_command::values::millis;
-use aspen_command::{Exit, Failure, TokenSource, input};
+use aspen_command::{Exit, Failure, Session, input};
 use aspen_jobs::shell::{Network, ShellJob};
 use aspen_jobs::{IfFailed, JobId, JobOptions, JobType, NewJob, Policy, Priority, Start, Tag};
 use aspen_secrets_commands::run::variables;
@@ -134,12 +134,7 @@ impl CommandOptions {
     }
 
     /// The job, with default settings.
-    pub(super) async fn job(
-        self,
-        client: &Client,
-        token: &TokenSource,
-        starts_late: bool,
-    ) -> Result<NewJob, Failure> {
+    pub(super) async fn job(self, session: &Session, starts_late: bool) -> Result<NewJob, Failure> {
         let file = Bytes::from(
             self.file.as_deref().map(|path| read(path, "file")).transpose()?.unwrap_or_default(),
         );
@@ -160,16 +155,15 @@ impl CommandOptions {
         }
         if !self.secrets.is_empty() {
             // A wrong path shows now, and not at the worker in the middle of the night.
-            let read = async {
-                variables(&Secrets::new(client, token)?, "secret", &self.secrets, "").await
-            };
+            let read =
+                async { variables(&Secrets::of(session)?, "secret", &self.secrets, "").await };
             match read.await {
                 Err(failure) if failure.exit != Exit::Denied => return Err(failure),
                 // The token of the worker counts.
                 Ok(_) | Err(_) => {}
             }
         }
-        let image = self.image(client, starts_late).await?;
+        let image = self.image(session.client()?, starts_late).await?;
         let mut input = String::from_utf8_lossy(&self.data.bytes()?).into_owned();
         // Scripts read it with `read`, which needs the end of a line.
         if !input.is_empty() && !input.ends_with('\n') {

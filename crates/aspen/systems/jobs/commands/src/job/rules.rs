@@ -74,10 +74,13 @@ async fn set(client: &Client, set: SetJobRules) -> Result<Outcome, Failure> {
         .then(|| format!("no job or worker of the type {job_type} is known; check its name"));
     let rules = client.send(set).await?;
     let shown = if rules == Rules::default() { "no limits".to_owned() } else { text(&rules) };
-    Ok(Outcome {
-        note,
-        ..Outcome::new(document(&job_type, &rules), format!("{job_type}: {shown}"))
-    })
+    let json = json!({
+        "type": job_type.as_str(),
+        "is_paused": rules.is_paused,
+        "limit": limit_json(rules.all),
+        "limit_per_key": limit_json(rules.per_key),
+    });
+    Ok(Outcome { note, ..Outcome::new(json, format!("{job_type}: {shown}")) })
 }
 
 /// Such as `paused, 10 running, 100/1m`; empty without rules.
@@ -92,16 +95,7 @@ pub(super) fn text(rules: &Rules) -> String {
         .join(", ")
 }
 
-pub(super) fn document(job_type: &JobType, rules: &Rules) -> Value {
-    let limit = |Limit { running, rate }| {
-        let rate =
-            rate.map(|Rate { count, period_ms }| json!({ "count": count, "period_ms": period_ms }));
-        json!({ "running": running, "rate": rate })
-    };
-    json!({
-        "type": job_type.as_str(),
-        "is_paused": rules.is_paused,
-        "limit": limit(rules.all),
-        "limit_per_key": limit(rules.per_key),
-    })
+pub(super) fn limit_json(Limit { running, rate }: Limit) -> Value {
+    let rate = rate.map(|it| json!({ "count": it.count, "period_ms": it.period_ms }));
+    json!({ "running": running, "rate": rate })
 }

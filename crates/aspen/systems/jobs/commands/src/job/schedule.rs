@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use aspen_client::Client;
-use aspen_command::show::{facts, relative, table};
+use aspen_command::show::relative;
 use aspen_command::values::millis;
-use aspen_command::{Failure, Outcome, TokenSource};
+use aspen_command::{Columns, Failure, Outcome, Session, columns};
 use aspen_jobs::{JobType, NewJob, Tag};
 use aspen_schedules::{
     Calendar, GetSchedule, ListSchedules, Missed, Overlap, PauseSchedule, RemoveSchedule,
@@ -14,33 +13,45 @@ use aspen_schedules::{
 use aspen_worker::Link;
 use clap::{ArgGroup, Args, Subcommand};
 use net_commands::input::parse_duration;
-use net_console::Table;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::options::{CommandOptions, Settings, named};
-use super::show::{option_facts, options_json};
+use super::show::OPTIONS;
 use super::{follow, submitted};
 
 /// Runs to come that `show` lists.
 const UPCOMING: usize = 3;
 
+const SCHEDULE: Columns<Schedule> = columns!(|it| {
+    name: it.spec.name.as_str(),
+    when: it.spec.when.to_string(),
+    type: it.spec.job_type.as_str(),
+    last_job: it.last.as_ref().map(|run| run.job.to_string()),
+    next_run: next(it);
+    next_ms: it.next_ms,
+    is_paused: it.is_paused,
+    error: it.error,
+    last_run_ms: it.last.as_ref().map(|run| run.time_ms),
+    runs: it.runs,
+    skipped: it.skipped,
+    missed: it.missed,
+    overlap: it.spec.overlap.name(),
+    if_missed: it.spec.missed.name(),
+    options: OPTIONS.json(&it.spec.options),
+});
+
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(group = ArgGroup::new("when").required(true).args(["cron", "every", "at"]))]
 #[command(after_help = "\
 Examples:
-  aspen job schedule nightly --cron '0 3 * * *' --timezone Europe/Berlin --file backup.sh
-  aspen job schedule sync --every 10m --type sync --data '{\"full\": false}'
-  aspen job schedule launch --at 2030-03-01T08:00 -- ./announce.sh
-  aspen job schedule ls
+  aspen job schedule create nightly --cron '0 3 * * *' --timezone Europe/Berlin --file backup.sh
+  aspen job schedule create sync --every 10m --type sync --data '{\"full\": false}'
+  aspen job schedule create launch --at 2030-03-01T08:00 -- ./announce.sh
 
-Setting a schedule again replaces it. Its jobs: aspen job ls --tag schedule=NAME")]
+A schedule with the same name is replaced. Its jobs: aspen job ls --tag schedule=NAME")]
 pub(crate) struct ScheduleArguments {
-    #[command(subcommand)]
-    verb: Option<Verb>,
-    /// The name of the schedule to set.
-    #[arg(required = true)]
-    name: Option<Tag>,
+    /// The name of the schedule.
+    name: Tag,
     /// Minute, hour, day, month and weekday, as in a crontab; or @hourly, @daily, @weekly, @monthly.
     #[arg(long, value_name = "EXPRESSION")]
     cron: Option<String>,
@@ -69,7 +80,10 @@ pub(crate) struct ScheduleArguments {
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+pub(crate) enum ScheduleCommand {
+    /// Create a schedule, or replace it.
+    #[command(alias = "set")]
+    Create(Box<ScheduleArguments>),
     /// List schedules.
     #[command(after_help = "Example:\n  aspen job schedule ls")]
     Ls,
@@ -91,44 +105,44 @@ enum Verb {
 }
 
 #[derive(Debug, Args)]
-struct Named {
+pub(crate) struct Named {
     /// The schedule.
     name: Tag,
 }
 
-pub(super) async fn run(
-    client: &Client,
-    token: &TokenSource,
-    mut arguments: ScheduleArguments,
-) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, command: ScheduleCommand) -> Result<Outcome, Failure> {
+    let client = session.client()?;
     let pause =
         async |name, is_paused| Ok(brief(&client.send(PauseSchedule { name, is_paused }).await?));
-    match arguments.verb.take() {
-        None => set(client, token, arguments).await,
-        Some(Verb::Ls) => list(client).await,
-        Some(Verb::Show(Named { name })) => Ok(details(&client.send(GetSchedule { name }).await?)),
-        Some(Verb::Run(Named { name })) => {
+    match command {
+        ScheduleCommand::Create(arguments) => create(session, *arguments).await,
+        ScheduleCommand::Ls => {
+            let mut pages = client.pages(ListSchedules::default());
+            let mut all = Vec::new();
+            while let Some(page) = pages.next().await {
+                all.extend(page?.schedules);
+            }
+            Ok(Outcome::list(&SCHEDULE, all, "no schedules"))
+        }
+        ScheduleCommand::Show(Named { name }) => {
+            Ok(details(&client.send(GetSchedule { name }).await?))
+        }
+        ScheduleCommand::Run(Named { name }) => {
             Ok(submitted(client, client.send(RunSchedule { name }).await?).await)
         }
-        Some(Verb::Pause(Named { name })) => pause(name, true).await,
-        Some(Verb::Resume(Named { name })) => pause(name, false).await,
-        Some(Verb::Rm(Named { name })) => {
+        ScheduleCommand::Pause(Named { name }) => pause(name, true).await,
+        ScheduleCommand::Resume(Named { name }) => pause(name, false).await,
+        ScheduleCommand::Rm(Named { name }) => {
             client.send(RemoveSchedule { name: name.clone() }).await?;
-            Ok(Outcome::new(
-                json!({ "name": name.as_str(), "was_deleted": true }),
-                format!("removed {name}"),
-            ))
+            let json = json!({ "name": name.as_str(), "was_deleted": true });
+            Ok(Outcome::new(json, format!("removed {name}")))
         }
     }
 }
 
-async fn set(
-    client: &Client,
-    token: &TokenSource,
-    arguments: ScheduleArguments,
-) -> Result<Outcome, Failure> {
-    let ScheduleArguments { timezone, overlap, missed, command, settings, .. } = arguments;
-    let name = arguments.name.ok_or_else(|| Failure::usage("pass the name of the schedule"))?;
+async fn create(session: &Session, arguments: ScheduleArguments) -> Result<Outcome, Failure> {
+    let client = session.client()?;
+    let ScheduleArguments { name, timezone, overlap, missed, command, settings, .. } = arguments;
     let when = match (arguments.cron, arguments.every, arguments.at) {
         (Some(expression), ..) => When::Cron { expression, timezone },
         (None, Some(every), _) => When::Every { interval_ms: millis(every) },
@@ -138,7 +152,7 @@ async fn set(
     };
     let job = match (arguments.job_type, command.is_given()) {
         (Some(job_type), false) => NewJob::new(job_type, command.data.bytes()?),
-        (None, true) => command.job(client, token, true).await?,
+        (None, true) => command.job(session, true).await?,
         (Some(_), true) | (None, false) => {
             return Err(Failure::usage(
                 "say what runs, in one way: --type TYPE, --file SCRIPT, or a command after --",
@@ -174,83 +188,18 @@ fn next(schedule: &Schedule) -> String {
     }
 }
 
-fn document(schedule: &Schedule) -> Value {
-    let spec = &schedule.spec;
-    let last = schedule.last.as_ref();
-    let when = match &spec.when {
-        When::Cron { expression, timezone } => json!({ "cron": expression, "timezone": timezone }),
-        When::Every { interval_ms } => json!({ "interval_ms": interval_ms }),
-        When::Once { time_ms } => json!({ "time_ms": time_ms }),
-    };
-    json!({
-        "name": spec.name.as_str(),
-        "when": when,
-        "type": spec.job_type.as_str(),
-        "options": options_json(&spec.options),
-        "overlap": spec.overlap.name(),
-        "if_missed": spec.missed.name(),
-        "is_paused": schedule.is_paused,
-        "next_ms": schedule.next_ms,
-        "last": last.map(|run| json!({ "time_ms": run.time_ms, "job": run.job.to_string() })),
-        "runs": schedule.runs,
-        "skipped": schedule.skipped,
-        "missed": schedule.missed,
-        "error": schedule.error,
-    })
-}
-
 fn brief(schedule: &Schedule) -> Outcome {
-    Outcome::new(
-        document(schedule),
-        format!("next run of {}: {}", schedule.spec.name, next(schedule)),
-    )
+    let text = format!("next run of {}: {}", schedule.spec.name, next(schedule));
+    Outcome::new(SCHEDULE.json(schedule), text)
 }
 
 fn details(schedule: &Schedule) -> Outcome {
-    let Schedule { spec, runs, skipped, missed, .. } = schedule;
-    let calendar = Calendar::new(&spec.when).ok().filter(|_| !schedule.is_paused);
+    let calendar = Calendar::new(&schedule.spec.when).ok().filter(|_| !schedule.is_paused);
     let upcoming =
         std::iter::successors(schedule.next_ms, |last_ms| calendar.as_ref()?.after(*last_ms));
-    let later =
-        upcoming.take(UPCOMING).skip(1).map(|time_ms| ("then", Some(time(schedule, time_ms))));
-    let first = [
-        ("name", Some(spec.name.to_string())),
-        ("when", Some(spec.when.to_string())),
-        ("type", Some(spec.job_type.to_string())),
-        ("next run", Some(next(schedule))),
-    ];
-    let last = schedule
-        .last
-        .as_ref()
-        .map(|run| format!("{}, job {}", time(schedule, run.time_ms), run.job));
-    let rest = [
-        ("last run", last),
-        ("runs", Some(format!("{runs} ({skipped} more were skipped, {missed} missed)"))),
-        ("overlap", Some(spec.overlap.name().to_owned())),
-        ("if missed", Some(spec.missed.name().to_owned())),
-    ];
-    let all = first.into_iter().chain(later).chain(rest).chain(option_facts(&spec.options));
-    Outcome::new(document(schedule), facts(all))
-}
-
-async fn list(client: &Client) -> Result<Outcome, Failure> {
-    let mut pages = client.pages(ListSchedules::default());
-    let mut all = Vec::new();
-    let mut rows = Table::new(&["NAME", "WHEN", "TYPE", "LAST JOB", "NEXT RUN"]);
-    while let Some(page) = pages.next().await {
-        for schedule in page?.schedules {
-            let spec = &schedule.spec;
-            let last = schedule.last.as_ref();
-            let last = last.map_or_else(|| "-".to_owned(), |run| run.job.to_string());
-            rows.row([
-                spec.name.to_string(),
-                spec.when.to_string(),
-                spec.job_type.to_string(),
-                last,
-                next(&schedule),
-            ]);
-            all.push(document(&schedule));
-        }
-    }
-    Ok(table(json!({ "count": all.len(), "schedules": all }), &rows, "no schedules"))
+    let later = upcoming.take(UPCOMING).skip(1);
+    let later: Vec<_> = later.map(|ms| format!("later run  {}", time(schedule, ms))).collect();
+    let options = Outcome::record(&OPTIONS, &schedule.spec.options).section();
+    Outcome::record(&SCHEDULE, schedule)
+        .with_sections(&["next_ms", "is_paused", "error", "options"], [later.join("\n"), options])
 }

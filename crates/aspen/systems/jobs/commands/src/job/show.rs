@@ -2,19 +2,55 @@
 
 use std::collections::BTreeMap;
 
-use aspen_command::Outcome;
-use aspen_command::show::{duration, facts, relative, table};
-use aspen_command::values::{json_value, shown_value};
+use aspen_command::show::relative;
+use aspen_command::values::json_value;
+use aspen_command::{Columns, Outcome, columns};
 use aspen_jobs::requests::{JobDetails, JobStats};
-use aspen_jobs::{Job, JobOptions, JobStatus, JobType};
-use aspen_schedules::local_time;
-use net_console::{Number, Table, size};
-use serde_json::{Value, json};
+use aspen_jobs::{Job, JobOptions, JobStatus, JobType, Rules};
+use serde_json::Value;
 
 use super::rules;
 
-/// Characters of an error in a table, and of a value among the facts of a job.
-const SHOWN: (usize, usize) = (60, 2_000);
+/// Characters of the note in a table, and of the data or the result in the text of a job.
+const MAX_NOTE_CHARS: usize = 60;
+const MAX_VALUE_CHARS: usize = 2_000;
+
+const JOB: Columns<Job> = columns!(|it| {
+    id: it.id.to_string(),
+    status: it.status.name(),
+    attempts: it.attempts,
+    created_ms "SUBMITTED": it.created_ms,
+    note: if it.is_cancelling { standing(it).to_owned() } else { cut(&remark(it), MAX_NOTE_CHARS) };
+    type: it.id.job_type.as_str(),
+    error: it.error,
+    is_cancelling: it.is_cancelling,
+    progress_percent: it.progress.as_ref().map(|progress| progress.percent),
+    progress_message: it.progress.as_ref().map(|progress| &progress.message),
+    worker: it.worker,
+    failures: it.failures,
+    crashes: it.crashes,
+    scheduled_ms: it.scheduled_ms,
+    due_ms: it.due_ms,
+    started_ms: it.started_ms,
+    finished_ms: it.finished_ms,
+    after: texts(&it.after),
+    if_failed: it.if_failed.name(),
+    idempotency_key: it.idempotency_key,
+    log_bytes: it.log_bytes,
+    options: OPTIONS.json(&it.options),
+});
+
+pub(super) const OPTIONS: Columns<JobOptions> = columns!(|it| {
+    priority: it.priority.name(),
+    retries: it.policy.retries,
+    timeout_ms: it.policy.timeout_ms,
+    backoff_ms: it.policy.backoff_ms,
+    max_backoff_ms: it.policy.max_backoff_ms,
+    max_crashes: it.policy.max_crashes,
+    limit_key: it.limit_key,
+    tags: texts(&it.tags),
+    order_key: it.order_key,
+});
 
 fn cut(text: &str, characters: usize) -> String {
     match text.char_indices().nth(characters) {
@@ -23,8 +59,8 @@ fn cut(text: &str, characters: usize) -> String {
     }
 }
 
-pub(super) fn joined<T: ToString>(all: &[T]) -> Option<String> {
-    (!all.is_empty()).then(|| all.iter().map(T::to_string).collect::<Vec<_>>().join(", "))
+pub(crate) fn texts(all: &[impl ToString]) -> Vec<String> {
+    all.iter().map(ToString::to_string).collect()
 }
 
 /// The status of a job, in a word.
@@ -51,7 +87,7 @@ pub fn remark(job: &Job) -> String {
     match job.status {
         JobStatus::Scheduled => format!("starts {}", relative(job.due_ms)),
         JobStatus::Retrying => format!("again {}: {}", relative(job.due_ms), error()),
-        JobStatus::Waiting => format!("after {}", joined(&job.after).unwrap_or_default()),
+        JobStatus::Waiting => format!("after {}", texts(&job.after).join(", ")),
         JobStatus::Running => {
             news(job).or_else(|| Some(format!("on {}", job.worker.as_ref()?))).unwrap_or_default()
         }
@@ -61,138 +97,81 @@ pub fn remark(job: &Job) -> String {
     }
 }
 
-pub(super) fn options_json(options: &JobOptions) -> Value {
-    json!({
-        "priority": options.priority.name(),
-        "retries": options.policy.retries,
-        "timeout_ms": options.policy.timeout_ms,
-        "backoff_ms": options.policy.backoff_ms,
-        "max_backoff_ms": options.policy.max_backoff_ms,
-        "max_crashes": options.policy.max_crashes,
-        "limit_key": options.limit_key,
-        "tags": options.tags.iter().map(|tag| tag.as_str()).collect::<Vec<_>>(),
-        "order_key": options.order_key,
-    })
-}
-
-pub(super) fn option_facts(options: &JobOptions) -> [(&'static str, Option<String>); 7] {
-    let priority = Some(options.priority).filter(|priority| *priority != Default::default());
-    [
-        ("priority", priority.map(|priority| priority.name().to_owned())),
-        ("retries", options.policy.retries.map(|retries| retries.to_string())),
-        ("time limit", options.policy.timeout_ms.map(duration)),
-        ("max crashes", options.policy.max_crashes.map(|crashes| crashes.to_string())),
-        ("limit key", options.limit_key.as_ref().map(|key| shown_value(key.as_bytes()))),
-        ("tags", joined(&options.tags)),
-        ("order key", options.order_key.as_ref().map(|key| shown_value(key.as_bytes()))),
-    ]
-}
-
-fn job_json(job: &Job) -> Value {
-    let progress = job.progress.as_ref();
-    json!({
-        "id": job.id.to_string(),
-        "type": job.id.job_type.as_str(),
-        "status": job.status.name(),
-        "options": options_json(&job.options),
-        "after": job.after.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "if_failed": job.if_failed.name(),
-        "idempotency_key": job.idempotency_key,
-        "created_ms": job.created_ms,
-        "scheduled_ms": job.scheduled_ms,
-        "due_ms": job.due_ms,
-        "started_ms": job.started_ms,
-        "finished_ms": job.finished_ms,
-        "attempts": job.attempts,
-        "failures": job.failures,
-        "crashes": job.crashes,
-        "worker": job.worker,
-        "progress": progress.map(|of| json!({ "percent": of.percent, "message": of.message })),
-        "error": job.error,
-        "is_cancelling": job.is_cancelling,
-        "log_bytes": job.log_bytes,
-    })
-}
-
 pub(super) fn list(jobs: &[Job], has_more: bool) -> Outcome {
-    let mut rows = Table::new(&["ID", "STATUS", " ATTEMPTS", "SUBMITTED", "NOTE"]);
-    for job in jobs {
-        let status = standing(job).to_owned();
-        let attempts = job.attempts.to_string();
-        rows.row([
-            job.id.to_string(),
-            status,
-            attempts,
-            relative(job.created_ms),
-            cut(&remark(job), SHOWN.0),
-        ]);
-    }
-    let all: Vec<Value> = jobs.iter().map(job_json).collect();
-    let outcome =
-        table(json!({ "count": all.len(), "has_more": has_more, "jobs": all }), &rows, "no jobs");
-    if has_more { outcome.with_note("there are more jobs; raise --limit") } else { outcome }
+    Outcome::list(&JOB, jobs, "no jobs").with_truncation(has_more)
 }
 
 pub(super) fn details(JobDetails { job, data, result, .. }: &JobDetails) -> Outcome {
-    let document = |value: &[u8]| match value {
-        [] => Value::Null,
-        value => serde_json::from_slice(value).unwrap_or_else(|_| json_value(value)),
-    };
-    let mut json = job_json(job);
-    (json["data"], json["result"]) = (document(data), document(result));
-    let time = |time_ms| format!("{} ({})", local_time(time_ms, "UTC"), relative(time_ms));
-    let value =
-        |value: &[u8]| (!value.is_empty()).then(|| cut(&document(value).to_string(), SHOWN.1));
+    let mut outcome = Outcome::record(&JOB, job);
+    let mut values = Vec::new();
+    for (key, bytes) in [("data", data), ("result", result)] {
+        outcome.json[key] = if bytes.is_empty() {
+            Value::Null
+        } else {
+            let value = serde_json::from_slice(bytes).unwrap_or_else(|_| json_value(bytes));
+            values.push(format!("{key:<6}  {}", cut(&value.to_string(), MAX_VALUE_CHARS)));
+            value
+        };
+    }
+    // The text leaves out fields that repeat others, or that do not apply to this job.
+    let mut hidden = vec!["note", "type", "options"];
     let is_due = matches!(job.status, JobStatus::Scheduled | JobStatus::Retrying);
-    let attempts =
-        format!("{} ({} failed, {} lost their worker)", job.attempts, job.failures, job.crashes);
-    let own = [
-        ("id", Some(job.id.to_string())),
-        ("status", Some(standing(job).to_owned())),
-        ("progress", news(job).filter(|_| job.status == JobStatus::Running)),
-        ("error", job.error.clone()),
-        ("submitted", Some(time(job.created_ms))),
-        ("scheduled", (job.scheduled_ms != job.created_ms).then(|| time(job.scheduled_ms))),
-        ("due", is_due.then(|| time(job.due_ms))),
-        ("started", job.started_ms.map(time)),
-        ("finished", job.finished_ms.map(time)),
-        ("attempts", Some(attempts)),
-        ("worker", job.worker.clone()),
-        ("after", joined(&job.after)),
-    ];
-    let log =
-        (job.log_bytes > 0).then(|| format!("{}: aspen job logs {}", size(job.log_bytes), job.id));
-    let values = [("log", log), ("data", value(data)), ("result", value(result))];
-    Outcome::new(json, facts(own.into_iter().chain(option_facts(&job.options)).chain(values)))
+    hidden.extend((!is_due).then_some("due_ms"));
+    hidden.extend((job.scheduled_ms == job.created_ms).then_some("scheduled_ms"));
+    hidden.extend((!job.is_cancelling).then_some("is_cancelling"));
+    hidden.extend(job.after.is_empty().then_some("if_failed"));
+    let options = Outcome::record(&OPTIONS, &job.options).section();
+    outcome.with_sections(&hidden, [options, values.join("\n")])
 }
 
-pub(super) fn stats(stats: &JobStats) -> Outcome {
-    let mut types: BTreeMap<&JobType, (Vec<u64>, u64)> =
-        stats.types.iter().map(|of| (&of.job_type, (of.counts.clone(), 0))).collect();
-    for job_type in stats.workers.iter().flat_map(|worker| &worker.types) {
-        types.entry(job_type).or_insert_with(|| (vec![0; JobStatus::ALL.len()], 0)).1 += 1;
+/// The jobs and workers of one type.
+#[derive(Default)]
+struct TypeRow {
+    workers: u64,
+    /// In the order of [`JobStatus::ALL`].
+    counts: Vec<u64>,
+    rules: Rules,
+    pending_since_ms: Option<u64>,
+}
+
+impl TypeRow {
+    fn count(&self, status: JobStatus) -> u64 {
+        let mut counts = JobStatus::ALL.iter().zip(&self.counts);
+        counts.find(|(own, _)| **own == status).map_or(0, |(_, count)| *count)
     }
-    let statuses = JobStatus::ALL.iter().map(|status| format!(" {}", status.name().to_uppercase()));
-    let titles: Vec<String> = ["TYPE".to_owned(), " WORKERS".to_owned()]
-        .into_iter()
-        .chain(statuses)
-        .chain(["LIMITS".to_owned()])
-        .collect();
-    let mut rows = Table::new(&titles.iter().map(String::as_str).collect::<Vec<_>>());
-    let mut all = Vec::new();
-    for (job_type, (counts, workers)) in types {
-        let numbers = [&workers].into_iter().chain(&counts).map(|count| Number(*count).to_string());
-        let own = stats.types.iter().find(|of| of.job_type == *job_type);
-        let rules = own.map(|of| of.rules).unwrap_or_default();
-        rows.row([job_type.to_string()].into_iter().chain(numbers).chain([rules::text(&rules)]));
-        let mut json = rules::document(job_type, &rules);
-        json["workers"] = workers.into();
-        json["pending_since_ms"] = own.and_then(|of| of.pending_since_ms).into();
-        JobStatus::ALL
-            .iter()
-            .zip(counts)
-            .for_each(|(status, count)| json[status.name()] = count.into());
-        all.push(json);
+}
+
+const TYPE: Columns<(JobType, TypeRow)> = columns!(|(job_type, it)| {
+    type: job_type.as_str(),
+    workers: it.workers,
+    waiting: it.count(JobStatus::Waiting),
+    scheduled: it.count(JobStatus::Scheduled),
+    pending: it.count(JobStatus::Pending),
+    running: it.count(JobStatus::Running),
+    retrying: it.count(JobStatus::Retrying),
+    completed: it.count(JobStatus::Completed),
+    failed: it.count(JobStatus::Failed),
+    cancelled: it.count(JobStatus::Cancelled),
+    limits: rules::text(&it.rules);
+    is_paused: it.rules.is_paused,
+    limit: rules::limit_json(it.rules.all),
+    limit_per_key: rules::limit_json(it.rules.per_key),
+    pending_since_ms: it.pending_since_ms,
+});
+
+pub(super) fn stats(stats: JobStats) -> Outcome {
+    let mut types = BTreeMap::new();
+    for of in stats.types {
+        let row = TypeRow {
+            workers: 0,
+            counts: of.counts,
+            rules: of.rules,
+            pending_since_ms: of.pending_since_ms,
+        };
+        types.insert(of.job_type, row);
     }
-    table(json!({ "types": all }), &rows, "no jobs and no workers")
+    for job_type in stats.workers.into_iter().flat_map(|worker| worker.types) {
+        types.entry(job_type).or_default().workers += 1;
+    }
+    Outcome::list(&TYPE, types, "no jobs and no workers")
 }

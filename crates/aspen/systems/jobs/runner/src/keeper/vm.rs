@@ -68,7 +68,7 @@ fn launch_in_guest(spec: &SandboxSpec, launch: &Launch) -> Launch {
     inner
 }
 
-/// Bytes of the guest's disk, with room for the file system. A job in memory has no disk.
+/// Bytes of the guest's disk, with space for the file system. A job in memory has no disk.
 fn disk_bytes(spec: &SandboxSpec, launch: &Launch) -> u64 {
     if spec.is_in_memory {
         0

@@ -314,7 +314,7 @@ impl JobTable {
         }
     }
 
-    /// Does what is due, as far as the transaction has room.
+    /// Does what is due, as far as the transaction has space.
     pub(crate) fn run_timers(&mut self) {
         self.end_cooldowns();
         while let Some(&(at, number)) = self.timers.first()

@@ -200,7 +200,7 @@ impl JobTable {
         is_wanted.then(|| IndexRead { index: index.clone(), from, jobs, until })
     }
 
-    /// Loads the jobs that were read, as far as the transaction has room, and at least one wanted job.
+    /// Loads the jobs that were read, as far as the transaction has space, and at least one wanted job.
     pub(crate) fn refill(&mut self, read: IndexRead, found: Vec<Entry>) {
         let IndexRead { index, jobs, until, .. } = read;
         let mut next = END;

@@ -334,7 +334,7 @@ impl JobTable {
         self.unsettled.iter().copied()
     }
 
-    /// Tells the jobs that wait for a job how it has finished, as far as the transaction has room. Its rows
+    /// Tells the jobs that wait for a job how it has finished, as far as the transaction has space. Its rows
     /// were read.
     pub(crate) fn settle(&mut self, number: u64) {
         let finished = self.draft.final_status(number);

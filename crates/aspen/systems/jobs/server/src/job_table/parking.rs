@@ -27,7 +27,7 @@ fn add(sum: &mut u64, amount: u64, is_added: bool) {
 }
 
 impl JobTable {
-    /// Parks the jobs that are not needed soon. Returns false if the transaction had no room for all of them.
+    /// Parks the jobs that are not needed soon. Returns false if the transaction had no space for all of them.
     pub(crate) fn park_surplus(&mut self) -> bool {
         let mut later = Vec::new();
         while let Some(&number) = self.backlog.changed.last() {

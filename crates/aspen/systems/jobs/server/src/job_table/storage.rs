@@ -160,7 +160,7 @@ impl JobTable {
         Ok(self.quotas.stored.check_bytes(team, bytes, "stored jobs", ADVICE)?)
     }
 
-    /// Fails unless a job that is in the job table has room for its result. The result replaces its input, its
+    /// Fails unless a job that is in the job table has space for its result. The result replaces its input, its
     /// error, and the blob bytes that its attempt has reserved.
     pub(super) fn ensure_result(&self, row: &Row, result: &[u8]) -> Result<(), ApiError> {
         let reserved = row.lease.as_ref().map_or(0, |lease| lease.reserved_blob_bytes);
@@ -170,14 +170,14 @@ impl JobTable {
     }
 
     /// How much of its log a job that is in the job table may keep when it logs so many bytes more. Logs leave
-    /// room in the quota for results and new jobs.
+    /// space in the quota for results and new jobs.
     pub(super) fn log_space(&self, row: &Row, more: usize) -> usize {
         let stored = &self.quotas.stored;
         let kept = row.kept_log_bytes();
         if stored.allows(&row.team, more + stored.used(&row.team) / 4) {
             kept + more
         } else if kept < JOB_LOG_PAGE_BYTES + MIN_JOB_LOG_BYTES {
-            // A short log may keep more than its room for a while. That must not become its next room.
+            // A short log may keep more than its space for a while. That must not become its next space.
             MIN_JOB_LOG_BYTES
         } else {
             kept

@@ -116,7 +116,7 @@ impl JobTable {
     fn begin_cooldown(&mut self, cooldown: Cooldown, team: Team) {
         let Some(queue) = self.queues.get_mut(&cooldown.job_type) else { return };
         queue.change_pace(cooldown.key.as_deref(), |pace| pace.is_cooling = true);
-        // A key outlasts its jobs, so it takes the room of one.
+        // A key outlasts its jobs, so it takes the space of one.
         self.quotas.jobs.count(&team, usize::from(cooldown.key.is_some()), true);
         self.cooldowns.insert(cooldown, team);
     }

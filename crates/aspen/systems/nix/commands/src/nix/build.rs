@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome};
+use aspen_command::{Failure, Outcome, Session};
 use aspen_jobs::shell::{Network, ShellJob, Unpack};
 use aspen_jobs::{JobType, NewJob};
 use aspen_jobs_commands::job::{Launch, Settings, parse_pool, parse_variable};
@@ -68,7 +68,8 @@ async fn send(client: &Client, build: &mut BuildArguments) -> Result<Option<Stri
     Ok(Some(aspen_worker::store_image(client, folder).await?))
 }
 
-pub(super) async fn run(client: &Client, mut build: BuildArguments) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, mut build: BuildArguments) -> Result<Outcome, Failure> {
+    let client = session.client()?;
     let endpoint = client.send(GetNixEndpoint { cache: build.cache.clone() }).await?;
     let blob = send(client, &mut build).await?;
     let unpack = blob.into_iter().map(|blob| Unpack { blob, cache: None }).collect();
@@ -81,5 +82,5 @@ pub(super) async fn run(client: &Client, mut build: BuildArguments) -> Result<Ou
         ..ShellJob::default()
     };
     let job = NewJob::new(build.pool.unwrap_or_else(JobType::shell), shell.to_data());
-    build.launch.run(client, build.settings.of(NewJob { file: BUILD_SCRIPT.into(), ..job })).await
+    build.launch.run(session, build.settings.of(NewJob { file: BUILD_SCRIPT.into(), ..job })).await
 }

@@ -3,17 +3,29 @@
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_command::show::fields;
 use aspen_command::values::millis;
-use aspen_command::{Failure, Outcome, taken};
+use aspen_command::{Columns, Failure, Outcome, columns, taken};
 use aspen_nix::{
     ChangeNixCache, CollectNixCache, CreateNixCache, GetNixEndpoint, ListNixCaches, NixCache,
     NixCaches, NixChanges, RemoveNixCache, RotateNixKey, ShowNixCache,
 };
 use clap::{Args, Subcommand};
 use net_commands::input::{confirm, parse_bytes, parse_time};
-use net_console::{Number, Table, size};
-use serde_json::{Value, json};
+use serde_json::json;
+
+const CACHE: Columns<NixCache> = columns!(|it| {
+    name "CACHE": it.name,
+    is_public: it.settings.is_public,
+    paths: it.paths,
+    size_bytes: it.bytes;
+    max_size_bytes: limit(it.settings.max_bytes),
+    max_age_ms: limit(it.settings.max_age_ms),
+    min_age_ms: it.settings.min_age_ms,
+    max_path_size_bytes: it.settings.max_path_bytes,
+    priority: it.settings.priority,
+    created_at_ms: it.created_at_ms,
+    public_key: it.public_key,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CacheCommand {
@@ -50,7 +62,7 @@ Examples:
         /// The cache's name.
         cache: String,
         /// Do not ask.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Remove a cache, its paths and its signing key.
@@ -59,7 +71,7 @@ Examples:
         /// The cache's name.
         cache: String,
         /// Do not ask.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
 }
@@ -121,10 +133,14 @@ pub(super) async fn run(client: &Client, command: CacheCommand) -> Result<Outcom
                 .map_err(taken)?;
             Ok(with_config(client, &cache, "").await)
         }
-        CacheCommand::Ls => Ok(list(&client.send(ListNixCaches {}).await?)),
+        CacheCommand::Ls => {
+            let NixCaches { caches, damaged_count } = client.send(ListNixCaches {}).await?;
+            Ok(Outcome::list(&CACHE, caches, "no caches").with_damaged(damaged_count))
+        }
         CacheCommand::Show { cache } => {
             let cache = client.send(ShowNixCache { cache }).await?;
-            Ok(with_config(client, &cache, &(details(&cache) + "\n\n")).await)
+            let fields = Outcome::record(&CACHE, &cache).with_sections(&["public_key"], []);
+            Ok(with_config(client, &cache, &(fields.section() + "\n\n")).await)
         }
         CacheCommand::Set(it) if it.changes() == NixChanges::default() => {
             Err(Failure::usage("pass a setting to change, such as --max-age 30d"))
@@ -132,7 +148,7 @@ pub(super) async fn run(client: &Client, command: CacheCommand) -> Result<Outcom
         CacheCommand::Set(it) => {
             let cache =
                 client.send(ChangeNixCache { changes: it.changes(), cache: it.cache }).await?;
-            Ok(Outcome::new(as_json(&cache), details(&cache)))
+            Ok(Outcome::record(&CACHE, &cache))
         }
         CacheCommand::Gc { cache, dry_run } => Ok(super::removed(
             client.send(CollectNixCache { cache, is_dry_run: dry_run }).await?,
@@ -158,7 +174,7 @@ pub(super) async fn run(client: &Client, command: CacheCommand) -> Result<Outcom
 
 /// A text, and the lines for nix.conf. A change has happened even if the URLs are unknown.
 async fn with_config(client: &Client, cache: &NixCache, text: &str) -> Outcome {
-    let mut json = as_json(cache);
+    let mut json = CACHE.json(cache);
     let key = format!("extra-trusted-public-keys = {}", cache.public_key);
     match client.send(GetNixEndpoint { cache: cache.name.clone() }).await {
         Ok(endpoint) => {
@@ -170,53 +186,6 @@ async fn with_config(client: &Client, cache: &NixCache, text: &str) -> Outcome {
     }
 }
 
-fn access(cache: &NixCache) -> String {
-    if cache.settings.is_public { "public" } else { "private" }.to_owned()
-}
-
 fn limit(value: u64) -> Option<u64> {
     (value > 0).then_some(value)
-}
-
-fn details(cache: &NixCache) -> String {
-    let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
-    let settings = &cache.settings;
-    let none = || "none".to_owned();
-    let all = [
-        ("name", cache.name.clone()),
-        ("access", access(cache)),
-        ("paths", Number(cache.paths).to_string()),
-        ("size", size(cache.bytes)),
-        ("max size", limit(settings.max_bytes).map_or_else(none, size)),
-        ("max age", limit(settings.max_age_ms).map_or_else(none, time)),
-        ("min age", time(settings.min_age_ms)),
-        ("max path size", size(settings.max_path_bytes)),
-        ("priority", settings.priority.to_string()),
-    ];
-    fields(all.map(|(name, text)| (name, Some(text)))).join("\n")
-}
-
-fn list(NixCaches { caches, damaged_count }: &NixCaches) -> Outcome {
-    let mut text = Table::new(&["CACHE", "ACCESS", " PATHS", " SIZE"]);
-    for cache in caches {
-        text.row([
-            cache.name.clone(),
-            access(cache),
-            Number(cache.paths).to_string(),
-            size(cache.bytes),
-        ]);
-    }
-    let json =
-        json!({ "count": caches.len(), "caches": caches.iter().map(as_json).collect::<Value>() });
-    Outcome::new(json, text.lines(usize::MAX).join("\n")).with_damaged(*damaged_count)
-}
-
-fn as_json(cache: &NixCache) -> Value {
-    let settings = &cache.settings;
-    json!({
-        "name": cache.name, "public_key": cache.public_key, "paths": cache.paths, "size_bytes": cache.bytes,
-        "created_at_ms": cache.created_at_ms, "is_public": settings.is_public, "priority": settings.priority,
-        "max_age_ms": limit(settings.max_age_ms), "max_size_bytes": limit(settings.max_bytes),
-        "min_age_ms": settings.min_age_ms, "max_path_size_bytes": settings.max_path_bytes,
-    })
 }

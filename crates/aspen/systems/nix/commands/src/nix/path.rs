@@ -1,12 +1,19 @@
 //! `nix path`: the store paths of a cache.
 
 use aspen_client::Client;
-use aspen_command::show::shown_time as date;
-use aspen_command::{Failure, Outcome};
-use aspen_nix::{ListNixPaths, PathHash, PinNixPath, RemoveNixPath, StorePath};
+use aspen_command::{Columns, Failure, Outcome, columns};
+use aspen_nix::{ListNixPaths, NixPath, PathHash, PinNixPath, RemoveNixPath, StorePath};
 use clap::{Args, Subcommand};
-use net_console::{Table, size};
 use serde_json::json;
+
+const PATH: Columns<NixPath> = columns!(|it| {
+    path: it.path.absolute(),
+    size_bytes: it.bytes,
+    used_at_ms: it.used_at_ms,
+    is_pinned: it.is_pinned;
+    uploaded_by: it.uploaded_by,
+    uploaded_at_ms: it.uploaded_at_ms,
+});
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PathCommand {
@@ -21,6 +28,9 @@ pub(crate) enum PathCommand {
         #[arg(long)]
         pinned: bool,
     },
+    /// Show a path, and who has uploaded it.
+    #[command(after_help = "Example:\n  aspen nix path show team ./result")]
+    Show(Target),
     /// Keep a path and its dependencies, whatever the cache's limits are.
     #[command(after_help = "Example:\n  aspen nix path pin team ./result")]
     Pin(Target),
@@ -60,7 +70,18 @@ impl Target {
 
 pub(super) async fn run(client: &Client, command: PathCommand) -> Result<Outcome, Failure> {
     match command {
-        PathCommand::Ls { cache, pinned } => list(client, cache, pinned).await,
+        PathCommand::Ls { cache, pinned } => {
+            let (paths, damaged) = all_paths(client, cache).await?;
+            let wanted = paths.iter().filter(|it| it.is_pinned || !pinned);
+            Ok(Outcome::list(&PATH, wanted, "no paths").with_damaged(damaged))
+        }
+        PathCommand::Show(target) => {
+            let hash = target.hash()?;
+            let missing = format!("the cache {} has no path {}", target.cache, target.path);
+            let (paths, _) = all_paths(client, target.cache).await?;
+            let found = paths.iter().find(|it| it.path.hash == hash);
+            Ok(Outcome::record(&PATH, found.ok_or_else(|| Failure::not_found(missing))?))
+        }
         PathCommand::Pin(target) => pin(client, target, true).await,
         PathCommand::Unpin(target) => pin(client, target, false).await,
         PathCommand::Rm { target, force } => {
@@ -78,22 +99,14 @@ async fn pin(client: &Client, target: Target, is_pinned: bool) -> Result<Outcome
     Ok(Outcome::new(json!({ "hash": hash.to_string(), "is_pinned": is_pinned }), text))
 }
 
-async fn list(client: &Client, cache: String, only_pinned: bool) -> Result<Outcome, Failure> {
+/// The paths of a cache, and the number of damaged rows.
+async fn all_paths(client: &Client, cache: String) -> Result<(Vec<NixPath>, u32), Failure> {
     let mut pages = client.pages(ListNixPaths { cache, after: None });
-    let mut text = Table::new(&["PATH", " SIZE", "USED", "PINNED"]);
     let mut all = Vec::new();
     let mut damaged = 0;
     while let Some(page) = pages.next().await.transpose()? {
         damaged += page.damaged_count;
-        for it in page.paths.into_iter().filter(|it| it.is_pinned || !only_pinned) {
-            let pinned = if it.is_pinned { "yes" } else { "no" };
-            text.row([it.path.absolute(), size(it.bytes), date(it.used_at_ms), pinned.to_owned()]);
-            all.push(json!({
-                "path": it.path.absolute(), "size_bytes": it.bytes, "uploaded_by": it.uploaded_by,
-                "uploaded_at_ms": it.uploaded_at_ms, "used_at_ms": it.used_at_ms, "is_pinned": it.is_pinned,
-            }));
-        }
+        all.extend(page.paths);
     }
-    let json = json!({ "count": all.len(), "paths": all });
-    Ok(Outcome::new(json, text.lines(usize::MAX).join("\n")).with_damaged(damaged))
+    Ok((all, damaged))
 }

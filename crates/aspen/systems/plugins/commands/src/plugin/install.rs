@@ -270,7 +270,7 @@ pub(super) async fn run(client: &Client, install: Install) -> Result<Outcome, Fa
         if !authors.iter().any(|author| author.key == *key) {
             let text = format!(
                 "the cluster does not trust {key}, who has signed the plugin; add the key with \"aspen \
-                 plugin-keys add\""
+                 plugin key create\""
             );
             return Err(untrusted("SIGNER_UNTRUSTED", text));
         }

@@ -5,6 +5,7 @@ use aspen_api::{KeyRange, Prefix, Request};
 use aspen_client::Client;
 use aspen_command::Failure;
 use aspen_plugin_api::Manifest;
+use net_commands::input::confirm;
 
 use super::plugins;
 
@@ -35,15 +36,13 @@ async fn manifest(client: &Client, name: &str) -> Result<Option<Manifest>, Failu
     Ok(plugins.iter().map(|plugin| plugin.manifest()).find(|own| own.name == name).cloned())
 }
 
-/// Refuses to remove a plugin with its keys if there are any, and says how many.
-pub(super) async fn check_none(client: &Client, name: &str) -> Result<(), Failure> {
+/// Asks before a plugin is removed with its keys, if there are any.
+pub(super) async fn confirm_purge(client: &Client, name: &str) -> Result<(), Failure> {
     // The cluster says that there is no such plugin.
     let Some(manifest) = manifest(client, name).await? else { return Ok(()) };
     match counted(client, &manifest.prefixes()).await? {
         None => Ok(()),
-        Some(keys) => Err(Failure::usage(format!(
-            "this deletes {keys}, also those that {name} has not written; add --yes to do it"
-        ))),
+        Some(keys) => confirm(&format!("Delete {keys}, also those that {name} has not written?")),
     }
 }
 

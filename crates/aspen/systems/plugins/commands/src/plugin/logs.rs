@@ -11,6 +11,7 @@ use aspen_command::values::shown_value;
 use aspen_command::{Failure, Outcome, Text};
 use aspen_plugin_api::requests::{LogLine, PluginLog, ReadPluginLog};
 use clap::Args;
+use net_commands::list_json;
 use net_types::{UnixMillis, visible};
 use serde_json::{Value, json};
 
@@ -27,24 +28,22 @@ pub(crate) struct Logs {
     /// Show new lines until interrupted.
     #[arg(long, short)]
     follow: bool,
-    #[arg(from_global)]
-    json: bool,
 }
 
 type Lines = Vec<(MemberId, LogLine)>;
 
-pub(super) async fn run(client: &Client, options: Logs) -> Result<Outcome, Failure> {
+pub(super) async fn run(client: &Client, options: Logs, is_json: bool) -> Result<Outcome, Failure> {
     let machines = client.send(GetMembers { asker: None }).await?.machines;
     let mut known = Known::default();
     let first = known.read(client, &options.name).await?;
     if !options.follow {
-        let json = json!({ "count": first.len(), "lines": first.iter().map(line_json).collect::<Vec<_>>() });
+        let json = list_json(first.iter().map(line_json).collect());
         let lines: Vec<_> = first.iter().map(|it| line(it, &machines)).collect();
         return Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") });
     }
     let mut lines = first;
     loop {
-        if let Err(error) = write(&lines, &machines, options.json) {
+        if let Err(error) = write(&lines, &machines, is_json) {
             return aspen_command::streamed(Err(error));
         }
         tokio::time::sleep(LOOK).await;

@@ -17,9 +17,9 @@ use super::Wait;
 /// Time for a member to answer.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
 /// Time for all nodes to run a plugin.
-const PATIENCE: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same while a node compiles. A node without optimisations needs a minute for a large module.
-const COMPILE_PATIENCE: Duration = Duration::from_secs(300);
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time between two looks.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -169,8 +169,8 @@ pub(super) async fn finish(
         let states = states(client, &names, listed.revision).await?;
         let waits = states.iter().any(|state| state.progress == Progress::Waits);
         let compiles = states.iter().any(NodeState::may_compile);
-        let patience = if compiles { COMPILE_PATIENCE } else { PATIENCE };
-        if !waits || begun.elapsed() >= patience {
+        let timeout = if compiles { COMPILE_TIMEOUT } else { START_TIMEOUT };
+        if !waits || begun.elapsed() >= timeout {
             break states;
         }
         tokio::time::sleep(LOOK).await;

@@ -2,16 +2,47 @@
 
 use aspen_api::cluster::GetMembers;
 use aspen_client::Client;
-use aspen_command::values::shown_value;
-use aspen_command::{Exit, Failure, Outcome, Text};
-use aspen_plugin_api::requests::{
-    GetPluginStates, ListAuthors, ListPlugins, PluginEntry, PluginStatus,
-};
-use aspen_plugin_api::{InstalledManifest, Manifest, resolve};
+use aspen_command::{Columns, Exit, Failure, Outcome, Text, columns};
+use aspen_plugin_api::requests::{GetPluginStates, ListAuthors, PluginEntry, PluginStatus};
+use aspen_plugin_api::{Dependency, InstalledManifest, Manifest, resolve};
+use net_commands::list_json;
 use serde_json::{Map, Value, json};
 
-use super::nodes::{self, ask_all};
+use super::nodes::{self, NodeState, ask_all};
 use super::{plugins, texts};
+
+const PLUGIN: Columns<Listed> = columns!(|it| {
+    name: it.manifest().name,
+    enabled: it.installed.enabled,
+    version: it.manifest().version,
+    pending_version "AWAITS APPROVAL": it.pending.as_ref().map(|(new, _)| &new.manifest.version),
+    description: it.manifest().description;
+    asks_for: it.pending.as_ref().map(|(_, asked)| asked),
+    author: it.manifest().author,
+    handles: it.manifest().handles,
+    priority: it.manifest().priority,
+    kv_prefixes: it.manifest().prefixes(),
+    doc_prefixes: it.manifest().doc_prefixes,
+    permissions: it.manifest().permissions.names(),
+    services: it.manifest().services,
+    tags: it.manifest().tags,
+    dependencies: it.manifest().dependencies,
+    min_api_version: it.manifest().min_api_version,
+    fuel_limit: it.manifest().fuel_limit,
+    memory_limit: it.manifest().memory_limit,
+    execution_timeout_secs: it.manifest().execution_timeout_secs,
+    max_instances: it.manifest().max_instances,
+    wasm_hash: it.installed.wasm_hash,
+    previous_versions: it.previous,
+});
+
+/// A dependency, and whether an enabled plugin satisfies it.
+const DEPENDENCY: Columns<(Dependency, bool)> = columns!(|(needed, is_satisfied)| {
+    name: needed.name,
+    is_satisfied: is_satisfied,
+    min_version: needed.min_version,
+    optional: needed.optional,
+});
 
 /// A plugin of the cluster.
 #[derive(Clone, Debug)]
@@ -46,34 +77,6 @@ impl Listed {
     pub(super) fn manifest(&self) -> &Manifest {
         &self.installed.manifest
     }
-
-    fn json(&self) -> Value {
-        let manifest = self.manifest();
-        json!({
-            "name": manifest.name,
-            "version": manifest.version,
-            "enabled": self.installed.enabled,
-            "priority": manifest.priority,
-            "handles": manifest.handles,
-            "description": manifest.description,
-            "author": manifest.author,
-            "tags": manifest.tags,
-            "dependencies": manifest.dependencies,
-            "pending_version": self.pending.as_ref().map(|(pending, _)| &pending.manifest.version),
-        })
-    }
-
-    fn line(&self) -> String {
-        let manifest = self.manifest();
-        let state = if self.installed.enabled { "enabled" } else { "disabled" };
-        let waits = self
-            .pending
-            .as_ref()
-            .map(|(pending, _)| format!(", {} waits for approval", pending.manifest.version));
-        let description = shown_value(manifest.description.as_deref().unwrap_or("").as_bytes());
-        let waits = waits.unwrap_or_default();
-        format!("{}\t{}\t{state}{waits}\t{description}", manifest.name, manifest.version)
-    }
 }
 
 fn enabled(plugins: &[Listed]) -> impl Iterator<Item = &Manifest> {
@@ -95,10 +98,7 @@ fn find<'p>(plugins: &'p [Listed], name: &str) -> Result<&'p Listed, Failure> {
 }
 
 pub(super) fn list<'p>(plugins: impl IntoIterator<Item = &'p Listed>) -> Outcome {
-    let (shown, lines): (Vec<_>, Vec<_>) =
-        plugins.into_iter().map(|plugin| (plugin.json(), plugin.line())).unzip();
-    let outcome = Outcome::new(json!({ "count": shown.len(), "plugins": shown }), "");
-    Outcome { text: Text::lines(&lines), ..outcome }
+    Outcome::list(&PLUGIN, plugins, "no plugins")
 }
 
 pub(super) fn search(plugins: &[Listed], query: &str, tag: Option<&str>) -> Outcome {
@@ -111,10 +111,10 @@ pub(super) fn search(plugins: &[Listed], query: &str, tag: Option<&str>) -> Outc
     }))
 }
 
-fn dependents<'p>(plugins: &'p [Listed], name: &str) -> Vec<&'p str> {
+fn dependents(plugins: &[Listed], name: &str) -> Vec<String> {
     let needs = |manifest: &&Manifest| manifest.dependencies.iter().any(|one| one.name == name);
     let all = plugins.iter().map(Listed::manifest).filter(needs);
-    all.map(|manifest| manifest.name.as_str()).collect()
+    all.map(|manifest| manifest.name.clone()).collect()
 }
 
 pub(super) fn dependencies(
@@ -123,36 +123,15 @@ pub(super) fn dependencies(
     is_reverse: bool,
 ) -> Result<Outcome, Failure> {
     let Some(name) = name else {
-        let order = resolve(enabled(plugins)).order;
-        let outcome = Outcome::new(json!({ "load_order": order }), "");
-        return Ok(Outcome { text: Text::lines(&order), ..outcome });
+        return Ok(Outcome::plain_list("name", &resolve(enabled(plugins)).order, "no plugins"));
     };
     let plugin = find(plugins, name)?;
     if is_reverse {
-        let names = dependents(plugins, name);
-        let outcome = Outcome::new(json!({ "name": name, "dependents": names }), "");
-        let lines: Vec<_> = names.into_iter().map(str::to_owned).collect();
-        return Ok(Outcome { text: Text::lines(&lines), ..outcome });
+        return Ok(Outcome::plain_list("name", &dependents(plugins, name), "no plugin needs it"));
     }
-    let each = plugin.manifest().dependencies.iter().map(|needed| {
-        let is_satisfied = enabled(plugins).any(|other| needed.accepts(other));
-        let json = json!({
-            "name": needed.name,
-            "min_version": needed.min_version,
-            "optional": needed.optional,
-            "is_satisfied": is_satisfied,
-        });
-        let state = match (is_satisfied, needed.optional) {
-            (true, _) => "ok",
-            (false, true) => "missing, but optional",
-            (false, false) => "missing",
-        };
-        let floor = needed.min_version.as_deref().unwrap_or("any version");
-        (json, format!("{}\t{floor}\t{state}", needed.name))
-    });
-    let (shown, lines): (Vec<_>, Vec<_>) = each.unzip();
-    let outcome = Outcome::new(json!({ "name": name, "dependencies": shown }), "");
-    Ok(Outcome { text: Text::lines(&lines), ..outcome })
+    let each = plugin.manifest().dependencies.iter();
+    let each = each.map(|it| (it.clone(), enabled(plugins).any(|other| it.accepts(other))));
+    Ok(Outcome::list(&DEPENDENCY, each, "it needs no other plugin"))
 }
 
 pub(super) fn check(plugins: &[Listed]) -> Outcome {
@@ -174,76 +153,35 @@ pub(super) async fn info(client: &Client, name: &str) -> Result<Outcome, Failure
     let all = plugins(client).await?;
     let plugin = find(&all, name)?;
     let states = nodes::states(client, &[name.to_owned()], 0).await?;
-    let signer = match &plugin.installed.signature {
-        None => None,
-        Some(signature) => {
-            let authors = client.send(ListAuthors {}).await?.authors;
-            let known = authors.into_iter().find(|author| author.key == signature.author_pubkey);
-            Some((signature.author_pubkey.clone(), known.map(|author| author.name)))
-        }
-    };
-    let mut json = serde_json::to_value(&plugin.installed).unwrap_or_default();
-    json["kv_prefixes"] = json!(plugin.manifest().prefixes());
-    json["dependents"] = json!(dependents(&all, name));
-    json["previous_versions"] = json!(plugin.previous);
-    json["is_signer_trusted"] = json!(signer.as_ref().is_some_and(|(_, known)| known.is_some()));
-    json["pending"] = json!(plugin.pending.as_ref().map(|(pending, asked)| {
-        json!({ "version": pending.manifest.version, "asked": asked })
-    }));
-    json["nodes"] = states.iter().map(nodes::NodeState::json).collect();
-    let mut lines = described(plugin, signer);
+    let mut lines = Vec::new();
+    let mut is_trusted = false;
+    if let Some(key) = plugin.installed.signature.as_ref().map(|it| &it.author_pubkey) {
+        let authors = client.send(ListAuthors {}).await?.authors;
+        let known = authors.iter().find(|author| author.key == *key);
+        is_trusted = known.is_some();
+        lines.push(match known {
+            Some(author) => format!("signed by  {}, {key}", author.name.escape_debug()),
+            None => format!("signed by  {key}, whom the cluster does not trust"),
+        });
+    }
+    let needs: Vec<_> = plugin.manifest().dependencies.iter().map(|it| it.name.as_str()).collect();
     let dependents = dependents(&all, name);
-    lines.extend((!dependents.is_empty()).then(|| format!("needed by\t{}", dependents.join(", "))));
-    lines.extend(states.iter().map(nodes::NodeState::line));
-    Ok(Outcome::new(json, lines.join("\n")))
-}
-
-/// A plugin's manifest in lines, without what is empty.
-fn described(plugin: &Listed, signer: Option<(String, Option<String>)>) -> Vec<String> {
-    let installed = &plugin.installed;
-    let manifest = plugin.manifest();
-    let number = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
-    let signed = signer.map(|(key, known)| match known {
-        Some(name) => format!("{name}, {key}"),
-        None => format!("{key}, whom the cluster does not trust"),
-    });
-    let needs = manifest.dependencies.iter().map(|needed| needed.name.as_str());
-    let pending = plugin.pending.as_ref().map(|(pending, asked)| {
-        format!("{}: asks for {}", pending.manifest.version, asked.join(", "))
-    });
-    let rows = [
-        ("name", manifest.name.clone()),
-        ("version", manifest.version.clone()),
-        ("state", if installed.enabled { "enabled" } else { "disabled" }.to_owned()),
-        ("description", manifest.description.clone().unwrap_or_default()),
-        ("author", manifest.author.clone().unwrap_or_default()),
-        ("signed by", signed.unwrap_or_default()),
-        ("handles", manifest.handles.join(", ")),
-        ("priority", manifest.priority.to_string()),
-        ("keys under", manifest.prefixes().join(", ")),
-        ("documents under", manifest.doc_prefixes.join(", ")),
-        ("permissions", manifest.permissions.names().join(", ")),
-        ("services", manifest.services.join(", ")),
-        ("tags", manifest.tags.join(", ")),
-        ("needs", needs.collect::<Vec<_>>().join(", ")),
-        ("needs host API", manifest.min_api_version.clone().unwrap_or_default()),
-        ("fuel limit", number(manifest.fuel_limit)),
-        ("memory limit", number(manifest.memory_limit)),
-        ("timeout in s", number(manifest.execution_timeout_secs)),
-        ("instances", number(manifest.max_instances.map(u64::from))),
-        ("module", installed.wasm_hash.clone()),
-        ("earlier versions", plugin.previous.join(", ")),
-        ("waits for approval", pending.unwrap_or_default()),
-    ];
-    let rows = rows.into_iter().filter(|(_, value)| !value.is_empty());
-    rows.map(|(name, value)| format!("{name}\t{}", shown_value(value.as_bytes()))).collect()
+    lines.extend((!needs.is_empty()).then(|| format!("needs      {}", needs.join(" "))));
+    lines.extend((!dependents.is_empty()).then(|| format!("needed by  {}", dependents.join(" "))));
+    let nodes: Vec<_> = states.iter().map(NodeState::line).collect();
+    Ok(Outcome::record(&PLUGIN, plugin)
+        .with_sections(&["dependencies"], [lines.join("\n"), nodes.join("\n")])
+        .with("signature", &plugin.installed.signature)
+        .with("is_signer_trusted", is_trusted)
+        .with("blob", &plugin.installed.blob)
+        .with("dependents", dependents)
+        .with("nodes", Vec::from_iter(states.iter().map(NodeState::json))))
 }
 
 /// What every node has counted.
 pub(super) async fn metrics(client: &Client, name: Option<&str>) -> Result<Outcome, Failure> {
     if let Some(name) = name {
-        let listed = client.send(ListPlugins {}).await?.plugins;
-        find(&listed.iter().map(Listed::try_from).collect::<Result<Vec<_>, _>>()?, name)?;
+        find(&plugins(client).await?, name)?;
     }
     let members = client.send(GetMembers { asker: None }).await?;
     let mut shown = Vec::new();
@@ -264,7 +202,7 @@ pub(super) async fn metrics(client: &Client, name: Option<&str>) -> Result<Outco
             shown.push(json!({ "name": status.name, "node_id": node.0, "counts": counts }));
         }
     }
-    let outcome = Outcome::new(json!({ "plugins": shown, "silent_nodes": silent }), "");
+    let outcome = Outcome::new(list_json(shown), "").with("silent_nodes", &silent);
     let outcome = Outcome { text: Text::lines(&lines), ..outcome };
     Ok(if silent.is_empty() {
         outcome
@@ -314,12 +252,12 @@ mod tests {
     fn dependencies_are_told_in_both_directions() {
         let all = some();
         let order = dependencies(&all, None, false).unwrap().json;
-        assert_eq!(order, json!({ "load_order": ["base", "user"] }));
+        assert_eq!(order["items"], json!([{ "name": "base" }, { "name": "user" }]));
         let found = dependencies(&all, Some("user"), false).unwrap().json;
-        let satisfied = |at: usize| found["dependencies"][at]["is_satisfied"].clone();
+        let satisfied = |at: usize| found["items"][at]["is_satisfied"].clone();
         assert_eq!((satisfied(0), satisfied(1)), (json!(true), json!(false)));
         let reverse = dependencies(&all, Some("base"), true).unwrap().json;
-        assert_eq!(reverse["dependents"], json!(["user"]));
+        assert_eq!(reverse["items"], json!([{ "name": "user" }]));
         assert_eq!(dependencies(&all, Some("x"), false).unwrap_err().exit, Exit::NotFound);
     }
 

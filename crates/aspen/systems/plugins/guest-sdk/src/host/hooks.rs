@@ -1,4 +1,4 @@
-//! The hooks that `aspen hook add` creates.
+//! The hooks that `aspen hook create` creates.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

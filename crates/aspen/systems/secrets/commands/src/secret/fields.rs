@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use aspen_command::{Failure, Outcome, Text, input};
+use aspen_command::{Columns, Failure, Outcome, Text, columns, input};
 use aspen_secrets::limits::MAX_JSON_BYTES;
 use serde_json::{Map, Value, json};
 
@@ -95,25 +95,33 @@ pub(super) fn print(path: &str, found: Value, field: Option<&str>) -> Result<Out
     Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") })
 }
 
-/// The versions of a secret and its settings.
-pub(super) fn metadata_lines(about: &Value) -> Vec<String> {
-    let settings = ["current_version", "max_versions", "cas_required", "delete_version_after"];
-    let mut lines: Vec<_> =
-        settings.iter().map(|name| format!("{name}\t{}", shown(&about[*name]))).collect();
-    for (key, text) in about["custom_metadata"].as_object().into_iter().flatten() {
-        lines.push(format!("{key}\t{}", shown(text)));
-    }
-    let mut versions: Vec<_> = about["versions"].as_object().into_iter().flatten().collect();
-    versions.sort_by_key(|(number, _)| number.parse::<u64>().unwrap_or_default());
-    for (number, version) in versions {
-        let state = match (version["destroyed"].as_bool(), version["deletion_time"].as_str()) {
-            (Some(true), _) => "erased".to_owned(),
-            (_, None | Some("")) => "available".to_owned(),
-            (_, Some(time)) => format!("deleted at {time}"),
-        };
-        lines.push(format!("version {number}\t{}\t{state}", shown(&version["created_time"])));
-    }
-    lines
+const SETTINGS: Columns<Value> = columns!(|it| {
+    current_version: it["current_version"],
+    max_versions: it["max_versions"],
+    cas_required: it["cas_required"],
+    delete_version_after: it["delete_version_after"],
+});
+
+const VERSION: Columns<(u64, Value)> = columns!(|(number, it)| {
+    version: number,
+    created: it["created_time"],
+    state: match (it["destroyed"].as_bool(), it["deletion_time"].as_str()) {
+        (Some(true), _) => "erased".to_owned(),
+        (_, None | Some("")) => "available".to_owned(),
+        (_, Some(time)) => format!("deleted at {time}"),
+    },
+});
+
+/// The settings, remarks and versions of a secret. Its JSON is the document of Vault.
+pub(super) fn metadata_text(about: &Value) -> String {
+    let entries = |key: &str| about[key].as_object().cloned().unwrap_or_default().into_iter();
+    let remarks: Vec<_> =
+        entries("custom_metadata").map(|(key, text)| format!("{key}={}", shown(&text))).collect();
+    let mut versions: Vec<(u64, Value)> =
+        entries("versions").map(|(number, it)| (number.parse().unwrap_or_default(), it)).collect();
+    versions.sort_by_key(|(number, _)| *number);
+    let sections = [remarks.join("\n"), Outcome::list(&VERSION, versions, "").section()];
+    Outcome::record(&SETTINGS, about).with_sections(&[], sections).section()
 }
 
 #[cfg(test)]

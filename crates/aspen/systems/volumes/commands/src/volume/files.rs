@@ -8,17 +8,27 @@ use std::sync::atomic::Ordering;
 
 use aspen_api::ApiError;
 use aspen_client::Client;
-use aspen_command::{Failure, Outcome, input};
+use aspen_command::{Columns, Failure, Globals, Outcome, Session, columns, input, list_pages};
 use aspen_volumes::limits::CHUNK_BYTES;
 use aspen_volumes::*;
 use clap::Args;
 use net_commands::input::{text_or_base64, unreadable};
 use net_commands::{Exit, Text, aborted_by_signal};
-use net_console::{Table, size};
+use net_console::size;
 use net_types::Progress;
 use serde_json::json;
 
-use super::{date, owner};
+use super::owner;
+
+const FILE: Columns<Child> = columns!(|Child { name, inode }| {
+    kind: inode.kind.name(),
+    mode: format!("{:04o}", inode.mode),
+    uid: inode.uid,
+    gid: inode.gid,
+    size_bytes: (!inode.is_folder()).then_some(inode.size),
+    modified_at_ms: inode.modified.unix_ms(),
+    name: text_or_base64(name),
+});
 
 #[derive(Debug, Args)]
 pub(crate) struct Transfer {
@@ -29,10 +39,6 @@ pub(crate) struct Transfer {
     /// The file on this machine, or - for stdin and stdout.
     #[arg(default_value = "-")]
     file: PathBuf,
-    #[arg(from_global)]
-    json: bool,
-    #[arg(from_global)]
-    quiet: bool,
 }
 
 async fn find(volume: &VolumeClient, entry: &Entry) -> Result<Option<Inode>, ApiError> {
@@ -65,46 +71,21 @@ async fn resolve(volume: &VolumeClient, path: &Path, creates: bool) -> Result<u6
 pub(super) async fn list(client: &Client, name: &str, path: &Path) -> Result<Outcome, Failure> {
     let (volume, _) = VolumeClient::open(client.clone(), name).await?;
     let folder = resolve(&volume, path, false).await?;
-    let mut pages = client.pages(ListFolder { volume: volume.id(), folder, after: None });
-    let mut table = Table::new(&["KIND", "MODE", "OWNER", " SIZE", "MODIFIED", "NAME"]);
-    let mut all = Vec::new();
-    while let Some(page) = pages.next().await {
-        for Child { name, inode } in page?.children {
-            let kind = inode.kind.name();
-            let mode = format!("{:04o}", inode.mode);
-            let bytes = (!inode.is_folder()).then_some(inode.size);
-            let modified = inode.modified.unix_ms();
-            all.push(json!({
-                "name": text_or_base64(&name), "kind": kind, "mode": mode, "uid": inode.uid, "gid": inode.gid,
-                "size_bytes": bytes, "modified_at_ms": modified,
-            }));
-            let name = aspen_api::Key::new(name).map(|name| name.to_string()).unwrap_or_default();
-            let owner = format!("{}:{}", inode.uid, inode.gid);
-            table.row([
-                kind.into(),
-                mode,
-                owner,
-                bytes.map(size).unwrap_or_default(),
-                date(modified),
-                name,
-            ]);
-        }
-    }
-    Ok(Outcome::new(
-        json!({ "count": all.len(), "files": all }),
-        table.lines(usize::MAX).join("\n"),
-    ))
+    let list = ListFolder { volume: volume.id(), folder, after: None };
+    list_pages(client, list, usize::MAX, &FILE, "the folder is empty", |page| (page.children, 0))
+        .await
 }
 
 impl Transfer {
     /// Shows the progress of a transfer, and ends it on Ctrl-C.
     async fn watch(
         &self,
+        globals: &Globals,
         progress: &Progress,
         work: impl Future<Output = Result<(), Failure>>,
     ) -> Result<Outcome, Failure> {
         tokio::select! {
-            done = net_console::watch(self.json || self.quiet, progress, work) => done?,
+            done = net_console::watch(globals.json || globals.quiet, progress, work) => done?,
             aborted = aborted_by_signal() => aborted?,
         }
         let bytes = progress.done.load(Ordering::Relaxed);
@@ -113,7 +94,8 @@ impl Transfer {
         Ok(Outcome::new(value, format!("wrote {}", size(bytes))))
     }
 
-    pub(super) async fn put(&self, client: &Client) -> Result<Outcome, Failure> {
+    pub(super) async fn put(&self, session: &Session) -> Result<Outcome, Failure> {
+        let client = session.client()?;
         let ends_with_name = !self.path.as_os_str().as_bytes().ends_with(b"/");
         let parts = self.path.parent().zip(self.path.file_name()).filter(|_| ends_with_name);
         let (folder, name) =
@@ -140,7 +122,7 @@ impl Transfer {
                 .await?;
             Ok(())
         };
-        let stored = self.watch(&progress, store).await;
+        let stored = self.watch(&session.globals, &progress, store).await;
         if stored.is_err() {
             // The first error matters more.
             let _ = volume.change(Change::Remove { entry: from, is_folder: false }).await;
@@ -185,24 +167,30 @@ impl Transfer {
         Ok(())
     }
 
-    pub(super) async fn get(&self, client: &Client) -> Result<Outcome, Failure> {
+    pub(super) async fn get(&self, session: &Session) -> Result<Outcome, Failure> {
+        let client = session.client()?;
         let is_stdout = self.file == Path::new("-");
         let progress = &Progress::default();
-        if is_stdout && self.json {
+        if is_stdout && session.globals.json {
             return Err(Failure::usage("with --json, name a file on this machine"));
         }
         let (volume, _) = VolumeClient::open(client.clone(), &self.name).await?;
         let inode = resolve(&volume, &self.path, false).await?;
         if is_stdout {
             let done = self
-                .watch(progress, read(&volume, inode, &mut std::io::stdout(), progress))
+                .watch(
+                    &session.globals,
+                    progress,
+                    read(&volume, inode, &mut std::io::stdout(), progress),
+                )
                 .await?;
             return Ok(Outcome { text: Text::Written, ..done });
         }
         let unusable =
             |error| Failure::usage(format!("cannot create {}: {error}", self.file.display()));
         let mut file = std::fs::File::create_new(&self.file).map_err(unusable)?;
-        let done = self.watch(progress, read(&volume, inode, &mut file, progress)).await;
+        let done =
+            self.watch(&session.globals, progress, read(&volume, inode, &mut file, progress)).await;
         done.inspect_err(|_| drop(std::fs::remove_file(&self.file)))
     }
 }

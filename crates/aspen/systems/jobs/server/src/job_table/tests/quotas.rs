@@ -1,4 +1,4 @@
-//! One team's jobs leave room for the jobs of others.
+//! One team's jobs leave space for the jobs of others.
 
 use aspen_api::ErrorCode;
 use aspen_jobs::limits::{MAX_JOB_TYPES, MAX_OPEN_JOBS};

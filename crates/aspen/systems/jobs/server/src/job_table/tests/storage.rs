@@ -115,11 +115,11 @@ fn archives_count_once_and_for_a_day_although_their_job_is_removed() {
     };
     assert_eq!(
         [0, 0, 1].map(|at| reserve(&mut world, at)),
-        [Ok(true), Ok(true), Err(ErrorCode::TooLarge)]
+        [Ok(true), Ok(true), Err(ErrorCode::QuotaExceeded)]
     );
     world.end(&attempts[0], Outcome::Completed { result: Bytes::new() });
     world.turn(|world| world.job_table.remove(&attempts[0].id, u64::MAX).unwrap());
-    assert_eq!(reserve(&mut world, 1), Err(ErrorCode::TooLarge));
+    assert_eq!(reserve(&mut world, 1), Err(ErrorCode::QuotaExceeded));
     world.job_table.now_ms += 86_400_000;
     world.job_table.limit_storage(LIMIT, None);
     assert_eq!(reserve(&mut world, 1), Ok(true));

@@ -36,7 +36,7 @@ fn group(repo: &RepoName) -> &str {
     repo.as_str().split('/').next().unwrap_or_default()
 }
 
-/// `QUOTA_EXCEEDED` if the group of a new repository has its share of all repositories.
+/// `QUOTA_EXCEEDED` if the group of a new repository has its quota of all repositories.
 pub(crate) fn check_count(new: &RepoName, all: &[RepoName]) -> ApiResult<()> {
     let own = all.iter().filter(|other| group(other) == group(new)).count();
     let limit = QuotaRule::FourFifths.limit(own as u64, MAX_REPOS.saturating_sub(all.len()) as u64);
@@ -49,7 +49,7 @@ pub(crate) fn check_count(new: &RepoName, all: &[RepoName]) -> ApiResult<()> {
     Ok(())
 }
 
-/// Raises an account to so many bytes. `QUOTA_EXCEEDED` if its share is full.
+/// Raises an account to so many bytes. `QUOTA_EXCEEDED` if its quota is full.
 fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
     let advice = "Use another member, remove repositories, or enlarge the disk";
     let full = |over: OverQuota| {
@@ -72,7 +72,7 @@ impl UploadShare {
         Self { account: team.map(|team| site.room.account(team)), node: site.mesh.node_id() }
     }
 
-    /// `QUOTA_EXCEEDED` if the share has no room for the largest piece of an object. The whole object need not
+    /// `QUOTA_EXCEEDED` if the quota has no space for the largest piece of an object. The whole object need not
     /// fit: the node may have most of its pieces from an earlier version or attempt.
     pub(crate) fn check(&self, object_bytes: u64) -> ApiResult<()> {
         let Some(account) = &self.account else { return Ok(()) };
@@ -96,7 +96,7 @@ impl Scratch {
         Arc::new(Self { path, account })
     }
 
-    /// Notes that the folder has so many bytes. `QUOTA_EXCEEDED` if its share is full.
+    /// Notes that the folder has so many bytes. `QUOTA_EXCEEDED` if its quota is full.
     pub(crate) fn count(&self, bytes: u64) -> ApiResult<()> {
         self.account.as_ref().map_or(Ok(()), |account| grow(&mut lock(account), bytes).map(drop))
     }
@@ -140,7 +140,7 @@ impl Caches {
         change(lock(&self.accounts).entry(cache.to_owned()).or_insert_with(new))
     }
 
-    /// Counts a cache that is about to get all packs of a repository. `QUOTA_EXCEEDED` if its share is full.
+    /// Counts a cache that is about to get all packs of a repository. `QUOTA_EXCEEDED` if its quota is full.
     pub(crate) fn reserve(&self, cache: &Path, repo: &Repo) -> ApiResult<Pending> {
         self.with(cache, repo, |account| grow(account, repo.bytes))
     }

@@ -1,4 +1,4 @@
-//! What one team's commands cannot take from other teams: room on the disk, jobs, and schedules.
+//! What one team's commands cannot take from other teams: space on the disk, jobs, and schedules.
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -39,14 +39,17 @@ fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
     has(&packed.stderr, "cannot store its artifacts: the team a would exceed its quota");
 
     let data = "x".repeat(80_000);
-    assert_eq!(run(&a, "job schedule one --every 1h -- echo", &[&data]).code, 0);
-    has(&run(&a, "job schedule two --every 1h -- echo", &[&data]).stderr, "would exceed its quota");
-    for line in ["one --every 1h -- true", "show one", "pause one", "run one", "rm one"] {
+    assert_eq!(run(&a, "job schedule create one --every 1h -- echo", &[&data]).code, 0);
+    has(
+        &run(&a, "job schedule create two --every 1h -- echo", &[&data]).stderr,
+        "would exceed its quota",
+    );
+    for line in ["create one --every 1h -- true", "show one", "pause one", "run one", "rm one"] {
         has(&run(&b, &format!("job schedule {line}"), &[]).stderr, "belongs to the team a");
     }
     assert!(!run(&b, "job schedule ls", &[]).text().contains("one"));
     assert_eq!(run(&b, "job run --order-key schedule/one -- true", &[]).code, 5);
-    assert_eq!(run(&b, "job schedule two --every 1h -- true", &[]).code, 0);
+    assert_eq!(run(&b, "job schedule create two --every 1h -- true", &[]).code, 0);
     assert_eq!(run(&b, "job run -- echo hello", &[]).text(), "hello\n");
     assert_eq!(run(&a, "job schedule rm one", &[]).code, 0);
 }
@@ -70,7 +73,7 @@ fn a_team_reaches_only_its_own_commands_and_a_worker_runs_those_of_all() {
     run(&a, "job run --detach --order-key o --delay 9d -- true");
     cli.run(&words("job run --detach --delay 9d -- true"));
     assert_eq!(run(&b, "job run --idempotency-key k --order-key o -- echo b").text(), "b\n");
-    for verb in ["show", "logs", "wait", "cancel", "retry", "rm", "submit shell --after"] {
+    for verb in ["show", "logs", "wait", "cancel", "retry", "rm --yes", "submit shell --after"] {
         for id in ["shell-1", "shell-3"] {
             let refused = run(&b, &format!("job {verb} {id}"));
             assert!(refused.stderr.contains("does not belong to the team b"), "{}", refused.stderr);
@@ -88,11 +91,11 @@ fn a_team_reaches_only_its_own_commands_and_a_worker_runs_those_of_all() {
     }
     assert_eq!(cli.run(&words("job logs shell-1")).text(), "a\n");
 
-    // Neither a job without room nor a duplicate leaves a blob behind.
+    // Neither a job without space nor a duplicate leaves a blob behind.
     let script = folder.path().join("large.sh");
     std::fs::write(&script, "#".repeat(5 << 20)).unwrap();
     let line = format!("job run --detach --file {}", script.display());
     assert!(run(&a, &line).stderr.contains("would exceed its quota"));
     assert_eq!(run(&a, &format!("{line} --idempotency-key k")).text().trim(), "shell-1");
-    assert_eq!(cli.json(&words("blob ls")).json(), json!([]));
+    assert_eq!(cli.json(&words("blob ls")).json()["items"], json!([]));
 }

@@ -1,4 +1,4 @@
-//! Which team's share of the room for blobs each way of storing uses.
+//! Which team's quota of the space for blobs each way of storing uses.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -18,7 +18,7 @@ use crate::s3::{CLIENT, python};
 /// The teams of all blobs; `-` for none.
 fn teams(cli: &Cli) -> BTreeSet<String> {
     let listed = cli.json(&["blob", "ls"]).json();
-    let blobs = listed.as_array().unwrap().iter();
+    let blobs = listed["items"].as_array().unwrap().iter();
     blobs.map(|blob| blob["team"].as_str().unwrap_or("-").to_owned()).collect()
 }
 
@@ -72,7 +72,7 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     run(("merger", "repo-write:"), &format!("repo patch merge 1 --repo {APP}"), b"");
 
     run(("events", "log-write:a"), "log append a", b"an event");
-    let log = cli.json(&["log", "status", "a"]).json();
+    let log = cli.json(&["log", "show", "a"]).json();
     assert_eq!(log["team"], "events", "{log}");
 
     put_object(&node, "objects", 9);

@@ -499,7 +499,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
         let path = file.path().to_str().unwrap();
-        let line = ["aspen", "start", "--config", path].into_iter().chain(flags.iter().copied());
+        let line = ["aspen", "--config", path].into_iter().chain(flags.iter().copied());
         Settings::read(line.map(OsString::from).collect())
     }
 

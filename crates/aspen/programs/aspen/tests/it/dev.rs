@@ -60,7 +60,10 @@ impl Dev {
         for node in nodes {
             assert!(!Path::new("/proc").join(&node).exists(), "process {node} is left");
         }
-        assert_eq!(files(self.folder.path()), Vec::<String>::new(), "left behind");
+        // The choice of the context stays, so that later commands fail.
+        let mut left = files(self.folder.path());
+        left.retain(|file| !file.ends_with("config/aspen/context"));
+        assert_eq!(left, Vec::<String>::new(), "left behind");
         assert!(!self.text.contains('\x1b') && !errors.contains('\x1b'), "{}{errors}", self.text);
         (status.code().unwrap(), errors)
     }
@@ -201,6 +204,7 @@ fn a_ticket_that_was_exported_for_another_cluster_is_taken_account_of() {
     assert!(dev.text.contains("ASPEN_TICKET is set"), "{}", dev.text);
     for words in tried(&dev.text) {
         let mut command = isolated(cli::program());
+        in_folder(&mut command, dev.folder.path());
         command.env("ASPEN_TICKET", "/nonexistent/ticket").args(&words);
         let ran = Ran::finish(command, b"");
         assert_eq!(ran.code, 0, "{words:?}: {}", ran.stderr);

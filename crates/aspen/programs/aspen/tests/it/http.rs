@@ -66,7 +66,7 @@ fn health_and_metrics_are_served_on_loopback() {
 }
 
 #[test]
-fn a_door_without_descriptors_answers_again_once_there_are_some() {
+fn a_listener_without_descriptors_answers_again_once_there_are_some() {
     let folder = TempDir::new().unwrap();
     let mut node = Node::start_under(folder.path(), "-n 64", &[]);
     let addr = node.field("http");
@@ -100,7 +100,7 @@ fn a_node_stops_although_a_request_does_not_end() {
     });
     let (status, log) = node.stop();
     assert!(status.success(), "{log}");
-    assert!(log.contains("some connections of doors were still open"), "{log}");
+    assert!(log.contains("some connections of listeners were still open"), "{log}");
     assert!(matches!(open.read(&mut [0; 1]), Ok(0) | Err(_)));
 }
 

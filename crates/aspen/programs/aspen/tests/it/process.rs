@@ -99,16 +99,15 @@ impl Node {
 
     /// Starts a node in the place of a shell that has done something.
     pub(crate) fn start_after(folder: &Path, shell: &str, flags: &[&str]) -> Self {
-        let node = program();
         let mut command = isolated(Path::new("sh"));
         command.arg("-c").arg(format!("{shell}; exec \"$0\" \"$@\""));
-        command.arg(node.get_program()).arg("--data-dir").arg(folder).args(flags);
+        command.arg(crate::cli::program()).args(["start", "--data-dir"]).arg(folder).args(flags);
         Self::spawn(command, folder).unwrap()
     }
 
     /// Starts a new node with `init` or `join`, and waits until that has finished.
     pub(crate) fn set_up(folder: &Path, words: &[&str]) -> Self {
-        let mut command = program();
+        let mut command = aspen();
         let port = first_port(folder).unwrap();
         command.args(words).args(["--bind-port", &port, "--data-dir"]).arg(folder);
         command.env("ASPEN_LOG", "info,openraft=warn,s3s=off,h2=off");

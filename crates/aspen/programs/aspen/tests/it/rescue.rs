@@ -141,17 +141,17 @@ fn the_last_member_continues_alone_and_grows_again() {
         let count = own.json(&["kv", "count", "app/", "--consistency", "stale"]);
         (count.json()["count"] == 20).then_some(())
     });
-    let running = recover(&path, &["--i-have-lost-quorum"]);
+    let running = recover(&path, &["--yes"]);
     assert_ne!(running.code, 0, "the node runs");
     third.kill();
-    let needless = recover(&path, &["--i-have-lost-quorum"]);
+    let needless = recover(&path, &["--yes"]);
     assert_ne!(needless.code, 0, "the others write without it");
     assert!(needless.stderr.contains("the quorum is not lost"), "{}", needless.stderr);
     first.kill();
     second.kill();
 
     assert_ne!(recover(&path, &[]).code, 0, "the loss must be said");
-    let recovered = recover(&path, &["--i-have-lost-quorum"]);
+    let recovered = recover(&path, &["--yes"]);
     assert_eq!(recovered.code, 0, "{}", recovered.stderr);
     assert!(recovered.stderr.contains("cluster lost"), "{}", recovered.stderr);
     let survivor = Node::start(&path, &TIMING).unwrap();

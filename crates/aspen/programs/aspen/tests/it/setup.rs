@@ -54,10 +54,9 @@ impl Machine {
     fn node(&self, words: &[&str]) -> Command {
         let mut command = self.command(crate::cli::program());
         // The folder is named, since the machine of the tests may have the package.
+        command.args(words.first().is_none_or(|word| word.starts_with('-')).then_some("start"));
         command.args(words).env("ASPEN_DATA_DIR", self.data()).env_remove("ASPEN_BACKUP_KEY_FILE");
-        if words.is_empty() {
-            command.arg("start");
-        } else {
+        if !words.is_empty() {
             command.args(["--host", &self.host, "--machine", &self.host]);
         }
         command

@@ -1,5 +1,5 @@
-//! The S3 listener with 16 clients, beside SeaweedFS for small uploads, and else beside s3s-fs, which keeps objects
-//! as plain files.
+//! The S3 listener with 16 clients, beside SeaweedFS for small uploads, and else beside s3s-fs, which keeps
+//! objects as plain files.
 //!
 //! Each object of ours is synced to the disk before the answer; both peers leave that to the system.
 

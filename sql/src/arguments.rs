@@ -1,4 +1,5 @@
-//! The arguments of a function in `FROM`. DataFusion computes them while it plans, so `exact` does not see them.
+//! The arguments of a function in `FROM`. DataFusion computes them while it plans, so `exact` does not see
+//! them.
 
 use std::ops::ControlFlow;
 

@@ -1,5 +1,5 @@
-//! Keeps the imitation of `pg_catalog` away from data. Its parser replaces difficult subqueries by `NULL` and drops
-//! `COLLATE`, and its functions answer only well enough for drivers.
+//! Keeps the imitation of `pg_catalog` away from data. Its parser replaces difficult subqueries by `NULL` and
+//! drops `COLLATE`, and its functions answer only well enough for drivers.
 
 use std::ops::ControlFlow::{self, Continue};
 

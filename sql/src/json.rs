@@ -1,5 +1,5 @@
-//! Lets `->` and `->>` fail where the library would give `NULL`, as for a missing field, or another element: for
-//! numbers that do not fit, for JSON beyond its parser's limits, and for a text as a position.
+//! Lets `->` and `->>` fail where the library would give `NULL`, as for a missing field, or another element:
+//! for numbers that do not fit, for JSON beyond its parser's limits, and for a text as a position.
 
 use std::sync::Arc;
 

@@ -88,7 +88,8 @@ fn socket(descriptor: impl AsFd) -> io::Result<UnixStream> {
 
 /// Afterwards the process can open no file and no socket, and gives way to its node.
 fn confine() -> io::Result<()> {
-    // The first call reads a file. Without its result, DataFusion maps a new stack for each walk through a plan.
+    // The first call reads a file. Without its result, DataFusion maps a new stack for each walk through a
+    // plan.
     stacker::remaining_stack();
     // Some containers and service units forbid these two. The limits below hold without them.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");

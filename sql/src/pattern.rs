@@ -1,8 +1,8 @@
 //! PostgreSQL's regular expressions ("POSIX Regular Expressions" in its manual), without back references and
 //! lookaround.
 //!
-//! Libraries take the first alternative that matches, where PostgreSQL takes the longest match. So the library only
-//! finds the start of a match. [`spans`] chooses its end and its groups.
+//! Libraries take the first alternative that matches, where PostgreSQL takes the longest match. So the library
+//! only finds the start of a match. [`spans`] chooses its end and its groups.
 
 mod classes;
 mod spans;

@@ -1,7 +1,8 @@
 //! Keeps each `ORDER BY`, `LIMIT` and `OFFSET` where the user wrote it, as PostgreSQL does.
 //!
 //! DataFusion drops a sort unless it knows that a later step needs the order, and it does not know that of
-//! `array_agg` or `row_number() OVER ()`. It also moves a later sort below an `OFFSET`, which then skips other rows.
+//! `array_agg` or `row_number() OVER ()`. It also moves a later sort below an `OFFSET`, which then skips other
+//! rows.
 
 use std::fmt;
 use std::sync::Arc;

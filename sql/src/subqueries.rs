@@ -114,8 +114,8 @@ fn check_aggregate(call: &Expr) -> Result<()> {
     Ok(())
 }
 
-/// An aggregate without `GROUP BY` has a row even without input. DataFusion's join for such a subquery has none,
-/// and it ignores `OFFSET`.
+/// An aggregate without `GROUP BY` has a row even without input. DataFusion's join for such a subquery has
+/// none, and it ignores `OFFSET`.
 fn check_join(expression: &Expr) -> Result<TreeNodeRecursion> {
     let subquery = match expression {
         Expr::Exists(test) => &test.subquery,

@@ -55,8 +55,8 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     }))
 }
 
-/// Refuses to order arrays and rows. A `NULL` within them is the largest value in PostgreSQL. In Arrow it is the
-/// least for a comparison, and follows `NULLS FIRST` for a sort.
+/// Refuses to order arrays and rows. A `NULL` within them is the largest value in PostgreSQL. In Arrow it is
+/// the least for a comparison, and follows `NULLS FIRST` for a sort.
 pub(super) fn ensure_not_ordered(node: &LogicalPlan) -> Result<()> {
     let is_key = match node {
         LogicalPlan::Sort(step) => has_parts(keys(&step.expr), step.input.schema()),

@@ -1,4 +1,5 @@
-//! Texts that are read as bytes ("Binary Data Types" in PostgreSQL's manual). Arrow takes `\x61` for four bytes.
+//! Texts that are read as bytes ("Binary Data Types" in PostgreSQL's manual). Arrow takes `\x61` for four
+//! bytes.
 
 use std::sync::Arc;
 

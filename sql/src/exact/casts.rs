@@ -22,7 +22,8 @@ fn may_round(from: &DataType, to: &DataType) -> bool {
     holds(to, DataType::is_decimal) && holds(from, |it| it.is_string() || it.is_floating())
 }
 
-/// Casts the integers that are numerics in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its fraction.
+/// Casts the integers that are numerics in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its
+/// fraction.
 pub(super) fn as_numeric(expression: Expr) -> Transformed<Expr> {
     let digits = match &expression {
         Expr::ScalarFunction(call) if call.name() == "factorial" => 20,
@@ -92,7 +93,8 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         Expr::Case(case) => {
             read_texts(case, inputs)?;
-            // Until then it claims the type of its first branch, and the rules for its parents need the true one.
+            // Until then it claims the type of its first branch, and the rules for its parents need the true
+            // one.
             return TypeCoercionRewriter::new(inputs).f_up(expression);
         }
         _ => return Ok(Transformed::no(expression)),

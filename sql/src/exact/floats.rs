@@ -1,4 +1,5 @@
-//! Floats beside numerics. DataFusion rounds a float to compare it with a numeric. As in PostgreSQL, the float wins.
+//! Floats beside numerics. DataFusion rounds a float to compare it with a numeric. As in PostgreSQL, the float
+//! wins.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
@@ -59,8 +60,8 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     Ok(Transformed::yes(expression))
 }
 
-/// Whether the operands are a text of a row and literals that floats hold, as in `value->>'c' > 21.5`. PostgreSQL
-/// has no such comparison. DataFusion would let the text have only the digits of the literal.
+/// Whether the operands are a text of a row and literals that floats hold, as in `value->>'c' > 21.5`.
+/// PostgreSQL has no such comparison. DataFusion would let the text have only the digits of the literal.
 fn reads_text(values: &[&mut Expr], inputs: &DFSchema) -> bool {
     let is_text =
         |it: &Expr| it.any_column_refs() && it.get_type(inputs).is_ok_and(|of| of.is_string());

@@ -49,7 +49,8 @@ pub(crate) enum Check {
     Bin,
     /// `NULL` for a list that holds one, and otherwise false.
     Unknown,
-    /// Writes a float or a text as a number without an exponent. A float gets its shortest form: 8.03, not 8.0299.
+    /// Writes a float or a text as a number without an exponent. A float gets its shortest form: 8.03, not
+    /// 8.0299.
     Plain,
     /// Splits a duration into days and a rest, as PostgreSQL does.
     Days,

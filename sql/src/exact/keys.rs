@@ -22,8 +22,8 @@ pub(super) fn compute_first(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     }
 }
 
-/// DataFusion proves that rows are sorted from the range of each operand in a key. It knows none for most calls,
-/// and then rejects its own plan.
+/// DataFusion proves that rows are sorted from the range of each operand in a key. It knows none for most
+/// calls, and then rejects its own plan.
 fn of_sorts(mut node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let mut keys = Keys::default();
     if let LogicalPlan::Sort(step) = &mut node {

@@ -59,7 +59,8 @@ fn search((list, element): (&Expr, &DataType), (value, of): (&Expr, &DataType)) 
     array_has(if needs_texts { texts() } else { list.clone() }, value.clone())
 }
 
-/// `IN` takes an item for a constant if it gives a single value for no rows, as a `CASE` does. A check gives none.
+/// `IN` takes an item for a constant if it gives a single value for no rows, as a `CASE` does. A check gives
+/// none.
 pub(super) fn keep_variable(mut expression: Expr) -> Rewritten<Expr> {
     let items = match &mut expression {
         Expr::InList(test) => &mut test.list,

@@ -125,7 +125,8 @@ pub(super) fn compute(
     Ok(Arc::new(rows.collect::<Result<Decimal256Array>>()?.with_data_type(to.clone())))
 }
 
-/// For a narrow and a wide factor, DataFusion would give both the same decimals, and so double those of the product.
+/// For a narrow and a wide factor, DataFusion would give both the same decimals, and so double those of the
+/// product.
 fn widen_factors(product: &mut BinaryExpr, inputs: &DFSchema) -> Result<bool> {
     let types = [product.left.get_type(inputs)?, product.right.get_type(inputs)?];
     let (true, [Some(left), Some(right)]) = (

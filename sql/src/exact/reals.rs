@@ -1,7 +1,8 @@
 //! A `real` beside other numbers.
 //!
 //! As in PostgreSQL ("Type Conversion" in its manual), values that stand for each other become `real`, unless
-//! one is a `float8`, and the operands of an operator become `float8`. DataFusion does the opposite for integers.
+//! one is a `float8`, and the operands of an operator become `float8`. DataFusion does the opposite for
+//! integers.
 
 use datafusion::arrow::datatypes::DataType::{self, Float32, Float64};
 use datafusion::common::DFSchema;

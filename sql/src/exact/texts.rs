@@ -1,5 +1,5 @@
-//! Values within texts. Arrow writes `1.0`, `1e20` and `2026-01-31T10:00:00Z`, where PostgreSQL writes `1`, `1e+20`
-//! and `2026-01-31 10:00:00+00`.
+//! Values within texts. Arrow writes `1.0`, `1e20` and `2026-01-31T10:00:00Z`, where PostgreSQL writes `1`,
+//! `1e+20` and `2026-01-31 10:00:00+00`.
 
 use std::sync::Arc;
 
@@ -105,7 +105,8 @@ pub(crate) fn as_texts(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     })
 }
 
-/// The shortest digits that give the float back. It gets an exponent if it has more than `digits` before the point.
+/// The shortest digits that give the float back. It gets an exponent if it has more than `digits` before the
+/// point.
 fn float(value: impl std::fmt::Display + std::fmt::LowerExp, digits: u32) -> String {
     let short = format!("{value:e}");
     match short.split_once('e').and_then(|(first, power)| Some((first, power.parse::<i64>().ok()?)))

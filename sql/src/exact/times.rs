@@ -113,7 +113,8 @@ pub(super) fn unify(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
     add_zones(values, inputs, |types| zoned(types.iter()))
 }
 
-/// The type of the dates and times in a call such as `generate_series`. Dates alone get a zone, as in PostgreSQL.
+/// The type of the dates and times in a call such as `generate_series`. Dates alone get a zone, as in
+/// PostgreSQL.
 pub(crate) fn preferred_type(types: &[DataType]) -> Option<DataType> {
     let local = || types.iter().find(|of| matches!(of, DataType::Timestamp(..))).cloned();
     let utc = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));

@@ -1,4 +1,5 @@
-//! The distance of a `RANGE`, and the default of `lag` and `lead`. DataFusion casts both to the type of a column.
+//! The distance of a `RANGE`, and the default of `lag` and `lead`. DataFusion casts both to the type of a
+//! column.
 
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 use datafusion::common::tree_node::Transformed;

@@ -93,7 +93,8 @@ pub(super) fn adapt_literal(literal: &mut Expr) -> ControlFlow<&'static str> {
             else {
                 return Break("a number of more than 76 digits without a type. Add ::float");
             };
-            // `1e3` would get a negative scale, which Arrow's operators mishandle. The point keeps it a numeric.
+            // `1e3` would get a negative scale, which Arrow's operators mishandle. The point keeps it a
+            // numeric.
             if text.contains(['e', 'E']) {
                 *text = digits.to_string();
                 text.extend((!text.contains('.')).then_some('.'));

@@ -1,5 +1,5 @@
-//! Refuses `USING` and `NATURAL`. DataFusion does not merge their columns: the plain name may mean the column of
-//! either side, or one of an outer query.
+//! Refuses `USING` and `NATURAL`. DataFusion does not merge their columns: the plain name may mean the column
+//! of either side, or one of an outer query.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 

@@ -1,4 +1,5 @@
-//! The names of result columns without `AS`. Keys and outer queries refer to them, so they must be PostgreSQL's.
+//! The names of result columns without `AS`. Keys and outer queries refer to them, so they must be
+//! PostgreSQL's.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -12,8 +13,8 @@ use super::orders::{bare_name, column, folded};
 /// Stands for the name that `(SELECT * ..)` takes from a table. SQL has no empty names.
 const UNKNOWN: &str = "";
 
-/// Names the column of `count(*)` or `key::text`. In place of `?column?` or a shared name, it gives the formula.
-/// DataFusion's own names may equal a column's, and it does not always find them for `ORDER BY 1`.
+/// Names the column of `count(*)` or `key::text`. In place of `?column?` or a shared name, it gives the
+/// formula. DataFusion's own names may equal a column's, and it does not always find them for `ORDER BY 1`.
 pub(super) fn assign(items: &mut [SelectItem]) {
     let names: Vec<_> = items.iter().map(of_item).collect();
     let choose = |(item, name): (&SelectItem, &Option<String>)| {

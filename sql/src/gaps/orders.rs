@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::parser::Parser;
 
 use super::casts::{cast, number_in};
 
-/// Removes the parentheses of `(SELECT ..) ORDER BY .. LIMIT ..`. As in PostgreSQL, the clauses within and after
-/// them belong to one query.
+/// Removes the parentheses of `(SELECT ..) ORDER BY .. LIMIT ..`. As in PostgreSQL, the clauses within and
+/// after them belong to one query.
 pub(super) fn flatten(query: &mut Query) -> ControlFlow<&'static str> {
     fn merge<T>(outer: &mut Option<T>, inner: &mut Option<T>) -> ControlFlow<&'static str> {
         if outer.is_some() && inner.is_some() {

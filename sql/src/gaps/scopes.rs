@@ -55,7 +55,8 @@ fn check_body(body: &SetExpr) -> ControlFlow<&'static str> {
     }
 }
 
-/// In PostgreSQL only a plain key means a result column. DataFusion prefers those to the outer row's everywhere.
+/// In PostgreSQL only a plain key means a result column. DataFusion prefers those to the outer row's
+/// everywhere.
 fn check_aliases(select: &Select) -> ControlFlow<&'static str> {
     let aliases: Vec<_> = select.projection.iter().filter_map(new_name).collect();
     let mut keys = Vec::new();

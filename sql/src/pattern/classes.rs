@@ -46,7 +46,8 @@ pub(super) fn shorthand(letter: char) -> Option<ClassUnicode> {
     Some(class)
 }
 
-/// The letters with their capital and small forms. Unicode's case folding would also find the Kelvin sign for `k`.
+/// The letters with their capital and small forms. Unicode's case folding would also find the Kelvin sign for
+/// `k`.
 pub(super) fn in_both_cases(first: char, last: char) -> ClassUnicode {
     fn single(mut form: impl ExactSizeIterator<Item = char>) -> Option<char> {
         if form.len() == 1 { form.next() } else { None }

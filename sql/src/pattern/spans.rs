@@ -1,6 +1,8 @@
-//! Which part of a text each part of a pattern takes ("Regular Expression Matching Rules" in PostgreSQL's manual).
+//! Which part of a text each part of a pattern takes ("Regular Expression Matching Rules" in PostgreSQL's
+//! manual).
 //!
-//! Nothing backtracks: a node maps the positions where it may start to those where it may then end, or the reverse.
+//! Nothing backtracks: a node maps the positions where it may start to those where it may then end, or the
+//! reverse.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

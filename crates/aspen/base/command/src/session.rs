@@ -222,8 +222,8 @@ impl Session {
         Ok(self.cluster.get_or_init(|| Cluster { client, target, source, login, saved }))
     }
 
-    /// The settings of the chosen mesh; `None` if a cluster is chosen. Fails if a cluster is chosen and the user
-    /// has typed options for a mesh. `--node` is allowed if it `names_member`.
+    /// The settings of the chosen mesh; `None` if a cluster is chosen. Fails if a cluster is chosen and the
+    /// user has typed options for a mesh. `--node` is allowed if it `names_member`.
     pub fn mesh(&self, names_member: bool) -> Result<Option<Paths>, Failure> {
         let node = self.mesh_options.node.clone().filter(|_| !names_member);
         let is_for_mesh =

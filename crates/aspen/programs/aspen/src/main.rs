@@ -32,7 +32,8 @@ const LINKS: [(&str, &str); 3] =
     [("aspen-node", "start"), ("aspen-fuse", "mount"), ("net-mesh", "mesh")];
 
 fn main() -> ExitCode {
-    // The program starts itself again to compile WebAssembly, to detect GPUs, and to guard the command of a job.
+    // The program starts itself again to compile WebAssembly, to detect GPUs, and to guard the command of a
+    // job.
     if let Some(code) = net_host::run_compiler() {
         return code;
     }

@@ -1,4 +1,5 @@
-//! The node of a cluster, and the commands that start one: `start`, `init`, `join`, `dev` and `cluster recover`.
+//! The node of a cluster, and the commands that start one: `start`, `init`, `join`, `dev` and `cluster
+//! recover`.
 //!
 //! Results go to stdout, everything else to stderr. The exit code is 0 after a requested stop, 2 for invalid
 //! settings, and 1 for everything else.

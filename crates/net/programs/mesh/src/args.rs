@@ -294,8 +294,8 @@ pub(crate) struct Start {
     /// name]
     #[arg(long, env = "NET_MACHINE", value_name = "NAME", value_parser = net_detect::LocationNames::parse)]
     pub(crate) machine: Option<String>,
-    /// Do not announce this capability, such as hardware.gpu, or hardware for all; see `mesh cap detect`; can be
-    /// repeated
+    /// Do not announce this capability, such as hardware.gpu, or hardware for all; see `mesh cap detect`; can
+    /// be repeated
     #[arg(long, value_name = "KEY")]
     pub(crate) withhold: Vec<String>,
     /// Serve Prometheus metrics at http://HOST:PORT/metrics, without authentication. A port alone listens on

@@ -121,7 +121,7 @@ impl Parts {
         all.part.join(clients.part(&site));
         all.part.join(crate::node::tables::part(&site));
         all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
-        let WebPart { part, pages: part_pages, listeners: part_doors } = all;
+        let WebPart { part, pages: part_pages, listeners: part_listeners } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
         let whole = Arc::new(StatusService::default());
@@ -166,7 +166,7 @@ impl Parts {
         guard.begin(&member);
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
-        open_doors(&mut listeners, part_doors, &settings.http, own, own_services).await?;
+        open_listeners(&mut listeners, part_listeners, &settings.http, own, own_services).await?;
         remember_tokens(&folder, &settings.tokens)?;
         let mut work = JoinSet::new();
         for task in part.work {
@@ -177,9 +177,7 @@ impl Parts {
         work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
         work.spawn(member_log);
-        work.spawn(node.clone().follow_token_keys());
-        work.spawn(node.clone().follow_token_rule());
-        work.spawn(node.clone().follow_revocations());
+        follow_tokens(&node, &mut work);
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
         let moving = keep_address(&folder, &node, known, own)?;
@@ -321,6 +319,13 @@ fn site(
     }
 }
 
+/// Keeps the node's view of trusted keys, of the need for tokens, and of revocations up to date.
+fn follow_tokens(node: &ClusterNode, work: &mut JoinSet<()>) {
+    work.spawn(node.clone().follow_token_keys());
+    work.spawn(node.clone().follow_token_rule());
+    work.spawn(node.clone().follow_revocations());
+}
+
 /// The node's listeners, all closed. Fails if the node cannot keep as many connections as the user asks for.
 fn listeners(http: &HttpSettings) -> Result<Listeners, SettingsError> {
     let listeners = Listeners::new();
@@ -336,7 +341,7 @@ fn listeners(http: &HttpSettings) -> Result<Listeners, SettingsError> {
 }
 
 /// Opens the listeners of systems at the address of the HTTP listener. `own` is where others reach the node.
-async fn open_doors(
+async fn open_listeners(
     listeners: &mut Listeners,
     closed: Vec<PartListener>,
     http: &HttpSettings,

@@ -365,7 +365,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("ci cancel team/app/9", NOT_FOUND),
     ("ci rerun team/app/9", NOT_FOUND),
     ("ci artifacts team/app/9", NOT_FOUND),
-    ("ci cache ls --repo team/app", NOT_FOUND),
+    ("ci cache ls --repo team/app", 0),
     ("ci cache rm none --repo team/app", NOT_FOUND),
     ("plugin ls", 0),
     ("plugin show none", NOT_FOUND),

@@ -39,7 +39,11 @@ struct Tunnel {
 impl Tunnel {
     fn start(node: &Node, args: &[&str]) -> Self {
         let mut command = isolated(program());
-        command.arg("--ticket").arg(ticket_path(node.folder())).args(["service", "proxy"]).args(args);
+        command
+            .arg("--ticket")
+            .arg(ticket_path(node.folder()))
+            .args(["service", "proxy"])
+            .args(args);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();

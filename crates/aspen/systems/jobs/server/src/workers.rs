@@ -188,7 +188,8 @@ impl Workers {
         self.next_match(job_table).is_some()
     }
 
-    /// Hands ready jobs to waiting workers, as far as the transaction has space, and tells workers what to stop.
+    /// Hands ready jobs to waiting workers, as far as the transaction has space, and tells workers what to
+    /// stop.
     pub(crate) fn serve(&mut self, job_table: &mut JobTable) {
         while job_table.draft.has_room()
             && let Some(worker) = self.next_match(job_table)

@@ -46,7 +46,8 @@ pub fn entries() -> Vec<Entry> {
     ]
 }
 
-/// Runs a command on a node of the mesh. In a cluster, that node joins the roster, and fails when the token ends.
+/// Runs a command on a node of the mesh. In a cluster, that node joins the roster, and fails when the token
+/// ends.
 async fn as_program(
     session: &Session,
     role: Role,

@@ -233,7 +233,7 @@ pub(super) async fn run(session: &Session, command: TransitCommand) -> Result<Ou
 async fn remove(secrets: &Secrets<'_>, key: &KeyPath, yes: bool) -> Result<Outcome, Failure> {
     let name = &key.name;
     if !yes {
-        confirm(&format!("Erase the key {name}? Nobody can decrypt its ciphertexts afterwards."))?;
+        confirm(&format!("Erase the key {name}? Its ciphertexts can then never be decrypted."))?;
     }
     // The engine erases a key only after this setting.
     let path = key.under("keys");

@@ -58,8 +58,8 @@ pub(crate) struct Cli {
     /// Time after which a request to the cluster fails, with all retries.
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_timeout)]
     timeout: Duration,
-    /// Append the log to this file. Default: a file in ~/.local/state/aspen-mount, or in /var/log/aspen-mount for
-    /// root.
+    /// Append the log to this file. Default: a file in ~/.local/state/aspen-mount, or in /var/log/aspen-mount
+    /// for root.
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
     /// Check the options, and mount nothing.

@@ -139,6 +139,6 @@ fn conditions_schemas_and_reservations_stay_within_the_rights() {
     let claim = server.node().claim("shop.gpu").unwrap();
     assert!(runtime.block_on(claim.held()));
     assert_eq!(server.node().claims()["shop.gpu"], [id]);
-    node.json("token revoke shop");
+    node.json("token revoke shop --yes");
     assert_eq!(until("the end", || server.refusal()).code, ErrorCode::Unauthorized);
 }

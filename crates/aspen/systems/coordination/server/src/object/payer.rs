@@ -57,7 +57,8 @@ impl Payer {
 }
 
 impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
-    /// Fails the operations that the last transaction had no space for. The others go into the next transaction.
+    /// Fails the operations that the last transaction had no space for. The others go into the next
+    /// transaction.
     pub(super) fn fail_payer(&mut self, error: ApiError) {
         self.has_more = true;
         match std::mem::take(&mut self.payer) {

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::kill::kill;
-use crate::program::{Killed, Running, answer, command, document, get, run, until};
-use crate::services::join;
+use crate::mesh::program::{Killed, Running, answer, command, document, get, run, until};
+use crate::mesh::services::join;
 
 /// Greets the mesh.
 #[tool]

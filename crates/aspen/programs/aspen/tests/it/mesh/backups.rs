@@ -1,6 +1,6 @@
 //! `backup` and `mesh start --restore`.
 
-use crate::program::{Running, answer, command, run};
+use crate::mesh::program::{Running, answer, command, run};
 
 #[test]
 fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {

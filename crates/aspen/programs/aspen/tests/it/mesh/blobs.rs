@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::program::{Killed, Running, answer, command, run, until};
+use crate::mesh::program::{Killed, Running, answer, command, run, until};
 
 fn three(folder: &Path) -> Vec<Running> {
     let mut nodes = vec![Running::start(folder, "0", None)];

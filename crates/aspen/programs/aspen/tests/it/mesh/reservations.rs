@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::program::{Killed, Running, command, run, until};
-use crate::services::join;
+use crate::mesh::program::{Killed, Running, command, run, until};
+use crate::mesh::services::join;
 
 /// Creates the file `name` in its turn, and holds the resource until its input ends.
 fn hold(folder: &Path, node: &str, name: &str) -> Killed {

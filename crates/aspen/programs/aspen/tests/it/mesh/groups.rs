@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Output;
 
-use crate::daemons::{COUNTER, name_of, three};
-use crate::program::{answer, drain_when_allowed, run, until};
+use crate::mesh::daemons::{COUNTER, name_of, three};
+use crate::mesh::program::{answer, drain_when_allowed, run, until};
 
 /// Each event goes to one replica, also after their number has changed.
 #[test]

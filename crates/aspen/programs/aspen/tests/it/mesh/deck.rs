@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::daemons::{COUNTER, three};
-use crate::forks::{ask, totals};
-use crate::program::{Running, answer, run, until, wait_until_healthy};
+use crate::mesh::daemons::{COUNTER, three};
+use crate::mesh::forks::{ask, totals};
+use crate::mesh::program::{Running, answer, run, until, wait_until_healthy};
 use crate::terminal::Terminal;
 
 fn open(folder: &Path, node: &str) -> Terminal {
@@ -62,7 +62,7 @@ fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
 fn without_a_terminal_the_deck_says_what_to_use() {
     let folder = tempfile::tempdir().unwrap();
     let _node = Running::start(folder.path(), "default", None);
-    let ran = crate::program::text_command(folder.path()).arg("top").output().unwrap();
+    let ran = crate::mesh::program::text_command(folder.path()).arg("top").output().unwrap();
     let said = String::from_utf8(ran.stderr).unwrap();
     assert!(ran.status.code() == Some(2) && said.contains("add --json"), "{said}");
 }

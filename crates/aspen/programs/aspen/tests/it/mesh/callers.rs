@@ -5,8 +5,8 @@ use std::path::Path;
 use net_node::{Callers, Description, EntityId, Group, MeshNode, Served};
 use serde_json::json;
 
-use crate::program::{Running, answer, run, until};
-use crate::services::join;
+use crate::mesh::program::{Running, answer, run, until};
+use crate::mesh::services::join;
 
 fn serve(node: &MeshNode, name: &str, callers: Callers) -> Served {
     let description = Description { request: json!({ "type": "null" }), ..Description::default() };

@@ -9,7 +9,7 @@ use aspen_api::kv::ReadResult;
 use aspen_api::{ApiError, ErrorCode, Revision};
 use aspen_auth::Token;
 
-use crate::member::{Member, program};
+use crate::client::member::{Member, program};
 use crate::ran::Ran;
 
 /// What a command exits with that got this answer.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::daemons::COUNTER;
-use crate::program::{Running, answer, command, document, drain_when_allowed, run, until};
+use crate::mesh::daemons::COUNTER;
+use crate::mesh::program::{Running, answer, command, document, drain_when_allowed, run, until};
 
 /// Starts the node of a number, which joins the others and replaces a lost node after a second.
 fn start(folder: &Path, number: usize, others: &[Option<Running>]) -> Running {
@@ -315,7 +315,7 @@ fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     assert_eq!(code(folder, "alice", &["admin", "operator", "rm", &long]), 2);
     let preview = ["admin", "freeze", "--reason", "r", "--preview", "--ttl", "48h"];
     assert_eq!(code(folder, "alice", &preview), 2);
-    let text = crate::program::text_command(folder)
+    let text = crate::mesh::program::text_command(folder)
         .args(["--node", "1", "admin", "audit"])
         .output()
         .unwrap();

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::daemons::three;
-use crate::forks::{ask, code, frail, totals};
-use crate::program::{Running, run, until, wait_until_healthy};
+use crate::mesh::daemons::three;
+use crate::mesh::forks::{ask, code, frail, totals};
+use crate::mesh::program::{Running, run, until, wait_until_healthy};
 
 fn status(folder: &Path, daemon: &str, is_right: impl Fn(&Value) -> bool) -> Value {
     until(folder, &["--node", "0", "daemon", "show", daemon], is_right)

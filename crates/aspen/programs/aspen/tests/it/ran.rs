@@ -1,4 +1,4 @@
-//! Programs run to their end, and what they left. Tests of both programs share this file.
+//! Programs run to their end, and what they left.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::daemons::COUNTER;
-use crate::program::{Running, answer, command, run, until};
+use crate::mesh::daemons::COUNTER;
+use crate::mesh::program::{Running, answer, command, run, until};
 
 /// Three nodes that know each other.
 fn three(folder: &Path) -> Vec<Option<Running>> {

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use serde_json::json;
 
-use crate::program::{Killed, Running, command, run, until};
+use crate::mesh::program::{Killed, Running, command, run, until};
 
 #[test]
 fn all_channels_are_listed_and_heard_together() {

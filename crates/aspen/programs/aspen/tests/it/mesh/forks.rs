@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::daemons::COUNTER;
-use crate::program::{Running, answer, run, until};
+use crate::mesh::daemons::COUNTER;
+use crate::mesh::program::{Running, answer, run, until};
 
 /// Runs a command that must succeed.
 pub(crate) fn ask(folder: &Path, line: &str) -> Value {

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 use serde_json::{Value, json};
 
 use crate::kill::kill;
-use crate::program::{Running, answer, command, run, until};
+use crate::mesh::program::{Running, answer, command, run, until};
 
 fn start(folder: &Path, args: &[&str]) -> Child {
     command(folder, args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
@@ -41,7 +41,7 @@ fn events_of_any_bytes_arrive_as_they_are() {
     reader.kill().unwrap();
     reader.wait().unwrap();
     // Although clients have gone.
-    crate::program::wait_until_healthy(folder, &[]);
+    crate::mesh::program::wait_until_healthy(folder, &[]);
     assert_eq!((refused.status.code(), refused.stdout.len()), (Some(2), 0));
 }
 

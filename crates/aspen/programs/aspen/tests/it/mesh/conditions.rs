@@ -9,8 +9,8 @@ use net_node::{Description, MeshNode, RpcSender, Served, State};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::program::{Running, answer, run, until};
-use crate::services::join_as;
+use crate::mesh::program::{Running, answer, run, until};
+use crate::mesh::services::join_as;
 
 const LARGE: &str = "gpu.memory_gb >= 40";
 

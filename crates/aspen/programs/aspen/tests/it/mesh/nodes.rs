@@ -6,7 +6,9 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::program::{Running, answer, command, document, get, run, until, wait_until_healthy};
+use crate::mesh::program::{
+    Running, answer, command, document, get, run, until, wait_until_healthy,
+};
 
 #[test]
 fn nodes_find_each_other_and_are_measured_also_through_a_third() {
@@ -171,8 +173,10 @@ fn a_secret_is_made_by_a_node_alone_and_told_when_others_can_read_it() {
     assert_eq!(run(&other, &["--node", &node.place, "mesh", "peer", "ls"]).status.code(), Some(3));
     assert!(!other.join("secret").exists());
     let warning = || {
-        let output =
-            crate::program::text_command(&nodes).args(["mesh", "peer", "ls"]).output().unwrap();
+        let output = crate::mesh::program::text_command(&nodes)
+            .args(["mesh", "peer", "ls"])
+            .output()
+            .unwrap();
         String::from_utf8(output.stderr).unwrap()
     };
     assert_eq!(warning(), "");

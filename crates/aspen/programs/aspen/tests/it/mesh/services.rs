@@ -8,7 +8,7 @@ use net_node::{
 };
 use serde_json::json;
 
-use crate::program::{Running, answer, command, run, until};
+use crate::mesh::program::{Running, answer, command, run, until};
 
 /// A program's node, which joins one that runs.
 pub(crate) async fn join(folder: &Path, other: &Running) -> MeshNode {
@@ -50,7 +50,7 @@ fn health_names_nodes_that_are_too_old_to_share_logs() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let running = Running::start(folder, "first", None);
-    crate::program::wait_until_healthy(folder, &[]);
+    crate::mesh::program::wait_until_healthy(folder, &[]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let node = runtime.block_on(join(folder, &running));
     let older = node.service("net.storage").unary("logs", async |_, (): ()| Ok(()));

@@ -11,7 +11,7 @@ use net_node::{
     CallOptions, HandlerFuture, MeshConfig, MeshNode, PeerAddr, RpcContext, ServiceName,
 };
 
-use crate::program::Running;
+use crate::mesh::program::Running;
 
 /// Bytes of a marker that no program contains: text that follows from a number.
 fn marker(number: u64) -> Vec<u8> {

@@ -6,8 +6,8 @@ use net_daemons::{Daemons, NewDaemon};
 use net_node::NodeId;
 use serde_json::Value;
 
-use crate::program::{Running, answer, drain_when_allowed, run, text_command, until};
-use crate::services::join;
+use crate::mesh::program::{Running, answer, drain_when_allowed, run, text_command, until};
+use crate::mesh::services::join;
 
 /// A daemon that counts events.
 pub(crate) const COUNTER: &str =

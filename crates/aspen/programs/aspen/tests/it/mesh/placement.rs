@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::daemons::three;
-use crate::forks::{ask, totals};
-use crate::program::{Running, wait_until_healthy};
+use crate::mesh::daemons::three;
+use crate::mesh::forks::{ask, totals};
+use crate::mesh::program::{Running, wait_until_healthy};
 
 #[test]
 #[ignore = "cargo xtask test mesh-storms"]

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::program::{Running, answer, run, until};
+use crate::mesh::program::{Running, answer, run, until};
 
 #[test]
 fn tags_that_an_operator_gives_to_a_node_are_found_from_others_and_survive_its_restart() {

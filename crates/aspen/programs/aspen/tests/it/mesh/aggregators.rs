@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::program::{Killed, Running, answer, run, until};
+use crate::mesh::program::{Killed, Running, answer, run, until};
 
 /// The program of another package, which `cargo test` builds too.
 fn program() -> PathBuf {

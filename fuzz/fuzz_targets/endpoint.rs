@@ -16,7 +16,7 @@ use net_mesh_core::{CloseReason, Endpoint, EndpointConfig, Event, SessionEvent, 
 use net_types::{EntityId, Instant, PeerAddr, SessionId};
 use net_wire::{Features, HELLO_BYTES, Header, Hello, Kind};
 
-/// Steps of one attack, and datagrams that the attacker keeps.
+/// Maximum number of steps of one attack, and datagrams that the attacker keeps.
 const MAX_STEPS: usize = 256;
 const MAX_KEPT: usize = 128;
 

@@ -4,7 +4,7 @@ use datafusion::error::{DataFusionError, Result};
 use net_sql_wire::limits::MAX_OPERATOR_BYTES;
 use net_sql_wire::{ErrorKind, QueryError};
 
-/// Bytes of a message. DataFusion quotes whole values.
+/// Maximum size of a message in bytes. DataFusion quotes whole values.
 const MAX_MESSAGE_BYTES: usize = 2_000;
 
 pub(crate) fn wrap(error: QueryError) -> DataFusionError {

@@ -42,7 +42,8 @@ use crate::tables::{NodeTable, TableRead};
 /// Bytes of results after which a step reads no further events.
 const ENOUGH_BYTES: usize = 2 << 20;
 
-/// Bytes of a plan that travels with each step. The operators of a larger plan stay with the caller.
+/// Maximum size in bytes of a plan that travels with each step. The operators of a larger plan stay with the
+/// caller.
 const MAX_PLAN_BYTES: usize = 256 << 10;
 
 fn is_splittable(plan: &Plan) -> bool {

@@ -28,7 +28,7 @@ pub(crate) use self::zones::AtTimeZone;
 use crate::error::refuse;
 use crate::exact::volatile;
 
-/// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
+/// Maximum number of levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
 const MAX_ARITHMETIC_DEPTH: usize = 200;
 
 pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {

@@ -19,7 +19,7 @@ use regex_syntax::hir::{Class, ClassUnicode, Hir, Look, Repetition};
 use self::spans::Text;
 use crate::error::fail;
 
-/// Bytes of a compiled pattern. `\w{1,255}` needs more than the library's default.
+/// Maximum size of a compiled pattern in bytes. `\w{1,255}` needs more than the library's default.
 const MAX_COMPILED_BYTES: usize = 32 << 20;
 
 /// The bytes of each group, from group 1. `None` for a group that took no part in the match.

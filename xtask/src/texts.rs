@@ -6,7 +6,7 @@ use crate::exceptions::{Exception, Exceptions};
 use crate::repo::{Repo, TextFile};
 use crate::violation::Violation;
 
-/// Characters of a line that is a comment.
+/// Maximum number of characters in a comment line.
 const MAX_COMMENT_WIDTH: usize = 112;
 
 /// `xtask/rules/words.toml`.

@@ -16,7 +16,7 @@ const LOOPBACK: SocketAddr =
 const BODY_BYTES: usize = 32;
 /// What a node asks for.
 const BUFFER_BYTES: usize = 4 << 20;
-/// What one IPv4 packet holds.
+/// Maximum number of bytes that one IPv4 packet holds.
 pub(super) const MAX_TRAIN_BYTES: usize = 65_507;
 
 async fn echo(socket: UdpSocket) {

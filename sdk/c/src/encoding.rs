@@ -16,7 +16,7 @@ const JSON: u8 = 1;
 const OBJECT: u8 = 2;
 const FUNCTION: u8 = 3;
 const RECORD: u8 = 4;
-/// Lists in lists that arguments may have.
+/// Maximum nesting depth of lists in arguments.
 const MAX_DEPTH: usize = 16;
 
 /// Writes the beginning of something by its length: with the smallest of the forms for 8, 16 and 32 bits.

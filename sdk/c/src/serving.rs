@@ -54,7 +54,7 @@ pub type net_handler = Option<
 /// Frees the context of a handler.
 pub type net_release = Option<unsafe extern "C" fn(context: *mut c_void)>;
 
-/// Calls that handlers answer at once, each on a thread; more are refused.
+/// Maximum number of calls that handlers answer at once, each on a thread; more are refused.
 const MAX_RUNNING: usize = 1_024;
 static RUNNING: Semaphore = Semaphore::const_new(MAX_RUNNING);
 

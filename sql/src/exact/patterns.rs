@@ -21,7 +21,7 @@ use net_sql_wire::ErrorKind;
 use crate::error::{fail, refuse};
 use crate::pattern::Pattern;
 
-/// Compiled patterns that a batch of rows keeps.
+/// Maximum number of compiled patterns that a batch of rows keeps.
 const MAX_PATTERNS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

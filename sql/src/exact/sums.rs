@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, cas
 use super::functions::narrowing;
 use super::rewrite;
 
-/// Digits of an addend that leave space for 2^63 rows in 256 bits.
+/// Maximum number of digits of an addend that leave space for 2^63 rows in 256 bits.
 const MAX_ADDEND_DIGITS: u8 = 57;
 
 /// Widens the addends of an aggregate or window step, and adds a step that gives the sums their old types.

@@ -9,7 +9,7 @@ use crate::error::{fail, refuse};
 
 /// As in PostgreSQL.
 const MAX_COUNT: u32 = 255;
-/// Levels of parentheses. Each takes some of the stack.
+/// Maximum nesting depth of parentheses. Each takes some of the stack.
 const MAX_DEPTH: usize = 50;
 /// A class such as `\w` takes 6 KiB.
 const MAX_PATTERN_BYTES: usize = 16 << 10;

@@ -11,7 +11,7 @@ use crate::{Result, invalid, values};
 const SAVED: &str = "automergew:doc:";
 const JSON: &str = "automergew:json:";
 const MAX_NAME_BYTES: usize = 256;
-/// Bytes of each form of a document.
+/// Maximum size in bytes of each form of a document.
 const MAX_DOCUMENT_BYTES: usize = 256 << 10;
 const PAGE: u32 = 100;
 

@@ -11,7 +11,7 @@ use crate::request::Consistency;
 use crate::{Kind, Level, MemberId, Needs, Revision, SecretText, family};
 use crate::{numbers, record, request};
 
-/// Bytes of a version text.
+/// Maximum size of a version text in bytes.
 const MAX_VERSION_BYTES: usize = 64;
 
 numbers! {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{MAX_CLUSTER_PEERS, MAX_TEXT_ANSWER_BYTES};
 use crate::{Kind, MemberId, Needs, family, record, request};
 
-/// Bytes of the cursor of a list of lost things. It has a key, as a list of numbers.
+/// Maximum size in bytes of the cursor of a list of lost things. It has a key, as a list of numbers.
 const MAX_CURSOR_BYTES: usize = 64 << 10;
 
 record! {

@@ -1,11 +1,12 @@
-//! Helpers for tests of services and listeners. No program uses them.
+//! Helpers for tests of services and listeners. Production code does not use these helpers.
 //!
-//! It is always compiled: a feature for tests would compile this crate, and all above it, twice.
+//! This module is always compiled. With a Cargo feature for tests, this crate and all its dependents would be
+//! compiled twice.
 
 use crate::service::{Caller, Confirmation, Guard, Origin};
 use crate::{ApiError, Kind, Level, Needs, RequestFrame, Revision};
 
-/// Lets every request pass, at the highest feature level.
+/// A guard that authorizes every request, at the highest feature level.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenGuard;
 

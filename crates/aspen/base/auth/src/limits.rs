@@ -1,19 +1,19 @@
 //! Limits of tokens.
 
-/// Facts of a token.
+/// Maximum number of facts per token.
 pub const MAX_TOKEN_FACTS: usize = 16;
-/// Bytes of a fact's name.
+/// Maximum size of a fact's name in bytes.
 pub const MAX_FACT_NAME_BYTES: usize = 64;
-/// Bytes of a fact's value.
+/// Maximum size of a fact's value in bytes.
 pub const MAX_FACT_VALUE_BYTES: usize = 1 << 10;
-/// Hands that a token may go through.
+/// Maximum number of holders that a token may pass through.
 pub const MAX_DELEGATION_DEPTH: u8 = 8;
-/// Ids by which one token can be revoked: its own, one for each hand, and the id of its issuer's key. Each
-/// costs a read of the store for each request.
+/// Maximum number of ids by which one token can be revoked: its own, one for each hand, and the id of its
+/// issuer's key. Each costs a read of the store for each request.
 pub const MAX_CHAIN_IDS: usize = MAX_DELEGATION_DEPTH as usize + 2;
-/// Bytes of the name of a policy.
+/// Maximum size in bytes of the name of a policy.
 pub const MAX_POLICY_NAME_BYTES: usize = 128;
-/// Bytes of the name of a repository.
+/// Maximum size in bytes of the name of a repository.
 pub const MAX_REPO_NAME_BYTES: usize = 128;
-/// Bytes of the name of a token's holder. A delegated token has one such name for each hand.
+/// Maximum size in bytes of the name of a token's holder. A delegated token has one such name for each hand.
 pub const MAX_HOLDER_NAME_BYTES: usize = 40;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::classify::is_definitive;
 
-/// Ids that one write is given at most. More than one only if the store has forgotten answers since
+/// Maximum number of ids that one write is given. More than one only if the store has forgotten answers since
 /// the last that this client has seen of it.
 const MAX_IDS: u32 = 4;
 

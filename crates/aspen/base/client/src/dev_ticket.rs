@@ -10,7 +10,7 @@ use aspen_api::{ClusterTicket, ClusterTicketError, SecretText};
 use rustix::fs::OFlags;
 use thiserror::Error;
 
-/// No ticket is longer.
+/// Maximum size in bytes of a ticket file.
 const MAX_FILE_BYTES: u64 = 32 << 10;
 /// The name of ticket files.
 const TICKET_FILE: &str = "cluster-ticket.txt";

@@ -11,8 +11,8 @@ use crate::requests::Requests;
 /// Shortest time between two questions about the members: a request that had to be repeated calls for
 /// one.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
-/// The longest. Of the members that were known before it at least one must be left after it. One
-/// question is about as much as the heartbeats of a session meanwhile.
+/// Maximum time between two questions about the members. At least one known member must remain after this time.
+/// One question is about as much as the heartbeats of a session meanwhile.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// Time for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
 //! Limits of clients.
 
-/// Sessions a client keeps.
+/// Maximum number of sessions a client keeps.
 pub const MAX_CLIENT_SESSIONS: usize = 8;

@@ -12,7 +12,7 @@ use net_types::{EntityId, NodeId, PeerAddr};
 
 use crate::limits::MAX_CLIENT_SESSIONS;
 
-/// Members that are learnt from others in addition to the ticket's members.
+/// Maximum number of members that are learnt from others in addition to the ticket's members.
 const MAX_LEARNT: usize = MAX_TICKET_PEERS;
 
 /// The members by index. Indexes stay valid: there are never fewer.

@@ -23,7 +23,7 @@ use net_types::Instant;
 const ROUND_WAIT: Duration = Duration::from_millis(200);
 /// Wait before a peer that gave no answer is asked again.
 const SILENT_WAIT: Duration = Duration::from_millis(500);
-/// Attempts at a silent peer while others may answer.
+/// Maximum number of attempts at a silent peer while others may answer.
 const MAX_SILENT_ATTEMPTS: u32 = 5;
 /// First wait for a peer that is not ready.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);

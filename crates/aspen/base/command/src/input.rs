@@ -12,7 +12,7 @@ use net_types::limits::MAX_COMMAND_BYTES;
 
 use crate::Failure;
 
-/// Largest JSON document: a whole command, twice over for escapes and base64.
+/// Maximum size of a JSON document: a whole command, twice over for escapes and base64.
 const MAX_DOCUMENT_BYTES: usize = 2 * MAX_COMMAND_BYTES;
 
 /// Bytes of input that is too large, up to which it is read to say how large it is.

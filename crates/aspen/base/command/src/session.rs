@@ -19,7 +19,7 @@ use net_redex::Gate;
 
 use crate::{Failure, Outcome, Printer, TokenFile, dates, members};
 
-/// Longest time for a command.
+/// Maximum time for a command.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time for the names of the members in an error.
 const NAMING_TIMEOUT: Duration = Duration::from_secs(1);

@@ -97,7 +97,7 @@ pub fn parse_addr(text: &str) -> Result<PeerAddr, String> {
     Ok(PeerAddr { entity_id, addrs, relays: Vec::new() })
 }
 
-/// Longest life of a token: ten years.
+/// Maximum lifetime of a token: ten years.
 const MAX_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
 /// Parses the lifetime of a token: one second to ten years.

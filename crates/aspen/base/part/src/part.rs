@@ -1,4 +1,4 @@
-//! [`Part`]: the services, tables and background tasks that a system adds to its node.
+//! [`Part`]: the services, tables and background tasks that a system, such as DNS or jobs, adds to a node.
 
 use std::sync::{Arc, OnceLock};
 
@@ -6,17 +6,17 @@ use aspen_api::service::{BoxFuture, Interceptor, Service};
 use aspen_table::{AnyTable, check_tables};
 use thiserror::Error;
 
-/// What a system adds to its node. Everything is optional.
+/// The components that a system adds to a node. All fields are optional.
 #[derive(Default)]
 pub struct Part {
-    /// Work in the background. It runs on [`Site::pool`](crate::Site::pool) once all services have started,
+    /// Background tasks. They run on [`Site::pool`](crate::Site::pool) once all services have started,
     /// until the node stops.
     pub work: Vec<BoxFuture<'static, ()>>,
-    /// Answer requests.
+    /// Services that answer API requests.
     pub services: Vec<Arc<dyn Service>>,
-    /// Answer clients about some keys instead of the store.
+    /// Interceptors that answer client requests for certain keys in place of the store.
     pub interceptors: Vec<Arc<dyn Interceptor>>,
-    /// All rows that the system stores. The leader releases the blobs that no row needs.
+    /// The tables of all rows that the system stores. The leader releases the blobs that no row needs.
     pub tables: Vec<&'static dyn AnyTable>,
 }
 

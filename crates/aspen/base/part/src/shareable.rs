@@ -15,7 +15,7 @@ use aspen_api::{ApiError, Key, Scope};
 use bytes::Bytes;
 use net_types::lock;
 
-/// Bytes of a [summary](Shareable::summary).
+/// Maximum size in bytes of a [summary](Shareable::summary).
 pub const MAX_SUMMARY_BYTES: usize = 256 << 10;
 
 /// A cluster that this one follows.

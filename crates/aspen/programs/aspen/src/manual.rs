@@ -1,4 +1,5 @@
-//! `completions` and `man-pages`: scripts for shells and manual pages, made from the command tree.
+//! The `aspen completions` and `aspen man-pages` commands: generate shell completions and manual pages from the
+//! command tree.
 
 use std::path::PathBuf;
 

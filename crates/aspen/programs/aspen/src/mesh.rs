@@ -1,4 +1,5 @@
-//! `mesh`: chooses the mesh of its commands, and makes the mesh of a new node the current context.
+//! The `aspen mesh` command: chooses the mesh for its subcommands, and makes the mesh of a new node the current
+//! context.
 
 use aspen_client::{Choice, Context};
 use aspen_command::{Entry, Failure, Outcome, Scope, Section, Session, select_context};

@@ -29,7 +29,7 @@ const ALIASES: [(&str, &[&str]); 8] = [
     ("set", &["put"]),
     ("put", &["set"]),
 ];
-/// Commands that an error suggests at most.
+/// Maximum number of commands that an error suggests.
 const MAX_SUGGESTIONS: usize = 4;
 
 const EXAMPLES: &str = "\

@@ -1,7 +1,9 @@
-//! Locks that a program holds as long as it runs.
+//! The SDK's distributed locks, which a program can hold for as long as it runs.
 //!
-//! Invariants: a lock is renewed until it is released or lost; [`Lock::lost`] returns before another program
-//! can hold the lock; a lock that is dropped, or no longer waited for, is released soon.
+//! Invariants:
+//! - The SDK renews a lock until the lock is released or lost.
+//! - [`Lock::lost`] returns before another program can hold the lock.
+//! - If the program drops a lock or stops waiting for it, the lock is released soon.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

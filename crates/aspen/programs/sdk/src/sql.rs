@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::Cluster;
 
-/// Bytes of the rows of one answer, which a program gets all at once.
+/// Maximum size in bytes of the rows of one answer, which a program gets all at once.
 const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 impl Cluster {

@@ -13,24 +13,25 @@ use net_wire::limits::MAX_ENTRY_BYTES;
 pub const KEEPALIVE_BATCH_WINDOW: Duration = Duration::from_millis(50);
 /// Time without a further page after which a scan no longer keeps its revision from compaction.
 pub const SCAN_HOLD: Duration = Duration::from_secs(60);
-/// Reads that scan or wait for the disk at the same time; each holds a page of 6 MiB at most. Requests from the
-/// mesh have so many, and the pool has as many again.
+/// Maximum number of reads that scan or wait for the disk at the same time; each holds a page of 6 MiB at most.
+/// Requests from the mesh have so many, and the pool has as many again.
 pub const MAX_READS_APART: usize = 8;
-/// Scans whose revisions are kept at the same time; the oldest gives way.
+/// Maximum number of scans whose revisions are kept at the same time; the oldest gives way.
 pub const MAX_HELD_SCANS: usize = 1_024;
-/// Verified tokens that a node remembers, so that it checks their signatures once.
+/// Maximum number of verified tokens that a node remembers, so that it checks their signatures once.
 pub const MAX_REMEMBERED_TOKENS: usize = 1_024;
-/// Senders in consensus that a node does not know and asks other members about.
+/// Maximum number of senders in consensus that a node does not know and asks other members about.
 pub const MAX_SENDERS_IN_QUESTION: usize = 64;
-/// Voters that a new node remembers from its join.
+/// Maximum number of voters that a new node remembers from its join.
 pub const MAX_WITNESSES: usize = 16;
-/// Clients that a node serves unless its settings say otherwise; about 100 bytes each beside their
-/// sessions.
+/// Maximum number of clients that a node serves unless its settings say otherwise; about 100 bytes each beside
+/// their sessions.
 pub const DEFAULT_MAX_CLIENTS: usize = 200;
-/// Bytes of all requests that a node works on at the same time; they are in memory until they are
-/// answered.
+/// Maximum total size in bytes of all requests that a node works on at the same time; they are in memory until
+/// they are answered.
 pub const MAX_REQUEST_BYTES: usize = 256 << 20;
-/// Bytes of the requests of one client among them, so that one cannot keep all others out.
+/// Maximum total size in bytes of the running requests of one client, so that it cannot keep all other clients
+/// out.
 pub const MAX_REQUEST_BYTES_PER_CLIENT: usize = MAX_REQUEST_BYTES / 2;
 
 const _: () = assert!(DEFAULT_MAX_CLIENTS < MAX_SESSIONS);
@@ -41,25 +42,26 @@ const _: () = assert!(
         < MAX_IN_FLIGHT_PER_SERVICE
 );
 
-/// Additions to a tree that are not merged yet; a read looks at each of them. Writers are slowed down before,
-/// and a checkpoint beyond it waits for a merge.
+/// Maximum number of additions to a tree that are not merged yet; a read looks at each of them. Writers are
+/// slowed down before, and a checkpoint beyond it waits for a merge.
 pub const MAX_UNMERGED_RUNS: usize = 32;
-/// Bytes of a snapshot, history included: what a node that is new or far behind receives, and writes to its
-/// disk twice, as a file and as its state. Disks without that space refuse it; 1 TiB takes hours to send.
+/// Maximum size in bytes of a snapshot, history included: what a node that is new or far behind receives, and
+/// writes to its disk twice, as a file and as its state. Disks without that space refuse it; 1 TiB takes hours
+/// to send.
 pub const MAX_SNAPSHOT_BYTES: u64 = 1 << 40;
 /// Time before a snapshot is tried again that could not be written: each try reads the state.
 pub const SNAPSHOT_RETRY: Duration = Duration::from_secs(60);
-/// Memory for rows that the state's file does not hold yet; applying waits for a checkpoint
-/// beyond it. A checkpoint that is being written counts. One entry may go beyond it by its own size and
-/// by the values that it replaces, [`MAX_REPLACED_BYTES`](aspen_api::limits::MAX_REPLACED_BYTES).
+/// Maximum memory for rows that the state's file does not hold yet; applying waits for a checkpoint beyond it.
+/// A checkpoint that is being written counts. One entry may go beyond it by its own size and by the values that
+/// it replaces, [`MAX_REPLACED_BYTES`](aspen_api::limits::MAX_REPLACED_BYTES).
 pub const MAX_STATE_MEMORY_BYTES: usize = 128 << 20;
 /// Bytes of one part of a snapshot's transfer.
 pub const SNAPSHOT_PART_BYTES: usize = 1 << 20;
-/// Bytes of a message between members; entries are sent in groups that stay below it.
+/// Maximum size in bytes of a message between members; entries are sent in groups that stay below it.
 pub const MAX_RAFT_MESSAGE_BYTES: usize = 10 << 20;
-/// Entries of one append.
+/// Maximum number of entries per append.
 pub const MAX_APPEND_ENTRIES: usize = 4_096;
-/// Appends under way to one follower before the first of them is answered.
+/// Maximum number of appends under way to one follower before the first of them is answered.
 pub const MAX_PIPELINED_APPENDS: usize = 16;
 /// Time in which a learner that is promoted must have what the log holds at its beginning. Under load some
 /// entries are always on their way, however many.

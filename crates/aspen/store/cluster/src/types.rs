@@ -138,7 +138,7 @@ pub(crate) fn raft_entry(entry: LogEntry) -> io::Result<RaftEntry> {
     Ok(Entry::new(log_id(entry.id), payload))
 }
 
-/// Voter sets of one membership: the old and the new one while they change.
+/// Maximum number of voter sets per membership: the old and the new one while they change.
 const MAX_VOTER_SETS: usize = 2;
 
 /// A membership as the log and snapshots hold it.

@@ -1,4 +1,5 @@
-//! `cluster`: members, health and recovery. The request that each verb sends.
+//! The `aspen cluster` command: members, health and recovery. Defines the arguments, and the request that each
+//! subcommand sends.
 
 mod args;
 mod change;

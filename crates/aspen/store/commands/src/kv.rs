@@ -1,4 +1,5 @@
-//! `kv`: reads and writes of keys. What can be typed, and the request that each verb sends.
+//! The `aspen kv` command: reads and writes of keys. Defines the arguments, and the request that each
+//! subcommand sends.
 
 mod delete;
 mod hex;
@@ -33,7 +34,7 @@ use scan::{ChangesOptions, RangeOptions, ScanOptions};
 use serde_json::json;
 use watch::WatchOptions;
 
-/// Bytes of a value that is shown as JSON. It takes several times as much memory.
+/// Maximum size in bytes of a value that is shown as JSON. It takes several times as much memory.
 const MAX_JSON_VALUE_BYTES: u64 = 64 << 20;
 
 /// How long a written key lives; without either, until it is overwritten or deleted.

@@ -1,4 +1,5 @@
-//! `lease`: leases and their keys. What can be typed, and the request that each verb sends.
+//! The `aspen kv lease` command: leases and their keys. Defines the arguments, and the request that each
+//! subcommand sends.
 
 use aspen_api::LeaseId;
 use aspen_api::lease::{

@@ -1,4 +1,4 @@
-//! The commands for keys, leases, quotas and the members of the cluster.
+//! The CLI commands for keys, leases, quotas and the members of the cluster.
 
 mod cluster;
 pub mod kv;

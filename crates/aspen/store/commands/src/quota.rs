@@ -1,4 +1,4 @@
-//! `quota`: what each team stores, and its limit.
+//! The `aspen quota` command: each team's storage usage and limit.
 
 use aspen_api::cluster::GetMembers;
 use aspen_api::cluster::QuotaUsage;

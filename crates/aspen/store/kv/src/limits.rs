@@ -8,21 +8,24 @@ use aspen_api::limits::{
 };
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 
-/// Bytes of what one transaction notes of its changes: 2,000 of the longest keys have space.
+/// Maximum number of bytes of what one transaction notes of its changes: 2,000 of the longest keys have space.
 pub const MAX_CHANGES_BYTES: usize = 2_800 << 10;
-/// Bytes of keys and values that one transaction returns; it must fit one reply.
+/// Maximum number of bytes of keys and values that one transaction returns; it must fit one reply.
 pub const MAX_TRANSACTION_READ_BYTES: usize = 14 << 20;
-/// Keys that the range comparisons of one transaction visit together; about 10 ms of work on every member.
+/// Maximum number of keys that the range comparisons of one transaction visit together; about 10 ms of work on
+/// every member.
 pub const MAX_COMPARED_KEYS: usize = 20_000;
-/// Bytes of these keys and their values. Each member may read them from its disk.
+/// Maximum total size in bytes of the compared keys and their values. Each member may read them from its disk.
 pub const MAX_COMPARED_BYTES: usize = 32 << 20;
-/// Bytes of values that one batch read returns; it must fit one reply.
+/// Maximum number of bytes of values that one batch read returns; it must fit one reply.
 pub const MAX_BATCH_READ_BYTES: usize = 8 << 20;
-/// Bytes of keys and values after which a scan's page ends early; the last entry may exceed it.
+/// Size in bytes of keys and values after which a scan's page ends early; the last entry may exceed it.
 pub const MAX_SCAN_PAGE_BYTES: usize = 4 << 20;
-/// Leases at the same time; about 100 bytes of disk each, and 20 for each prefix of their owner's token.
+/// Maximum number of leases at the same time; about 100 bytes of disk each, and 20 for each prefix of their
+/// owner's token.
 pub const MAX_LEASES: u64 = 1_000_000;
-/// Leases of all teams; the rest is for administrators. A team may have half of what others leave.
+/// Maximum number of leases of all teams; the rest is for administrators. A team may have half of what others
+/// leave.
 pub const MAX_TEAM_LEASES: u64 = MAX_LEASES / 5 * 4;
 /// Bytes that each step of a small change may add in a full quota. A team needs such changes to work its data
 /// off.
@@ -33,22 +36,23 @@ pub const REPLY_QUOTA_PARTS: u64 = 4;
 pub const FULL_QUOTA_NEW_ROWS: u64 = 3;
 /// Bytes that a row counts beside its key and value: its entries in indexes, filters and the list of changes.
 pub const ROW_OVERHEAD_BYTES: u64 = 64;
-/// Bytes of what a lease knows of its owner: the ranges of the longest token.
+/// Maximum number of bytes of what a lease knows of its owner: the ranges of the longest token.
 pub const MAX_LEASE_OWNER_BYTES: usize = MAX_KEY_SET_RANGES * (2 * MAX_SERVICE_KEY_BYTES + 8) + 2;
-/// Leases on which one entry judges the rights of a caller: at most 4,000 looks at their keys, 10 ms.
+/// Maximum number of leases on which one entry judges the rights of a caller: at most 4,000 looks at their
+/// keys, 10 ms.
 pub const MAX_JUDGED_LEASES: usize = 64;
-/// Keys of one lease; about 100 bytes of disk each beside the keys.
+/// Maximum number of keys per lease; about 100 bytes of disk each beside the keys.
 pub const MAX_LEASE_KEYS: u64 = 1_000_000;
 /// Log time a client's answers are remembered after its last write.
 pub const DEDUP_WINDOW_AGE: Duration = Duration::from_secs(600);
-/// Clients whose answers are remembered. Each takes about 100 bytes of disk, and up to 128 answers of about 40
-/// bytes. Beyond this number, the client that was silent longest is forgotten, and its repeated writes are
-/// refused.
+/// Maximum number of clients whose answers are remembered. Each takes about 100 bytes of disk, and up to 128
+/// answers of about 40 bytes. Beyond this number, the client that was silent longest is forgotten, and its
+/// repeated writes are refused.
 pub const MAX_DEDUP_CLIENTS: u64 = 65_536;
 /// Latest log time, Unix milliseconds: beyond any clock, and so far from the end of the integers that
 /// every deadline after it has a place.
 pub const MAX_LOG_TIME_MS: u64 = u64::MAX / 2;
-/// Bytes of a recorded answer; a larger one is recorded without the values that it read.
+/// Maximum size of a recorded answer in bytes; a larger one is recorded without the values that it read.
 pub const MAX_RECORDED_REPLY_BYTES: usize = 80 << 10;
 /// What an expired row of this many bytes costs of an entry's budget; larger ones cost as much more.
 /// Rows go to the history, so this bounds the bytes that an entry moves, to 8 MiB for a tick.
@@ -58,7 +62,7 @@ pub const REMOVED_ROW_BYTES: usize = 8 << 10;
 pub const ENDED_KEY_BYTES: usize = 128;
 /// See [`ENDED_KEY_BYTES`].
 pub const ENDED_ROW_BYTES: usize = 2_800;
-/// Expired keys and compacted versions that one maintenance entry removes, about 5 ms.
+/// Maximum number of expired keys and compacted versions that one maintenance entry removes, about 5 ms.
 pub const REMOVED_PER_TICK: usize = 1_000;
 /// Interval at which an idle leader stamps log time while anything has a deadline. If no member is left
 /// that has heard a leader, no time counts between the last stamp and the next leader, so lives are longer
@@ -67,14 +71,15 @@ pub const STAMP_INTERVAL: Duration = Duration::from_secs(10);
 /// Revisions that stay readable unless an operator says otherwise; twice as many may pile up before a
 /// compaction.
 pub const KEPT_REVISIONS: u64 = 100_000;
-/// Bytes of superseded versions above which compaction starts earlier, unless an operator says
+/// Size in bytes of superseded versions above which compaction starts earlier, unless an operator says
 /// otherwise.
 pub const MAX_HISTORY_BYTES: u64 = 1 << 30;
 /// Times the bytes of history that may pile up while scans need it.
 pub const HELD_HISTORY_FACTOR: u64 = 4;
 /// Bytes of one snapshot chunk; a row larger than this has a chunk of its own.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
-/// Bytes of the largest chunk; a receiver holds one in memory. The largest row names the changes of an entry.
+/// Maximum size in bytes of a snapshot chunk; a receiver holds one in memory. The largest row names the changes
+/// of an entry.
 pub const MAX_SNAPSHOT_CHUNK_BYTES: usize = SNAPSHOT_CHUNK_BYTES + (3 << 20);
 
 const _: () = assert!(MAX_VALUE_BYTES + 4 * MAX_SERVICE_KEY_BYTES < MAX_SNAPSHOT_CHUNK_BYTES);
@@ -101,7 +106,9 @@ const _: () = assert!(
         < MAX_CHANGES_BYTES
 );
 
-/// Requests that wait at a node for a change of keys; about 300 bytes each beside their range.
+/// Maximum number of requests that wait at a node for a change of keys; about 300 bytes each beside their
+/// range.
 pub const MAX_WATCHERS: usize = 100_000;
-/// Ranges among them that are neither a key nor a prefix. Each change is compared with all of them.
+/// Maximum number of watched ranges that are neither a key nor a prefix. Each change is compared with all of
+/// them.
 pub const MAX_RANGE_WATCHES: usize = 1_000;

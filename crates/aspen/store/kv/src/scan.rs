@@ -24,7 +24,7 @@ use crate::limits::MAX_SCAN_PAGE_BYTES;
 use crate::page_token::{Token, TokenScope};
 use crate::{Fault, FaultRows, ReadError, ReadTables, Rows, StateError, TableId, View};
 
-/// Rows that one page looks at.
+/// Maximum number of rows that one page looks at.
 const MAX_ROWS_VISITED: usize = 10 * MAX_SCAN_LIMIT as usize;
 /// Versions of a key that are passed one by one before the next key is searched for.
 const PASSED_VERSIONS: usize = 8;

@@ -20,7 +20,7 @@ use serde::de::IgnoredAny;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 
-/// Lines without JSON that wait for their answer; further ones get none.
+/// Maximum number of lines without JSON that wait for their answer; further ones get none.
 const MAX_MALFORMED: usize = 16;
 /// Bytes that are kept for the next line.
 const KEPT_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! Converts tools and tool calls to and from the formats of model providers.
+//! Converts tool definitions and tool calls to and from the JSON formats of LLM providers.
 
 use serde_json::{Map, Value, json};
 
@@ -6,14 +6,14 @@ use crate::limits::{MAX_TOOL_CHECK_DEPTH, MAX_TOOL_SCHEMA_PARTS};
 use crate::schema::{parts, target, weight};
 use crate::{ToolDescriptor, ToolId};
 
-/// Who defines the format.
+/// The provider or protocol that defines a tool format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Provider {
     /// Functions of OpenAI's chat completions.
     OpenAi,
     /// Tools of Anthropic's messages.
     Anthropic,
-    /// Function declarations of Google's Gemini, whose schemas are a part of OpenAPI 3.0.
+    /// Function declarations of Google's Gemini, whose schemas are a subset of OpenAPI 3.0.
     Gemini,
     /// Tools of the Model Context Protocol.
     Mcp,

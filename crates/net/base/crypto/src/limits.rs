@@ -12,11 +12,11 @@ pub const MAX_COUNTER_JUMP: u64 = 65_536;
 /// Difference between the clocks of issuer and verifier that a token's times allow for.
 pub const TOKEN_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
-/// Links of a token chain; each costs the verification of a signature, about 50 us.
+/// Maximum number of links of a token chain; each costs the verification of a signature, about 50 us.
 pub const MAX_CHAIN_LINKS: usize = 8;
-/// Longest life of a permission token.
+/// Maximum lifetime of a permission token.
 pub const MAX_TOKEN_TTL: Duration = Duration::from_secs(365 * 86_400);
-/// Longest life of a token that its holder handed on.
+/// Maximum lifetime of a token that its holder handed on.
 pub const MAX_DELEGATED_TTL: Duration = Duration::from_secs(30 * 86_400);
-/// Hashes of former mesh secrets that a node keeps, 41 bytes each.
+/// Maximum number of hashes of former mesh secrets that a node keeps, 41 bytes each.
 pub const MAX_RETIRED_SECRETS: usize = 100;

@@ -1,7 +1,7 @@
 //! The set of secrets that a mesh accepts while it rotates its secret.
 //!
-//! Nodes accept the old and the new secret until each has the new one. So the order in which they learn it does
-//! not matter, and no node loses its peers.
+//! Nodes accept the old and the new secret until every node has the new secret. So the order in which nodes
+//! learn the new secret does not matter, and no node loses its peers.
 
 use core::fmt;
 use core::str::FromStr;

@@ -17,7 +17,7 @@ pub const MAC_BYTES: usize = 16;
 pub const INIT_MAC_BYTES: usize = 2 * MAC_BYTES;
 /// Bytes of an initiator's hello.
 pub const HELLO_BYTES: usize = 1 + 32 + 4 + 8 + 4 + 2 + 8;
-/// Most bytes of a responder's hello.
+/// Maximum size in bytes of a responder's hello.
 pub const HELLO_RESPONSE_MAX_BYTES: usize = HELLO_BYTES + 1 + 16 + 2;
 /// Bytes of an Init's Noise message: ephemeral key, static key and two tags around the hello.
 pub const INIT_NOISE_BYTES: usize = 96 + HELLO_BYTES;

@@ -15,7 +15,7 @@ use net_types::{EntityId, NodeId, PeerAddr};
 
 pub use crate::{DecodeError, put_varint, within};
 
-/// Elements of a list that are reserved for before they have been read.
+/// Maximum number of elements of a list that are reserved for before they have been read.
 const MAX_RESERVED_ELEMENTS: usize = 128;
 
 /// A cursor over encoded bytes that hands out slices of them.

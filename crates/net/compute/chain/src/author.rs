@@ -8,7 +8,7 @@ use net_types::OriginHash;
 
 use crate::{CausalLink, ChainEvent};
 
-/// Entities in one horizon.
+/// Maximum number of entities in one horizon.
 const MAX_ORIGINS: usize = 1_024;
 
 /// The last event that an entity has seen of each other entity's chain. Its digest in a link shows later on

@@ -15,15 +15,16 @@ use thiserror::Error;
 
 use crate::{ChainEvent, LinkHash};
 
-/// Hashes of the newest events of a chain; 32 bytes each.
+/// Maximum number of hashes of the newest events of a chain; 32 bytes each.
 const MAX_HASHES: usize = 65_536;
-/// Chains in a ledger.
+/// Maximum number of chains in a ledger.
 const MAX_CHAINS: usize = 65_536;
-/// Forks that are kept of a chain.
+/// Maximum number of forks that are kept of a chain.
 const MAX_FORKS: usize = 64;
-/// Events that are kept of a fork.
+/// Maximum number of events that are kept of a fork.
 const MAX_BRANCH: usize = 4_096;
-/// Events that wait for a signature, and the bytes of their payloads. The oldest go first.
+/// Maximum number of events that wait for a signature, and maximum size of their payloads in bytes. The oldest
+/// go first.
 const MAX_WAITING: (usize, usize) = (65_536, 64 << 20);
 
 /// Why an event does not belong to a chain.

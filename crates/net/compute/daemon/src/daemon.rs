@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-/// Outputs of one event.
+/// Maximum number of outputs per event.
 pub const MAX_OUTPUTS: usize = 1_024;
-/// Bytes of all outputs of one event.
+/// Maximum total size in bytes of all outputs of one event.
 pub const MAX_OUTPUT_BYTES: usize = 8 << 20;
 
 /// A small stateful program that a node runs in a sandbox.

@@ -28,10 +28,10 @@ use crate::world::{Fault, Follow, Journal};
 
 /// Time until a node is asked again that does nothing for the daemon, and until a host is looked for again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// The longest pause between two searches for a host.
+/// Maximum pause between two searches for a host.
 const MAX_SEARCH_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The longest time without a look.
+/// Maximum time without a look.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
 const NO_ELIGIBLE_NODE: &str = "no other node can run it";
 

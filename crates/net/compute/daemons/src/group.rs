@@ -13,9 +13,9 @@ use crate::partition_key;
 use crate::program::Input;
 use crate::record::{DaemonCommand, Group, MAX_PARTITIONINGS, Partitioning};
 
-/// Replicas of a group.
+/// Maximum number of replicas per group.
 pub(crate) const MAX_REPLICAS: u32 = 255;
-/// Nodes that have the state of a daemon beside its host.
+/// Maximum number of nodes that have the state of a daemon beside its host.
 pub(crate) const MAX_STANDBYS: u32 = 8;
 
 impl Default for Group {

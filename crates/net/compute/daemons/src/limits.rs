@@ -3,21 +3,23 @@
 use net_redex::limits::MAX_LOG_EVENT_BYTES;
 use net_wasm::limits::{MAX_WASM_CALL_BYTES, MAX_WASM_DATA_BYTES};
 
-/// Bytes of a daemon's state. A node has two of them in memory while it saves one.
+/// Maximum size of a daemon's state in bytes. A node has two of them in memory while it saves one.
 pub const MAX_DAEMON_STATE_BYTES: usize = MAX_WASM_CALL_BYTES;
 
 // An event of a log fits, with what tells a module whose it is.
 const _: () = assert!(MAX_LOG_EVENT_BYTES + 1_024 <= MAX_WASM_DATA_BYTES);
 
-/// Ancestors of a fork. Each saved state repeats their proofs, at about 300 bytes each.
+/// Maximum number of ancestors per fork. Each saved state repeats their proofs, at about 300 bytes each.
 pub const MAX_ANCESTORS: usize = 16;
-/// Skipped events that a daemon remembers. Its host saves the state behind each, so only the last few matter.
+/// Maximum number of skipped events that a daemon remembers. Its host saves the state behind each, so only the
+/// last few matter.
 pub const MAX_SKIPS: usize = 64;
-/// Daemons that a node lists in one report, at about 200 bytes each. The others count, and move later.
+/// Maximum number of daemons that a node lists in one report, at about 200 bytes each. The others count, and
+/// move later.
 pub const MAX_REPORTED_DAEMONS: usize = 1_024;
-/// Entries of a node's avoid list, and distant nodes in its report.
+/// Maximum number of entries of a node's avoid list, and distant nodes in its report.
 pub const MAX_REPORTED_NODES: usize = 256;
-/// Inputs of a daemon whose distance counts for its placement.
+/// Maximum number of inputs of a daemon whose distance counts for its placement.
 pub const MAX_WEIGHED_INPUTS: usize = 4;
-/// Nodes that each node pings to learn whether it is slow.
+/// Maximum number of nodes that each node pings to learn whether it is slow.
 pub const MAX_LANDMARKS: usize = 7;

@@ -15,7 +15,7 @@ use crate::node::NodeWorld;
 use crate::program::{Crash, Input, Program, Results};
 use crate::world::{Fault, World};
 
-/// Modules that are ready to start.
+/// Maximum number of modules that are ready to start.
 const MAX_MODULES: usize = 64;
 
 /// The modules that a node has compiled, and what runs them.
@@ -88,7 +88,7 @@ impl Modules {
 #[derive(Default)]
 struct Lines(Mutex<Vec<String>>);
 
-/// Lines that are kept until they are asked for.
+/// Maximum number of lines that are kept until they are asked for.
 const MAX_LINES: usize = 100;
 
 impl net_wasm::Host for Lines {

@@ -6,15 +6,15 @@ use net_wire::{choice, record};
 
 use crate::limits::{MAX_ANCESTORS, MAX_SKIPS};
 
-/// Inputs of a daemon.
+/// Maximum number of inputs per daemon.
 pub(crate) const MAX_INPUTS: usize = 256;
-/// Bytes of names, of programs and of what a node must have.
+/// Maximum size in bytes of a name, of a program and of what a node must have.
 pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
-/// Outputs in one record.
+/// Maximum number of outputs in one record.
 const MAX_OUTPUTS: usize = 65_536;
-/// Positions from which on other numbers of replicas share the events.
+/// Maximum number of positions from which on other numbers of replicas share the events.
 pub(crate) const MAX_PARTITIONINGS: usize = 32;
-/// Bytes of an output, and of a state that is in the log itself.
+/// Maximum size in bytes of an output, and of a state that is in the log itself.
 const MAX_BYTES: usize = 8 << 20;
 
 record! {

@@ -19,7 +19,7 @@ pub const QUESTIONS: &str = "net.inspect";
 /// Bytes of tags in one answer, which has to fit a call.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// Machines that are named in one answer.
+/// Maximum number of machines that are named in one answer.
 const MAX_MACHINES: usize = 10_000;
 
 /// What can be asked.

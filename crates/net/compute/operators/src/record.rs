@@ -23,7 +23,7 @@ const ID_DOMAIN: &[u8] = b"net-admin-id-v1";
 const MESH_DOMAIN: &[u8] = b"net-admin-mesh-v1";
 /// Bytes of an entry's id.
 const ID_BYTES: usize = 32;
-/// Bytes of a statement: its texts, and what surrounds them.
+/// Maximum size of a statement in bytes: its texts, and what surrounds them.
 const MAX_STATEMENT_BYTES: usize = 2 * MAX_REMAINING * MAX_ADMIN_TEXT_BYTES + 2_048;
 
 record! {

@@ -2,20 +2,20 @@
 
 use core::time::Duration;
 
-/// Events that wait in one shard.
+/// Maximum number of events that wait in one shard.
 pub const BUS_RING_EVENTS: usize = 65_536;
 /// Bytes of those; a shard holds as much again while its adapter has a batch.
 pub const BUS_RING_BYTES: usize = 64 << 20;
-/// Most bytes that a configuration may give to a shard; offsets within it are u32, and a shard that drops its
-/// oldest events holds up to twice that.
+/// Maximum number of bytes that a configuration may give to a shard; offsets within it are u32, and a shard
+/// that drops its oldest events holds up to twice that.
 pub const MAX_BUS_RING_BYTES: usize = 1 << 30;
-/// Bytes of one event.
+/// Maximum size of one event in bytes.
 pub const MAX_BUS_EVENT_BYTES: usize = 1 << 20;
-/// Shards of a bus; each has a task, and its memory only while events wait.
+/// Maximum number of shards per bus; each has a task, and its memory only while events wait.
 pub const MAX_BUS_SHARDS: u16 = 1_024;
 /// Events of one batch unless the configuration says otherwise.
 pub const BUS_BATCH_EVENTS: usize = 10_000;
-/// Events of one batch that a configuration may ask for.
+/// Maximum number of events of one batch that a configuration may ask for.
 pub const MAX_BUS_BATCH_EVENTS: usize = 1_000_000;
 /// Time that an event waits for others of its batch.
 pub const BUS_BATCH_DELAY: Duration = Duration::from_millis(10);
@@ -34,15 +34,15 @@ pub const BUS_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub const BUS_SCALING_WINDOW: Duration = Duration::from_secs(1);
 /// Time between two changes of the number of shards.
 pub const BUS_SCALING_COOLDOWN: Duration = Duration::from_secs(30);
-/// Events that one poll reads from one shard.
+/// Maximum number of events that one poll reads from one shard.
 pub const MAX_BUS_POLL_EVENTS: usize = 10_000;
-/// Events of one shard that the memory adapter keeps for consumers.
+/// Maximum number of events of one shard that the memory adapter keeps for consumers.
 pub const BUS_RETAINED_EVENTS: usize = 262_144;
 /// Bytes of those.
 pub const BUS_RETAINED_BYTES: usize = 64 << 20;
-/// Comparisons and connectives of one filter; each is tried for every event of a poll.
+/// Maximum number of comparisons and connectives of one filter; each is tried for every event of a poll.
 pub const MAX_BUS_FILTER_PARTS: usize = 256;
-/// Connectives within connectives of a filter.
+/// Maximum nesting depth of the connectives of a filter.
 pub const MAX_BUS_FILTER_DEPTH: usize = 32;
 
 const _: () = assert!(MAX_BUS_EVENT_BYTES <= BUS_RING_BYTES);

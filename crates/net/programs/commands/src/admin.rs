@@ -1,4 +1,4 @@
-//! `admin`: takes nodes out of service, and back.
+//! The `aspen admin` command: takes nodes out of service, and returns them to service.
 
 mod args;
 mod guard;

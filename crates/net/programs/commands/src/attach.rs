@@ -1,4 +1,4 @@
-//! The connection of a command to a running node, and through it to the rest of the mesh.
+//! Connects a CLI command to a running node, and through that node to the rest of the mesh.
 //!
 //! Invariants: two processes never use the same identity at the same time, since they would take over each
 //! other's sessions. The command reconnects whenever the node comes back.

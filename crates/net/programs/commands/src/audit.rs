@@ -1,4 +1,4 @@
-//! `admin audit`: who did what.
+//! The `aspen admin audit` command: who did what.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `backup`: the parts that a mesh and a cluster share.
+//! The code of the `aspen backup` command that a mesh and a cluster share.
 
 mod args;
 

@@ -1,4 +1,4 @@
-//! `blob`: files and folders that nodes store.
+//! The `aspen blob` command: files and folders that nodes store.
 
 mod args;
 mod policy;

@@ -1,4 +1,4 @@
-//! `channel`: publishes, subscribes and lists channels.
+//! The `aspen channel` command: publishes, subscribes and lists channels.
 //!
 //! For `ls`, the running node knows which nodes publish. Each of them is asked for the names, at the same time.
 

@@ -1,4 +1,5 @@
-//! The columns of a reply. A command declares them once; its text, JSON and CSV all come from them.
+//! The columns of a CLI command's output. A command declares them once; its text, JSON and CSV all come from
+//! them.
 //!
 //! A key ends with its unit, such as `used_bytes` or `ttl_ms`. JSON and CSV have the plain number, and text
 //! shows it for people. Each list is the JSON document `{"count": 2, "items": [{..}, {..}]}`.
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 /// A column: its title in a table, and its key in JSON. An empty title is derived from the key.
 pub type Column = (&'static str, &'static str);
 
-/// Characters of a cell in a table; JSON and CSV have all.
+/// Maximum number of characters in a cell in a table; JSON and CSV have all.
 const MAX_CELL_CHARS: usize = 200;
 /// Milliseconds from this value on are a date, not a duration. It is September 2001, or 31 years.
 const FIRST_DATE_MS: u64 = 1_000_000_000_000;

@@ -1,4 +1,4 @@
-//! `daemon`: programs that live on the mesh.
+//! The `aspen daemon` command: programs that live on the mesh.
 
 mod args;
 mod explain;

@@ -1,4 +1,4 @@
-//! The screen of `top`: all nodes, logs and daemons.
+//! The terminal screen of `aspen top`: all nodes, logs and daemons.
 
 mod lists;
 mod operations;

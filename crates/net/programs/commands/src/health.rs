@@ -1,4 +1,4 @@
-//! Shows a verdict, for `aspen mesh health` and `aspen cluster health`.
+//! Prints a health verdict, for `aspen mesh health` and `aspen cluster health`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The commands of `admin` for emergencies, which two operators sign.
+//! The `aspen admin` subcommands for emergencies, which two operators sign.
 
 mod args;
 pub(crate) mod freeze;

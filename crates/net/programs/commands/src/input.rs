@@ -1,4 +1,4 @@
-//! What commands read: arguments, files, lines of stdin, and answers of people.
+//! Reads the input of CLI commands: arguments, files, lines of stdin, and answers to prompts.
 
 use std::fs::File;
 use std::io::{self, BufRead, IsTerminal, Read, Write};

@@ -1,5 +1,5 @@
-//! The commands that work in a mesh and in a cluster: `log`, `blob`, `daemon`, `channel`, `rpc`, `sql`, `top`,
-//! `admin` and `backup`. Also how all commands print results and errors.
+//! The CLI commands that work in a mesh and in a cluster: `log`, `blob`, `daemon`, `channel`, `rpc`, `sql`,
+//! `top`, `admin` and `backup`. Also how all commands print results and errors.
 //!
 //! Each command takes a [`Mesh`]. [`attach`] connects to a mesh; the commands of a cluster ask a member for
 //! access.

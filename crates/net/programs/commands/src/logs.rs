@@ -1,6 +1,6 @@
-//! `log`: logs that nodes of the mesh store.
+//! The `aspen log` command: logs that nodes of the mesh store.
 //!
-//! All of it is asked of the running node, which finds the replicas.
+//! The command sends all requests to the running node, which finds the replicas.
 
 mod args;
 mod nodes;
@@ -54,7 +54,7 @@ const REPLICA: Columns<(ReplicaReport, Option<u64>)> = columns!(|(it, end)| {
 });
 /// Start of the names of the mesh's own logs.
 const OWN: &str = "sys/";
-/// Lines that are appended together at most.
+/// Maximum number of lines that are appended together.
 const MAX_LINES: usize = 1_024;
 /// Time in which a log gets a leader if enough of its replicas run, and the time between two looks for one.
 const ELECTION_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(250));

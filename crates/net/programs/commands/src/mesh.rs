@@ -1,4 +1,4 @@
-//! How a command reaches the mesh: through one node that is asked about everything.
+//! Gives a CLI command access to the mesh, through one node that receives all its requests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

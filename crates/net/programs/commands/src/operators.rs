@@ -1,4 +1,4 @@
-//! `admin operator`: the people who may command the mesh, and how commands are signed.
+//! The `aspen admin operator` command: the people who may command the mesh, and how commands are signed.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What a command of an operator would do now. `--preview`, the question before a command and the second signer
-//! all show this.
+//! Previews the effect of an operator's CLI command. `--preview`, the question before a command and the second
+//! signer all show this preview.
 
 use clap::Args;
 use net_daemons::DaemonInfo;
@@ -12,7 +12,7 @@ use crate::audit::words;
 use crate::input::confirm;
 use crate::{Exit, Failure, Mesh, Printer, Text, aborted_by_signal, say};
 
-/// Daemons or logs that a preview names.
+/// Maximum number of daemons or logs that a preview names.
 const MAX_NAMED: usize = 20;
 
 /// The options of a command that shows its effects first.

@@ -1,8 +1,8 @@
-//! Prints results as text, JSON or CSV.
+//! Prints the results of CLI commands as text, JSON or CSV.
 //!
-//! Invariants: JSON is the answer of the node, with stable keys; text shows a part of it in columns. Text from
-//! other nodes cannot control the terminal: [`visible`] escapes all output but events and values for a file or
-//! another program.
+//! Invariants: JSON is the answer of the node, with stable keys; text shows a subset of its fields in columns.
+//! Text from other nodes cannot control the terminal: [`visible`] escapes all output but events and values for
+//! a file or another program.
 
 use std::borrow::{Borrow, Cow};
 use std::io::{IsTerminal, Write, stderr};

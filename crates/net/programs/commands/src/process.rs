@@ -1,4 +1,4 @@
-//! The command that runs while something is held.
+//! The child process that a CLI command runs while it holds a resource, such as a lock.
 
 mod job;
 mod signals;

@@ -1,4 +1,4 @@
-//! The commands `channel pub` and `channel sub`.
+//! The `aspen channel pub` and `aspen channel sub` commands.
 
 mod args;
 

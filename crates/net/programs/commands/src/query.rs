@@ -1,4 +1,4 @@
-//! `query` and `sql`: prints the rows of a query as they arrive.
+//! Runs a query for the CLI, and prints its rows as they arrive.
 
 use std::io::IsTerminal;
 use std::time::Duration;

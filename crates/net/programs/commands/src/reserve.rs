@@ -1,4 +1,4 @@
-//! `mesh reserve` and `mesh reservations`: nodes take turns with a resource.
+//! The `aspen mesh reserve` and `aspen mesh reservations` commands: nodes use a resource one after the other.
 //!
 //! Invariants: a node claims only after it has heard the claims that its gate knows; the command is stopped
 //! when another node turns out to be ahead.

@@ -1,4 +1,4 @@
-//! `rpc`: lists and calls the services of the mesh.
+//! The `aspen rpc` command: lists and calls the services of the mesh.
 //!
 //! Requests and responses are JSON, which every typed service understands.
 

@@ -1,4 +1,4 @@
-//! What `blob scrub` and `log scrub` share: the wait for all nodes, and the words for a scrub.
+//! Code that `aspen blob scrub` and `aspen log scrub` share: waits for all nodes, and describes a scrub.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

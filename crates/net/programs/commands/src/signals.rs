@@ -1,4 +1,5 @@
-//! What stops a command: Ctrl-C, other signals, and the end of the program that reads its output.
+//! The events that stop a CLI command: Ctrl-C, other signals, and the exit of the program that reads its
+//! output.
 
 use std::future::pending;
 use std::io::stdout;

@@ -1,4 +1,4 @@
-//! Invalid arguments as a failure, for `--json`.
+//! Reports invalid CLI arguments as a failure, for `--json`.
 
 use crate::Failure;
 

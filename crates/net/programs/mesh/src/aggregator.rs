@@ -1,4 +1,4 @@
-//! `aggregator`: the summaries that aggregators make of subnets.
+//! The `aspen mesh aggregator` command: the summaries that aggregators make of subnets.
 
 use net_aggregator::{Change, Group, Listing, Summary, kinds};
 use net_commands::Mesh;

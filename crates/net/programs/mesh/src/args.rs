@@ -1,4 +1,4 @@
-//! The commands and their options.
+//! The subcommands of `aspen mesh` and their options.
 
 mod db;
 mod offers;

@@ -1,4 +1,5 @@
-//! The capabilities of nodes: `mesh cap ls`, `find`, `explain`, `announce` and `admit`.
+//! The `aspen mesh cap` command, for the capabilities of nodes: `ls`, `find`, `explain`, `announce` and
+//! `admit`.
 //!
 //! A file holds the tags that an operator gives to a node, one in a line, so they survive a restart. `announce`
 //! changes the file and tells the node to read it again. A user who can write the file can set the tags.

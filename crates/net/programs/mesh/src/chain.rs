@@ -1,4 +1,4 @@
-//! `chain`: signed events in a log.
+//! The `aspen mesh chain` command: signed events in a log.
 //!
 //! Invariant: processes of this machine sign one after the other, so that none of them makes a fork.
 

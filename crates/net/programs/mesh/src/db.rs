@@ -1,4 +1,4 @@
-//! `db`: collections that every node of the mesh can read.
+//! The `aspen mesh db` command: collections that every node of the mesh can read.
 //!
 //! Each command reads everything that was written before it, on any node.
 

@@ -1,4 +1,4 @@
-//! Failures of the commands that only a mesh has.
+//! The errors of the `aspen mesh` commands.
 
 pub(crate) use net_commands::{Exit, Failure};
 use net_tools::ToolFailure;

@@ -1,4 +1,4 @@
-//! `identity`: the identities on this machine.
+//! The `aspen mesh identity` command: the identities on this machine.
 
 use std::fs;
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! What a node answers about itself; see `net_host::questions`.
+//! The `aspen mesh` subcommands that ask a node about itself; see `net_host::questions`.
 //!
 //! Invariant: identifiers are text. Times are integers, in the unit at the end of their key.
 
@@ -20,7 +20,7 @@ const OLDER_SERVICES: [&str; 3] =
     ["net.storage.logs", "net.storage.blobs", "net.daemon-hosts.takes"];
 /// The fault of a peer that is about to be excluded.
 pub(crate) const OLD_SECRET: &str = "it has the old mesh secret";
-/// Nodes that a fault names.
+/// Maximum number of nodes that a fault names.
 const MAX_NAMED: usize = 8;
 
 /// A running node and what it knows beside its mesh.

@@ -1,4 +1,4 @@
-//! `aspen mesh`: runs a node without the consistent store, and inspects a mesh of such nodes.
+//! The `aspen mesh` command: runs a node without the consistent store, and inspects a mesh of such nodes.
 //!
 //! The commands for logs, files, daemons and calls are in `net-commands`, since clusters have them too.
 

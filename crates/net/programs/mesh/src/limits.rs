@@ -1,4 +1,4 @@
-//! Limits of the command line.
+//! Limits of the `aspen mesh` commands.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `mesh init-logs` and `mesh merge`: the commands for the list of logs of a mesh.
+//! The `aspen mesh init-logs` and `aspen mesh merge` commands, which manage a mesh's list of logs.
 
 use net_commands::Mesh;
 use net_commands::input::confirm;

@@ -1,4 +1,5 @@
-//! The capabilities that a node announces: what its machine has, and the tags of its operator.
+//! The capabilities that a node of `aspen mesh start` announces: the detected features of its machine, and the
+//! tags that its operator sets.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -14,10 +15,10 @@ use crate::print::{Column, Printer};
 
 const COLUMNS: &[Column] = &[("TAG", "tag"), ("SOURCE", "source")];
 
-/// The part of a node's offer that this is.
+/// The name under which this module declares its subset of the node's capabilities.
 const PART: &str = "machine";
 
-/// What a node says of its machine, and what its operator adds or withholds.
+/// The capabilities that a node announces for its machine, and the tags that its operator adds or withholds.
 pub(crate) struct Machine {
     tags_file: PathBuf,
     withheld: Vec<String>,
@@ -37,7 +38,7 @@ impl Machine {
         }
     }
 
-    /// Has a node tell its zone and its machine from its first offer on.
+    /// Makes a node include its zone and its machine name in every announcement, starting with the first.
     pub(crate) fn locate(self, node: &MeshNode, location: LocationNames) -> Result<Self, Failure> {
         let machine = Self { location, ..self };
         machine.settings()?;

@@ -1,4 +1,4 @@
-//! `mcp`: lets AI clients call the tools of the mesh.
+//! The `aspen mesh mcp` command: lets AI clients call the tools of the mesh.
 
 use net_commands::attach::Attached;
 use net_commands::paths::Paths;

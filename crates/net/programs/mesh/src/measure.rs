@@ -1,4 +1,4 @@
-//! `ping` and `bench`: the latency and throughput of calls to a node.
+//! The `aspen mesh ping` and `aspen mesh bench` commands: the latency and throughput of calls to a node.
 //!
 //! Both measure from this machine over a session of their own.
 

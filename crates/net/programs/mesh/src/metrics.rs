@@ -1,4 +1,4 @@
-//! `mesh start --metrics`: serves the node's metrics over HTTP.
+//! The `aspen mesh start --metrics` command: serves the node's metrics over HTTP.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! `mesh start --restore`: begins a new mesh from a backup.
+//! The `aspen mesh start --restore` command: begins a new mesh from a backup.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! `secret`: the mesh gets a new secret.
+//! The `aspen mesh secret` command: rotates the mesh secret.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! `mesh start`: runs a node until a signal stops it.
+//! The `aspen mesh start` command: runs a node until a signal stops it.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -35,7 +35,7 @@ const FIRST_LOOK: Duration = Duration::from_secs(2);
 const JOIN_TIME: Duration = Duration::from_secs(10);
 /// Time for which the peers of the last run are dialled.
 const FORMER_TIME: Duration = Duration::from_secs(60);
-/// Peers whose places are kept.
+/// Maximum number of peers whose places are kept.
 const MAX_FORMER: usize = 16;
 
 pub(crate) async fn run(

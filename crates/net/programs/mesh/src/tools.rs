@@ -1,4 +1,5 @@
-//! `tool` and `typegen`: the tools of the mesh, and types for programs that call them.
+//! The `aspen mesh tool` and `aspen mesh typegen` commands: the tools of the mesh, and types for programs that
+//! call them.
 
 use std::collections::BTreeSet;
 use std::fs;

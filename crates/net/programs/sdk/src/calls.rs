@@ -23,7 +23,7 @@ use crate::{Error, ErrorKind, Node};
 
 /// Time in which a node that has just started hears of the services of others.
 pub(crate) const PROVIDER_TIME: Duration = Duration::from_secs(3);
-/// Different words for refusals that one program may use.
+/// Maximum number of different words for refusals that one program may use.
 const MAX_CODES: usize = 256;
 
 /// Calls the methods of a service at any node that serves it. Cheap to clone.

@@ -1,11 +1,11 @@
 //! Limits of the packages for other languages.
 
-/// Items of a stream that a language gets at once; more wait, and hold their sender back.
+/// Maximum number of items of a stream that a language gets at once; more wait, and hold their sender back.
 pub const MAX_ITEMS_AT_ONCE: usize = 1_024;
-/// Channels that a program publishes at once, a few hundred bytes each. A new channel then replaces the channel
-/// that was idle longest.
+/// Maximum number of channels that a program publishes at once, a few hundred bytes each. A new channel then
+/// replaces the channel that was idle longest.
 pub const MAX_OPEN_CHANNELS: usize = 4_096;
-/// Bytes of one result of an operator's command.
+/// Maximum size in bytes of one result of an operator's command.
 pub const MAX_COMMAND_RESULT_BYTES: u64 = 64 << 20;
-/// Bytes that are kept of the end of such a command's error output.
+/// Maximum number of bytes that are kept of the end of such a command's error output.
 pub const MAX_COMMAND_ERROR_BYTES: usize = 64 << 10;

@@ -7,25 +7,26 @@ use net_types::limits::{
     MAX_SESSION_QUEUE_BYTES, SESSION_TIMEOUT,
 };
 
-/// Bytes of messages of one fire-and-forget stream that its reader has not taken; those that come
-/// above it are dropped.
+/// Maximum number of bytes of messages of one fire-and-forget stream that its reader has not taken; those that
+/// come above it are dropped.
 pub const MAX_UNREAD_UNRELIABLE_BYTES: usize = 4 << 20;
 
-/// Bytes of a channel's name.
+/// Maximum size of a channel's name in bytes.
 pub const MAX_CHANNEL_NAME_BYTES: usize = 255;
-/// Bytes of a queue group's name.
+/// Maximum size of a queue group's name in bytes.
 pub const MAX_GROUP_NAME_BYTES: usize = 255;
-/// Bytes of events that a channel keeps for subscribers that are behind, all of them together. One that falls
-/// further behind loses events.
+/// Maximum number of bytes of events that a channel keeps for subscribers that are behind, all of them
+/// together. One that falls further behind loses events.
 pub const MAX_CHANNEL_QUEUE_BYTES: usize = 8 << 20;
-/// The same for all channels of a node. While half of it is in use, and more of them have subscribers that are
-/// behind than have space for [`MAX_CHANNEL_QUEUE_BYTES`], each keeps an equal part.
+/// Maximum size in bytes of the queues of all channels of a node. While half of it is in use, and more of them
+/// have subscribers that are behind than have space for [`MAX_CHANNEL_QUEUE_BYTES`], each keeps an equal part.
 pub const MAX_CHANNEL_QUEUES_BYTES: usize = 256 << 20;
 /// Subscribers without credit that a node tries again in each of its turns, 200 ns each.
 pub const FREE_CHANNEL_RETRIES: u32 = 64;
 /// Time between two tries for each of them, if there are more: a fiftieth of a core.
 pub const CHANNEL_RETRY_SPACING: Duration = Duration::from_micros(10);
-/// Bytes of events that a node keeps after they were sent, for subscribers whose session ends.
+/// Maximum number of bytes of events that a node keeps after they were sent, for subscribers whose session
+/// ends.
 pub const MAX_CHANNEL_HISTORIES_BYTES: usize = 64 << 20;
 /// Least time for which a channel keeps events that every subscriber has read, if there is space: twice the
 /// silence that ends a session.
@@ -36,8 +37,8 @@ pub const CHANNEL_OFFLINE_RETENTION: Duration = Duration::from_secs(600);
 /// Time between two channels of a session that continue with events that were sent before, beyond one for each
 /// channel that it may have: each costs up to [`CHANNEL_HANDOVER_BYTES`] at once.
 pub const CHANNEL_RESUME_INTERVAL: Duration = Duration::from_millis(100);
-/// Gaps in what came of a channel without order, about 50 bytes each: packets that are lost on the way at the
-/// same time. Beyond, the events of the oldest one count as lost.
+/// Maximum number of gaps in what came of a channel without order, about 50 bytes each: packets that are lost
+/// on the way at the same time. Beyond, the events of the oldest one count as lost.
 pub const MAX_CHANNEL_GAPS: usize = 1_024;
 /// Bytes of a channel that wait in one session at most before the rest stays in the channel's queue, where
 /// deadlines are seen: what the driver collects for one batch.
@@ -47,24 +48,27 @@ pub const CHANNEL_HANDOVER_BYTES: usize = 128 << 10;
 pub const CHANNEL_WINDOW_BYTES: u32 = 4 << 20;
 /// Channel streams of a session that get that window; further ones get [`DEFAULT_STREAM_WINDOW_BYTES`].
 pub const WIDE_CHANNELS_PER_PEER: usize = 16;
-/// Channels that a peer is subscribed to at one publisher.
+/// Maximum number of channels that a peer is subscribed to at one publisher.
 pub const MAX_CHANNELS_PER_PEER: usize = 1_024;
-/// Channels of a node, its own subscriptions and those that it serves, each; about 500 bytes for one.
+/// Maximum number of channels of a node, its own subscriptions and those that it serves, each; about 500 bytes
+/// for one.
 pub const MAX_CHANNELS_PER_NODE: usize = 65_536;
-/// Subscribers of one channel; each costs about a microsecond for every frame.
+/// Maximum number of subscribers per channel; each costs about a microsecond for every frame.
 pub const MAX_SUBSCRIBERS_PER_CHANNEL: usize = 4_096;
 /// Time between two membership messages of a peer, in the long run: 100 a second.
 pub const MEMBERSHIP_INTERVAL: Duration = Duration::from_millis(10);
-/// Membership messages that a peer may send at once: it renews all of its subscriptions after a pause.
+/// Maximum number of membership messages that a peer may send at once: it renews all of its subscriptions after
+/// a pause.
 pub const MEMBERSHIP_BURST: u32 = 2 * MAX_CHANNELS_PER_PEER as u32;
-/// Channels that a node's announcement names, 8 bytes each. One with more has a Bloom filter of them, which
-/// takes ten bits each.
+/// Maximum number of channels that a node's announcement names, 8 bytes each. One with more has a Bloom filter
+/// of them, which takes ten bits each.
 pub const MAX_ANNOUNCED_CHANNELS: usize = 127;
-/// Names of channels in one answer to a node that lists them: 1 MiB.
+/// Maximum number of names of channels in one answer to a node that lists them: 1 MiB.
 pub const MAX_LISTED_CHANNELS: usize = 4_096;
 /// Time between two announcements of a node, so that peers take them all.
 pub const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(20);
-/// Nodes whose announced channels are remembered; 1 KiB each, and up to 4 KiB if they are many.
+/// Maximum number of nodes whose announced channels are remembered; 1 KiB each, and up to 4 KiB if they are
+/// many.
 pub const MAX_ANNOUNCING_NODES: usize = 16_384;
 /// First time between two attempts to reach a publisher; it doubles up to [`CHANNEL_RETRY_MAX`], and half of it
 /// is drawn at random.
@@ -73,12 +77,12 @@ pub const CHANNEL_RETRY: Duration = Duration::from_secs(1);
 pub const CHANNEL_RETRY_MAX: Duration = Duration::from_secs(60);
 /// Time that a new subscription waits for its first publisher, unless it says otherwise.
 pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(1);
-/// Frames of a stream that is not reliable, which came before the answer that says what it is, and such streams
-/// of a node: 32 MiB in all.
+/// Maximum number of frames of a stream that is not reliable, which came before the answer that says what it
+/// is, and such streams of a node: 32 MiB in all.
 pub const MAX_EARLY_FRAMES: usize = 64;
-/// Signatures of tokens that a node verifies per second: a tenth of a core.
+/// Maximum number of signatures of tokens that a node verifies per second: a tenth of a core.
 pub const TOKEN_CHECKS_PER_SEC: u32 = 2_000;
-/// Issuers whose raised generations are remembered; 50 bytes each.
+/// Maximum number of issuers whose raised generations are remembered; 50 bytes each.
 pub const MAX_GENERATION_FLOORS: usize = 65_536;
 
 // One channel cannot fill the queue of a session, and every channel of a peer has a stream and its window.
@@ -97,6 +101,6 @@ const _: () = assert!(CHANNEL_HISTORY.as_secs() >= 2 * SESSION_TIMEOUT.as_secs()
 const _: () = assert!(CHANNEL_OFFLINE_RETENTION.as_secs() >= 2 * CHANNEL_RETRY_MAX.as_secs());
 const _: () = assert!(ANNOUNCE_INTERVAL.as_millis() > MEMBERSHIP_INTERVAL.as_millis());
 
-/// Members of groups whose tokens were checked, at about 250 bytes each: their next calls cost no signature
-/// check.
+/// Maximum number of members of groups whose tokens were checked, at about 250 bytes each: their next calls
+/// cost no signature check.
 pub const MAX_KNOWN_MEMBERS: usize = 4_096;

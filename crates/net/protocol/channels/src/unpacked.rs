@@ -1,6 +1,7 @@
-//! Turns deliveries into the single events and notices that a subscriber's program reads.
+//! Unpacks the event batches and notices that a channel subscription receives (`Delivery`) into single items
+//! for the subscriber.
 //!
-//! Invariants: items keep the order of delivery. An expired event is reported as lost.
+//! Invariants: items keep the order in which they were received. An expired event is reported as lost.
 
 use bytes::Bytes;
 use net_types::{EntityId, Instant};
@@ -8,16 +9,16 @@ use net_types::{EntityId, Instant};
 use crate::history::Histories;
 use crate::{ChannelName, Delivery, Events, History, Reason, Source};
 
-/// Something that came for a subscription.
+/// An event or a notice that a subscription has received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     /// An event.
     Event {
-        /// Who published it.
+        /// The publisher of the event.
         publisher: EntityId,
         /// The channel.
         channel: ChannelName,
-        /// Its number on this channel of this publisher.
+        /// The event's sequence number on this publisher's channel.
         sequence: u64,
         /// What was published. It keeps the memory of the packet that it came in, up to 8 KiB: copy what is
         /// kept for long.

@@ -2,29 +2,30 @@
 
 use core::time::Duration;
 
-/// Neighbours whose word on how they reach a node is kept, at 24 bytes each; each time that one speaks, all are
-/// compared.
+/// Maximum number of neighbours whose word on how they reach a node is kept, at 24 bytes each; each time that
+/// one speaks, all are compared.
 pub const MAX_COPIES: usize = 16;
 /// Time between two judgements of the ways to all nodes, at about 2 us for each: a neighbour that comes and
 /// goes all the time causes no more. Meanwhile the next hops that are left serve.
 pub const REROUTE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a full table of nodes is shared out again, which takes about a tenth of a second.
 pub const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
-/// Bytes of all that one node announces beside its presence, signatures included.
+/// Maximum total size in bytes of everything that one node announces beside its presence, signatures included.
 pub const MAX_ANNOUNCED_BYTES: usize = 16 << 10;
-/// Bytes of all that nodes announce beside their presences. Nodes can be invented by all who know the mesh
-/// secret: beyond this, each has [`GUARANTEED_ANNOUNCED_BYTES`].
+/// Maximum total size in bytes of everything that nodes announce beside their presences. Nodes can be invented
+/// by all who know the mesh secret: beyond this, each has [`GUARANTEED_ANNOUNCED_BYTES`].
 pub const MAX_ANNOUNCED_TOTAL_BYTES: usize = 256 << 20;
 /// Bytes that there is always space for, at 128 MiB for [`MAX_ROUTES`](net_mesh_core::limits::MAX_ROUTES)
 /// nodes.
 pub const GUARANTEED_ANNOUNCED_BYTES: usize = 2 << 10;
-/// Topics that one node announces something about.
+/// Maximum number of topics that one node announces something about.
 pub const MAX_TOPICS_PER_NODE: usize = 16;
-/// Neighbours that a node names in its presence, nearest first; 10 bytes each.
+/// Maximum number of neighbours that a node names in its presence, nearest first; 10 bytes each.
 pub const MAX_NAMED_NEIGHBOURS: usize = 12;
-/// Addresses that a node gives of itself.
+/// Maximum number of addresses that a node gives of itself.
 pub const MAX_OWN_ADDRS: usize = 4;
-/// Neighbours that announcements are passed to, nearest first. The others get them from theirs.
+/// Maximum number of neighbours that announcements are passed to, nearest first. The others get them from
+/// theirs.
 pub const MAX_GOSSIP_NEIGHBOURS: usize = 32;
 /// Neighbours below which a node looks for more. Random graphs of this degree stay connected when a fifth of
 /// their nodes vanish, and a thousand nodes are four hops apart.
@@ -36,7 +37,7 @@ pub const NEIGHBOUR_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// Time after a session through relays came up until both ends try to reach each other without them again;
 /// each failure doubles it, up to [`HOLE_PUNCH_MAX_INTERVAL`].
 pub const HOLE_PUNCH_INTERVAL: Duration = Duration::from_secs(5);
-/// The bound up to which [`HOLE_PUNCH_INTERVAL`] doubles.
+/// Maximum to which [`HOLE_PUNCH_INTERVAL`] doubles.
 pub const HOLE_PUNCH_MAX_INTERVAL: Duration = Duration::from_secs(300);
 /// Time between two checks of a session through relays for a quicker one, at four small packets each way.
 pub const RACE_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,21 +50,23 @@ pub const PARTITION_WINDOW: Duration = Duration::from_secs(5);
 pub const PARTITION_SUSPICION: Duration = Duration::from_secs(180);
 /// Time after which nodes that went out of reach together count as gone.
 pub const PARTITION_MEMORY: Duration = Duration::from_secs(24 * 3_600);
-/// Neighbours that vanished whose addresses are kept: each half of a mesh that was cut finds the other by them.
+/// Maximum number of neighbours that vanished whose addresses are kept: each half of a mesh that was cut finds
+/// the other by them.
 pub const MAX_FORMER_NEIGHBOURS: usize = 16;
 /// Time between two dials of former neighbours, whatever became of them.
 pub const FORMER_DIAL_INTERVAL: Duration = Duration::from_secs(20);
 /// Time between two announcements of a node's presence while its neighbours change.
 pub const PRESENCE_MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// The same while nothing changes: each announcement doubles the time up to this. Above
-/// [`SMALL_MESH_NODES`] it grows with the root of their number, and so does what each node hears at rest.
+/// Maximum time between two announcements of a node's presence while nothing changes: each announcement doubles
+/// the time up to this. Above [`SMALL_MESH_NODES`] it grows with the root of their number, and so does what
+/// each node hears at rest.
 pub const PRESENCE_MAX_INTERVAL: Duration = Duration::from_secs(120);
 /// The largest mesh that counts as small for [`PRESENCE_MAX_INTERVAL`].
 pub const SMALL_MESH_NODES: usize = 100;
 /// Longer intervals in large meshes, for each node that is known: however many nodes have other neighbours all
 /// the time, that costs each about 250 kbit/s.
 pub const PRESENCE_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
-/// Announcements that a node names when it asks a neighbour for others; 8 bytes each.
+/// Maximum number of announcements that a node names when it asks a neighbour for others; 8 bytes each.
 pub const MAX_NAMED_ANNOUNCEMENTS: usize = 1_000;
 /// Intervals after which a node that is no longer heard of is forgotten.
 pub const PRESENCE_LIFETIME_INTERVALS: u32 = 3;
@@ -81,8 +84,8 @@ pub const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
 pub const QUESTION_INTERVAL: Duration = Duration::from_millis(100);
 /// Such messages that may come at once.
 pub const QUESTION_BURST: u32 = 64;
-/// Signatures that a node checks per second for nodes that it knows, at about 50 us each: a tenth of a core. As
-/// many are for new ones, so that a flood of these silences none.
+/// Maximum number of signatures that a node checks per second for nodes that it knows, at about 50 us each: a
+/// tenth of a core. As many are for new ones, so that a flood of these silences none.
 pub const ANNOUNCEMENT_CHECKS_PER_SEC: u32 = 2_000;
 /// Bytes under way on the stream that carries announcements between two neighbours.
 pub const DISCOVERY_WINDOW_BYTES: u32 = 256 << 10;

@@ -26,7 +26,7 @@ use crate::nodes::{Known, Nodes};
 
 /// Peers that must be lost at once.
 const MIN_PEERS: usize = 2;
-/// Lost peers that are remembered.
+/// Maximum number of lost peers that are remembered.
 const MAX_LOST: usize = 256;
 
 /// Detects that many nodes became unreachable at once.

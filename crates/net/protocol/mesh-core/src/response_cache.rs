@@ -24,7 +24,7 @@ use crate::{CloseReason, Endpoint};
 
 /// Round trip assumed until the first heartbeat tells.
 const FIRST_RTT: Duration = Duration::from_millis(50);
-/// Inits remembered after their session ended, so that a replay costs no curve operations.
+/// Maximum number of Inits remembered after their session ended, so that a replay costs no curve operations.
 const MAX_REMEMBERED: usize = 4_096;
 
 /// An Init that was answered.

@@ -18,7 +18,7 @@ use net_types::{Instant, TokenBucket};
 use crate::Path;
 use crate::limits::PATH_CHALLENGES_PER_SEC;
 
-/// Addresses that may be asked at a time: those of a peer behind two NATs that moves once.
+/// Maximum number of addresses that may be asked at a time: those of a peer behind two NATs that moves once.
 const MAX_CANDIDATES: usize = 4;
 
 /// Time that an address has to answer: three timeouts of a path of which nothing is known (RFC 9000, 8.2.4).

@@ -14,9 +14,9 @@ use net_wire::{
 
 use crate::{Counters, DropReason, Path};
 
-/// Control frames that may wait.
+/// Maximum number of control frames that may wait.
 const MAX_FRAMES: usize = 256;
-/// Final windows that may wait.
+/// Maximum number of final windows that may wait.
 const MAX_FINAL_WINDOWS: usize = 1_024;
 
 /// Asks the peer for the window of a stream.

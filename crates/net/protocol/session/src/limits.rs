@@ -47,28 +47,30 @@ pub const MTU_REPROBE: Duration = Duration::from_secs(600);
 pub const MTU_PROBE_ATTEMPTS: u32 = 3;
 /// Consecutive timeouts of large packets after which a path falls back to the base size.
 pub const MTU_BLACK_HOLE_RTOS: u32 = 3;
-/// Challenges of a session to addresses that are not proved, per second; a burst may be as many.
+/// Maximum number of challenges of a session to addresses that are not proved, per second; a burst may be as
+/// many.
 pub const PATH_CHALLENGES_PER_SEC: u32 = 5;
 /// Unvalidated addresses receive less than this many times what they sent.
 pub const AMPLIFICATION_FACTOR: usize = 3;
-/// Streams of one session, both sides together; about 400 bytes each when idle.
+/// Maximum number of streams of one session, both sides together; about 400 bytes each when idle.
 pub const MAX_STREAMS: usize = 4_096;
 /// Idle time after which a stream of the peer's is ended when the peer opens another one and has no
 /// space left.
 pub const STREAM_IDLE: Duration = Duration::from_secs(30);
-/// Largest window; a receiver's reorder buffer holds at most this much per stream.
+/// Maximum size of a window; a receiver's reorder buffer holds at most this much per stream.
 pub const MAX_STREAM_WINDOW_BYTES: u32 = 16 << 20;
-/// Packets queued on one stream before a send is refused.
+/// Maximum number of packets queued on one stream before a send is refused.
 pub const MAX_STREAM_QUEUE_PACKETS: usize = 1_024;
-/// Bytes of partly received messages per session. Each counts with its whole length from its first
-/// fragment on, so that what began can end.
+/// Maximum number of bytes of partly received messages per session. Each counts with its whole length from its
+/// first fragment on, so that what began can end.
 pub const MAX_REASSEMBLY_BYTES: usize = 64 << 20;
-/// Bytes per session of packets that arrived out of order, or in pieces.
+/// Maximum number of bytes per session of packets that arrived out of order, or in pieces.
 pub const MAX_HELD_BYTES: usize = 32 << 20;
 /// Age at which a partly received unreliable message is dropped. A reliable stream is reset when nothing
 /// came for as long of what it misses, though the peer could send it.
 pub const REASSEMBLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Sequences that may be missing below the newest one of a reliable stream; 128 bytes per 1,024.
+/// Maximum number of sequences that may be missing below the newest one of a reliable stream; 128 bytes per
+/// 1,024.
 pub const MAX_REORDER_PACKETS: u64 = 65_536;
 /// A fire-and-forget sequence this far behind the newest is given up as lost.
 pub const UNRELIABLE_LOSS_DISTANCE: u64 = 64;
@@ -124,7 +126,8 @@ const _: () = assert!(2 * ACK_EVERY_PACKETS <= INITIAL_CWND_PACKETS);
 const _: () = assert!(ACK_EVERY_BULK_PACKETS <= MIN_CWND_PACKETS);
 const _: () = assert!(RTO_MIN.as_millis() > ACK_DELAY.as_millis());
 
-/// Largest congestion window. A session has as much under way at most, and keeps it until it is acknowledged.
+/// Maximum size of the congestion window. A session has as much under way at most, and keeps it until it is
+/// acknowledged.
 pub const MAX_CWND_BYTES: usize = 128 << 20;
 /// Time without use after which what was learned of a path's capacity is forgotten: the next packets begin
 /// with the initial window.

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use net_wire::Piece;
 
-/// Packets of one stream that may be incomplete at a time; pieces of further ones are refused and
-/// come again.
+/// Maximum number of packets of one stream that may be incomplete at a time; pieces of further ones are refused
+/// and come again.
 const MAX_PACKETS: usize = 64;
-/// Pieces of one packet; the largest packet has eight at the smallest path size.
+/// Maximum number of pieces per packet; the largest packet has eight at the smallest path size.
 const MAX_PIECES: usize = 32;
 /// What one piece costs in addition to its bytes.
 const PIECE_OVERHEAD_BYTES: usize = 96;

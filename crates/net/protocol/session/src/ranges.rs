@@ -5,8 +5,8 @@
 use net_wire::Gap;
 use net_wire::limits::MAX_NACK_GAPS;
 
-/// Most ranges that are kept; each is 16 bytes. A packet that would need one more is refused, which
-/// only delays it.
+/// Maximum number of ranges that are kept; each is 16 bytes. A packet that would need one more is refused,
+/// which only delays it.
 const MAX_RANGES: usize = 1_024;
 
 /// Half-open ranges `start..end`, ascending, never touching.

@@ -46,7 +46,7 @@ const FIRST_DYNAMIC_ID: u64 = 16;
 /// have all of them try for the same slot.
 const QUEUE_STEP_BYTES: usize = 64 << 10;
 
-/// Reports of gaps that may leave at once: two of everything that a stream can miss.
+/// Maximum number of reports of gaps that may leave at once: two of everything that a stream can miss.
 const MAX_REPORTS: u32 = 64;
 
 /// Both halves of a stream.

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 const PROGRAM: &str = "net-sql";
 
-/// Bytes of an engine's last words that are read.
+/// Maximum size in bytes of an engine's last words that are read.
 const MAX_STDERR_BYTES: u64 = 2_000;
 
 /// Its threads never end. That matters, since the kernel kills an engine with the thread that started it.

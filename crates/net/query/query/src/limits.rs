@@ -2,18 +2,20 @@
 
 use core::time::Duration;
 
-/// Engines for queries and connections. A team gets at most half of the slots that others leave free.
+/// Maximum number of engines for queries and connections. A team gets at most half of the slots that others
+/// leave free.
 pub const MAX_ENGINES: usize = 32;
-/// Engines for steps over logs, shared in the same way. Further steps wait.
+/// Maximum number of engines for steps over logs, shared in the same way. Further steps wait.
 pub const MAX_STEP_ENGINES: usize = 6;
-/// Pages of tables on their way to all engines, shared in the same way. Each takes up to 15 MiB with its
-/// copies.
+/// Maximum number of pages of tables on their way to all engines, shared in the same way. Each takes up to
+/// 15 MiB with its copies.
 pub const MAX_PAGES: usize = 6;
-/// Results of steps on their way to all engines, shared in the same way. Most have less than 3 MiB.
+/// Maximum number of results of steps on their way to all engines, shared in the same way. Most have less than
+/// 3 MiB.
 pub const MAX_STEP_RESULTS: usize = 8;
-/// Open scans of one engine, and open statements. They hold no rows between two pages.
+/// Maximum number of open scans of one engine, and open statements. They hold no rows between two pages.
 pub const MAX_CURSORS: usize = 64;
-/// Calls of one engine that wait for a permit.
+/// Maximum number of calls of one engine that wait for a permit.
 pub const MAX_WAITING_CALLS: usize = 256;
 /// Time for which an engine may compute without a look at its timers.
 pub const ENGINE_IDLE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
-/// Values of one summary, at about 40 bytes of an announcement each: the largest of them, and the totals.
+/// Maximum number of values of one summary, at about 40 bytes of an announcement each: the largest of them, and
+/// the totals.
 pub const MAX_SUMMARY_VALUES: usize = 48;
-/// Groups that one aggregator works for; their summaries share one announcement.
+/// Maximum number of groups that one aggregator works for; their summaries share one announcement.
 pub const MAX_SUMMARY_GROUPS: usize = 4;
-/// Aggregators of one group.
+/// Maximum number of aggregators per group.
 pub const MAX_GROUP_REPLICAS: usize = 64;
 /// Time between two summaries at the least: each one goes to the whole mesh.
 pub const MIN_SUMMARY_INTERVAL: Duration = Duration::from_secs(5);

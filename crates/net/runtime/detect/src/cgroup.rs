@@ -1,7 +1,7 @@
 //! Reads the resource limits of a container or service from cgroups v1 and v2.
 //!
 //! Invariants:
-//! - The limit of every visible ancestor group counts.
+//! - The limits of all visible ancestor cgroups apply too, and the lowest limit wins.
 //! - A limit above the machine's capacity is ignored.
 
 use std::fs;
@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 
 use crate::Roots;
 
-/// The lowest limit of its kind, and the file that has it.
+/// The lowest limit on one resource, and the cgroup file that sets the limit.
 type Lowest = Option<(u64, PathBuf)>;
 
-/// What this process may use.
+/// The resource limits of this process.
 #[derive(Debug, Default)]
 pub(crate) struct Limits {
-    /// Bytes of memory.
+    /// Maximum memory in bytes.
     pub(crate) memory: Lowest,
-    /// Processors, rounded down, and 1 at least.
+    /// Maximum number of processors, rounded down, but at least 1.
     pub(crate) cpus: Lowest,
 }
 

@@ -10,7 +10,7 @@ pub const GPU_PROBE_TIME: Duration = Duration::from_secs(3);
 pub const GPU_WORK_TIME: Duration = Duration::from_secs(5);
 /// Time for which the last answer counts while the driver gives none.
 pub const GPU_ANSWER_LIFETIME: Duration = Duration::from_secs(60);
-/// Graphics processors that are asked about; each takes up to 10 ms.
+/// Maximum number of graphics processors that are asked about; each takes up to 10 ms.
 pub const MAX_GPUS: usize = 64;
 /// Time between two checks of a machine; each starts a process and takes some milliseconds of a core.
 pub const MACHINE_SCAN_INTERVAL: Duration = Duration::from_secs(30);
@@ -18,5 +18,5 @@ pub const MACHINE_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 pub const MIN_SCAN_PAUSE: Duration = Duration::from_secs(2);
 /// Time between two checks whether the machine was suspended, which read one file.
 pub const WAKE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Bytes of the name of a zone or a machine. Each offer of the node carries it.
+/// Maximum size in bytes of the name of a zone or a machine. Each offer of the node carries it.
 pub const MAX_LOCATION_BYTES: usize = 63;

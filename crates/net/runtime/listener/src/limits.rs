@@ -6,14 +6,15 @@
 
 use core::time::Duration;
 
-/// Connections of authenticated clients at one listener. Each costs a descriptor and, while idle, 20 to 60 KiB.
+/// Maximum number of connections of authenticated clients at one listener. Each costs a descriptor and, while
+/// idle, 20 to 60 KiB.
 pub const MAX_LISTENER_CONNECTIONS: usize = 16_384;
-/// Connections of unauthenticated clients. A connection costs a descriptor and 1.5 KiB until the listener reads
-/// from it.
+/// Maximum number of connections of unauthenticated clients. A connection costs a descriptor and 1.5 KiB until
+/// the listener reads from it.
 pub const MAX_UNAUTHENTICATED_CLIENTS: usize = 16_384;
-/// Memory that unauthenticated clients are charged. Beyond it, the listeners close connections at once.
+/// Maximum memory that unauthenticated clients are charged. Beyond it, the listeners close connections at once.
 pub const MAX_UNAUTHENTICATED_BYTES: usize = 88 << 20;
-/// Memory of closed connections whose tasks have not ended yet. Beyond it, the listeners read from no
+/// Maximum memory of closed connections whose tasks have not ended yet. Beyond it, the listeners read from no
 /// unauthenticated client.
 pub const MAX_LEAVING_BYTES: usize = 8 << 20;
 /// The charge for an unauthenticated client's connection itself: its task, and the buffers of TLS and HTTP.
@@ -31,7 +32,7 @@ pub const MAX_UNAUTHENTICATED_CONNECTION_BYTES: usize = 512 << 10;
 /// Bytes that a listener reads from an unauthenticated client before it handles the requests in them. HTTP/2
 /// can pack hundreds of requests into them.
 pub const UNAUTHENTICATED_READ_BYTES: usize = 4 << 10;
-/// Unauthenticated clients that the listeners read from at the same time. Others wait.
+/// Maximum number of unauthenticated clients that the listeners read from at the same time. Others wait.
 pub const MAX_ACTIVE_UNAUTHENTICATED: usize = 1_024;
 /// Further unauthenticated clients that the listeners read from if their addresses hold little.
 pub const RESERVED_UNAUTHENTICATED: usize = 256;
@@ -40,14 +41,15 @@ pub const RESERVED_UNAUTHENTICATED: usize = 256;
 pub const AUTHENTICATION_GRACE: Duration = Duration::from_secs(2);
 /// Time for which an unauthenticated client waits until a listener reads from it.
 pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of a request's body that each connection may hold.
+/// Maximum size in bytes of a request's body that each connection may hold.
 pub const MAX_SMALL_BODY_BYTES: u64 = 64 << 10;
-/// Requests of authenticated clients with larger bodies, at all listeners together. One address may have half
-/// of them. Their handlers limit their size, mostly to 1 MiB.
+/// Maximum number of requests of authenticated clients with larger bodies, at all listeners together. One
+/// address may have half of them. Their handlers limit their size, mostly to 1 MiB.
 pub const MAX_LARGE_BODIES: usize = 256;
 /// Connections that wait in the kernel until a listener accepts them.
 pub const LISTEN_BACKLOG: u32 = 4_096;
-/// The start line and the headers of an HTTP/1.1 request, in bytes. It also limits a connection's buffers.
+/// Maximum size in bytes of the start line and the headers of an HTTP/1.1 request. It also limits a
+/// connection's buffers.
 pub const MAX_HTTP_HEAD_BYTES: usize = 64 << 10;
 /// Time for a TLS handshake of a listener.
 pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -17,9 +17,9 @@ use crate::budget::Inner;
 use crate::state::Core;
 use crate::typed::{ServiceRow, Watch};
 
-/// Peers that get rows of their own.
+/// Maximum number of peers that get rows of their own.
 const MAX_PEER_ROWS: usize = 256;
-/// Budgets that do.
+/// Maximum number of budgets that get rows of their own.
 const MAX_BUDGET_ROWS: usize = 64;
 
 impl MeshNode {

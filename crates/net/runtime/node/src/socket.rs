@@ -27,7 +27,7 @@ const FEW_BUFFERS: usize = if BATCH_SIZE < 4 { BATCH_SIZE } else { 4 };
 
 /// Batches to an address that are sent one by one after one has failed there.
 const BATCHES_BETWEEN_TRIALS: u32 = 1_000;
-/// Such addresses that are remembered, 40 bytes each; without space, all are tried again.
+/// Maximum number of such addresses that are remembered, 40 bytes each; without space, all are tried again.
 const MAX_ONE_BY_ONE: usize = 4_096;
 
 /// A bound, non-blocking socket with the kernel's batching switched on.

@@ -23,7 +23,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::ConnectError;
 use crate::limits::{MAX_UNREAD_UNRELIABLE_BYTES_PER_NODE, REFUSE_STREAMS_ABOVE_UNREAD_BYTES};
 
-/// Streams that peers opened and no task accepted yet, per listener; more are refused.
+/// Maximum number of streams that peers opened and no task accepted yet, per listener; more are refused.
 const MAX_UNACCEPTED: usize = 1_024;
 
 /// Why a stream has ended.

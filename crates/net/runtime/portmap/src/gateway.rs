@@ -20,7 +20,7 @@ use crate::record::{Protocol, Record};
 
 /// Name of the mapping in the lists of gateways.
 const DESCRIPTION: &str = "net-mesh";
-/// Characters of a reason in the log.
+/// Maximum number of characters in a reason in the log.
 const MAX_REASON_CHARS: usize = 200;
 
 /// The network that a node is in, as far as mappings depend on it.

@@ -19,5 +19,5 @@ pub const PORTMAP_FAILED_PROOFS: u32 = 2;
 pub const PORTMAP_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Time for a gateway to remove a mapping when the node stops.
 pub const PORTMAP_REMOVE_TIME: Duration = Duration::from_secs(2);
-/// Mappings of a gateway that are searched for the node's own; each is a request.
+/// Maximum number of mappings of a gateway that are searched for the node's own; each is a request.
 pub const MAX_SEARCHED_MAPPINGS: u32 = 64;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use net_types::UnixMillis;
 use serde::{Deserialize, Serialize};
 
-/// Actions that are kept.
+/// Maximum number of actions that are kept.
 const MAX_ACTIONS: usize = 256;
-/// Bytes of each text.
+/// Maximum size of each text in bytes.
 const MAX_TEXT_BYTES: usize = 1_000;
 
 /// Something that a node did, or would have done.

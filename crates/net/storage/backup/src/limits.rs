@@ -4,19 +4,19 @@ use std::time::Duration;
 
 /// Bytes of chunks at which a pack ends. A writer has up to four packs in memory.
 pub const PACK_BYTES: usize = 16 << 20;
-/// Chunks at which a pack ends; its list has 37 bytes for each.
+/// Number of chunks at which a pack ends; its list has 37 bytes for each.
 pub const MAX_PACK_CHUNKS: usize = 65_536;
-/// Bytes of a manifest, of the list of a pack, and of a lock.
+/// Maximum size in bytes of a manifest, of the list of a pack, and of a lock.
 pub const MAX_SMALL_FILE_BYTES: u64 = 4 << 20;
-/// Blobs that are copied at once.
+/// Maximum number of blobs that are copied at once.
 pub const PARALLEL_BLOBS: usize = 32;
-/// Pieces of blobs that are on their way at once, each of up to 4 MiB.
+/// Maximum number of pieces of blobs that are on their way at once, each of up to 4 MiB.
 pub const PARALLEL_PIECES: usize = 16;
-/// Logs that are copied at once, each with a few MiB in memory.
+/// Maximum number of logs that are copied at once, each with a few MiB in memory.
 pub const PARALLEL_LOGS: usize = 8;
-/// Small files that are read at once.
+/// Maximum number of small files that are read at once.
 pub const PARALLEL_FILES: usize = 16;
-/// Things that a manifest names as missing. It counts the others.
+/// Maximum number of things that a manifest names as missing. It counts the others.
 pub const MAX_NAMED_GAPS: usize = 100;
 /// Time after which the lock of a silent process is broken. That process then fails, and damages nothing.
 pub const LOCK_TIME: Duration = Duration::from_secs(600);

@@ -17,7 +17,7 @@ use crate::record::Record;
 use crate::store::{Store, unix_ms};
 use crate::{BlobError, BlobHash, Shard};
 
-/// Changes of one blob in a row. A code of 24 shards needs about 30.
+/// Maximum number of changes of one blob in a row. A code of 24 shards needs about 30.
 const MAX_CHANGES: usize = 128;
 
 /// The nodes and the policies during some work.

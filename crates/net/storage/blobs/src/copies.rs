@@ -28,7 +28,7 @@ use crate::{BlobError, BlobHash, Pressure};
 const SAFE_COPIES: usize = 2;
 /// Pieces that are copied at once.
 const PARALLEL: usize = 4;
-/// Looks at a blob that finds ever more missing pieces, before the copy is given up.
+/// Maximum number of looks at a blob that finds ever more missing pieces, before the copy is given up.
 const MAX_PASSES: usize = 1_024;
 /// A small piece counts as so many bytes for the pace of a move, since it costs a sync.
 const LEAST_PACED_BYTES: u64 = 64 << 10;

@@ -27,7 +27,7 @@ const STRAGGLER_WAIT: Duration = Duration::from_millis(50);
 const PIECE_TIME: Duration = Duration::from_secs(20);
 /// Time for which the holders of a blob are remembered.
 const KNOWN_TIME: Duration = Duration::from_secs(30);
-/// Blobs whose holders are remembered.
+/// Maximum number of blobs whose holders are remembered.
 const MAX_KNOWN: usize = 1_024;
 /// A holder is as near as the nearest one if its round trip is at most twice as long, and so much more.
 const RTT_TOLERANCE: Duration = Duration::from_millis(1);

@@ -2,38 +2,41 @@
 
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 
-/// Bytes of a piece of a blob. A piece is one message, and a reader has a few of them in memory.
+/// Maximum size in bytes of a piece of a blob. A piece is one message, and a reader has a few of them in
+/// memory.
 pub const MAX_PIECE_BYTES: usize = 4 << 20;
-/// Children of a node in the tree of a blob, about 40 bytes each.
+/// Maximum number of children of a node in the tree of a blob, about 40 bytes each.
 pub const MAX_BLOB_CHILDREN: usize = 8_192;
-/// Levels of nodes in the tree of a blob; two have space for 60 TB.
+/// Maximum number of levels of nodes in the tree of a blob; two have space for 60 TB.
 pub const MAX_BLOB_DEPTH: usize = 8;
-/// Nodes that store a blob.
+/// Maximum number of nodes that store a blob.
 pub const MAX_BLOB_REPLICAS: usize = 16;
-/// Names that keep one blob, released ones included.
+/// Maximum number of names that keep one blob, released ones included.
 pub const MAX_BLOB_NAMES: usize = 256;
-/// Bytes of such a name.
+/// Maximum size of such a name in bytes.
 pub const MAX_BLOB_NAME_BYTES: usize = 255;
-/// Pieces in one question whether a node has them.
+/// Maximum number of pieces in one question whether a node has them.
 pub const MAX_ASKED_PIECES: usize = 1_024;
-/// Uploads whose pieces a node protects from collections; 50 bytes each. Further ones may fail in a collection.
+/// Maximum number of uploads whose pieces a node protects from collections; 50 bytes each. Further ones may
+/// fail in a collection.
 pub const MAX_BLOB_UPLOADS: usize = 65_536;
-/// Files, folders and links of a folder that is sent.
+/// Maximum number of files, folders and links of a folder that is sent.
 pub const MAX_FOLDER_ENTRIES: usize = 1 << 20;
-/// Bytes of the list of them.
+/// Maximum size in bytes of the list of a folder's entries.
 pub const MAX_FOLDER_LIST_BYTES: u64 = 256 << 20;
-/// Bytes of a path in a folder, and of the target of a link.
+/// Maximum size in bytes of a path in a folder, and of the target of a link.
 pub const MAX_FOLDER_PATH_BYTES: usize = 4_096;
-/// Folders in folders.
+/// Maximum nesting depth of folders.
 pub const MAX_FOLDER_DEPTH: usize = 128;
-/// Parts of the quota of a team that stores for others; 50 bytes of memory each. Two names may fall into one
-/// part.
+/// Maximum number of parts of the quota of a team that stores for others; 50 bytes of memory each. Two names
+/// may fall into one part.
 pub const MAX_BLOB_QUOTA_PARTS: u16 = 4_096;
-/// Bytes of the name of a team, which the record of each of its blobs has.
+/// Maximum size in bytes of the name of a team, which the record of each of its blobs has.
 pub const MAX_BLOB_TEAM_BYTES: usize = 512;
-/// Bytes after which a segment file ends. A start and a compaction have one segment in memory.
+/// Number of bytes after which a segment file ends. A start and a compaction have one segment in memory.
 pub const MAX_SEGMENT_BYTES: u64 = 32 << 20;
-/// Changes that only memory and the segments have, before they enter the index; 250 bytes of memory each.
+/// Maximum number of changes that only memory and the segments have, before they enter the index; 250 bytes of
+/// memory each.
 pub const MAX_UNINDEXED_CHANGES: usize = 32_768;
 /// Memory for blocks of the index. Its filters take about 4 bytes for each blob beside it.
 pub const INDEX_CACHE_BYTES: usize = 16 << 20;
@@ -45,17 +48,18 @@ pub const ENCRYPTION_BYTES_PER_SECOND: u64 = 64 << 20;
 pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
 /// Bytes of the cache of pieces by default, or a twentieth of a smaller disk.
 pub const DEFAULT_CACHE_BYTES: u64 = 1 << 30;
-/// Blobs whose reads a node counts; 80 bytes of memory each.
+/// Maximum number of blobs whose reads a node counts; 80 bytes of memory each.
 pub const MAX_READ_BLOBS: usize = 16_384;
-/// Data shards of an erasure code. A reader asks so many nodes for each piece.
+/// Maximum number of data shards of an erasure code. A reader asks so many nodes for each piece.
 pub const MAX_DATA_SHARDS: u32 = 16;
-/// Parity shards of an erasure code. Each needs a further machine.
+/// Maximum number of parity shards of an erasure code. Each needs a further machine.
 pub const MAX_PARITY_SHARDS: u32 = 8;
 /// Smaller blobs keep whole copies, since each shard costs a record and a request.
 pub const LEAST_ERASURE_BYTES: u64 = 64 << 10;
-/// Policies. Each node has them in one entry, with as many removed ones; up to 400 bytes each.
+/// Maximum number of blob policies. Each node has them in one entry, with as many removed ones; up to 400 bytes
+/// each.
 pub const MAX_BLOB_POLICIES: usize = 256;
-/// Other nodes that a node of a mesh remembers, in one entry; 100 bytes each.
+/// Maximum number of other nodes that a node of a mesh remembers, in one entry; 100 bytes each.
 pub const MAX_REMEMBERED_NODES: usize = 1_024;
 /// Hours of its own running time for which it remembers a node that is gone: a week.
 pub const NODE_MEMORY_HOURS: u32 = 7 * 24;

@@ -9,7 +9,7 @@ use net_wire::{numbers, record};
 use crate::BlobError;
 use crate::limits::{MAX_FOLDER_DEPTH, MAX_FOLDER_ENTRIES, MAX_FOLDER_PATH_BYTES};
 
-/// Links that the kernel follows for one path.
+/// Maximum number of links that the kernel follows for one path.
 const MAX_LINKS: usize = 40;
 
 numbers! {

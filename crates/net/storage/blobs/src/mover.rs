@@ -27,7 +27,7 @@ use crate::store::unix_ms;
 
 /// Time between two checks whether there is something to do.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Blobs that one pass over the records finds for moves, the coldest first; 40 bytes each.
+/// Maximum number of blobs that one pass over the records finds for moves, the coldest first; 40 bytes each.
 const MAX_COLDEST_BLOBS: usize = 16_384;
 /// Time after which that list is out of date.
 const LIST_TIME: Duration = Duration::from_secs(600);

@@ -16,7 +16,7 @@ use crate::store::{RELEASED_MS, Store, unix_ms};
 use crate::totals::{PIECE, RECORD, key, split_key};
 use crate::{BlobError, BlobHash, Shard};
 
-/// Missing pieces that one look at a blob finds.
+/// Maximum number of missing pieces that one look at a blob finds.
 const MAX_MISSING: usize = 65_536;
 
 /// Whether a blob is recorded.

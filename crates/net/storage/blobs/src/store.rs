@@ -35,7 +35,7 @@ use crate::totals::{POLICIES, SCRUB};
 use crate::uploads::Uploads;
 use crate::{BlobError, BlobHash, Pressure, StorageOptions, scrub};
 
-/// Calls that work on the disk at the same time. Each may have a piece of 4 MiB in memory.
+/// Maximum number of calls that work on the disk at the same time. Each may have a piece of 4 MiB in memory.
 const MAX_DISK_CALLS: usize = 32;
 /// Time after which a released name is forgotten. A node that was away for longer brings it back.
 pub(crate) const RELEASED_MS: u64 = 30 * 24 * 3_600 * 1_000;

@@ -20,7 +20,7 @@ const SHORT_ROW_TIME: Duration = Duration::from_secs(3_600);
 /// Time between two checks whether a node is low on space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Blobs without their name that one sweep looks for.
+/// Maximum number of blobs without their name that one sweep looks for.
 const MAX_SEARCHED: usize = 1_000;
 /// The team that the copies of such blobs count for. Any writer of a row can have a blob kept this way.
 const UNKNOWN_TEAM: &str = "of recovered blobs";

@@ -21,7 +21,7 @@ use crate::{BlobError, Blobs};
 const RENEW_INTERVAL: Duration = Duration::from_secs(20);
 /// Time after which a node forgets an upload whose sender is silent.
 const UPLOAD_EXPIRY: Duration = Duration::from_secs(60);
-/// Time for which an upload holds back collections at most.
+/// Maximum time for which an upload holds back collections.
 const MAX_UPLOAD_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// Time for which a sender tries to announce the end.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,9 +12,9 @@ use thiserror::Error;
 
 use crate::{SavedState, SnapshotError};
 
-/// Skipped events that are remembered, the newest.
+/// Maximum number of skipped events that are remembered, the newest.
 const MAX_SKIPPED: usize = 4_096;
-/// Recoveries of the log that are remembered, the newest.
+/// Maximum number of recoveries of the log that are remembered, the newest.
 const MAX_GAPS: usize = 64;
 
 /// Why an event cannot be applied.

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::{Bundle, DbError, Fold, OnError, Positioned, SavedState, SnapshotError, WriteToken};
 
-/// Callers that wait for events of one fold.
+/// Maximum number of callers that wait for events of one fold.
 const MAX_WAITERS: usize = 1_024;
 /// Callers that wait for events of all folds of the process.
 static WAITERS: Semaphore = Semaphore::const_new(16_384);

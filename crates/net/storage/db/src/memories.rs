@@ -11,9 +11,9 @@ use crate::model::split_map;
 use crate::query::{arrange, contains};
 use crate::{Change, Changes, DbError, FoldError, Model, Order, Texts};
 
-/// Bytes of a content.
+/// Maximum size of a content in bytes.
 const MAX_CONTENT_BYTES: usize = 64 << 10;
-/// Bytes of a source.
+/// Maximum size of a source in bytes.
 const MAX_SOURCE_BYTES: usize = 256;
 
 const STORED: u8 = 0x20;

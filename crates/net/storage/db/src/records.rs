@@ -12,9 +12,9 @@ use crate::collection::{Collection, Write};
 use crate::model::split_map;
 use crate::{Change, Changes, DbError, FoldError, Model};
 
-/// Bytes of a key.
+/// Maximum size of a key in bytes.
 const MAX_KEY_BYTES: usize = 1_024;
-/// Bytes of a value, as JSON.
+/// Maximum size in bytes of a value, as JSON.
 const MAX_VALUE_BYTES: usize = 1 << 20;
 
 const PUT: u8 = 0x40;

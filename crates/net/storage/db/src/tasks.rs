@@ -11,7 +11,7 @@ use crate::model::split_map;
 use crate::query::{arrange, contains};
 use crate::{Change, Changes, DbError, FoldError, Model, Order};
 
-/// Bytes of a title.
+/// Maximum size of a title in bytes.
 const MAX_TITLE_BYTES: usize = 1_024;
 
 const CREATED: u8 = 1;

@@ -7,7 +7,7 @@ use net_wire::{DecodeError, put_varint, within};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Texts(pub Vec<String>);
 
-/// Texts of one field, and bytes of each.
+/// Maximum number of texts per field, and maximum size of each text in bytes.
 const MAX_TEXTS: (usize, usize) = (64, 256);
 
 impl Wire for Texts {

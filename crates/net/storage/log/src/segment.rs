@@ -19,7 +19,7 @@ pub(crate) const SPARE_NAME: &str = "spare";
 pub(crate) const FRESH_NAME: &str = "fresh";
 /// Bytes of a block of the file system.
 const BLOCK_BYTES: u64 = 4 << 10;
-/// Zeros that are written ahead of the records at most. One sync takes them along.
+/// Maximum number of zeros that are written ahead of the records. One sync takes them along.
 const MAX_ZEROED_BYTES: u64 = 256 << 10;
 
 /// Name of the file of a segment.

@@ -32,7 +32,7 @@ const TIMEOUTS: [Duration; 3] =
     [Duration::from_secs(10), Duration::from_secs(60), Duration::from_secs(600)];
 /// Life of a signature.
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(3_600);
-/// Bytes of a page of a list, and of an error.
+/// Maximum size in bytes of a page of a list, and of an error.
 const MAX_TEXT_BYTES: u64 = 8 << 20;
 /// Idle connections that stay open.
 const CONNECTIONS: usize = 32;

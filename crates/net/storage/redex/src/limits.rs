@@ -2,51 +2,56 @@
 
 use core::time::Duration;
 
-/// Bytes of entries in one message between members, beyond its first entry. With all messages under way, the
-/// leader of a log has 16 MiB on the way to each member.
+/// Maximum number of bytes of entries in one message between members, beyond its first entry. With all messages
+/// under way, the leader of a log has 16 MiB on the way to each member.
 pub const MAX_REPLICATED_BYTES: usize = 1 << 20;
-/// Members of a log.
+/// Maximum number of members per log.
 pub const MAX_LOG_REPLICAS: usize = 16;
-/// Bytes of one event of a log, and of all events that are appended together. Larger data belongs into blobs.
+/// Maximum size in bytes of one event of a log, and of all events that are appended together. Larger data
+/// belongs into blobs.
 pub const MAX_LOG_EVENT_BYTES: usize = 8 << 20;
-/// Events that are appended together.
+/// Maximum number of events that are appended together.
 pub const MAX_LOG_BATCH_EVENTS: usize = 65_536;
-/// Bytes up to which concurrent appends of one program share an entry, with one byte more for each event. Trims
-/// drop whole entries.
+/// Number of bytes up to which concurrent appends of one program share an entry, with one byte more for each
+/// event. Trims drop whole entries.
 pub const MAX_GROUPED_BYTES: usize = 64 << 10;
 const _: () = assert!(MAX_GROUPED_BYTES <= MAX_LOG_BATCH_EVENTS);
-/// Logs that one node holds; each has a task and about 16 KiB of memory beside its newest events.
+/// Maximum number of logs that one node holds; each has a task and about 16 KiB of memory beside its newest
+/// events.
 pub const MAX_LOGS: usize = 4_096;
 /// Bytes of the newest events that a log keeps in memory.
 pub const LOG_CACHE_BYTES: usize = 1 << 20;
 /// Bytes of a log's first segment; old events are dropped by whole segments.
 pub const LOG_SEGMENT_BYTES: u64 = 4 << 20;
-/// Bytes of a segment of a log that grows fast.
+/// Maximum size in bytes of a segment of a log that grows fast.
 pub const MAX_LOG_SEGMENT_BYTES: u64 = 64 << 20;
-/// Appends that wait for one log.
+/// Maximum number of appends that wait for one log.
 pub const MAX_WAITING_APPENDS: usize = 4_096;
-/// Messages that wait for one member; beyond it they are dropped, and sent again later.
+/// Maximum number of messages that wait for one member; beyond it they are dropped, and sent again later.
 pub const MAX_WAITING_REPLICATION: usize = 1_024;
-/// Bytes of those messages.
+/// Maximum number of bytes of those messages.
 pub const MAX_WAITING_REPLICATION_BYTES: usize = 32 << 20;
-/// Events that the log of notes keeps. `admin audit` checks the signatures of all of them in about a second.
+/// Maximum number of events that the log of notes keeps. `admin audit` checks the signatures of all of them in
+/// about a second.
 pub const MAX_NOTES: u64 = 20_000;
-/// Bytes of these events on each replica. A usual note has 200.
+/// Maximum number of bytes of these events on each replica. A usual note has 200.
 pub const MAX_NOTES_BYTES: u64 = 32 << 20;
 /// Time between two signs of a log's leader. Three are missing before another member takes over.
 pub const LOG_HEARTBEAT: Duration = Duration::from_millis(500);
-/// Runs of a node that its data folder remembers, with 60 bytes each. A peer that last met the node before them
-/// cannot tell whether the folder is an old copy.
+/// Maximum number of runs of a node that its data folder remembers, with 60 bytes each. A peer that last met
+/// the node before them cannot tell whether the folder is an old copy.
 pub const MAX_REMEMBERED_RUNS: usize = 64;
-/// Peers whose last run a node remembers, with 80 bytes each. A busy node writes them once a second.
+/// Maximum number of peers whose last run a node remembers, with 80 bytes each. A busy node writes them once a
+/// second.
 pub const MAX_REMEMBERED_PEERS: usize = 1_024;
-/// Nodes that a node asks for their loads in one interval. In a larger mesh, the answers are older.
+/// Maximum number of nodes that a node asks for their loads in one interval. In a larger mesh, the answers are
+/// older.
 pub const MAX_SURVEYED_NODES: usize = 16;
-/// Logs whose reads a node counts, with 100 bytes each.
+/// Maximum number of logs whose reads a node counts, with 100 bytes each.
 pub const MAX_COUNTED_LOGS: usize = 1_024;
-/// Logs whose reads a node tells with its load, with 40 bytes each.
+/// Maximum number of logs whose reads a node tells with its load, with 40 bytes each.
 pub const MAX_REPORTED_LOGS: usize = 256;
 /// After an optional move, its leader and both nodes pause for a second for so many bytes.
 pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
-/// The longest pause after a move, and so the longest time for which a leader can reserve a node.
+/// Maximum pause after a move, and so the longest time for which a leader can reserve a node.
 pub const MAX_MOVE_PAUSE: Duration = Duration::from_secs(3_600);

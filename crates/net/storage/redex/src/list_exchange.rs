@@ -32,7 +32,7 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_secs(300), Duration:
 const CHECK_TIME: Duration = Duration::from_secs(3);
 /// Time for a list to show that it is still in use, an election included.
 const ALIVE_TIME: Duration = Duration::from_secs(4);
-/// Nodes that a fault names.
+/// Maximum number of nodes that a fault names.
 const MAX_NAMED: usize = 3;
 
 /// The task that asks other nodes for their lists.

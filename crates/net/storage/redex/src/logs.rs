@@ -43,7 +43,7 @@ pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(5);
 pub(crate) const USUAL_REPLICAS: usize = 3;
 /// Nodes that are asked at once.
 pub(crate) const PARALLEL_REQUESTS: usize = 16;
-/// Appends of one program that are under way at once; others wait for a permit.
+/// Maximum number of appends of one program that are under way at once; others wait for a permit.
 const MAX_APPENDING: usize = 1_024;
 
 /// The logs of the mesh. Cheap to clone.

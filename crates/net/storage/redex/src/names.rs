@@ -85,7 +85,7 @@ impl Listed {
     }
 }
 
-/// Removed logs that are remembered.
+/// Maximum number of removed logs that are remembered.
 const MAX_REMOVED: usize = 1_024;
 
 /// An event of the list.

@@ -31,7 +31,7 @@ const STRAGGLER_WAIT: (Duration, Duration) =
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// First wait before something is tried again, and the longest.
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
-/// Logs whose replicas are remembered.
+/// Maximum number of logs whose replicas are remembered.
 const MAX_KNOWN: usize = 1_024;
 
 /// Cached information about a log.

@@ -28,7 +28,7 @@ use crate::{
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 /// See [`StorageOptions::balance_interval`].
 const BALANCE_INTERVAL: Duration = Duration::from_secs(30);
-/// Logs that a fault names.
+/// Maximum number of logs that a fault names.
 const MAX_NAMED: usize = 8;
 
 /// How a node stores logs.

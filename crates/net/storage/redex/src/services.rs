@@ -24,7 +24,7 @@ use crate::registry::Home;
 use crate::store::{Store, run_blocking};
 use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway};
 
-/// Logs in one answer.
+/// Maximum number of logs in one answer.
 const MAX_LISTED: usize = 256;
 /// Time between two checks whether a replica that sends frames still belongs to the nodes that store logs.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);

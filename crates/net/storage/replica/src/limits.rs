@@ -1,10 +1,10 @@
 //! Limits of a log's replicas.
 
-/// Entries of a log in one message between members.
+/// Maximum number of entries of a log in one message between members.
 pub const MAX_REPLICATED_ENTRIES: usize = 1_024;
-/// Messages with entries on the way to a member that were not answered.
+/// Maximum number of messages with entries on the way to a member that were not answered.
 pub const MAX_REPLICATION_UNDER_WAY: usize = 16;
-/// Members of a log, and those that are to replace them.
+/// Maximum number of members of a log, and those that are to replace them.
 pub const MAX_MEMBERS: usize = 16;
-/// Bytes of the checksum of a log.
+/// Maximum size in bytes of the checksum of a log.
 pub const MAX_CHECKSUM_BYTES: usize = 32;

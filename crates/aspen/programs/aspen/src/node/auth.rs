@@ -1,4 +1,4 @@
-//! Whom a node lets in: the mesh's secret alone, or capability tokens as well.
+//! Configures how a node authenticates clients: by the mesh secret alone, or also by capability tokens.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Keeps the TLS certificate of the node's ports current.
 //!
 //! With `--cluster-tls`, the cluster signs a certificate at each start and then each day. The file has the key
-//! too, so that one rename replaces both. It serves a start without a quorum.
+//! too, so that one rename replaces both. A node that starts without a quorum uses the stored certificate.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,4 +1,4 @@
-//! The daemon that every node has: it counts the events of its inputs.
+//! A built-in daemon on every node, which counts the events of its inputs.
 //!
 //! `aspen daemon run native:counter` works in builds without WebAssembly too, so that people can try
 //! daemons before they write one.

@@ -1,5 +1,5 @@
-//! What a cluster adds to the verdict of its mesh: its members, its store, the blobs of its rows, and the
-//! faults of its systems.
+//! The health checks that a cluster adds to those of its mesh: members, the store, the blobs that rows refer
+//! to, and the faults of systems.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::node::status::ClusterAccess;
 
-/// Entries that a voter may lack and still count for a majority at once.
+/// Maximum number of entries that a voter may lack and still count for a majority at once.
 const MAX_LAG: u64 = 10_000;
 /// A certificate is a fault for so many seconds before its end, or for a third of a shorter life.
 const RENEWAL_SECONDS: i64 = 14 * DAY_SECONDS;

@@ -1,12 +1,12 @@
-//! The HTTP port: its settings, and the pages for health, readiness and metrics.
+//! The node's HTTP port: its settings, and the endpoints for health, readiness and metrics.
 //!
-//! `/healthz` fails for what a restart may mend, and for nothing else: a supervisor that restarts nodes
-//! for want of a majority makes it worse. `/readyz` tells whether reads are served, `/writablez` whether
-//! writes are. Both also fail while a service says that it is not ready, as secrets do on a sealed node.
+//! `/healthz` fails only for problems that a restart may fix: restarting nodes because they lack a majority
+//! makes an outage worse. `/readyz` tells whether reads are served, `/writablez` whether writes are. Both also
+//! fail while a service says that it is not ready, as secrets do on a sealed node.
 //!
-//! On loopback its callers are local and need no token; web pages of other sites get nothing. Beyond loopback
-//! it speaks TLS only, these three answer everyone without the reasons, which name members, and everything else
-//! needs a capability token.
+//! On loopback, callers are local and need no token; web pages of other sites get nothing. On other addresses,
+//! the port requires TLS. There, these three endpoints answer everyone, but omit the reasons, which name
+//! members. Everything else needs a capability token.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What makes a data folder one node's: its key, its number and its mesh secret.
+//! The identity files in a node's data folder: its key, its number and its mesh secret.
 //!
 //! ```text
 //! node_key   the identity, 64 hexadecimal digits          created once
@@ -9,7 +9,8 @@
 //! unused_key empty                                        until a node has started with the new key
 //! ```
 //!
-//! All are readable by their owner alone. If others can read a secret, that is mended before it is used.
+//! All these files are readable by their owner alone. If others can read a secret, the node fixes the
+//! permissions before it uses the secret.
 
 use std::fs::Permissions;
 use std::io::{self, ErrorKind};

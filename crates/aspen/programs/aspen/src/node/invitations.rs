@@ -1,4 +1,4 @@
-//! The members' side of [`aspen_identity::invitations`].
+//! Handles invitations of new nodes on existing members. See [`aspen_identity::invitations`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The new node's side of an invitation.
+//! Joins a new node to a cluster with an invitation.
 //!
 //! The file `joining` of the data folder has the ticket, from the use of the invitation until the node's own
 //! log lists it as a member. Each start in between continues the work.

@@ -1,4 +1,5 @@
-//! What the node tells of its machine, and what it knows of the machines of other members.
+//! The information that a node announces about its machine, and that it has about the machines of other
+//! members.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The members in the node's log: they have their names there, and an outage has one line at each end.
+//! Writes the node's log messages about other members: by name, with one line when an outage begins and one
+//! when it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

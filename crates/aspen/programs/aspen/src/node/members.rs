@@ -1,5 +1,5 @@
-//! Guards every change of the members: it obeys a freeze, loses neither data nor a majority, and is in the
-//! audit.
+//! Guards every membership change: the change must obey a freeze, must keep all data and a majority, and is
+//! recorded in the audit.
 //!
 //! The leader marks members that are to leave with a row. All nodes then move logs, blobs and daemons away from
 //! them. The row expires unless the leader renews it, which it does while a client repeats its request. So a

@@ -1,6 +1,6 @@
-//! Every part of a node, in the order in which it starts. They stop in the reverse order.
+//! Starts the components of a node in order. The components stop in the reverse order.
 //!
-//! Invariant: a part that runs needs only parts that started before it.
+//! Invariant: a running component needs only components that started before it.
 
 mod member;
 mod network;
@@ -50,7 +50,7 @@ const CLOSE_DOORS: Duration = Duration::from_secs(5);
 /// Time for another node to take the lead when this one stops.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
-/// Open files that are asked for.
+/// Maximum number of open files that the node requests from the system.
 const MAX_OPEN_FILES: u64 = 1 << 20;
 
 /// A running node.

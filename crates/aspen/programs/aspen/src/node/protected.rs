@@ -1,5 +1,5 @@
-//! Rows that give rights to secrets. Only the system that owns such a row writes it: no client, through any
-//! listener and with any token, and no plugin.
+//! Protects the rows that grant access to secrets. Only the system that owns such a row writes it: no client,
+//! through any listener and with any token, and no plugin.
 //!
 //! Values of secrets are sealed, so they cannot be forged. But a writer could put an old row back, take back
 //! the revocation of a token, or submit a job that a worker runs with its secrets.

@@ -1,4 +1,4 @@
-//! `aspen cluster recover`: a cluster of one from a member that is left of a cluster.
+//! The `aspen cluster recover` command: turns a surviving member into a cluster of one node.
 
 use std::fs::File;
 use std::io::{IsTerminal, Write, stderr, stdin};

@@ -1,4 +1,4 @@
-//! `--restore`: a new cluster of one node from a backup.
+//! The `--restore` option of a node: creates a new cluster of one node from a backup.
 //!
 //! The rows come first, since the node cannot start without a store. Logs and blobs follow before the node
 //! opens a listener, writes a ticket or runs a daemon. Each step can be repeated by the next start.

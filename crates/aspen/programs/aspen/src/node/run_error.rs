@@ -1,4 +1,4 @@
-//! Why a node does not run, and what its operator can do about it.
+//! The errors that stop a node from running, with advice for its operator.
 
 use std::borrow::Cow;
 use std::error::Error;

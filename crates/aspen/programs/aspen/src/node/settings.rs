@@ -1,9 +1,9 @@
-//! Settings: a flag wins over `ASPEN_*` in the environment, which wins over the file.
+//! The settings of a node. A flag overrides an `ASPEN_*` environment variable, which overrides the settings
+//! file.
 //!
-//! A variable has the name of its flag, but for one: `ASPEN_JOIN_TICKET`. `ASPEN_TICKET` is what people
-//! export for `aspen`. If a node read it too, a new node in the same shell would silently wait
-//! to be added to that cluster, and an old one of another cluster would take on its mesh secret and
-//! be cut off from its own.
+//! A variable has the name of its flag, except for `ASPEN_JOIN_TICKET`. `ASPEN_TICKET` is what people export
+//! for `aspen`. If a node read it too, a new node in the same shell would silently wait to be added to that
+//! cluster, and an old one of another cluster would take on its mesh secret and be cut off from its own.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,5 +1,5 @@
-//! The settings file. Its keys are the names of flags, and each entry counts as a flag that neither the command
-//! line nor the environment sets.
+//! Reads the settings file of a node. Its keys are the names of flags, and each entry counts as a flag that
+//! neither the command line nor the environment sets.
 //!
 //! Invariant: no error shows a value, which may be a secret.
 

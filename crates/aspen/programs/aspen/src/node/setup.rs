@@ -1,4 +1,4 @@
-//! `init` and `join`: they write the settings of a safe node, and start it.
+//! The `aspen init` and `aspen join` commands: write safe settings for a node, and start the node.
 //!
 //! Invariants: both can be repeated after any failure, and then only start a node that is complete; neither
 //! deletes data.

@@ -1,5 +1,5 @@
-//! The forge, its pipelines and its pages. They share the node's caches of repositories, so they are one
-//! system.
+//! Adds the forge, its pipelines and its web pages to the program. All three share the node's caches of
+//! repositories, so they are one system.
 
 use aspen_forge_server::Forge;
 use aspen_listener::WebPart;

@@ -1,4 +1,4 @@
-//! Each reserved key belongs to a table, so that code for all systems sees all rows.
+//! Tests that each reserved key belongs to a table, so that code for all systems sees all rows.
 //!
 //! The test reads the sources: a running node has the keys of only those requests that a test has made.
 

@@ -5,7 +5,7 @@ use clap::Command;
 use super::{ALIASES, for_command, walk, whole};
 use crate::systems::entries;
 
-/// Commands in `aspen --help`.
+/// Maximum number of commands in `aspen --help`.
 const MAX_LISTED: usize = 40;
 const VERBS: [&str; 4] = ["ls", "show", "create", "rm"];
 /// Verbs that destroy data for good.

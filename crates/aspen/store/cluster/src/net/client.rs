@@ -50,7 +50,7 @@ const FIRST_PART_DEADLINE: Duration = Duration::from_secs(2);
 const PART_DEADLINE: Duration = Duration::from_secs(30);
 /// Time for a node to write the file that names its cluster.
 const JOIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Parts in a row that may fail before a transfer is given up.
+/// Maximum number of parts in a row that may fail before a transfer is given up.
 const MAX_PART_RETRIES: u32 = 8;
 /// Waits before an unreachable peer is tried again.
 const BACKOFF_MS: [u64; 5] = [50, 100, 200, 300, 500];

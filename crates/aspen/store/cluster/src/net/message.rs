@@ -29,8 +29,8 @@ use crate::types::MembershipRecord;
 use net_log::{EntryId, LogEntry, StoredVote};
 
 const VERSION: u8 = 1;
-/// Bytes of the payloads that one append carries together: the longest message, less the ids and
-/// lengths of the largest number of entries.
+/// Maximum size in bytes of the payloads that one append carries together: the longest message, less the ids
+/// and lengths of the largest number of entries.
 pub(crate) const MAX_ENTRIES_BYTES: usize = MAX_RAFT_MESSAGE_BYTES - 32 * MAX_APPEND_ENTRIES - 512;
 
 const _: () = assert!(MAX_ENTRY_BYTES <= MAX_ENTRIES_BYTES);

@@ -57,7 +57,7 @@ pub(crate) struct RaftService {
     pub greeter: Arc<Greeter>,
 }
 
-/// Farthest that a message's term may be ahead: thousands of years of elections.
+/// Maximum number of terms by which a message may be ahead: thousands of years of elections.
 const MAX_TERM_STEP: u64 = 1 << 32;
 
 /// The vote of the leader or candidate that sends a message; `None` if the message needs none.

@@ -28,7 +28,8 @@ const MAX_GREETING_DELAY: Duration = Duration::from_secs(1);
 
 const _: () = assert!(MAX_GREETING_DELAY.as_millis() < GREETING_INTERVAL.as_millis());
 
-/// Starts that a folder remembers. Beyond them only the count tells a copy from a later start.
+/// Maximum number of starts that a folder remembers. Beyond them only the count tells a copy from a later
+/// start.
 pub(crate) const MAX_BOOTS: usize = 64;
 /// The `opening` of a start that was refused. Voters that have welcomed it must not hold it against the true
 /// folder.

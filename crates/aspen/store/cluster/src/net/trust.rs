@@ -28,7 +28,7 @@ use crate::types::{Membership, StoredMembership};
 
 /// Time for members to say whether they know another.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// Members that are asked at the same time.
+/// Maximum number of members that are asked at the same time.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// Decides whose messages are heard.

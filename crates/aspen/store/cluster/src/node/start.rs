@@ -34,7 +34,7 @@ use crate::storage::{LogStore, StateMachine};
 /// Shortest time for an append; a disk that is busy needs tens of milliseconds.
 const MIN_APPEND_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Advances of the commit point that wait for the state, about 100 bytes each.
+/// Maximum number of advances of the commit point that wait for the state, about 100 bytes each.
 const MAX_WAITING_APPLIES: u64 = 65_536;
 
 const BAD_TIMING: &str = "the heartbeat interval must be shorter than half of the longest election \

@@ -1,6 +1,7 @@
 //! A safety check ([`MemberGuard`]) that runs before every membership change that a client requests.
 //!
-//! Raft knows only the store. The guard also knows the members' other data, such as blobs and logs.
+//! Raft protects only the key-value store. The guard also considers the members' other data, such as blobs and
+//! logs.
 
 use aspen_api::cluster::{
     AddLearner, ChangeMembership, ClusterMember, ClusterStateResult, ExpungeNode, PromoteLearner,
@@ -13,10 +14,10 @@ use crate::node::ClusterNode;
 
 type Changed = Result<ClusterStateResult, ApiError>;
 
-/// A change of the members.
+/// A proposed membership change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proposal {
-    /// In words, such as `remove db-2`.
+    /// A description of the change, such as `remove db-2`.
     pub what: String,
     /// The voters afterwards; empty if they stay the same.
     pub voters: Vec<ClusterMember>,

@@ -1,9 +1,9 @@
 //! The Raft state machine's storage: the store's tables, the last applied entry and the membership.
 //!
-//! Entries are applied in memory, on top of the files of the last checkpoint. The log makes them durable. A
-//! periodic checkpoint writes the changes atomically to the files, and only then may older log entries be
-//! purged. After a crash, the node replays the log from the last checkpoint. Reads see the state after the last
-//! complete batch, and never wait.
+//! Raft log entries are applied in memory, on top of the files of the last checkpoint. The log makes the
+//! entries durable. A periodic checkpoint writes the changes atomically to the files, and only then may older
+//! log entries be purged. After a crash, the node replays the log from the last checkpoint. Reads see the state
+//! after the last complete batch, and never wait.
 
 mod apply;
 mod checkpoint;

@@ -1,7 +1,8 @@
-//! Holds the current state, and gives readers consistent views of it.
+//! Holds the current state of the Raft state machine, and gives readers consistent views of that state.
 //!
 //! There are two locks:
-//! - The state lock is held while a small batch is applied in memory, and never during disk I/O.
+//! - The state lock is held while a small batch of log entries is applied in memory, and never during disk
+//!   I/O.
 //! - The writer lock is taken first. It is held for a large batch, and at the start and end of a checkpoint.
 //!   The heartbeat thread never waits for it.
 //!

@@ -1,4 +1,4 @@
-//! The verbs of `cluster`, with their arguments and help.
+//! The subcommands of `aspen cluster`, with their arguments and help.
 
 use aspen_api::MemberId;
 use aspen_command::values::parse_addr;

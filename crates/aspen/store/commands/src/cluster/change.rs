@@ -1,5 +1,5 @@
-//! Changes of the members: shown before they are made if that is asked for, repeated while members hand over
-//! their data, and told as made although the answer was lost.
+//! The `aspen cluster` subcommands that change the membership. They can preview a change, and repeat the
+//! request while members hand over their data. They report a completed change even if its reply was lost.
 //!
 //! The cluster decides whether a change is safe.
 

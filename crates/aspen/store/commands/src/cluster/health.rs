@@ -1,4 +1,4 @@
-//! Prints the health and the Raft state of one node.
+//! Prints the health and the Raft state of one node, for `aspen cluster`.
 
 use aspen_api::cluster::{
     HealthCheck, HealthReason, HealthResult, Machine, RaftMetricsResult, ReplicationProgress,

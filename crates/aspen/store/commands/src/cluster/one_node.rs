@@ -1,4 +1,4 @@
-//! Questions and orders to one member, by its name.
+//! The `aspen cluster` subcommands that address one member by name.
 
 use aspen_api::Request;
 use aspen_api::cluster::Ping;

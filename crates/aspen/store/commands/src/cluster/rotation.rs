@@ -1,4 +1,4 @@
-//! The cluster gets a new mesh secret, and its clients new tickets.
+//! The `aspen cluster` subcommands that rotate the mesh secret and the keys that seal secrets.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Prints the members of a cluster, with notes on full disks and on the feature level.
+//! Prints the members of a cluster for `aspen cluster`, with notes on full disks and on the feature level.
 
 use aspen_api::cluster::{ClusterMember, ClusterStateResult, Machine, MembersResult, member_name};
 use aspen_command::{Columns, Outcome, Text, columns, members};

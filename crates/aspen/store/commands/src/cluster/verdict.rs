@@ -1,4 +1,5 @@
-//! `cluster health` and `cluster lost`: what a member says about all members and all data.
+//! The `aspen cluster health` and `aspen cluster lost` commands: print one member's report on all members and
+//! all data.
 
 use aspen_api::status::{GetVerdict, ListLost};
 use aspen_api::{ErrorCode, MemberId};

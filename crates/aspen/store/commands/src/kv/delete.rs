@@ -1,4 +1,4 @@
-//! `kv rm --prefix`: many keys, in transactions of bounded size.
+//! The `aspen kv rm --prefix` command: deletes many keys, in transactions of bounded size.
 
 use aspen_api::kv::{CountKeys, ScanKeys};
 use aspen_api::{ClusterTicket, KeyValueStore, Prefix};

@@ -1,4 +1,4 @@
-//! `kv --hex`: keys that cannot be typed as text.
+//! The `--hex` option of `aspen kv`, for keys that cannot be typed as text.
 
 use aspen_api::{Key, Prefix};
 use aspen_command::Failure;

@@ -1,4 +1,4 @@
-//! `kv import`: keys from a file of any size.
+//! The `aspen kv import` command: imports keys from a file of any size.
 //!
 //! The file is read by a thread of its own while what it found is being written. Invariant: memory holds
 //! a few batches.

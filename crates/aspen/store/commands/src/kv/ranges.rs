@@ -1,4 +1,4 @@
-//! The keys of users, without the rows of the cluster's own systems.
+//! The key ranges that `aspen kv` reads: users' keys, without the rows of the cluster's own systems.
 //!
 //! Reserved prefixes cut the keys of users into several ranges. A command reads them one after the
 //! other, at one revision.

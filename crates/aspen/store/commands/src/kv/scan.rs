@@ -1,4 +1,4 @@
-//! `kv ls`, `kv count` and `kv changes`: many rows, written as they come.
+//! The `aspen kv ls`, `kv count` and `kv changes` commands: read many rows, and print results as they arrive.
 //!
 //! Invariant: memory holds one page, however much is read.
 

@@ -1,4 +1,4 @@
-//! What `kv` commands print.
+//! Formats the output of the `aspen kv` commands.
 
 use aspen_api::kv::{BatchReadResult, Item, ReadResult};
 use aspen_api::{CompareAndSwapResult, DeleteResult, Key};

@@ -1,4 +1,4 @@
-//! Transactions as JSON documents, whose shape the help of `kv txn` gives.
+//! The JSON format of transactions for `aspen kv txn`, whose help describes it.
 
 use std::fmt;
 

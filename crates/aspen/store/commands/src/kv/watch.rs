@@ -1,4 +1,4 @@
-//! `kv watch`: changes as they happen.
+//! The `aspen kv watch` command: prints changes of keys as they happen.
 
 use std::io::{self, Write};
 

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-/// Rows of a page, and the bytes at which a page ends.
+/// Maximum number of rows per page, and the size in bytes at which a page ends.
 pub const MAX_PAGE_ROWS: usize = 4_096;
 /// See [`MAX_PAGE_ROWS`].
 pub const PAGE_BYTES: usize = 1 << 20;
 /// Time for which blobs are kept for a backup that has fallen silent.
 pub const SWEEP_PAUSE_TTL: Duration = Duration::from_secs(1_800);
-/// Schedules, each for another location.
+/// Maximum number of schedules, each for another location.
 pub const MAX_BACKUP_SCHEDULES: usize = 16;
-/// Bytes of a location, a cron expression, the path of a secret, and the reason of a failure.
+/// Maximum size in bytes of a location, a cron expression, the path of a secret, and the reason of a failure.
 pub const MAX_TEXT_BYTES: usize = 512;
-/// Blobs that one row needs.
+/// Maximum number of blobs that one row needs.
 pub const MAX_ROW_BLOBS: usize = 65_536;

@@ -11,7 +11,7 @@ use net_blobs::limits::MAX_BLOB_NAME_BYTES;
 
 use crate::limits::{MAX_BACKUP_SCHEDULES, MAX_PAGE_ROWS, MAX_ROW_BLOBS, MAX_TEXT_BYTES};
 
-/// Bytes of a row of the store's own tables. A recorded reply may have several values.
+/// Maximum size in bytes of a row of the store's own tables. A recorded reply may have several values.
 const MAX_ROW_BYTES: usize = 8 << 20;
 /// Tables of one kind of thing, times its aliases.
 const MAX_PREFIXES: usize = 256;

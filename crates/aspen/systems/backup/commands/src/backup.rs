@@ -1,4 +1,4 @@
-//! `backup`: all data of a cluster, in a folder or on an S3 server.
+//! The `aspen backup` command: all data of a cluster, in a folder or on an S3 server.
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;

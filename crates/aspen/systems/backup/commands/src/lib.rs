@@ -1,4 +1,4 @@
-//! The commands for backups of a cluster or a mesh.
+//! The CLI commands for backups of a cluster or a mesh.
 
 mod backup;
 

@@ -1,4 +1,5 @@
-//! Backups in a node: the leader reads and restores rows for [`aspen_backup`], and runs scheduled backups.
+//! The server side of backups: the leader reads and restores rows for [`aspen_backup`], and runs scheduled
+//! backups.
 //!
 //! Invariant: no blob is released between the revision of the rows and the end of the backup.
 

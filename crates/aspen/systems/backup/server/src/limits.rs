@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Backups that read rows at once. Each keeps files of the store on the leader's disk.
+/// Maximum number of backups that read rows at once. Each keeps files of the store on the leader's disk.
 pub const MAX_READINGS: usize = 4;
 /// Time in which a backup must ask for its next rows.
 pub const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(300);

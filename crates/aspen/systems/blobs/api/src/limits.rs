@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Largest value of a key that a program reads or writes at once, in bytes: it is in the program's memory.
+/// Maximum size of the value of a key that a program reads or writes at once, in bytes: it is in the program's
+/// memory.
 pub const MAX_VALUE_IN_MEMORY: u64 = 256 << 20;
 /// Time for which a blob stays held after its writer has died, or has failed without knowing whether the row
 /// was written. A hold is a row of 200 bytes.

@@ -1,4 +1,4 @@
-//! `blob`: files by their hashes, in a cluster or a mesh.
+//! The `aspen blob` command: files by their hashes, in a cluster or a mesh.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use net_health::{Condition, Dataset, Listing, Page, Unit};
 
 /// Rows, and bytes of rows, that take about as long to read as one blob takes to check.
 const UNIT_COST: (usize, usize) = (8, 8 << 10);
-/// Bytes of a name. A page of a thousand lost things must fit an answer.
+/// Maximum size of a name in bytes. A page of a thousand lost things must fit an answer.
 const MAX_NAME_BYTES: usize = 512;
 
 /// The blobs of all rows of a cluster.

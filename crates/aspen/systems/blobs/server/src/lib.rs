@@ -1,5 +1,5 @@
-//! The blobs of a cluster in a node: it grants clients access ([`Clients`]), and releases the blobs that no row
-//! needs. [`aspen_blobs`] has the client's side.
+//! The server side of a cluster's blobs: grants clients access ([`Clients`]), and releases the blobs that no
+//! row needs. [`aspen_blobs`] has the client's side.
 
 mod access;
 mod contents;

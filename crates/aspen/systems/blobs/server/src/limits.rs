@@ -1,4 +1,4 @@
 //! Limits of a cluster's blobs.
 
-/// Clients of a cluster that use the blobs of one member.
+/// Maximum number of clients of a cluster that use the blobs of one member.
 pub const MAX_BLOB_CLIENTS: usize = 10_000;

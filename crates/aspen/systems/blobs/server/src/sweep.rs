@@ -13,7 +13,7 @@ use net_blobs::{BlobHash, Needed, Sweep};
 
 /// Time between two looks at all keys.
 const INTERVAL: Duration = Duration::from_secs(6 * 3_600);
-/// Lost blobs that one sweep names in the log.
+/// Maximum number of lost blobs that one sweep names in the log.
 const MAX_LOGGED_BLOBS: usize = 20;
 
 /// Empty rows with a time to live, by a random number. No blob is released while there is one.

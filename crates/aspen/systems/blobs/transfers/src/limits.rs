@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
-/// Memory that one transfer reserves at most, in MiB: the pieces that it has under way.
+/// Maximum memory that one transfer reserves, in MiB: the pieces that it has under way.
 pub const MAX_TRANSFER_MIB: u32 = 8;
-/// Uploads at the same time. Each has one of the 512 threads that the store needs too.
+/// Maximum number of uploads at the same time. Each has one of the 512 threads that the store needs too.
 pub const MAX_UPLOADS: u32 = 128;
-/// Bytes of an object that is transferred without a reservation; each connection can hold as many.
+/// Maximum size in bytes of an object that is transferred without a reservation; each connection can hold as
+/// many.
 pub const MAX_SMALL_TRANSFER_BYTES: usize = 64 << 10;
 /// Time for which a transfer waits for memory.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Pipelines as clients see them. `aspen-ci-server` runs them.
+//! The client API of CI pipelines. `aspen-ci-server` runs them.
 //!
 //! A [`Pipeline`] is the content of `.aspen/ci.json`. A [`Run`] is one execution of it for a commit.
 //! [`Pipeline::advance`] decides what a run does next.

@@ -1,4 +1,4 @@
-//! `ci`: the runs of pipelines.
+//! The `aspen ci` command: the runs of pipelines.
 
 mod cache;
 mod logs;

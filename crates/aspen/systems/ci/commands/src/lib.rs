@@ -1,4 +1,4 @@
-//! The commands for pipelines.
+//! The CLI commands for pipelines.
 
 mod ci;
 

@@ -1,5 +1,5 @@
-//! Pipelines in a node. The leader does all the work (`leader.rs`), and keeps nothing that is not in rows
-//! (`rows.rs`).
+//! The server side of CI pipelines. The leader does all the work (`leader.rs`), and keeps nothing that is not
+//! in rows (`rows.rs`).
 //!
 //! The forge writes an event for each commit that may need a run. The leader turns it into a run (`intake.rs`,
 //! `create.rs`), and drives each unfinished run (`driver.rs`). Each job of a run is a `shell` job (`task.rs`).

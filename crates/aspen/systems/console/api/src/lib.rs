@@ -1,4 +1,5 @@
-//! The requests of the web console. Its pages send the requests of other systems, so it has few of its own.
+//! The API requests of the web console. The pages send the requests of other systems, so the console has few of
+//! its own.
 
 pub mod limits;
 mod overview;

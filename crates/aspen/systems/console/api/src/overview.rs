@@ -1,4 +1,5 @@
-//! The metrics that members record about themselves, for the map and the charts of the overview page.
+//! The metrics that members record about themselves, for the map and the charts on the web console's overview
+//! page.
 
 use aspen_api::status::StatusResult;
 use aspen_api::{MemberId, record};

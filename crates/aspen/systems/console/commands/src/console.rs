@@ -1,4 +1,4 @@
-//! `console`: a link that opens the web console with the caller's rights.
+//! The `aspen console` command: a link that opens the web console with the caller's rights.
 
 use std::io::IsTerminal;
 use std::process::{Command, Stdio};

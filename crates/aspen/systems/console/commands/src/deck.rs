@@ -1,4 +1,4 @@
-//! The live screen of `top`: the views of the mesh, and in a cluster its tabs too.
+//! The live terminal screen of `aspen top`: the tabs of the mesh and, in a cluster, the tabs of the cluster.
 //!
 //! Invariant: the cluster's tabs do not wait for access to the mesh, so `top` works with any token and in an
 //! outage.

@@ -1,4 +1,4 @@
-//! `console` and `top`: the views of a cluster in a browser and in a terminal.
+//! The `aspen console` and `aspen top` commands, which show a cluster in a browser and in a terminal.
 
 mod console;
 mod deck;

@@ -1,4 +1,5 @@
-//! The deck's tabs for keys, jobs and pipelines. Each fetches a limited part, and says if there is more.
+//! The tabs of `aspen top` for keys, jobs and pipelines. Each tab fetches a limited number of rows, and says if
+//! there is more.
 
 use std::cmp::Reverse;
 
@@ -17,7 +18,7 @@ use aspen_store_commands::kv::ranges::{Cursor, parts};
 use net_commands::deck::{Cell, Column, List, Tone};
 
 const MAX_ROWS: usize = 200;
-/// Bytes of values after which no further page of keys is read.
+/// Size in bytes of values after which no further page of keys is read.
 const MAX_VALUE_BYTES: usize = 1 << 20;
 const PAGE_KEYS: usize = 50;
 const MAX_REPOS: usize = 50;

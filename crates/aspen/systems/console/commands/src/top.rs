@@ -1,5 +1,5 @@
-//! `top`: how the cluster is, as a tab of the deck or printed once. A member makes the report; the console
-//! shows the same report.
+//! The `aspen top` command: shows the cluster's status in a live tab, or prints it once. A member makes the
+//! report; the console shows the same report.
 
 use std::io::{IsTerminal, stdout};
 

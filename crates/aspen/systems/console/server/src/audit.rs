@@ -1,4 +1,5 @@
-//! The audit page: merges the cluster's audit rows with the entries of the [`mesh`], newest first.
+//! The web console's audit page: merges the cluster's audit rows with the entries of the [`mesh`], newest
+//! first.
 
 mod mesh;
 

@@ -1,4 +1,4 @@
-//! The pages that list daemons, and show a daemon's state, output and messages.
+//! The web console's pages that list daemons, and show a daemon's state, output and messages.
 
 mod orders;
 

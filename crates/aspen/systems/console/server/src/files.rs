@@ -1,5 +1,5 @@
-//! The page for the files of `blob put`. As on the command line, knowing a file's hash allows reading it, and
-//! only administrators list files.
+//! The web console's page for the files of `aspen blob put`. As on the command line, knowing a file's hash
+//! allows reading it, and only administrators list files.
 
 mod transfer;
 

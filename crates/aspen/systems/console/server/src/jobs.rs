@@ -1,4 +1,4 @@
-//! The jobs page: counts for each type, the newest jobs, and pausing.
+//! The web console's jobs page: counts for each type, the newest jobs, and pausing.
 
 mod job;
 

@@ -1,4 +1,4 @@
-//! The page of one key, with its history.
+//! The web console's page for one key, with its history.
 
 mod edit;
 mod list;

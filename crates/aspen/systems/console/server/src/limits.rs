@@ -1,24 +1,25 @@
-//! Limits of single pages.
+//! Limits of individual pages of the web console.
 
 use std::time::Duration;
 
-/// Pages of 1,000 rows that one search of a table reads. A link then continues the search.
+/// Maximum number of pages of 1,000 rows that one search of a table reads. A link then continues the search.
 pub const MAX_SEARCHED_PAGES: usize = 10;
-/// Characters of a cell in a list. The page of the row has all.
+/// Maximum number of characters in a cell in a list. The page of the row has all.
 pub const MAX_LISTED_CELL_CHARS: usize = 120;
-/// Bytes of a job's data, of its result and of its log on its page.
+/// Maximum size in bytes of a job's data, of its result and of its log on its page.
 pub const MAX_SHOWN_JOB_BYTES: usize = 64 << 10;
-/// Rows of a query's result on the page.
+/// Maximum number of rows of a query's result on the page.
 pub const MAX_SHOWN_SQL_ROWS: usize = 1_000;
-/// Bytes of their HTML.
+/// Maximum size in bytes of the HTML of a query's result.
 pub const MAX_SHOWN_SQL_BYTES: usize = 2 << 20;
 /// The time limit of such a query.
 pub const SQL_PAGE_TIME_MS: u64 = 30_000;
-/// Actions on the overview.
+/// Maximum number of actions on the overview.
 pub const LATEST_ACTIONS: usize = 5;
-/// Actions that one search of the audit reads. A link then continues the search.
+/// Maximum number of actions that one search of the audit reads. A link then continues the search.
 pub const MAX_SEARCHED_AUDIT_ENTRIES: usize = 5_000;
-/// Entries of the mesh's audit that a member holds while somebody looks. A usual one takes 200 bytes.
+/// Maximum number of entries of the mesh's audit that a member holds while somebody looks. A usual one takes
+/// 200 bytes.
 pub const MAX_MESH_AUDIT_ENTRIES: usize = 25_000;
 /// Time after the last look for which a member holds these entries, and follows their logs.
 pub const AUDIT_FOLLOW_TIME: Duration = Duration::from_secs(300);
@@ -26,25 +27,26 @@ pub const AUDIT_FOLLOW_TIME: Duration = Duration::from_secs(300);
 pub const AUDIT_LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a page waits for the first reading of these logs.
 pub const AUDIT_WAIT: Duration = Duration::from_millis(60);
-/// Bytes of a key's value on its page. The download has all.
+/// Maximum size in bytes of a key's value on its page. The download has all.
 pub const MAX_SHOWN_VALUE_BYTES: usize = 64 << 10;
-/// Bytes of a value in a form. A browser sends up to six bytes for each, and a form has 1 MiB.
+/// Maximum size in bytes of a value in a form. A browser sends up to six bytes for each, and a form has 1 MiB.
 pub const MAX_EDITED_VALUE_BYTES: usize = 160 << 10;
-/// Versions of a key on one page. Each costs two reads.
+/// Maximum number of versions of a key on one page. Each costs two reads.
 pub const MAX_LISTED_VERSIONS: usize = 10;
-/// Sessions without a token for which a member keeps a token of secrets. The oldest must then enter it again.
+/// Maximum number of sessions without a token for which a member keeps a token of secrets. The oldest must then
+/// enter it again.
 pub const MAX_UNLOCKED_SESSIONS: usize = 256;
-/// Names of files that one search reads. A link then continues the search.
+/// Maximum number of names of files that one search reads. A link then continues the search.
 pub const MAX_SEARCHED_FILES: u32 = 10_000;
-/// Memory for all uploads and downloads, in MiB.
+/// Maximum memory for all uploads and downloads, in MiB.
 pub const TRANSFER_MIB: u32 = 64;
-/// Bytes of events after which a page reads no further event.
+/// Size in bytes of events after which a page reads no further event.
 pub const MAX_READ_EVENT_BYTES: usize = 2 << 20;
-/// Bytes of one event on a page.
+/// Maximum size in bytes of one event on a page.
 pub const MAX_SHOWN_EVENT_BYTES: usize = 4 << 10;
-/// Outputs on the page of a daemon.
+/// Maximum number of outputs on the page of a daemon.
 pub const MAX_DAEMON_OUTPUTS: u64 = 20;
-/// Records of a daemon's history in which its page looks for messages.
+/// Maximum number of records of a daemon's history in which its page looks for messages.
 pub const MAX_DAEMON_RECORDS: u64 = 500;
 /// Time for an answer about a blob or a log.
 pub const MESH_TIMEOUT: Duration = Duration::from_secs(10);

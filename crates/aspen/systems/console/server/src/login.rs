@@ -1,4 +1,5 @@
-//! Begins and ends sessions: with a link from `aspen console`, or with a pasted token.
+//! Login and logout of the web console. A user logs in with a link from `aspen console`, or with a pasted
+//! token.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The pages that list logs, show their events live, and append to them.
+//! The web console's pages that list logs, show their events live, and append to them.
 
 mod events;
 

@@ -1,4 +1,4 @@
-//! The overview page: the cluster's health, and what to do about problems.
+//! The web console's overview page: the cluster's health, and what to do about problems.
 //!
 //! Invariant: no part of it waits for a majority or for a silent member. A part that cannot be read says so.
 

@@ -1,4 +1,4 @@
-//! The pages that manage people, programs and their tokens.
+//! The web console's pages that manage people, programs and their tokens.
 //!
 //! Invariant: the text of a token is only in the answer to the `POST` that has created it.
 

@@ -1,4 +1,4 @@
-//! The pages for versioned secrets.
+//! The web console's pages for versioned secrets.
 //!
 //! Invariant: only the response to a `POST` contains a value, so no URL reveals one.
 

@@ -1,5 +1,5 @@
-//! Runs a query at this member, with the person's token. A link only fills the form, since a query can be
-//! costly.
+//! The web console's SQL page: runs a query on this member, with the user's token. A link only fills the form,
+//! since a query can be costly.
 
 use aspen_api::service::Services;
 use aspen_api::{ApiError, invalid};

@@ -1,4 +1,5 @@
-//! A list and a page for each row of every table, from the table's declaration. It names no system.
+//! The web console's pages for tables: a list and a page for each row, generated from the table's declaration.
+//! This module names no system.
 //!
 //! Keys may hold secrets, so links name a row by its first cells: as few as tell it from its neighbours.
 

@@ -1,4 +1,4 @@
-//! Renders user data on a page, and shows names with slashes as folders.
+//! Renders user data on a page of the web console, and shows names with slashes as folders.
 
 use aspen_console_ui::text::visible;
 use aspen_console_ui::{Page, notice};

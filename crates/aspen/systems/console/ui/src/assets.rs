@@ -1,4 +1,4 @@
-//! The style sheet and the script. Their addresses change with their contents, so browsers keep them.
+//! The web console's style sheet and script. Their addresses change with their contents, so browsers keep them.
 
 use std::sync::LazyLock;
 

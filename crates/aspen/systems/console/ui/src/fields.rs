@@ -1,4 +1,5 @@
-//! The fields of queries and forms (`application/x-www-form-urlencoded`). Values are bytes, since keys are.
+//! Parses the fields of the web console's query strings and forms (`application/x-www-form-urlencoded`). Values
+//! are bytes, since keys are.
 
 use std::fmt::Display;
 use std::ops::Deref;

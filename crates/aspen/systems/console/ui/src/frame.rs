@@ -1,4 +1,4 @@
-//! The layout around each page, with the navigation.
+//! The layout around each page of the web console, with the navigation.
 
 use maud::{DOCTYPE, Markup, html};
 

@@ -1,4 +1,5 @@
-//! Middleware around each handler: authenticates the user, and adds the layout and the security headers.
+//! Middleware around each handler of the web console: authenticates the user, and adds the layout and the
+//! security headers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Limits of all pages.
+//! Limits that apply to all pages of the web console.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ pub const LINK_LIFE: Duration = Duration::from_secs(600);
 pub const LOCAL_SESSION_LIFE: Duration = Duration::from_secs(3_600);
 /// Time for which a login waits for the store.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Fields of a form or a query.
+/// Maximum number of fields of a form or a query.
 pub const MAX_FORM_FIELDS: usize = 512;
-/// Rows of a list on one page.
+/// Maximum number of rows of a list on one page.
 pub const PAGE_ROWS: usize = 50;
-/// Pages that one member keeps up to date. Each is rendered again after [`LIVE_INTERVAL`].
+/// Maximum number of pages that one member keeps up to date. Each is rendered again after [`LIVE_INTERVAL`].
 pub const MAX_LIVE_PAGES: usize = 128;
-/// The same for one team, and for all callers without a login together.
+/// Maximum number of live pages for one team, and for all callers without a login together.
 pub const MAX_TEAM_LIVE_PAGES: usize = 16;
 /// Time between two looks at a live page.
 pub const LIVE_INTERVAL: Duration = Duration::from_millis(1_500);

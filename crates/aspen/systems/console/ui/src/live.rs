@@ -1,5 +1,5 @@
-//! Keeps a page up to date with server-sent events, by running its handler again. So a page needs no second
-//! template, and each update checks the session and the rights again.
+//! Keeps a page of the web console up to date with server-sent events, by running the page's handler again. So
+//! a page needs no second template, and each update checks the session and the rights again.
 //!
 //! Events: `page` has the HTML, `same` says that it is unchanged, and `problem` has the reason why there is
 //! none.

@@ -1,4 +1,4 @@
-//! The response type of page handlers. The middleware adds the layout.
+//! The response type of the web console's page handlers. The middleware adds the layout.
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_listener::Refusal;

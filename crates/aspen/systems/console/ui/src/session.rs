@@ -1,4 +1,5 @@
-//! Session cookies and login-link codes. Each is a random secret that stands for a token.
+//! The web console's session cookies and login-link codes. Each cookie or code is a random secret that stands
+//! for a token.
 //!
 //! The secret identifies a row and encrypts it, so the store and its backups reveal no token. Without a quorum
 //! no row can be written, but people need the console most then. In that case the secret holds the record

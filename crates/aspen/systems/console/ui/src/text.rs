@@ -1,4 +1,4 @@
-//! Formats names, dates and amounts for people.
+//! Formats names, dates and amounts for the web console.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! [`Visit`]: the user behind a page request. It sends API requests with that user's token.
+//! [`Visit`]: the user behind a page request to the web console. A `Visit` sends API requests with that user's
+//! token.
 
 use std::sync::Arc;
 

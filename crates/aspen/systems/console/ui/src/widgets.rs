@@ -1,4 +1,5 @@
-//! HTML components, such as tables, tabs and buttons. `assets/base.css` has the classes for everything else.
+//! The web console's HTML components, such as tables, tabs and buttons. `assets/base.css` has the classes for
+//! everything else.
 
 use aspen_api::ApiError;
 use maud::{Markup, html};

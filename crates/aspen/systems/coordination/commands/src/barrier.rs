@@ -1,4 +1,5 @@
-//! `barrier`: processes that begin and end together. What can be typed, and the request that each verb sends.
+//! The `aspen coord barrier` command: processes that begin and end together. Defines the arguments, and the
+//! request that each subcommand sends.
 
 use aspen_api::Key;
 use aspen_client::Client;

@@ -1,4 +1,5 @@
-//! `counter`: counters. What can be typed, and the request that each verb sends.
+//! The `aspen coord counter` command: counters. Defines the arguments, and the request that each subcommand
+//! sends.
 
 use aspen_api::{ApiError, Key};
 use aspen_client::Client;

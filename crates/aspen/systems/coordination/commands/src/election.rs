@@ -1,4 +1,5 @@
-//! `election`: one leader among many candidates. What can be typed, and the request that each verb sends.
+//! The `aspen coord election` command: one leader among many candidates. Defines the arguments, and the request
+//! that each subcommand sends.
 
 use std::time::Duration;
 

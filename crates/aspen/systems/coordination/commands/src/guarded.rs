@@ -1,7 +1,7 @@
-//! Runs a command while this process holds something, such as a lock.
+//! Runs a child command while the CLI holds a lock or a similar object.
 //!
-//! Invariants: the command is told to stop before another process can hold the same; what was acquired is
-//! released when the command has ended.
+//! Invariants: the command is told to stop before another process can hold the object; the object is released
+//! when the command has ended.
 
 mod options;
 

@@ -1,4 +1,4 @@
-//! How this tool shows who holds a lock, or leads.
+//! Formats the holder of a lock or the leader of an election for the CLI.
 
 use aspen_api::kv::Compare;
 use aspen_api::{ApiError, Key};

@@ -1,4 +1,4 @@
-//! The commands for locks, queues, services and the other tools of coordination.
+//! The CLI commands for locks, queues, services and the other tools of coordination.
 
 mod barrier;
 mod counter;

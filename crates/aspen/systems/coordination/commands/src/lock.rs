@@ -1,4 +1,4 @@
-//! `lock`: locks. What can be typed, and the request that each verb sends.
+//! The `aspen lock` command: locks. Defines the arguments, and the request that each subcommand sends.
 
 use std::time::Duration;
 

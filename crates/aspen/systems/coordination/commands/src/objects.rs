@@ -1,4 +1,4 @@
-//! What the commands of all kinds of objects share: `ls`, and the outcome of a conflict.
+//! Code that the CLI commands of all coordination objects share: `ls`, and the outcome of a conflict.
 
 use aspen_api::{ApiError, Key, KeyRange, Prefix};
 use aspen_client::Client;

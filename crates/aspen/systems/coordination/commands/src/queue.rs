@@ -1,4 +1,5 @@
-//! `queue`: queues of items for workers. What can be typed, and the request that each verb sends.
+//! The `aspen queue` command: queues of items for workers. Defines the arguments, and the request that each
+//! subcommand sends.
 
 mod consume;
 mod show;

@@ -1,4 +1,5 @@
-//! `ratelimit`: rate limiters. What can be typed, and the request that each verb sends.
+//! The `aspen coord ratelimit` command: rate limiters. Defines the arguments, and the request that each
+//! subcommand sends.
 
 use std::time::Duration;
 

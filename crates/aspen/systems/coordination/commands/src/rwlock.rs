@@ -1,4 +1,5 @@
-//! `rwlock`: read-write locks. What can be typed, and the request that each verb sends.
+//! The `aspen coord rwlock` command: read-write locks. Defines the arguments, and the request that each
+//! subcommand sends.
 
 use std::time::Duration;
 

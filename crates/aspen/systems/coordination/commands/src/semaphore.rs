@@ -1,4 +1,5 @@
-//! `semaphore`: permits that several holders share. What can be typed, and the request that each verb sends.
+//! The `aspen coord semaphore` command: permits that several holders share. Defines the arguments, and the
+//! request that each subcommand sends.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `sequence`: numbers that are given out once. What can be typed, and the request that each verb sends.
+//! The `aspen coord sequence` command: numbers that are given out once. Defines the arguments, and the request
+//! that each subcommand sends.
 
 use aspen_api::Key;
 use aspen_client::Client;

@@ -1,4 +1,5 @@
-//! `service`: the service registry. What can be typed, and the request that each verb sends.
+//! The `aspen service` command: the service registry. Defines the arguments, and the request that each
+//! subcommand sends.
 
 mod keep;
 

@@ -18,13 +18,13 @@ use crate::queue::{ITEM, Queue, QueueOperation, QueueReply};
 use crate::record::read;
 use crate::registry::INSTANCES;
 
-/// Locks, and queues, that are counted.
+/// Maximum number of locks, and queues, that are counted.
 const MAX_COUNTED: u64 = 10_000;
-/// Locks, and services, that are named.
+/// Maximum number of locks, and services, that are named.
 const MAX_NAMED: usize = 20;
-/// Queues whose items are counted.
+/// Maximum number of queues whose items are counted.
 const MAX_QUEUES: usize = 20;
-/// Items that are counted in each of them, and instances of services: one page of a scan.
+/// Maximum number of items that are counted in each queue, and of instances of services: one page of a scan.
 const MAX_ITEMS: u32 = MAX_SCAN_LIMIT;
 
 /// A number of objects.

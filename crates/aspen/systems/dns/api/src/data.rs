@@ -1,4 +1,4 @@
-//! The values of records, and their JSON.
+//! The values of DNS records, and their JSON form.
 //!
 //! A, AAAA: `{"addresses": [..]}`; TXT: `{"strings": [..]}`; NS: `{"nameservers": [..]}`; CNAME, PTR:
 //! `{"target": ".."}`. MX, SRV, CAA and SOA have the fields of [`Mx`], [`Srv`], [`Caa`] and [`Soa`]; several

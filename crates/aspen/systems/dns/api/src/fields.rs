@@ -1,4 +1,4 @@
-//! Reads the fields of a JSON object. Every error names its field.
+//! Reads the fields of a DNS record's JSON object. Every error names its field.
 
 use serde_json::{Map, Value};
 use thiserror::Error;

@@ -1,4 +1,4 @@
-//! Names with their records and zones in memory, and how a name is resolved.
+//! Holds DNS records and zones in memory, and resolves names from them.
 //!
 //! Names are sorted from the right, `com.example.api`, so that all names below one follow it.
 

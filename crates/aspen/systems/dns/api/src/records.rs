@@ -1,4 +1,4 @@
-//! Request handlers for DNS records.
+//! Handlers of the API requests that manage DNS records.
 //!
 //! Invariants: a name with an alias has no other records; every change of a record raises the serial number of
 //! its zone.

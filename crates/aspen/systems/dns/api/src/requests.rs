@@ -1,4 +1,4 @@
-//! The requests about records and zones, and their answers.
+//! The API requests that manage DNS records and zones, and their replies.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The rows of records and zones.
+//! The rows in which the store keeps DNS records and zones.
 
 use aspen_api::codec::Wire;
 use aspen_api::record;

@@ -1,4 +1,5 @@
-//! Routes DNS requests to their handlers.
+//! Routes the API requests that manage DNS records and zones to their handlers. DNS queries do not pass through
+//! here.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use aspen_table::AnyStore;
 
 use crate::{records, zones};
 
-/// DNS records and zones over a store.
+/// The service that manages the DNS records and zones in a store.
 pub struct DnsService(pub AnyStore);
 
 impl Service for DnsService {

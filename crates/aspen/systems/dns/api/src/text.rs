@@ -1,4 +1,4 @@
-//! Values of records as zone files have them, such as `10 mail.example.com`.
+//! The values of DNS records in zone file syntax, such as `10 mail.example.com`.
 
 use serde_json::{Map, Value};
 

@@ -1,4 +1,4 @@
-//! Request handlers for DNS zones.
+//! Handlers of the API requests that manage DNS zones.
 
 use std::sync::Arc;
 

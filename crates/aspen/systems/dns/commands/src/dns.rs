@@ -1,4 +1,5 @@
-//! `dns`: records and zones. What can be typed, and the request that each verb sends.
+//! The `aspen dns` command: records and zones. Defines the arguments, and the request that each subcommand
+//! sends.
 
 mod zone;
 

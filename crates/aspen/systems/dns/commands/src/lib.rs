@@ -1,4 +1,4 @@
-//! The commands for DNS records and zones.
+//! The CLI commands for DNS records and zones.
 
 mod dns;
 

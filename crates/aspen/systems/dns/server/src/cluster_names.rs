@@ -1,4 +1,4 @@
-//! Names below `.aspen`: services from the registry, and nodes.
+//! Resolves DNS names below `.aspen`: services from the registry, and nodes.
 //!
 //! | Name | Stands for |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Query counters for metrics.
+//! Counts DNS queries for metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

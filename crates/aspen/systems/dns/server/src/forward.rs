@@ -1,4 +1,4 @@
-//! Forwards queries for other names to upstream resolvers.
+//! Forwards DNS queries for names outside the cluster to upstream resolvers.
 //!
 //! Invariants: only clients on this machine and in private networks are served, so that the node cannot be
 //! used to flood others; each question has a random id and a port of its own; an answer counts only if it

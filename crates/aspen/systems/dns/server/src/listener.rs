@@ -21,7 +21,7 @@ use crate::limits::{MAX_DNS_QUERY_BYTES, MAX_DNS_WAITING};
 use crate::responder::{Immediate, Responder};
 use crate::udp::{Batch, Udp};
 
-/// Most tasks that read the UDP socket.
+/// Maximum number of tasks that read the UDP socket.
 const MAX_READERS: usize = 8;
 /// Pause after an error of the UDP socket.
 const PAUSE: Duration = Duration::from_millis(10);

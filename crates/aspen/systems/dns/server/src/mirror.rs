@@ -1,4 +1,4 @@
-//! Keeps the cluster's records in memory as they change, so that queries wait for no store.
+//! Keeps the cluster's DNS records in memory as they change, so that DNS queries do not wait for the store.
 
 use std::sync::{PoisonError, RwLock};
 

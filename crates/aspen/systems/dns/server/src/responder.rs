@@ -1,4 +1,4 @@
-//! Answers queries: from the cluster's records, the registry of services, or a resolver.
+//! Answers DNS queries from the cluster's records, the service registry, or an upstream resolver.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::packet::{Code, Question, Reply, records, soa};
 
 /// Time for the registry to answer.
 const LOOKUP: Duration = Duration::from_secs(2);
-/// Hosts in answers whose addresses are sent too.
+/// Maximum number of hosts in answers whose addresses are sent too.
 const MAX_HOSTS: usize = 8;
 
 /// Chooses the source that answers a query.

@@ -1,4 +1,4 @@
-//! The UDP socket.
+//! The DNS server's UDP socket.
 //!
 //! Invariant: an answer leaves from the address that its query was sent to, also on machines with several
 //! addresses. Clients ignore answers from others.

@@ -1,4 +1,4 @@
-//! `doc`: Automerge documents.
+//! The `aspen doc` command: Automerge documents.
 
 mod args;
 

@@ -1,4 +1,4 @@
-//! The commands for documents.
+//! The CLI commands for documents.
 
 mod doc;
 

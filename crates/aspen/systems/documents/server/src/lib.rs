@@ -1,4 +1,4 @@
-//! Automerge documents in a member. `docs/design/documents.md` has the reasons.
+//! The server side of Automerge documents. `docs/design/documents.md` has the reasons.
 //!
 //! The leader checks and stores each change (`write`). Each member loads the documents that its clients use
 //! (`library`), and syncs them with automerge-repo (`socket`).

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// The estimated memory of one document while Automerge loads it. A loaded document needs less.
+/// Maximum estimated memory of one document while Automerge loads it. A loaded document needs less.
 pub const MAX_DOCUMENT_MEMORY: u64 = 256 << 20;
 /// The estimate for one operation, such as a character of a text.
 pub const OPERATION_MEMORY: u64 = 128;
@@ -10,34 +10,36 @@ pub const OPERATION_MEMORY: u64 = 128;
 pub const CHANGE_MEMORY: u64 = 512;
 /// The estimate for an empty document.
 pub const EMPTY_DOCUMENT_MEMORY: u64 = 128 << 10;
-/// The estimated memory of all loaded documents and running imports. A team may use half of it.
+/// Maximum estimated memory of all loaded documents and running imports. A team may use half of it.
 pub const MAX_LOADED_MEMORY: u64 = 1_280 << 20;
-/// Memory for messages, sync states and waiting changes. A team may use half of what others leave.
+/// Maximum memory for messages, sync states and waiting changes. A team may use half of what others leave.
 pub const MAX_SYNC_MEMORY: u64 = 512 << 20;
 /// The charge for each document that a connection has asked for.
 pub const SESSION_MEMORY: u64 = 16 << 10;
-/// Threads on which Automerge works for one team.
+/// Maximum number of threads on which Automerge works for one team.
 pub const THREADS_PER_TEAM: usize = 4;
 /// Time without use after which a document leaves memory, even if editors are connected.
 pub const DOCUMENT_IDLE_TIME: Duration = Duration::from_secs(60);
-/// Levels of objects and lists in JSON.
+/// Maximum nesting depth of objects and lists in JSON.
 pub const MAX_JSON_DEPTH: usize = 100;
-/// Insertions and deletions that one exact comparison finds. Its memory is 4 bytes times the square.
+/// Maximum number of insertions and deletions that one exact comparison finds. Its memory is 4 bytes times the
+/// square.
 pub const MAX_DIFF_EDITS: usize = 2_048;
-/// Steps of all exact comparisons of one request. Each takes a few nanoseconds.
+/// Maximum number of steps of all exact comparisons of one request. Each takes a few nanoseconds.
 pub const MAX_DIFF_STEPS: usize = 32 << 20;
-/// Numbers of operations that a history may skip. An edit of an old version skips those of newer versions.
+/// Maximum count of operation numbers that a history may skip. An edit of an old version skips those of newer
+/// versions.
 pub const MAX_SKIPPED_OPERATIONS: u64 = 1 << 24;
 
-/// Bytes of a segment in a row. A larger segment is a blob.
+/// Maximum size in bytes of a segment in a row. A larger segment is a blob.
 pub const MAX_INLINE_SEGMENT_BYTES: usize = 256 << 10;
 /// Segments at which the leader replaces them with a snapshot in the background.
 pub const COMPACTION_SEGMENTS: u64 = 400;
-/// Segments at which a change waits for a snapshot. One transaction must be able to delete them all.
+/// Number of segments at which a change waits for a snapshot. One transaction must be able to delete them all.
 pub const MAX_SEGMENTS: u64 = 990;
 /// Time for which a staged piece of an import is kept.
 pub const PIECE_LIFETIME: Duration = Duration::from_secs(600);
-/// Imports of one team that a member has under way to the leader.
+/// Maximum number of imports of one team that a member has under way to the leader.
 pub const MAX_FORWARDED_IMPORTS: usize = 64;
 
 /// Time between two pings of a client.
@@ -46,24 +48,25 @@ pub const SOCKET_PING_INTERVAL: Duration = Duration::from_secs(20);
 pub const SOCKET_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time in which a client must finish a message.
 pub const SOCKET_MESSAGE_TIME: Duration = Duration::from_secs(300);
-/// Bytes of an oversized message that the node skips, to reject only its document. More end the connection.
+/// Maximum size in bytes of an oversized message that the node skips, to reject only its document. More end the
+/// connection.
 pub const MAX_SKIPPED_MESSAGE_BYTES: u64 = 1 << 30;
-/// Messages that wait for one client, or for one of its documents.
+/// Maximum number of messages that wait for one client, or for one of its documents.
 pub const SOCKET_QUEUE: usize = 16;
 /// Time between two checks of an idle client's token. Each message is checked too.
 pub const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Bytes of a peer id or a session id.
+/// Maximum size in bytes of a peer id or a session id.
 pub const MAX_PEER_ID_BYTES: usize = 256;
-/// Bloom filters in a sync message. Automerge sends one.
+/// Maximum number of Bloom filters in a sync message. Automerge sends one.
 pub const MAX_BLOOM_FILTERS: usize = 4;
-/// Probes of a Bloom filter. Automerge uses 7, and allocates memory for each.
+/// Maximum number of probes of a Bloom filter. Automerge uses 7, and allocates memory for each.
 pub const MAX_BLOOM_PROBES: u64 = 32;
 
-/// Bytes of an ephemeral message.
+/// Maximum size of an ephemeral message in bytes.
 pub const MAX_EPHEMERAL_BYTES: usize = 8 << 10;
-/// Ephemeral messages of one connection in a second. Further ones are dropped.
+/// Maximum number of ephemeral messages of one connection in a second. Further ones are dropped.
 pub const MAX_EPHEMERAL_PER_SECOND: u32 = 100;
-/// Ephemeral messages that wait on their way between members. The oldest are dropped.
+/// Maximum number of ephemeral messages that wait on their way between members. The oldest are dropped.
 pub const MAX_RELAYED_EPHEMERAL: usize = 512;
-/// Ephemeral messages that wait for the editors of one document. The oldest are dropped.
+/// Maximum number of ephemeral messages that wait for the editors of one document. The oldest are dropped.
 pub const MAX_QUEUED_EPHEMERAL: usize = 128;

@@ -1,4 +1,4 @@
-//! Builds HTTP responses: one message, an error, or a stream of messages.
+//! Builds the HTTP responses of the etcd API: one message, an error, or a stream of messages.
 //!
 //! gRPC sends the status after the last message, in trailers. The JSON gateway uses the HTTP status. A stream
 //! that fails ends with a line that contains the error.

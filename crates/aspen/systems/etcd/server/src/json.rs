@@ -1,4 +1,4 @@
-//! The JSON form of messages: 64-bit numbers are strings, bytes are Base64, defaults are left out.
+//! The JSON form of etcd messages: 64-bit numbers are strings, bytes are Base64, and defaults are omitted.
 //!
 //! Requests may also write numbers as numbers and defaults as `null`, as protobuf's JSON allows.
 

@@ -1,4 +1,4 @@
-//! Leases. Ids are 1 to 2^63 - 1, and a lease lives at least two seconds, as in etcd.
+//! etcd's `Lease` service. Lease ids are 1 to 2^63 - 1, and a lease lives at least two seconds, as in etcd.
 
 use std::sync::Arc;
 

@@ -1,11 +1,13 @@
 //! The etcd v3 API: etcd clients use the cluster's keys, leases and watches.
 //!
-//! One port serves gRPC (HTTP/2) and the JSON gateway (HTTP/1.1 or HTTP/2). Each call becomes requests of the
-//! node's services, with the capability token that the client shows. `docs/etcd.md` says what differs from
-//! etcd.
+//! One port serves gRPC (HTTP/2) and the JSON gateway (HTTP/1.1 or HTTP/2). The server translates each etcd
+//! call into requests to the node's services, with the client's capability token. `docs/etcd.md` says what
+//! differs from etcd.
 //!
-//! Invariants: errors have the codes and texts of etcd, since clients compare them; a revision is the
-//! store's, which rises with gaps; keys of Aspen's own services appear in no range that also has other keys.
+//! Invariants:
+//! - Errors have etcd's codes and messages, because clients compare them.
+//! - Revisions are the store's revisions, which increase with gaps.
+//! - A range includes Aspen's internal keys only if the whole range lies under a reserved prefix.
 
 mod admin;
 mod answer;

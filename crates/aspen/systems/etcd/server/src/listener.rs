@@ -1,4 +1,4 @@
-//! The listener: gRPC and JSON on one port.
+//! The listener of the etcd API: gRPC and JSON on one port.
 //!
 //! Invariant: every request gets an answer, even if the node cannot serve it. Clients treat a closed connection
 //! as a dead member.

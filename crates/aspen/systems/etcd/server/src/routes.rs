@@ -1,4 +1,4 @@
-//! Maps the paths of gRPC and of the JSON gateway to calls.
+//! Maps the URL paths of gRPC and of the JSON gateway to etcd calls.
 
 use std::collections::HashMap;
 use std::sync::Arc;

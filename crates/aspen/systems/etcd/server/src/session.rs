@@ -1,4 +1,4 @@
-//! The caller of a call, and its access to the node.
+//! The client behind an etcd call, and that client's access to the node.
 //!
 //! Invariant: every request of a client goes through the node's services with the client's token, so the
 //! node checks its rights. Only the server's own rows and the headers of answers are read without one.

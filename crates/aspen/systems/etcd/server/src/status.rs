@@ -1,10 +1,11 @@
-//! Errors with the codes and texts of etcd. Clients compare the texts.
+//! The errors of the etcd API. They have etcd's own codes and messages, because etcd clients compare the
+//! messages. Clients compare the texts.
 
 use std::borrow::Cow;
 
 use aspen_api::{ApiError, ErrorCode, KeyError};
 
-/// The code of an error in gRPC.
+/// A gRPC status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
     Ok = 0,

@@ -1,4 +1,4 @@
-//! The body of a request, which a call need not read to its end.
+//! The HTTP body of an etcd request. A handler need not read the body to its end.
 
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};

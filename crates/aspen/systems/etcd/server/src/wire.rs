@@ -1,4 +1,4 @@
-//! Encodes and decodes messages, as gRPC frames or as JSON.
+//! Encodes and decodes etcd messages, as gRPC frames or as JSON.
 //!
 //! ```text
 //! gRPC   compressed u8 = 0 · length u32 big-endian · protobuf

@@ -1,19 +1,19 @@
 //! Limits that clients and nodes share.
 
-/// Clusters that one cluster follows, and again clusters that it shares with. Each source costs the leader a
-/// UDP socket, and up to 50 MiB while it copies.
+/// Maximum number of clusters that one cluster follows, and again clusters that it shares with. Each source
+/// costs the leader a UDP socket, and up to 50 MiB while it copies.
 pub const MAX_PEERS: usize = 32;
-/// Prefixes, repositories, documents and plugins of one share.
+/// Maximum number of prefixes, repositories, documents and plugins of one share.
 pub const MAX_ITEMS: usize = 64;
-/// Bytes of the name of one of them.
+/// Maximum size in bytes of the name of a shared item.
 pub const MAX_ITEM_BYTES: usize = 256;
-/// Bytes of a cluster's name. It is a part of the key that stores the origin of another key.
+/// Maximum size of a cluster's name in bytes. It is a part of the key that stores the origin of another key.
 pub const MAX_NAME_BYTES: usize = 64;
-/// Systems that a cluster announces, and again plugins.
+/// Maximum number of systems that a cluster announces, and again plugins.
 pub const MAX_ANNOUNCED: usize = 256;
-/// Conflicts in one answer.
+/// Maximum number of conflicts in one answer.
 pub const MAX_LISTED_CONFLICTS: usize = 1_000;
-/// Bytes of a line for people.
+/// Maximum size in bytes of a line for people.
 pub const MAX_LINE_BYTES: usize = 8 << 10;
-/// Bytes of an invitation's text.
+/// Maximum size of an invitation's text in bytes.
 pub const MAX_INVITATION_BYTES: usize = 64 << 10;

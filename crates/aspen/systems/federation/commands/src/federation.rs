@@ -1,4 +1,4 @@
-//! `federation`: shares with other clusters, and sources.
+//! The `aspen federation` command: shares with other clusters, and sources.
 
 mod show;
 

@@ -1,4 +1,4 @@
-//! The commands for federation.
+//! The CLI commands for federation.
 
 mod federation;
 

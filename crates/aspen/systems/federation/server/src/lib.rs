@@ -1,4 +1,5 @@
-//! Clusters that follow each other. docs/design/federation.md gives the reasons.
+//! The server side of federation, in which one cluster follows the data of another. docs/design/federation.md
+//! gives the reasons.
 //!
 //! At the source, any member answers (`serve`) with keys (`export`) and files (`files`), or relays (`relay`).
 //! At the follower, the leader runs one task for each source (`follow`). It asks over a `link`, and applies

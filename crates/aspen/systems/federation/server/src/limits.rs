@@ -2,35 +2,37 @@
 
 use core::time::Duration;
 
-/// Keys of a page of a full copy.
+/// Maximum number of keys of a page of a full copy.
 pub(crate) const PAGE_KEYS: usize = 4_000;
-/// Keys that a follower applies in one transaction, unless one revision of the source has changed more. With
-/// their claims and comparisons, they hold consensus up about as long as the largest transaction of a client.
+/// Maximum number of keys that a follower applies in one transaction, unless one revision of the source has
+/// changed more. With their claims and comparisons, they hold consensus up about as long as the largest
+/// transaction of a client.
 pub(crate) const STEP_KEYS: usize = 400;
-/// Bytes of a page of changes, unless one revision has changed more.
+/// Maximum size in bytes of a page of changes, unless one revision has changed more.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
 /// Bytes of one part of a file.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
-/// Parts of a file that may be under way: 8 MiB.
+/// Maximum number of parts of a file that may be under way: 8 MiB.
 pub(crate) const CHUNK_WINDOW: u32 = 32;
-/// Bytes of the largest value that travels. It passes through a file on both sides.
+/// Maximum size in bytes of a value that is sent to another cluster. It passes through a file on both sides.
 pub(crate) const MAX_LARGE_VALUE_BYTES: u64 = 1 << 30;
-/// Memory of the sessions with one source.
+/// Maximum memory of the sessions with one source.
 pub(crate) const MAX_LINK_BYTES: usize = 128 << 20;
-/// Bytes of a question. The largest has 1,000 keys, or the call of a plugin.
+/// Maximum size of a question in bytes. The largest has 1,000 keys, or the call of a plugin.
 pub(crate) const MAX_QUESTION_BYTES: usize = 4 << 20;
-/// Questions whose senders a member checks at the same time.
+/// Maximum number of questions whose senders a member checks at the same time.
 pub(crate) const MAX_UNCHECKED: usize = 64;
-/// Questions of one follower that a member works on, with up to 12 MiB or one file each. More wait.
+/// Maximum number of questions of one follower that a member works on, with up to 12 MiB or one file each. More
+/// wait.
 pub(crate) const MAX_QUESTIONS: usize = 6;
-/// The same for calls of plugins.
+/// Maximum number of plugin calls of one follower that a member works on.
 pub(crate) const MAX_CALLS: usize = 16;
-/// Sources that are asked for one call.
+/// Maximum number of sources that are asked for one call.
 pub(crate) const MAX_FORWARDS: usize = 3;
-/// Sessions that a member relays to one cluster.
+/// Maximum number of sessions that a member relays to one cluster.
 pub(crate) const MAX_RELAYED: usize = 128;
-/// Own revisions that a follower remembers until it reads their changes. It examines the changes of further
-/// ones.
+/// Maximum number of own revisions that a follower remembers until it reads their changes. It examines the
+/// changes of further ones.
 pub(crate) const MAX_OWN_REVISIONS: usize = 100_000;
 
 /// Life of an unused invitation.

@@ -1,4 +1,5 @@
-//! The forge as clients see it: repositories, and their issues and patches. `aspen-forge-server` answers.
+//! The client API of the forge: repositories, and their issues and patches. `aspen-forge-server` answers the
+//! requests.
 //!
 //! An issue or a patch is a review. Its state is the fold of its signed changes ([`Review::fold`]).
 //!

@@ -1,5 +1,5 @@
-//! What the commands about repositories share: which repository is meant, where git reaches it, and the user's
-//! own git.
+//! Code that the `aspen repo` commands share: selects the repository, finds its git URL, and runs the user's
+//! git.
 
 pub(super) mod reviews;
 

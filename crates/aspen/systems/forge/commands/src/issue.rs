@@ -1,4 +1,4 @@
-//! `repo issue`: reports and tasks of a repository.
+//! The `aspen repo issue` command: reports and tasks of a repository.
 
 use aspen_client::Client;
 use aspen_command::{Failure, Outcome};

@@ -1,4 +1,4 @@
-//! The commands for repositories, patches and issues.
+//! The CLI commands for repositories, patches and issues.
 
 pub mod forge;
 mod issue;

@@ -1,4 +1,4 @@
-//! `repo patch`: branches that people review and merge.
+//! The `aspen repo patch` command: branches that people review and merge.
 
 use aspen_ci::requests::ListRuns;
 use aspen_ci::{RunStatus, RunSummary};

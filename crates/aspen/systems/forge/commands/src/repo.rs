@@ -1,4 +1,4 @@
-//! `repo`: git and Pijul repositories, and the tokens of the people who use them.
+//! The `aspen repo` command: git and Pijul repositories, and the tokens of the people who use them.
 
 pub mod login;
 pub(super) mod remote;

@@ -1,8 +1,8 @@
-//! The forge in a node: git over HTTP, issues, patches and merges. `pijul.rs` has Pijul repositories.
+//! The server side of the forge: git over HTTP, issues, patches and merges. `pijul.rs` has Pijul repositories.
 //!
-//! The cluster has everything that counts: each pushed pack is a blob, and refs are keys (`rows.rs`). Every
-//! change of a repository is one transaction, which compares the repository's row (`edit.rs`). The installed
-//! `git` reads and writes packs, in a bare repository that is only a cache (`cache.rs`).
+//! The cluster stores all durable data: each pushed pack is a blob, and refs are keys (`rows.rs`). Every change
+//! of a repository is one transaction, which checks that the repository's row is unchanged (`edit.rs`). The
+//! installed `git` reads and writes packs, in a bare repository that is only a cache (`cache.rs`).
 //!
 //! Invariants:
 //! - A cache has only objects that the cluster has. New objects wait in a quarantine until their transaction is

@@ -1,4 +1,4 @@
-//! The forms of issues, patches and runs, and the requests that they send with the person's token.
+//! The forge's web forms for issues, patches and runs, and the requests that they send with the user's token.
 //!
 //! Invariant: an approval, a merge and a comment on a line name the commit and the base that their page has
 //! shown. Its links and forms pass them on as `seen`, so that the next page can tell of a change.

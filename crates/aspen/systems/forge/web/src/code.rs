@@ -1,4 +1,4 @@
-//! Source code as lines of HTML, with colours.
+//! Renders source code as highlighted lines of HTML for the forge's web pages.
 //!
 //! The highlighter only names ranges of the text. It has no recursion and no regular expressions, which could
 //! backtrack on hostile code. The fuzz target `highlight` tests it.

@@ -1,4 +1,4 @@
-//! The layout that all pages of a repository share.
+//! The layout that all web pages of a repository share.
 
 pub(crate) use aspen_console_ui::{Page, commands, notice, pager};
 use maud::{Markup, html};

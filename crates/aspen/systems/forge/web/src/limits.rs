@@ -2,56 +2,56 @@
 
 use core::time::Duration;
 
-/// Pages that a node builds at once. Each has up to two git processes and about 40 MiB.
+/// Maximum number of pages that a node builds at once. Each has up to two git processes and about 40 MiB.
 pub const MAX_PAGES_AT_ONCE: usize = 6;
-/// Threads that write HTML at once; each keeps a core busy.
+/// Maximum number of threads that write HTML at once; each keeps a core busy.
 pub const MAX_PAGE_RENDERERS: usize = 2;
 /// Time that a page waits for its permit; it then fails with `AT_CAPACITY`.
 pub const PAGE_QUEUE_TIME: Duration = Duration::from_secs(30);
 /// Time for a git command that searches the history or compares trees.
 pub const PAGE_GIT_TIME: Duration = Duration::from_secs(10);
-/// Memory of such a command; enough to compare half a million files.
+/// Maximum memory of such a command; enough to compare half a million files.
 pub const MAX_PAGE_GIT_MEMORY_BYTES: u64 = 256 << 20;
-/// Bytes of a path in a repository.
+/// Maximum size in bytes of a path in a repository.
 pub const MAX_PAGE_PATH_BYTES: usize = 4_096;
-/// Bytes that git prints for a folder or for a list of refs: about 50,000 entries.
+/// Maximum number of bytes that git prints for a folder or for a list of refs: about 50,000 entries.
 pub const MAX_PAGE_LISTING_BYTES: usize = 4 << 20;
-/// Entries of a folder on one page; about 200 bytes of HTML each.
+/// Maximum number of entries of a folder on one page; about 200 bytes of HTML each.
 pub const FOLDER_ENTRIES_PER_PAGE: usize = 1_000;
-/// Commits, refs, reviews or runs on one page.
+/// Maximum number of commits, refs, reviews or runs on one page.
 pub const ROWS_PER_PAGE: usize = 50;
-/// Commits that the page of a patch lists.
+/// Maximum number of commits that the page of a patch lists.
 pub const MAX_SHOWN_PATCH_COMMITS: usize = 100;
-/// Bytes of a commit's message that a page shows.
+/// Maximum size in bytes of a commit's message that a page shows.
 pub const MAX_SHOWN_MESSAGE_BYTES: usize = 64 << 10;
-/// Bytes of a file that a page shows. A raw file of up to this size is sent from memory.
+/// Maximum size in bytes of a file that a page shows. A raw file of up to this size is sent from memory.
 pub const MAX_SHOWN_FILE_BYTES: usize = 1 << 20;
-/// Lines of a file or of all diffs on one page; about 200 bytes of HTML each.
+/// Maximum number of lines of a file or of all diffs on one page; about 200 bytes of HTML each.
 pub const MAX_SHOWN_LINES: usize = 10_000;
-/// Bytes of a line that a page shows.
+/// Maximum size in bytes of a line that a page shows.
 pub const MAX_SHOWN_LINE_BYTES: usize = 10_000;
-/// Bytes of code that one page highlights; they become up to 20 times as much HTML.
+/// Maximum number of bytes of code that one page highlights; they become up to 20 times as much HTML.
 pub const MAX_HIGHLIGHTED_BYTES: usize = 256 << 10;
-/// Bytes of a line in JavaScript or TypeScript that gets colours. The time for a line can grow with the square
-/// of its length.
+/// Maximum size in bytes of a line in JavaScript or TypeScript that gets colours. The time for a line can grow
+/// with the square of its length.
 pub const MAX_SCRIPT_LINE_BYTES: usize = 2_000;
-/// Bytes of Markdown that one page renders. Further texts are shown as they were written.
+/// Maximum number of bytes of Markdown that one page renders. Further texts are shown as they were written.
 pub const MAX_MARKDOWN_BYTES: usize = 512 << 10;
-/// Links and images in the Markdown of one page; each reads a path of up to 4 KiB.
+/// Maximum number of links and images in the Markdown of one page; each reads a path of up to 4 KiB.
 pub const MAX_MARKDOWN_LINKS: usize = 10_000;
-/// Bytes of HTML that the Markdown of one page becomes.
+/// Maximum number of bytes of HTML that the Markdown of one page becomes.
 pub const MAX_MARKDOWN_HTML_BYTES: usize = 4 << 20;
-/// Files of a diff that a page lists.
+/// Maximum number of files of a diff that a page lists.
 pub const MAX_SHOWN_DIFF_FILES: usize = 500;
-/// Lines of one file's diff among others. A longer diff gets a page of its own.
+/// Maximum number of lines of one file's diff among others. A longer diff gets a page of its own.
 pub const MAX_INLINE_DIFF_LINES: usize = 1_500;
-/// Runs that the page of a patch lists.
+/// Maximum number of runs that the page of a patch lists.
 pub const MAX_SHOWN_PATCH_RUNS: usize = 5;
-/// Logs that a node sends at once. Each has a connection and about 2 MiB.
+/// Maximum number of logs that a node sends at once. Each has a connection and about 2 MiB.
 pub const MAX_LIVE_LOGS: usize = 64;
 /// Time for which a page follows a log. The reader's token is checked only at its start.
 pub const LIVE_LOG_TIME: Duration = Duration::from_secs(1_800);
-/// Bytes of a log after which a page stops following it.
+/// Size in bytes of a log after which a page stops following it.
 pub const MAX_SHOWN_LOG_BYTES: usize = 8 << 20;
-/// Artifacts that a node sends to browsers at once; about 12 MiB each.
+/// Maximum number of artifacts that a node sends to browsers at once; about 12 MiB each.
 pub const MAX_ARTIFACT_DOWNLOADS: usize = 8;

@@ -1,4 +1,4 @@
-//! Markdown of READMEs and comments as HTML.
+//! Renders the Markdown of READMEs and comments as HTML for the forge's web pages.
 //!
 //! Invariants: HTML in the text never reaches the page as HTML; a link leads to `http`, `https`, `mailto` or a
 //! page of the repository; an image comes from the repository, so readers send nothing to other hosts.

@@ -1,4 +1,4 @@
-//! Reads revisions, folders, files and commits with git.
+//! Reads revisions, folders, files and commits with git, for the forge's web pages.
 //!
 //! Invariants: a revision from an address reaches git only as a line of input, and only if it is a valid ref
 //! name or hexadecimal; other commands get object ids, and paths after `--`. Only [`log`] of a path takes

@@ -1,4 +1,5 @@
-//! The output of a job as HTML, with the colours of a terminal (ECMA-48). Other escape sequences are dropped.
+//! Renders a job's output as HTML for the forge's web pages, with terminal colours (ECMA-48). Other escape
+//! sequences are dropped.
 
 use anstyle_parse::{DefaultCharAccumulator, Params, Parser, Perform};
 

@@ -1,4 +1,4 @@
-//! Builds and parses the URLs of pages.
+//! Builds and parses the URLs of the forge's web pages.
 //!
 //! Invariant: an address that is written here starts with `/repos/`, and has only characters that mean nothing
 //! in HTML.

@@ -1,4 +1,4 @@
-//! A request for a page of a repository, from a person who may read it.
+//! An HTTP request for a repository's web page, from a user who may read the repository.
 //!
 //! Invariant: rights are checked before anything is read, so a refusal does not tell whether a repository
 //! exists.

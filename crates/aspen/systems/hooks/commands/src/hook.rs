@@ -1,5 +1,5 @@
-//! `hook`: events that start a webhook, a job or a plugin. What can be typed, and the request that each verb
-//! sends.
+//! The `aspen hook` command: events that start a webhook, a job or a plugin. Defines the arguments, and the
+//! request that each subcommand sends.
 
 mod shown;
 

@@ -1,4 +1,4 @@
-//! The commands for hooks.
+//! The CLI commands for hooks.
 
 mod hook;
 

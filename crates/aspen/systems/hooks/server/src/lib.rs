@@ -1,4 +1,4 @@
-//! Hooks in a node.
+//! The server side of hooks, which start a webhook, a job or a plugin for each event.
 //!
 //! The leader runs each hook (`supervisor.rs`). It follows the hook's source from a cursor in the store
 //! (`sources.rs`), submits one job for each event, and then moves the cursor (`feed.rs`). Jobs do the rest:

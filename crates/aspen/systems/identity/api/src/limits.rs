@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-/// Tokens that nodes have issued and that are still valid. One answer lists them, with up to 4 KiB each.
+/// Maximum number of tokens that nodes have issued and that are still valid. One answer lists them, with up to
+/// 4 KiB each.
 pub const MAX_ISSUED_TOKENS: usize = 3_000;
-/// People and programs. One answer lists them, with up to 4 KiB each.
+/// Maximum number of people and programs. One answer lists them, with up to 4 KiB each.
 pub const MAX_NAMES: usize = 3_000;
-/// Bytes of the holder of a delegated token, with a name for each hand.
+/// Maximum size in bytes of the holder of a delegated token, with a name for each hand.
 pub const MAX_HOLDER_BYTES: usize = 512;
 /// Time in which an invitation can be used unless its creator says otherwise, and the time that a node then has
 /// to become a member.
 pub const INVITATION_LIFE: Duration = Duration::from_secs(3_600);
-/// Longest life of an invitation.
+/// Maximum lifetime of an invitation.
 pub const MAX_INVITATION_LIFE: Duration = Duration::from_secs(86_400);
 /// Health warns of a token for so long before its end, or for a third of a shorter life.
 pub const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);

@@ -1,4 +1,4 @@
-//! `context`: the clusters and meshes of this user. It connects to none of them.
+//! The `aspen context` command: the clusters and meshes of this user. It connects to none of them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The commands for logins, contexts, people and tokens.
+//! The CLI commands for logins, contexts, people and tokens.
 
 pub mod context;
 mod login;

@@ -1,4 +1,4 @@
-//! `login` and `user whoami`.
+//! The `aspen login` and `aspen user whoami` commands.
 
 use std::io::{BufRead, Read};
 

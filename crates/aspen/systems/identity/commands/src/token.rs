@@ -1,4 +1,4 @@
-//! `token`. `show`, `delegate`, and `create` with a key file work without a cluster.
+//! The `aspen token` command. `show`, `delegate`, and `create` with a key file work without a cluster.
 
 pub(super) mod listed;
 pub(super) mod revoke_key;

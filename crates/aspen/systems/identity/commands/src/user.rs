@@ -1,4 +1,4 @@
-//! `user`: the people of a cluster.
+//! The `aspen user` command: the people of a cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use crate::service::Identities;
 
 /// Time between two looks at the tokens.
 const INTERVAL: Duration = Duration::from_secs(20);
-/// Warnings that name their tokens; one more counts the others.
+/// Maximum number of warnings that name their tokens; one more counts the others.
 const MAX_NAMED_WARNINGS: usize = 10;
 const HOUR_MS: u64 = 3_600_000;
 

@@ -1,4 +1,4 @@
-//! Names and tokens in a node. [`aspen_identity`] has the requests and the invariants.
+//! The server side of user names and tokens. [`aspen_identity`] has the requests and the invariants.
 
 mod expiry;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! The requests that workers send. The leader answers them.
+//! The API requests that job workers send. The leader answers them.
 //!
 //! A worker takes jobs, keeps them with heartbeats, reports their logs and finishes them. Every request can be
 //! repeated without harm. Workers do not register: each request says who asks.

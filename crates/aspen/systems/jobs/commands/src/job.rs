@@ -1,4 +1,4 @@
-//! `job`: what can be typed, and the request that each verb sends.
+//! The `aspen job` command: its arguments, and the request that each subcommand sends.
 
 mod follow;
 mod options;

@@ -1,4 +1,4 @@
-//! The commands for jobs, schedules and workers.
+//! The CLI commands for jobs, schedules and workers.
 
 pub mod job;
 mod worker;

@@ -1,4 +1,4 @@
-//! `job worker`: a process that runs a command for each job.
+//! The `aspen job worker` command: a process that runs a command for each job.
 
 #[cfg(target_os = "linux")]
 mod confine;

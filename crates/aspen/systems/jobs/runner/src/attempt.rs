@@ -1,4 +1,5 @@
-//! One attempt: the runner fetches what the job needs, has a keeper run it, and stores what it leaves.
+//! Runs one attempt of a job: the runner fetches the job's inputs, runs it in a keeper process, and stores its
+//! outputs.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Prepares the folder from which all virtual machines of a worker boot.
+//! Prepares the folder from which all virtual machines of a job worker boot.
 
 use std::fs::{self, File};
 use std::io;

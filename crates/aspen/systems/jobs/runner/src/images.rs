@@ -1,4 +1,4 @@
-//! Images: tar archives of a whole system, stored as blobs. A worker unpacks each once, and mounts it
+//! Images for jobs: tar archives of a whole system, stored as blobs. A worker unpacks each once, and mounts it
 //! read-only.
 //!
 //! Invariant: no image is removed while a job uses it. All are removed when the worker ends.

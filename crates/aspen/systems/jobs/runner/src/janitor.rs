@@ -1,4 +1,4 @@
-//! The janitor: a shell that removes processes, control groups and a folder when its pipe closes.
+//! The job runner's janitor: a shell that removes processes, control groups and a folder when its pipe closes.
 //!
 //! It is another program than the worker and the keeper, so that it survives `killall -9` of both.
 

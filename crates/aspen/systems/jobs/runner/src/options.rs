@@ -1,4 +1,4 @@
-//! The runner's configuration: sandbox, mounts and resource limits.
+//! The job runner's configuration: sandbox, mounts and resource limits.
 
 use std::path::PathBuf;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! The runner: detects the machine's features at startup, and configures each keeper process.
+//! The job runner: detects the machine's features at startup, and configures each keeper process.
 
 use std::collections::BTreeMap;
 use std::io;

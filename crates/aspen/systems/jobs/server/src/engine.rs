@@ -32,7 +32,7 @@ use crate::metrics::Snapshot;
 use crate::rows::{self, HEAD};
 use crate::workers::Workers;
 
-/// Requests of one turn, and rows that are read for them before no further request is added.
+/// Maximum number of requests per batch. A batch also ends once this many rows were read for its requests.
 const MAX_TURN_REQUESTS: (usize, usize) = (1_024, 400);
 /// Jobs of one turn that other jobs wait for.
 const SETTLED: usize = 100;

@@ -1,4 +1,4 @@
-//! Jobs in a node. [`aspen_jobs`] has the requests and the invariants.
+//! The server side of jobs. [`aspen_jobs`] has the requests and the invariants.
 //!
 //! A job is a row of the store (`rows.rs`). The leader keeps the running jobs and the next ones in memory
 //! (`job_table.rs`), where one task applies all waiting requests and stores the result in one transaction

@@ -1,4 +1,4 @@
-//! Reads the rows that the job table needs: after an election, and at the start of each turn.
+//! Reads the rows that the job table needs: after an election, and before each batch of requests.
 //!
 //! Invariant: no read is older than the leader's last transaction. A read may be newer only if another leader
 //! has written, and then the turn fails.

@@ -1,4 +1,5 @@
-//! Reading jobs. These requests ask the store, and so do not hold up the leader's task.
+//! Handles the API requests that read jobs. These requests ask the store, and so do not hold up the leader's
+//! task.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! The tables of jobs, and the rows of one transaction.
+//! The tables in which the store keeps jobs, and the rows that one transaction of the job engine changes.
 //!
-//! Values have rows of their own, so that the leader does not keep them in memory, and so that the sweep of
-//! blobs finds the references of large values.
+//! A job's values, such as its data and its result, have separate rows. So the leader need not keep them in
+//! memory, and blob garbage collection finds the blobs that hold large values.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Routes job requests to their handlers.
+//! Routes the API requests about jobs to their handlers.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};

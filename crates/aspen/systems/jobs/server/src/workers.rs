@@ -1,4 +1,4 @@
-//! The workers that the leader knows, and their requests that wait.
+//! The job workers that the leader knows, and their waiting requests.
 //!
 //! All this is in the leader's memory alone. After a change of leader, workers ask again.
 //!

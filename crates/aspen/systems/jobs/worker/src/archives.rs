@@ -1,4 +1,4 @@
-//! Stores tar archives for commands: images, and the files that a job leaves.
+//! Stores tar archives for shell jobs: images, and the files that a job leaves.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};

@@ -1,4 +1,4 @@
-//! The clock for an attempt's timeout. It pauses while the attempt waits for the cluster.
+//! The clock for the timeout of a job attempt. It pauses while the attempt waits for the cluster.
 
 use std::time::Duration;
 

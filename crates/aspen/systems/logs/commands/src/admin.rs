@@ -1,4 +1,4 @@
-//! `admin`: the commands of operators. In a cluster they need the token of an administrator.
+//! The `aspen admin` command: the commands of operators. In a cluster they need the token of an administrator.
 //!
 //! Nodes have the names and the numbers of members alone. The beginning of an id could mean another node.
 

@@ -1,4 +1,4 @@
-//! What a command needs a right for. A token may allow some names only.
+//! Determines the rights that a CLI command for logs or daemons needs. A token may allow some names only.
 
 use aspen_api::{NamedRight, Prefix, Role, Scope};
 use aspen_auth::{Capability, Token};

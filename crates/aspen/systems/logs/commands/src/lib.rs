@@ -1,4 +1,5 @@
-//! `log`, `daemon` and `admin`, in a cluster or a mesh. The commands themselves are in `net-commands`.
+//! The `aspen log`, `aspen daemon` and `aspen admin` commands, in a cluster or a mesh. The commands themselves
+//! are in `net-commands`.
 //!
 //! In a cluster, the client first asks a member for access, with its token. It then reaches all nodes through
 //! that member.

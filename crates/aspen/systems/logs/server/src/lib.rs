@@ -1,5 +1,5 @@
-//! Logs and daemons in a node: it grants clients access ([`Clients`]), and keeps the names of logs in the store
-//! ([`StoreNames`]). [`aspen_logs`] has the client's side.
+//! The server side of a cluster's logs and daemons: grants clients access ([`Clients`]), and keeps the names of
+//! logs in the store ([`StoreNames`]). [`aspen_logs`] has the client's side.
 
 mod access;
 pub mod limits;

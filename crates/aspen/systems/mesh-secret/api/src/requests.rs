@@ -2,7 +2,7 @@
 
 use aspen_api::{Kind, MemberId, Needs, family, record, request};
 
-/// Members that an answer names.
+/// Maximum number of members that an answer names.
 const MAX_MEMBERS: usize = 1_000;
 
 record! {

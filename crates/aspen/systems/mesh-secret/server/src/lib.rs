@@ -1,4 +1,4 @@
-//! The mesh secret in a node. [`aspen_mesh_secret`] has the requests that change it.
+//! The server side of mesh secret rotation. [`aspen_mesh_secret`] has the requests that change it.
 //!
 //! Invariants: a member says that it has a secret only once the secret is in its data folder. A non-member with
 //! only the old secret cannot learn a new secret, neither here nor from the rows in a backup.

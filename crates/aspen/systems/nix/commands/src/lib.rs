@@ -1,4 +1,4 @@
-//! The commands for Nix caches and builds.
+//! The CLI commands for Nix caches and builds.
 
 mod nix;
 

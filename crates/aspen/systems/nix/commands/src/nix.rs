@@ -1,4 +1,4 @@
-//! `nix`: binary caches for Nix, their paths, and builds on workers.
+//! The `aspen nix` command: binary caches for Nix, their paths, and builds on workers.
 
 mod build;
 mod cache;

@@ -1,4 +1,4 @@
-//! The commands for plugins and their trusted authors.
+//! The CLI commands for plugins and their trusted authors.
 
 mod plugin;
 mod plugin_keys;

@@ -1,4 +1,5 @@
-//! `plugin`: programs that extend the cluster. What can be typed, and the request that each verb sends.
+//! The `aspen plugin` command: programs that extend the cluster. Defines the arguments, and the request that
+//! each subcommand sends.
 
 mod call;
 mod install;

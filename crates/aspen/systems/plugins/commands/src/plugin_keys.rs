@@ -1,4 +1,4 @@
-//! `plugin key`: authors whose plugins the cluster trusts.
+//! The `aspen plugin key` command: authors whose plugins the cluster trusts.
 
 use aspen_client::Client;
 use aspen_command::{Columns, Failure, Outcome, columns};

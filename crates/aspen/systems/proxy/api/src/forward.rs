@@ -21,7 +21,7 @@ use crate::{OpenTunnel, SERVICE, TUNNEL};
 
 /// Time for a node to open a connection, or to say why it cannot.
 const OPEN: Duration = Duration::from_secs(15);
-/// Longest life of a connection.
+/// Maximum lifetime of a connection.
 const MAX_CONNECTION_TIME: Duration = Duration::from_secs(30 * 86_400);
 /// Pause after a connection could not be accepted, as for want of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The commands that forward TCP connections.
+//! The CLI commands that forward TCP connections.
 
 mod proxy;
 

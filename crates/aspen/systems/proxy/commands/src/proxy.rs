@@ -1,4 +1,4 @@
-//! `proxy`: TCP connections through the nodes of the cluster.
+//! The `aspen service proxy` command: TCP connections through the nodes of the cluster.
 
 use std::net::SocketAddr;
 

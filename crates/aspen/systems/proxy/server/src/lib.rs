@@ -1,5 +1,4 @@
-//! A node's side of the TCP connections of [`aspen_proxy`]: it checks the target, connects, and carries the
-//! bytes.
+//! The server side of the TCP tunnels of [`aspen_proxy`]: checks the target, connects, and forwards the bytes.
 
 mod service;
 mod targets;

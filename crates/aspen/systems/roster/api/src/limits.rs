@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-/// Topics that one program announces.
+/// Maximum number of topics that one program announces.
 pub const MAX_TOPICS: usize = 4;
-/// Programs in one answer, so about 3 MiB at most.
+/// Maximum number of programs in one answer, so about 3 MiB.
 pub const PAGE_PROGRAMS: usize = 64;
-/// Departures that the leader remembers. A program that has missed more reads the whole roster again.
+/// Maximum number of departures that the leader remembers. A program that has missed more reads the whole
+/// roster again.
 pub const MAX_DEPARTURES: usize = 4_096;
-/// Bytes of the name of a token's holder.
+/// Maximum size in bytes of the name of a token's holder.
 pub const MAX_NAME_BYTES: usize = 1_024;
 /// Longest wait of a request for changes.
 pub const SYNC_WAIT: Duration = Duration::from_secs(5);
@@ -17,7 +18,8 @@ pub const SYNC_WAIT: Duration = Duration::from_secs(5);
 pub const SYNC_PAUSE: Duration = Duration::from_millis(20);
 /// Time for which a program keeps peers that the roster of a new leader lacks.
 pub const NEW_ROSTER_GRACE: Duration = Duration::from_secs(10);
-/// Time for which a program keeps its peers while no leader answers. It hears of no revocation meanwhile.
+/// Maximum time for which a program keeps its peers while no leader answers. It hears of no revocation
+/// meanwhile.
 pub const MAX_OFFLINE: Duration = Duration::from_secs(600);
 /// Time between two attempts of a relayed session to find a direct path.
 pub const PUNCH_INTERVAL: Duration = Duration::from_secs(15);

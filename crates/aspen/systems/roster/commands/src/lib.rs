@@ -1,4 +1,4 @@
-//! `channel` and `rpc`, in a cluster or a mesh, and the list of a cluster's programs.
+//! The `aspen channel` and `aspen rpc` commands, in a cluster or a mesh, and the list of a cluster's programs.
 
 use aspen_client::Client;
 use aspen_command::{Entry, Failure, Outcome, Scope, Section, Session};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Programs of a cluster, at up to 50 KiB each in the leader's memory; most need 1 KiB. One team gets four
-/// fifths.
+/// Maximum number of programs of a cluster, at up to 50 KiB each in the leader's memory; most need 1 KiB. One
+/// team gets four fifths.
 pub const MAX_PROGRAMS: usize = 4_096;
 /// Time in which running programs find a new leader. A new program would miss subscribers and reservations
 /// before.

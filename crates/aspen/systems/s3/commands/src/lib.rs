@@ -1,4 +1,4 @@
-//! The commands for the access keys of the S3 API.
+//! The CLI commands for the access keys of the S3 API.
 
 mod s3;
 

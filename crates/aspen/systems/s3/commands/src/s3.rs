@@ -1,4 +1,4 @@
-//! `s3`: access keys for programs that speak S3.
+//! The `aspen s3` command: access keys for programs that speak S3.
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{KeyValue, ScanKeys};

@@ -1,4 +1,4 @@
-//! Streams request bodies into blobs, and blobs into responses.
+//! Streams S3 request bodies into blobs, and blobs into S3 responses.
 //!
 //! Invariant: bytes whose digest or checksum is wrong never become an object.
 

@@ -1,4 +1,4 @@
-//! Reads and writes the rows of buckets and objects.
+//! Reads and writes the rows of S3 buckets and objects.
 //!
 //! Invariant: a row is written only if what the writer knew still holds, in one transaction.
 

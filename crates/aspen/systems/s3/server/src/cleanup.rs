@@ -1,4 +1,4 @@
-//! Cleans up after a node fails while it removes a bucket. Restores buckets that still have objects, and
+//! Cleans up after a node fails while it removes an S3 bucket. Restores buckets that still have objects, and
 //! removes unfinished uploads without a bucket.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The conditions of requests (RFC 9110, section 13), on reads and on writes.
+//! Evaluates the conditions of S3 requests (RFC 9110, section 13), on reads and on writes.
 
 use hyper::header::{ETAG, HeaderValue};
 use s3s::dto::{ETag, ETagCondition, Timestamp};

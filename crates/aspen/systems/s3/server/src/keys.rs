@@ -1,4 +1,4 @@
-//! Creates and revokes access keys. The node writes their rows, so that no caller chooses a key's lineage.
+//! Creates and revokes S3 access keys. The node writes their rows, so that no caller chooses a key's lineage.
 
 use std::sync::Arc;
 

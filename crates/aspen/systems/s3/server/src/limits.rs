@@ -2,15 +2,16 @@
 
 use core::time::Duration;
 
-/// Bytes of an XML document, such as a list of 1,000 objects to delete. The server reads it into memory once
-/// the signature is checked.
+/// Maximum size in bytes of an XML document, such as a list of 1,000 objects to delete. The server reads it
+/// into memory once the signature is checked.
 pub const MAX_S3_DOCUMENT_BYTES: usize = 4 << 20;
 /// Time for joining the parts of an upload, after which the answer begins. An error is then part of the answer,
 /// which some clients overlook.
 pub const S3_JOIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// Seconds for which a presigned URL is valid at most. The same as at Amazon.
+/// Maximum validity of a presigned URL, in seconds. The same as at Amazon.
 pub const MAX_S3_LINK_SECONDS: u64 = 7 * 24 * 3_600;
-/// Seconds by which the date of a signature may differ from the cluster's time. The same as at Amazon.
+/// Maximum number of seconds by which the date of a signature may differ from the cluster's time. The same as
+/// at Amazon.
 pub const MAX_S3_SKEW_SECONDS: u64 = 15 * 60;
-/// Memory of all uploads and downloads, in MiB, unless `--s3-memory-mib` sets it.
+/// Maximum memory of all uploads and downloads, in MiB, unless `--s3-memory-mib` sets it.
 pub const DEFAULT_S3_MEMORY_MIB: u32 = 384;

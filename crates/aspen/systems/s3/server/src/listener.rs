@@ -1,4 +1,4 @@
-//! The listener: HTTP/1.1, with the bucket in the path or in the host name.
+//! The listener of the S3 API: HTTP/1.1, with the bucket in the path or in the host name.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Lists the names with a prefix, and groups names that are equal up to a delimiter.
+//! Lists the S3 object names with a prefix, and groups names that are equal up to a delimiter.
 //!
 //! Invariants: names come in the order of their bytes, each once over all pages; a shared part counts as one
 //! name.

@@ -1,4 +1,4 @@
-//! Finds the bucket in the host name of a request, as in `BUCKET.s3.example.com`.
+//! Finds the bucket in the host name of an S3 request, as in `BUCKET.s3.example.com`.
 //!
 //! Invariant: a host name that may begin with a bucket is never taken for the server's own. The first folder of
 //! the key would become the bucket.

@@ -1,4 +1,4 @@
-//! Chooses the node that stores new objects: this node, unless its disk is almost full.
+//! Chooses the node that stores new S3 objects: this node, unless its disk is almost full.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

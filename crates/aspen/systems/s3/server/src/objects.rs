@@ -1,4 +1,4 @@
-//! Objects: storing, reading, copying, listing and removing them.
+//! Stores, reads, copies, lists and removes S3 objects.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ use crate::conditions::{ReadConditions, of_write, time};
 use crate::listing::{Encoding, Page, Query, name_of};
 use crate::rows::{OBJECTS, ObjectRow, Properties, object_key};
 
-/// Names in one answer.
+/// Maximum number of names in one answer.
 const MAX_LISTED: i32 = 1_000;
 /// The ETag of an object whose contents are lost. It has the form of an MD5 sum, so that clients compare it.
 const LOST_ETAG: &str = "00000000000000000000000000000000";

@@ -1,4 +1,4 @@
-//! Parses the options of a request: query parameters and headers.
+//! Parses the options of an S3 request: query parameters and headers.
 //!
 //! Invariant: the signature covers every header that changes what the request does. The user of a presigned URL
 //! could otherwise turn it into another request.

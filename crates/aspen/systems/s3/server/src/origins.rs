@@ -1,4 +1,4 @@
-//! Lets web pages of some other sites use presigned URLs (CORS, as the Fetch standard defines it).
+//! Lets web pages of some other sites use presigned S3 URLs (CORS, as the Fetch standard defines it).
 //!
 //! Every request still needs its signature. The list only decides whether a browser sends it and shows the
 //! answer.

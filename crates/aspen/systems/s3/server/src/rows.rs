@@ -1,4 +1,4 @@
-//! The rows that hold buckets, objects, uploads and access keys.
+//! The rows that hold S3 buckets, objects, uploads and access keys.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ pub(crate) const KEYS: Table<String, S3Key> = Table::<String, S3Key>::with_codec
 ]);
 pub(crate) const TABLES: [&dyn AnyTable; 5] = [&BUCKETS, &OBJECTS, &UPLOADS, &PARTS, &KEYS];
 
-/// Bytes of an object's key, as S3 has it.
+/// Maximum size in bytes of an object's key, as S3 has it.
 const MAX_OBJECT_NAME_BYTES: usize = 1_024;
 
 /// A bucket.

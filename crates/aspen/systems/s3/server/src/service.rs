@@ -30,7 +30,7 @@ use crate::node_chooser::NodeChooser;
 use crate::rows::{BUCKETS, BucketRow};
 use crate::{access, objects, uploads};
 
-/// Objects that one request removes, by the protocol.
+/// Maximum number of objects that one request removes, by the protocol.
 const MAX_DELETED: usize = 1_000;
 
 /// Carries out the operations of S3.

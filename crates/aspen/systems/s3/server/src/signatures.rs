@@ -1,4 +1,4 @@
-//! The dates of signatures, checked by the cluster's clock.
+//! Checks the dates of S3 request signatures against the cluster's clock.
 //!
 //! The crate `s3s` knows only the machine's clock. The server turns off its check of signatures in headers, and
 //! moves the signature of a presigned URL into headers. Both forms sign the same text, so `s3s` still checks

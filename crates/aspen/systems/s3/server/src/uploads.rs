@@ -1,4 +1,4 @@
-//! Uploads in parts (multipart uploads).
+//! S3 multipart uploads.
 //!
 //! Invariants: the object of an upload has the parts that its client names, in their order; completing it twice
 //! gives the same answer; a part that is sent again replaces the old one.

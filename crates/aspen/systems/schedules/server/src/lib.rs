@@ -1,4 +1,4 @@
-//! Schedules in a node. [`aspen_schedules`] has the requests and the calendar.
+//! The server side of job schedules. [`aspen_schedules`] has the requests and the calendar.
 //!
 //! A schedule is a row of the store with the time of its next run. The leader submits the job of a run under an
 //! idempotency key made of the schedule and that time, and then moves the time on (`runner.rs`).

@@ -1,8 +1,8 @@
 //! Secrets, encryption keys and certificates of a cluster, as HashiCorp Vault has them.
 //!
-//! Everything is a path, and a call reads, writes, deletes or lists it ([`SecretsCall`]). The first part of the
-//! path is a mount, such as `secret/`, whose engine answers. The paths, the JSON and the errors match Vault's
-//! HTTP API, so that its clients work unchanged.
+//! Everything is a path, and a call reads, writes, deletes or lists it ([`SecretsCall`]). The first segment of
+//! the path is a mount, such as `secret/`, whose engine answers. The paths, the JSON and the errors match
+//! Vault's HTTP API, so that its clients work unchanged.
 
 mod call;
 pub mod limits;

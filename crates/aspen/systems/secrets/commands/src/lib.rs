@@ -1,4 +1,4 @@
-//! The commands for secrets, encryption keys and certificates.
+//! The CLI commands for secrets, encryption keys and certificates.
 
 mod pki;
 pub mod run;

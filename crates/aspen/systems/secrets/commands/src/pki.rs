@@ -1,4 +1,4 @@
-//! `secret pki`: a certificate authority.
+//! The `aspen secret pki` command: a certificate authority.
 
 mod files;
 

@@ -1,4 +1,4 @@
-//! `secret run`: runs a command with secrets as environment variables.
+//! The `aspen secret run` command: runs a command with secrets as environment variables.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

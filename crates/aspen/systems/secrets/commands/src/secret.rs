@@ -1,4 +1,4 @@
-//! `secret`: named secrets with versions.
+//! The `aspen secret` command: named secrets with versions.
 
 mod fields;
 

@@ -1,4 +1,4 @@
-//! `secret transit`: encryption and signatures with keys that stay in the cluster.
+//! The `aspen secret transit` command: encryption and signatures with keys that stay in the cluster.
 
 use std::io::{Read, Write};
 

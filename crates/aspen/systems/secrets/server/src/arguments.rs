@@ -13,7 +13,7 @@ use crate::call_arguments::{Read, is_unset};
 use crate::failure::invalid;
 use crate::{CallArguments, Failure};
 
-/// Longest time that an argument can name: 100 years.
+/// Maximum time that an argument can name: 100 years.
 const MAX_SECONDS: u64 = 100 * 365 * 86_400;
 
 /// The arguments of a call, or of one item of a batch.

@@ -20,13 +20,13 @@ use crate::Failure;
 pub(crate) const FILE: &str = "secrets-audit.jsonl";
 /// The file for calls without a valid token.
 pub(crate) const REFUSED_FILE: &str = "secrets-refused.jsonl";
-/// Bytes after which a new file begins.
+/// Number of bytes after which a new file begins.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 /// A file takes at most one of so many parts of a small disk, so that calls cannot fill it.
 const DISK_PARTS: u64 = 512;
 /// Files that are kept: the current one, `.1`, `.2` and so on.
 const KEPT: u32 = 8;
-/// Lines that wait. More calls wait for them.
+/// Maximum number of lines that wait. More calls wait for them.
 const MAX_WAITING: usize = 1_024;
 
 type Written = oneshot::Sender<bool>;

@@ -16,7 +16,7 @@ use crate::{Arguments, Failure};
 
 /// Arguments in which client libraries repeat a part of the path.
 const PATH_ARGUMENTS: [&str; 6] = ["name", "role", "role_name", "path", "mount_point", "backend"];
-/// Characters of a name in an error.
+/// Maximum number of characters in a name in an error.
 const MAX_SHOWN_NAME: usize = 64;
 
 /// How an endpoint has read a value.

@@ -1,4 +1,4 @@
-//! Secrets, encryption keys and certificates in a node. [`aspen_secrets`] has the requests.
+//! The server side of secrets, encryption keys and certificates. [`aspen_secrets`] has the requests.
 //!
 //! An engine sees the tables of its mount (`rows.rs`). It knows no token and no cipher: rows are sealed
 //! below it, and rights are checked above it. It reads the arguments that it obeys, and the system rejects all

@@ -17,7 +17,7 @@ use data_encoding::BASE64;
 use net_listener::{BodyPermit, Client, has_large_body};
 use serde_json::{Map, Value, json};
 
-/// Arguments in a query.
+/// Maximum number of arguments in a query.
 const MAX_QUERY_ARGUMENTS: usize = 1_000;
 
 /// The routes below `/v1`.

@@ -1,4 +1,4 @@
-//! `index`: indexes on keys, for SQL.
+//! The `aspen sql index` command: indexes on keys, for SQL.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The commands for queries, tables and indexes.
+//! The CLI commands for queries, tables and indexes.
 
 mod index;
 mod table;

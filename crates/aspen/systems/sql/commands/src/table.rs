@@ -1,4 +1,4 @@
-//! `table`: the rows of all systems, as far as the token may read them.
+//! The `aspen sql table` command: the rows of all systems, as far as the token may read them.
 
 use aspen_api::Key;
 use aspen_client::Client;

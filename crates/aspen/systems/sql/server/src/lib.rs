@@ -1,5 +1,5 @@
-//! SQL in a member of a cluster. `net-query` runs the engines; this crate gives them keys and the tables of all
-//! systems, keeps the indexes, and listens for PostgreSQL's clients. It names no system.
+//! The server side of SQL in a cluster. `net-query` runs the engines; this crate gives them keys and the tables
+//! of all systems, keeps the indexes, and listens for PostgreSQL's clients. It names no system.
 //!
 //! Invariants: all rows of the store in one query have one revision; a token reads through SQL only what it
 //! reads through other requests; an index changes the cost of a query and never its rows.

@@ -1,4 +1,4 @@
-//! The commands for volumes. `aspen mount` is in the crate `aspen-fuse`.
+//! The CLI commands for volumes. `aspen mount` is in the crate `aspen-fuse`.
 
 mod volume;
 

@@ -1,4 +1,4 @@
-//! `volume`: file systems that many machines mount.
+//! The `aspen volume` command: file systems that many machines mount.
 
 mod files;
 

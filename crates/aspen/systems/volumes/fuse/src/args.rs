@@ -1,4 +1,4 @@
-//! The command line, and the settings that result from it.
+//! The arguments of `aspen mount`, and the settings that result from them.
 
 use std::fmt;
 use std::path::PathBuf;

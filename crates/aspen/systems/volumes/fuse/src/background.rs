@@ -1,4 +1,5 @@
-//! Continues in the background: the program starts itself again, and waits until that child has mounted.
+//! Moves `aspen mount` to the background: the program starts itself again, and waits until that child has
+//! mounted.
 //!
 //! Until then the child shares the caller's output and signals, so errors and Ctrl-C work as in the foreground.
 //! Its stdin is a socket, to which it writes one byte when it is ready.

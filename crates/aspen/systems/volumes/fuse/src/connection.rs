@@ -1,4 +1,4 @@
-//! Finds the cluster and the token, and reads their files again while the mount lives.
+//! Finds the cluster and the token for `aspen mount`, and rereads their files while the mount exists.
 
 use std::path::Path;
 

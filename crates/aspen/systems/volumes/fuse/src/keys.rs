@@ -1,4 +1,5 @@
-//! Keys as files: the key `PREFIXa/b` is the file `a/b`, and its value is the content.
+//! A FUSE file system that shows keys as files: the key `PREFIXa/b` is the file `a/b`, and its value is the
+//! content.
 //!
 //! `kernel` receives the calls. `files` and `tree` carry them out on `inodes`, which is the state of this
 //! mount, and on `store`, which is the cluster behind a cache.

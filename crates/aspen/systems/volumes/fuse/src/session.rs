@@ -1,4 +1,4 @@
-//! The session with the kernel, from mounting until `umount` or a signal ends it.
+//! The FUSE session with the kernel, from mounting until `umount` or a signal ends it.
 
 use std::io;
 use std::path::Path;

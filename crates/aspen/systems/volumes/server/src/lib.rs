@@ -1,4 +1,4 @@
-//! Volumes in a member. The leader carries out each change of a tree in one transaction.
+//! The server side of volumes. The leader carries out each change of a tree in one transaction.
 //!
 //! Invariants: each entry names an inode; each folder but the root has one entry, and is below the root; an
 //! inode without entries is listed as an orphan; each change of a folder's entries or a file's chunks also

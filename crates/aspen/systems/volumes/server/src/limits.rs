@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use aspen_volumes::limits::CHUNK_BYTES;
 
-/// Chunks that the leader rewrites at once; up to 32 MiB of memory each.
+/// Maximum number of chunks that the leader rewrites at once; up to 32 MiB of memory each.
 pub const MAX_COMPACTIONS: usize = 4;
-/// Bytes of the blobs that one chunk keeps, with their overwritten parts. The leader merges a chunk beyond it.
+/// Maximum size in bytes of the blobs that one chunk keeps, with their overwritten parts. The leader merges a
+/// chunk beyond it.
 pub const MAX_CHUNK_BLOB_BYTES: u64 = 2 * CHUNK_BYTES;
-/// Chunks that one transaction deletes; up to 90 KiB each.
+/// Maximum number of chunks that one transaction deletes; up to 90 KiB each.
 pub const MAX_DELETED_CHUNKS: usize = 128;
-/// Folders above the new location of a moved folder. Each is a read.
+/// Maximum number of folders above the new location of a moved folder. Each is a read.
 pub const MAX_MOVE_DEPTH: usize = 900;
-/// Sessions of one volume; up to 150 KiB each. Tokens that only read may begin the first half.
+/// Maximum number of sessions per volume; up to 150 KiB each. Tokens that only read may begin the first half.
 pub const MAX_VOLUME_MOUNTS: usize = 2_000;
-/// Mounts with locks on one file; up to 3 KiB each.
+/// Maximum number of mounts with locks on one file; up to 3 KiB each.
 pub const MAX_LOCKING_MOUNTS: usize = 256;
 /// Time for which a silent mount keeps its open files, and the locks that no other mount wants.
 pub const SESSION_LIFE: Duration = Duration::from_secs(600);

@@ -15,7 +15,7 @@ use crate::world::{Fault, Follow, Journal, World};
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Time for an event that a log says to have. One that was never safe may be gone.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes of a line for the operator.
+/// Maximum size in bytes of a line for the operator.
 const MAX_LINE_BYTES: usize = 2_000;
 
 impl<W: World> Host<W> {

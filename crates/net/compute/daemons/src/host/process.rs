@@ -16,11 +16,11 @@ use crate::world::{Follow, World};
 
 /// Time that a program has to prepare for a move or its end.
 pub(super) const GRACE_MS: u32 = 30_000;
-/// Bytes and number of outputs in one record of the history.
+/// Maximum size in bytes, and maximum number, of the outputs in one record of the history.
 const MAX_RECORD_OUTPUTS: (usize, usize) = (4 << 20, 50_000);
-/// Bytes of all outputs of an event.
+/// Maximum total size in bytes of all outputs of an event.
 const MAX_EVENT_BYTES: usize = 3 << 20;
-/// Lines of a program that the history takes from one step.
+/// Maximum number of lines of a program that the history takes from one step.
 const MAX_LINES: usize = 100;
 /// The shortest wait for events.
 const LEAST_WAIT: Duration = Duration::from_millis(50);

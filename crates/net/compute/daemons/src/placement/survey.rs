@@ -24,7 +24,7 @@ use crate::world::World;
 const URGENT_TIME: Duration = Duration::from_millis(300);
 /// Time for reports otherwise.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(2);
-/// Nodes that are asked at once.
+/// Maximum number of nodes that are asked at once.
 pub(super) const MAX_ASKED: usize = 64;
 
 /// What placement needs of the mesh.

@@ -2,20 +2,20 @@
 
 use core::time::Duration;
 
-/// Daemons, and logs, in one answer. Each takes about 150 bytes, and 2 KiB at most.
+/// Maximum number of daemons, and logs, in one answer. Each takes about 150 bytes, and 2 KiB at most.
 pub const MAX_ROWS: usize = 4_096;
-/// Nodes in an answer about the whole mesh. Each takes 3 KiB at most beside its daemons, logs and
-/// actions.
+/// Maximum number of nodes in an answer about the whole mesh. Each takes 3 KiB at most beside its daemons, logs
+/// and actions.
 pub const MAX_SHOWN_NODES: usize = 1_024;
-/// Actions of a node that are told, the newest.
+/// Maximum number of actions of a node that are told, the newest.
 pub const MAX_SHOWN_ACTIONS: usize = 32;
-/// Actions in an answer about the whole mesh; about 200 bytes each.
+/// Maximum number of actions in an answer about the whole mesh; about 200 bytes each.
 pub const MAX_MESH_ACTIONS: usize = 1_024;
-/// Inputs of a daemon that are told.
+/// Maximum number of inputs of a daemon that are told.
 pub const MAX_SHOWN_INPUTS: usize = 4;
-/// Bytes of a text.
+/// Maximum size of a text in bytes.
 pub const MAX_TEXT_BYTES: usize = 240;
-/// Nodes that one node asks at the same time.
+/// Maximum number of nodes that one node asks at the same time.
 pub const MAX_ASKED_NODES: usize = 64;
 /// Time for which an answer is given again. A deck asks every second, so that it gets a new answer each time.
 pub const FRESH_TIME: Duration = Duration::from_millis(800);

@@ -11,11 +11,12 @@ pub const VERDICT_TIME: Duration = Duration::from_secs(10);
 /// Time for which a count of copies is used again, for each unit in it: half an hour for a million blobs. It
 /// ends earlier when a node comes, goes or reports other faults.
 pub const REUSE_PER_UNIT: Duration = Duration::from_millis(2);
-/// Counts of copies for different questions that a node keeps or runs at once; up to 100 KiB each.
+/// Maximum number of counts of copies for different questions that a node keeps or runs at once; up to 100 KiB
+/// each.
 pub const MAX_SURVEYS: usize = 8;
 /// Time between two verdicts for the metrics.
 pub const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after the last reading of the metrics for which a node keeps their verdict up to date.
 pub const METRICS_DEMAND: Duration = Duration::from_secs(330);
-/// Lost units after which a page of them ends.
+/// Number of lost units after which a page of them ends.
 pub const MAX_LOST_UNITS: usize = 256;

@@ -1,4 +1,4 @@
-//! The arguments of `admin`.
+//! The arguments of the `aspen admin` command.
 
 use std::time::Duration;
 

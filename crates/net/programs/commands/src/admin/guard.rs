@@ -1,4 +1,5 @@
-//! Begins a drain or a maintenance. The node decides whether the mesh can do without it.
+//! Begins the drain or maintenance of a node for `aspen admin`. The node decides whether the mesh can do
+//! without that node.
 
 use net_daemons::DaemonsError;
 use net_health::{Question, Status};

@@ -1,4 +1,4 @@
-//! What `backup` takes in both programs.
+//! The arguments of `aspen backup`, in a mesh and in a cluster.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The commands of blobs and folders.
+//! The arguments of the `aspen blob` command.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `blob policy`: which blobs are stored as shards, or in the cold tier.
+//! The `aspen blob policy` command: which blobs are stored as shards, or in the cold tier.
 
 use std::time::Duration;
 

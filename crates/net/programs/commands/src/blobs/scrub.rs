@@ -1,4 +1,4 @@
-//! `blob scrub`: has all nodes read their blobs, and tells what they have found.
+//! The `aspen blob scrub` command: makes all nodes read their blobs, and prints their findings.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

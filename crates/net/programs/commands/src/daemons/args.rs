@@ -1,4 +1,4 @@
-//! The commands of daemons.
+//! The arguments of the `aspen daemon` command.
 
 use std::path::{Path, PathBuf};
 

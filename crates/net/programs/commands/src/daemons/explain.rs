@@ -1,4 +1,4 @@
-//! `daemon show`, `daemon why` and `daemon lineage`.
+//! The `aspen daemon show`, `aspen daemon why` and `aspen daemon lineage` commands.
 
 use data_encoding::HEXLOWER;
 use net_daemons::{Ancestor, Daemons, NodeScore, group_of};

@@ -1,4 +1,4 @@
-//! The tabs for blobs and the audit.
+//! The tabs of `aspen top` for blobs and the audit.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,5 @@
-//! The keys that act. They run the commands of the command line, so rights, checks and the audit are the same.
+//! The keyboard shortcuts of `aspen top` that perform actions. They run CLI commands, so rights, checks and the
+//! audit are the same.
 
 use net_deck::{Operation, Request};
 use net_node::NodeId;

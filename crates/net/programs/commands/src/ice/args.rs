@@ -1,4 +1,4 @@
-//! The commands for emergencies.
+//! The arguments of the `aspen admin` subcommands for emergencies.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The preview of a freeze.
+//! The preview that `aspen admin` shows before a freeze.
 
 use net_host::activity::overview;
 use net_node::NodeId;

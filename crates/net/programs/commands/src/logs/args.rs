@@ -1,4 +1,4 @@
-//! The commands of logs.
+//! The arguments of the `aspen log` command.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! `log recover`: continues logs with the copies that are left, after saying what would be lost.
+//! The `aspen log recover` command: says what would be lost, then continues logs with the remaining copies.
 
 use futures_util::StreamExt;
 use futures_util::stream::iter;

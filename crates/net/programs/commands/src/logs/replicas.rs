@@ -1,4 +1,4 @@
-//! `log set` and `log move`: change the replicas of a log, and wait for the result.
+//! The `aspen log set` and `aspen log move` commands: change the replicas of a log, and wait for the result.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! The terminal, which this process and its command share as a shell and its jobs do.
+//! Job control: the CLI and its child process share the terminal, as a shell and its jobs do.
 //!
-//! The command has a process group of its own, so that all of it can be stopped. It gets the terminal when it
+//! The child has a process group of its own, so that all of it can be stopped. It gets the terminal when it
 //! first reads from it, and it is suspended (Ctrl-Z) and resumed together with this process.
 
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! The signals that ask this process to end, which it passes on to the command that it runs.
+//! Forwards termination signals from the CLI to its child process.
 
 use std::future::poll_fn;
 use std::task::Poll;

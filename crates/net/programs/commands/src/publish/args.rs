@@ -1,4 +1,4 @@
-//! The commands of channels.
+//! The arguments of the `aspen channel` command.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

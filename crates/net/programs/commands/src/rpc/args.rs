@@ -1,4 +1,4 @@
-//! The commands of calls.
+//! The arguments of the `aspen rpc` command.
 
 use clap::{Args, Subcommand};
 

@@ -1,4 +1,4 @@
-//! `rpc ls` and `rpc show`: the methods that nodes announce.
+//! The `aspen rpc ls` and `aspen rpc show` commands: the methods that nodes announce.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The commands of collections and of signed chains.
+//! The arguments of the `aspen mesh` subcommands for collections and signed chains.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

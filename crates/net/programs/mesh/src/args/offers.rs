@@ -1,4 +1,4 @@
-//! The `cap` and `aggregator` commands and their options.
+//! The arguments of `aspen mesh cap` and `aspen mesh aggregator`.
 
 use std::time::Duration;
 

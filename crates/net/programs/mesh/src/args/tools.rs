@@ -1,4 +1,4 @@
-//! The `tool`, `typegen` and `mcp` commands and their options.
+//! The arguments of the `tool`, `typegen` and `mcp` subcommands of `aspen mesh`.
 
 use std::path::PathBuf;
 

@@ -14,7 +14,7 @@ use net_wire::StreamWindow;
 use super::is_dynamic;
 use crate::ranges::{Inserted, RangeSet};
 
-/// Ended streams whose final windows are kept, 32 bytes each.
+/// Maximum number of ended streams whose final windows are kept, 32 bytes each.
 pub(super) const MAX_ENDED: usize = 1_024;
 /// What an acknowledgement says of a stream that ended by force: everything is over.
 pub(crate) const GONE: u64 = u64::MAX;

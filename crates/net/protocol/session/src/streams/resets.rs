@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, VecDeque};
 use net_types::{Instant, StreamId};
 use net_wire::{ResetReason, StreamReset};
 
-/// Times that the wait between two repetitions doubles.
+/// Maximum number of times that the wait between two repetitions doubles.
 const MAX_DOUBLINGS: u32 = 8;
-/// Resets that are repeated at a time: they are beside the congestion window.
+/// Maximum number of resets that are repeated at a time: they are beside the congestion window.
 const MAX_REPEATED: usize = 64;
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //!
 //! A recursive type is decoded, dropped and printed recursively, so deep nesting overflows the stack and aborts
 //! the process. A list of zero-sized elements can claim any length. The adapter sits between the decoder and
-//! the type, and counts both.
+//! the type, and counts depth and elements.
 
 use core::cell::Cell;
 use core::fmt;
@@ -13,7 +13,7 @@ use serde::de::{
 
 use crate::limits::{MAX_VALUE_DEPTH, VALUE_PARTS_PER_BYTE};
 
-/// Parts that a value may have whatever its length.
+/// Number of elements that any value may have, in addition to the allowance for its encoded size.
 const FREE_PARTS: usize = 1 << 16;
 
 /// The remaining budget for one value.
@@ -23,13 +23,13 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// Those of a value of `len` bytes.
+    /// The budget for a value of `len` bytes.
     pub(super) fn new(len: usize) -> Self {
         let parts = FREE_PARTS + len.saturating_mul(VALUE_PARTS_PER_BYTE);
         Self { parts: Cell::new(parts), fault: Cell::new(None) }
     }
 
-    /// A decoder that stays within them.
+    /// A decoder that stays within this budget.
     pub(super) fn limit<D>(&self, decoder: D) -> Bounded<'_, D> {
         Bounded(decoder, Nesting { bounds: self, depth: 0 })
     }

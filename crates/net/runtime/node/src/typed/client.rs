@@ -21,7 +21,7 @@ use super::watch::{Method, Watched};
 use crate::any::AnyStream;
 use crate::{AnyOptions, MeshNode};
 
-/// Methods that a client remembers the names of.
+/// Maximum number of methods that a client remembers the names of.
 const MAX_METHODS: usize = 256;
 
 /// Calls the methods of a service. Cheap to clone; each setting makes another client and leaves this one alone.

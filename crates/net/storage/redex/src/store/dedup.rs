@@ -9,7 +9,7 @@ use net_wire::EntryId;
 
 use crate::batch::{AppendId, Head};
 
-/// Appends that are remembered; about 150 bytes each.
+/// Maximum number of appends that are remembered; about 150 bytes each.
 const MAX_RECENT: usize = 65_536;
 
 /// The ids of the newest appends, to recognize a repetition.

@@ -26,7 +26,7 @@ use crate::{LogsError, Manifest};
 
 /// Entries, and bytes of them, that are looked at for repeated appends when a log is opened.
 const RECENT_AT_START: (u64, u64) = (16_384, 8 << 20);
-/// Time by which a clock may run back before new entries have times before old ones.
+/// Maximum time by which a clock may run back before new entries have times before old ones.
 const MAX_SETBACK_MS: u64 = 3_600_000;
 /// Bytes of entries that are set aside at once.
 const QUARANTINE_CHUNK_BYTES: usize = 1 << 20;

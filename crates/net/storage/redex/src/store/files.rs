@@ -37,9 +37,9 @@ use serde::de::DeserializeOwned;
 use crate::Manifest;
 use crate::manifest::FORMAT;
 
-/// Bytes of a folder's name that are taken from a log's name.
+/// Maximum size in bytes of a folder's name that are taken from a log's name.
 const MAX_FOLDER_BYTES: usize = 160;
-/// Files in the quarantine of a log; the oldest go first.
+/// Maximum number of files in the quarantine of a log; the oldest go first.
 const MAX_QUARANTINED: usize = 16;
 
 /// The layout of the data folder.

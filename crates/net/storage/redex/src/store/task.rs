@@ -35,7 +35,7 @@ use crate::protocol::Append;
 use crate::seek::{expired, first_event, next_event};
 use crate::{Appended, LogsError, Manifest, Settings};
 
-/// Things that one turn handles at most.
+/// Maximum number of things that one turn handles.
 const MAX_INPUTS_PER_BATCH: usize = 256;
 /// Time between two checks of what the settings drop.
 pub(super) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Commands to try on a development cluster, as they work where they are read.
+//! The example commands that `aspen dev` suggests for its development cluster.
 
 use std::env;
 use std::ffi::OsStr;

@@ -1,7 +1,7 @@
-//! `aspen dev`: a cluster of real, separate node processes on this machine.
+//! The `aspen dev` command: runs a cluster of real, separate node processes on this machine.
 //!
-//! The processes are this program, each with a data folder below one temporary folder that goes
-//! when the command ends. They end with it, however it ends.
+//! The processes are this program, each with a data folder below one temporary folder that is removed when the
+//! command ends. The processes always end with the command.
 
 mod cluster;
 mod hints;
@@ -26,7 +26,7 @@ use ticket_slot::TicketSlot;
 
 /// Tells a node that it belongs to a development cluster and ends with it.
 pub(crate) const CHILD_VARIABLE: &str = "ASPEN_DEV_CHILD";
-/// Nodes that one machine is asked to run at most.
+/// Maximum number of nodes that one machine is asked to run.
 const MAX_NODES: u8 = 9;
 
 /// The flags whose values rise by one from node to node.

@@ -1,4 +1,4 @@
-//! Lines on stdout, until its reader is gone.
+//! Prints the output of `aspen dev` to stdout, until the reader closes the pipe.
 
 use std::io::{ErrorKind, Write};
 

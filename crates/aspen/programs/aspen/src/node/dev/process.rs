@@ -1,4 +1,4 @@
-//! One node process.
+//! One node process of the development cluster of `aspen dev`.
 //!
 //! Invariants: at most one process runs on the folder; it is killed when the value is dropped.
 

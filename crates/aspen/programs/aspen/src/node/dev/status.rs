@@ -1,4 +1,5 @@
-//! One line for each node: redrawn in place on a terminal, printed on change elsewhere.
+//! The status display of `aspen dev`, with one line per node. A terminal is redrawn in place; other outputs get
+//! a line on each change.
 
 use std::time::Duration;
 

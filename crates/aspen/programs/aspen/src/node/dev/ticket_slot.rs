@@ -1,7 +1,7 @@
-//! Where the ticket of a development cluster lies, and who may put it there.
+//! Decides where `aspen dev` stores the ticket of its cluster, and which process may write it.
 //!
-//! The place where clients look by themselves belongs to one running cluster: its folder is locked for as long
-//! as the process lives, however it ends. The files are removed with the cluster.
+//! The default ticket location of clients belongs to one running cluster: its folder is locked for as long as
+//! the process lives, however it ends. The files are removed with the cluster.
 
 use std::fs::{self, File, TryLockError};
 use std::io;

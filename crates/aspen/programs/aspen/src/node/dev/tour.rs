@@ -1,4 +1,4 @@
-//! `aspen dev --tour`: what a cluster does, step by step, every printed line checked.
+//! The `aspen dev --tour` command: demonstrates a cluster step by step, and checks every line that it prints.
 
 mod counting;
 mod failure;

@@ -1,5 +1,5 @@
-//! The checks before members leave. They take longer than a request may, so they run in a task, and each
-//! repetition of the request looks whether they have ended.
+//! The safety checks that run before members leave the cluster. They take longer than a request may, so they
+//! run in a task, and each repetition of the request checks whether they have ended.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! From a data folder to a member of a cluster.
+//! Starts a cluster member from its data folder.
 
 use std::path::Path;
 use std::sync::Arc;

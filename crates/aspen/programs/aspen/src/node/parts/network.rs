@@ -1,4 +1,4 @@
-//! The node's UDP port, and how others learn of it.
+//! Opens the node's UDP port, and makes its address known to other nodes.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,4 +1,5 @@
-//! What `init` asks of its running node: a new mesh secret, the first administrator, and two invitations.
+//! The requests that `aspen init` sends to its new node: for a new mesh secret, the first administrator, and
+//! two invitations.
 //!
 //! The file `founding` of the data folder says that this is still to do.
 

@@ -1,4 +1,5 @@
-//! The settings file of `init` and `join`: what it had, the given flags and variables, and safe defaults.
+//! Writes the settings file for `aspen init` and `aspen join`, from its previous contents, the given flags and
+//! variables, and safe defaults.
 
 use std::collections::BTreeMap;
 use std::io::Write;

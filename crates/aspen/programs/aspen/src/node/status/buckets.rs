@@ -1,4 +1,4 @@
-//! Times by their length, from the histograms of several members, and what most of them are below.
+//! Merges the latency histograms of several members, and computes percentiles.
 
 use std::collections::BTreeMap;
 

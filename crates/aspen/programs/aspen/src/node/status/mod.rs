@@ -1,4 +1,4 @@
-//! The state of the cluster, for people: for the console, as JSON, and for clients of the mesh.
+//! Reports the status of the cluster: to the web console, as JSON, and to clients of the mesh.
 //!
 //! Invariants: callers must be allowed to read `/metrics`; values of keys are never shown, and names of locks,
 //! queues, services, plugins and jobs only to callers that may list them; without viewers, no other member is

@@ -1,6 +1,6 @@
-//! The requests of the console: its own, and those for the overview, which need the whole node.
+//! Handles the web console's API requests, including those of the overview page, which need the whole node.
 //!
-//! Invariants: no answer waits for a silent member, since looks run in the background; at most one look runs,
+//! Invariants: no answer waits for a silent member, since polls run in the background; at most one poll runs,
 //! and none without a viewer; an old verdict is never given as the current one.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! One look at the cluster: each member is asked for its metrics and its health, and the node's own state for
-//! locks, queues and services.
+//! Polls the cluster for its status: asks each member for metrics and health, and reads locks, queues and
+//! services from this node's state.
 //!
-//! Invariant: at most one look is under way, and its result serves all viewers for [`FRESH`].
+//! Invariant: at most one poll runs at a time, and its result serves all viewers for [`FRESH`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 const BETWEEN: Duration = Duration::from_millis(300);
 /// Time for a member to answer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
-/// Members that are asked; a page with more helps no one.
+/// Maximum number of members that are asked; a page with more helps no one.
 const MAX_ASKED: usize = 100;
 
 /// The cluster as one of its nodes reaches it.

@@ -1,4 +1,4 @@
-//! The state of the cluster, as a function of what a look has found.
+//! Builds the cluster's status report from the result of a poll.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -17,9 +17,9 @@ use net_health::{Status, Verdict};
 use super::buckets::Buckets;
 use super::sample::{Follower, Sample};
 
-/// Members that are listed.
+/// Maximum number of members that are listed.
 const MAX_LISTED: usize = 100;
-/// Reasons that are listed.
+/// Maximum number of reasons that are listed.
 const MAX_REASONS: usize = 20;
 
 /// What a member has answered.

@@ -1,4 +1,4 @@
-//! What a member measures, from the text of its metrics.
+//! Parses a member's measurements from the text of its metrics.
 
 use std::collections::HashMap;
 use std::time::Instant;

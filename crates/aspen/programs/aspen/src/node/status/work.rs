@@ -1,4 +1,4 @@
-//! Jobs, schedules and hooks as the status shows them. The leader is asked.
+//! Asks the leader for the jobs, schedules and hooks in the cluster's status report. The leader is asked.
 
 use aspen_api::ApiError;
 use aspen_api::service::Services;
@@ -8,7 +8,7 @@ use aspen_jobs::JobStatus;
 use aspen_jobs::requests::{GetJobStats, TypeCounts};
 use aspen_schedules::{ListSchedules, Schedule};
 
-/// Rows of each list.
+/// Maximum number of rows of each list.
 const MAX_LISTED: usize = 50;
 
 pub(super) async fn work(own: &Services, now_ms: u64) -> Result<WorkStatus, ApiError> {

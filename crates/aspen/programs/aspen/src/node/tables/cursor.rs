@@ -1,4 +1,4 @@
-//! Where the next page of a table begins.
+//! The pagination cursor, which says where the next page of a table begins.
 //!
 //! Invariant: a cursor reveals nothing. A page may end at a row that its caller may not read, so the cursor is
 //! padded and encrypted with XChaCha20-Poly1305. The key is a row, so that the next leader can continue.

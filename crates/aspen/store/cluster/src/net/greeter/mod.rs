@@ -29,7 +29,7 @@ use crate::state::next_of;
 use crate::storage::StateMachine;
 use crate::types::Membership;
 
-/// Callers that wait for a greeting.
+/// Maximum number of callers that wait for a greeting.
 const MAX_CALLERS: usize = 16;
 
 /// Greets others and answers their greetings.

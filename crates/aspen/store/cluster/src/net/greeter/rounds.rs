@@ -24,7 +24,7 @@ use crate::types::{Membership, Types};
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two notes of what this node and the others have, each a small file.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
-/// Voters that are greeted at the same time.
+/// Maximum number of voters that are greeted at the same time.
 const MAX_CONCURRENT_GREETINGS: usize = 16;
 
 /// A voter's judgement and the other process that it names; `None` if it does not answer.

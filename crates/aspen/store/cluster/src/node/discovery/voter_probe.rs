@@ -26,7 +26,7 @@ const REMOVED_INTERVAL: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a node is told where this one is: for about a minute.
 const ANNOUNCE_ATTEMPTS: u32 = 60;
-/// Voters that are asked at the same time.
+/// Maximum number of voters that are asked at the same time.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// What a voter said; `None` if it did not answer.

@@ -36,7 +36,7 @@ const FIRST_PAGE_DELAY: Duration = Duration::from_secs(1);
 const PAGE_PAUSE: Duration = Duration::from_millis(100);
 /// Time for a page of a member.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Members that are asked at the same time.
+/// Maximum number of members that are asked at the same time.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
 
 /// The key that says how a member's state differs.

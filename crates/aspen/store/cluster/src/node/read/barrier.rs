@@ -23,7 +23,7 @@ use crate::condition::stopped;
 use crate::runtime::runs_on;
 use crate::runtime::watch::{OrderedWatch, Sender};
 
-/// How often a read yields at most, while other reads still join its round.
+/// Maximum number of times that a read yields while other reads still join its round.
 const MAX_BATCH_YIELDS: usize = 4;
 
 type Outcome = Option<Result<(), ApiError>>;

@@ -14,7 +14,7 @@ use net_types::lock;
 
 use super::RowKey;
 
-/// Stretches that are remembered of a table.
+/// Maximum number of stretches that are remembered of a table.
 const MAX_GAPS: usize = 1_024;
 
 /// The first key of a stretch, and the first one behind it; `None` if that is the end of the table.

@@ -16,7 +16,7 @@ use std::fmt;
 
 use super::history::{Action, Operation, Outcome, Value};
 
-/// Configurations looked at for one answer before the search gives up.
+/// Maximum number of configurations looked at for one answer before the search gives up.
 const MAX_CONFIGURATIONS: usize = 50_000;
 
 /// Why a history is not accepted.

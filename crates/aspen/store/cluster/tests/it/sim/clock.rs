@@ -8,8 +8,7 @@ use aspen_cluster::limits::CLOCK_RATE_MARGIN;
 use net_sim::{HostClock, SimRng};
 use net_types::{Instant, UnixMillis};
 
-/// How much faster or slower than time a clock may run, in parts per million. Two clocks then differ by as
-/// much as nodes allow for.
+/// Maximum drift of a clock, in parts per million. Two clocks then differ by as much as nodes allow for.
 pub(crate) const MAX_DRIFT_PPM: i64 = 1_000_000 / CLOCK_RATE_MARGIN as i64 / 2;
 
 /// What wall clocks show at the start, give or take their offsets.

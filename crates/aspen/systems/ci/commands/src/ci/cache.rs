@@ -1,4 +1,4 @@
-//! `ci cache`: the files that jobs keep for later runs.
+//! The `aspen ci cache` command: the files that jobs keep for later runs.
 
 use aspen_ci::SavedCache;
 use aspen_ci::requests::{CacheList, ListCaches, RemoveCaches};

@@ -1,4 +1,5 @@
-//! Prints the logs of a run, line by line. Following a run outlasts outages of the cluster.
+//! Prints the logs of a pipeline run for `aspen ci`, line by line. Following a run outlasts outages of the
+//! cluster.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -21,7 +22,7 @@ use super::show;
 
 /// Time for which a run must stand still before the user is told why.
 const HINT_DELAY: Duration = Duration::from_secs(2);
-/// Bytes of a line that wait for its end.
+/// Maximum size in bytes of a line that wait for its end.
 const MAX_LINE_BYTES: usize = 64 << 10;
 /// The exit code if no program reads the output any more: 128 and SIGPIPE.
 const CLOSED: u8 = 141;

@@ -1,4 +1,4 @@
-//! Runs as people and programs read them.
+//! Formats pipeline runs as text and JSON for `aspen ci`.
 
 use aspen_ci::requests::RunList;
 use aspen_ci::{FileError, JobState, Run, RunJob, RunStatus, RunSummary};

@@ -1,4 +1,5 @@
-//! Reads the audit entries in the mesh's logs: operators' commands, and changes of logs, blobs and daemons.
+//! Reads the mesh's audit entries for the web console: operators' commands, and changes of logs, blobs and
+//! daemons.
 //!
 //! To check their signatures takes up to a second. So one task follows the logs while somebody looks, and pages
 //! read its copy. Invariant: only administrators get that copy, as with `aspen admin audit`.

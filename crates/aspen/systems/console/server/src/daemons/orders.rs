@@ -1,4 +1,5 @@
-//! Moves, stops and starts a daemon. An order returns at once, and the daemon's live page shows its effect.
+//! The web console's forms that move, stop and start a daemon. An order returns at once, and the daemon's live
+//! page shows its effect.
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_console_ui::text::visible;

@@ -1,4 +1,4 @@
-//! Uploads and downloads, as streams within a budget of memory.
+//! Streams the web console's file uploads and downloads within a memory budget.
 //!
 //! Invariant: a file gets its name only if its whole body has come, and the token is still valid then.
 

@@ -1,4 +1,4 @@
-//! The page of one job, with its error, its data and the end of its log.
+//! The web console's page for one job, with its error, its data and the end of its log.
 
 use aspen_blobs::large::Reference;
 use aspen_console_ui::text::{visible, visible_lines, when};

@@ -1,7 +1,8 @@
-//! Creates, changes and deletes keys.
+//! The web console's forms that create, change and delete keys.
 //!
-//! Invariants: a write compares the revision that the person saw; an untouched form keeps the bytes and the
-//! lifetime.
+//! Invariants:
+//! - A write succeeds only if the key still has the revision that the user saw.
+//! - Submitting an unchanged form keeps the key's value and lifetime.
 
 use aspen_api::kv::{
     Compare, CompareTarget, Item, Lifetime, ReadKey, Relation, Transact, WriteOperation,

@@ -1,4 +1,5 @@
-//! The keys and folders under a prefix. A scan jumps over each folder, so the folder's size costs nothing.
+//! The web console's page that lists the keys and folders under a prefix. A scan jumps over each folder, so the
+//! folder's size costs nothing.
 
 use aspen_api::kv::{Consistency, ScanKeys, ScanResult};
 use aspen_api::{Action, ApiError, ErrorCode, KeyRange, Prefix, Revision, invalid};

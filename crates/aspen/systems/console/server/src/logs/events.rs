@@ -1,4 +1,4 @@
-//! Reads a page of a log's events, within limits of bytes and time.
+//! Reads a page of a log's events for the web console, within limits of bytes and time.
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_console_ui::text::when;

@@ -1,4 +1,5 @@
-//! Charts of the members' histories. All axes begin at zero, and a line ends where a step has no value.
+//! The charts of the members' histories on the web console's overview page. All axes begin at zero, and a line
+//! ends where a step has no value.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,4 @@
-//! The tables of the overview: members, latencies, and what the systems are doing.
+//! The tables on the web console's overview page: members, latencies, and what the systems are doing.
 
 use aspen_api::status::{ClusterStatus, Count, WorkStatus};
 use aspen_console_ui::text::visible;

@@ -1,4 +1,5 @@
-//! The members on a ring, with their round trips. Members of one zone are neighbours, and share a shaded area.
+//! The map on the web console's overview page: the members on a ring, with their round-trip times. Members of
+//! one zone are neighbours, and share a shaded area.
 
 use std::f64::consts::TAU;
 

@@ -1,4 +1,5 @@
-//! Writes and deletes secrets. A write names the version that the person saw, and keeps the types of fields.
+//! The web console's forms that write and delete secrets. A write names the version that the person saw, and
+//! keeps the types of fields.
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_console_ui::limits::MAX_FORM_FIELDS;

@@ -1,4 +1,4 @@
-//! The options of commands that hold or wait for something.
+//! The options of CLI commands that hold or wait for a lock or a similar object.
 
 use std::ffi::OsString;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `queue dequeue`: takes items, and prints them or has a command run for each.
+//! The `aspen queue dequeue` command: takes items, and prints them or runs a command for each item.
 
 use std::ffi::OsString;
 use std::time::Duration;

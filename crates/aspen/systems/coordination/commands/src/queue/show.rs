@@ -1,4 +1,4 @@
-//! Items and counts as text and JSON.
+//! Formats items and counts as text and JSON for `aspen queue`.
 
 use aspen_api::Key;
 use aspen_command::dates::date_ms;

@@ -1,4 +1,4 @@
-//! Runs a command for an item, and keeps the item meanwhile.
+//! Runs a child command for an item of `aspen queue dequeue`, and holds the item meanwhile.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;

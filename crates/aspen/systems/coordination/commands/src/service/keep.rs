@@ -1,7 +1,7 @@
-//! Runs a server, and keeps its instance registered as long as it runs.
+//! Runs a server process for `aspen service`, and keeps its instance registered as long as it runs.
 //!
-//! The server does not depend on the cluster: if that is away for a while, the instance is registered again
-//! later.
+//! The server does not depend on the cluster: if the cluster is unreachable for a while, the instance is
+//! registered again later.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;

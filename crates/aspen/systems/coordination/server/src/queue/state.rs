@@ -33,9 +33,9 @@ pub(super) const SEEN: u8 = 2;
 /// The same for payloads, which are not loaded.
 const PAYLOAD: u8 = 0x80;
 
-/// Rows that one operation changes at most.
+/// Maximum number of rows that one operation changes.
 pub(super) const MAX_ROWS: usize = 300;
-/// Bytes of payloads that one operation deletes at most, but for the last one.
+/// Maximum number of bytes of payloads that one operation deletes, but for the last one.
 const MAX_FREED: usize = 6 << 20;
 record! {
     /// The state in a queue's record.

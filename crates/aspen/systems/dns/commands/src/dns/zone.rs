@@ -1,4 +1,4 @@
-//! `dns zone`: zones.
+//! The `aspen dns zone` command: manages DNS zones.
 
 use aspen_client::Client;
 use aspen_command::{Columns, Failure, Outcome, columns, list_pages};

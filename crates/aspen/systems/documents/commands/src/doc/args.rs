@@ -1,4 +1,4 @@
-//! The arguments of `doc`.
+//! The arguments of the `aspen doc` command.
 
 use std::path::PathBuf;
 

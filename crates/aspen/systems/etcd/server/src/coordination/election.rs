@@ -1,4 +1,4 @@
-//! Elections: the owner of the oldest key is the leader.
+//! etcd's `Election` service: the owner of the oldest key is the leader.
 
 use std::sync::Arc;
 

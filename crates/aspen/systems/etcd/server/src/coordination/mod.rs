@@ -1,4 +1,5 @@
-//! Locks and elections, as keys under a name: the oldest key holds the lock or leads.
+//! Locks and elections of the etcd API, stored as keys under a name. The owner of the oldest key holds the lock
+//! or leads.
 //!
 //! Clients of etcd build the same keys themselves, so both kinds of callers wait for each other. A key is
 //! `NAME/LEASE`, the lease in hexadecimal digits. Invariant: a caller that gives up leaves no key.

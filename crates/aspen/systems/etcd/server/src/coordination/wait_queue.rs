@@ -1,4 +1,4 @@
-//! The queue of waiters for a lock or an election, in order of arrival.
+//! The queue of clients that wait for a lock or an election of the etcd API, in order of arrival.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::proto::{KeyValue, PutRequest, RangeRequest, SortOrder, SortTarget};
 use crate::session::{Session, revision, signed};
 use crate::status::{Code, Status};
 
-/// Time to live of the lease for a lock request without a lease, in seconds.
+/// Time to live, in seconds, of the lease that the server creates if a lock request names no lease.
 const DEFAULT_TTL: u64 = 60;
 /// Time between two retries while the node cannot read.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Checks transactions before they run.
+//! Validates etcd transactions before they run.
 //!
 //! Invariant: a key is written at most once, on whichever branches the transaction runs.
 

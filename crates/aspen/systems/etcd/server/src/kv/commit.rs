@@ -1,4 +1,4 @@
-//! Puts and deletions outside transactions: one transaction of the store each.
+//! Runs each etcd put or delete outside a transaction as one transaction of the store.
 
 use aspen_api::kv::{Consistency, ScanKeys, Transact, TransactResult, TransactionOutcome};
 use aspen_api::limits::MAX_DELETED_KEYS;

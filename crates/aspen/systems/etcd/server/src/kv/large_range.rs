@@ -1,4 +1,4 @@
-//! Streams range responses that are too large for memory.
+//! Streams etcd range responses that are too large for memory.
 //!
 //! gRPC sends the length of a message before its bytes. So the server reads the range twice at one revision: it
 //! measures the answer, and then sends it page by page. The keys come after the other fields.

@@ -1,4 +1,4 @@
-//! Reads the keys of a range page by page.
+//! Reads the keys of an etcd range request page by page.
 //!
 //! Invariant: all pages show one revision.
 

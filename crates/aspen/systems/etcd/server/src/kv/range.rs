@@ -1,4 +1,4 @@
-//! Reads of keys and ranges, at one revision.
+//! etcd's `Range` call: reads keys and ranges at one revision.
 
 use core::cmp::Ordering;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! Converts operations to steps of the store's transactions, and their outcomes to answers.
+//! Converts etcd operations to steps of the store's transactions, and the steps' outcomes to etcd responses.
 
 use aspen_api::kv::{
     Item, Lifetime, TransactionOperation as Step, TransactionOutcome as Outcome, WriteOperation,

@@ -1,4 +1,4 @@
-//! Messages of the services `Cluster`, `Maintenance`, `Auth` and `Health`.
+//! Messages of the etcd services `Cluster`, `Maintenance`, `Auth` and `Health`.
 
 use super::ResponseHeader;
 

@@ -1,4 +1,4 @@
-//! Messages of the services `Lock` and `Election`.
+//! Messages of the etcd services `Lock` and `Election`.
 
 use super::{KeyValue, ResponseHeader};
 

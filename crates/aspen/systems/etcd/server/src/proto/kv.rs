@@ -1,4 +1,4 @@
-//! Messages of the service `KV`.
+//! Messages of the etcd service `KV`.
 
 use super::ResponseHeader;
 

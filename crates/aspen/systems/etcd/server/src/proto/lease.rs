@@ -1,4 +1,4 @@
-//! Messages of the service `Lease`.
+//! Messages of the etcd service `Lease`.
 
 use super::ResponseHeader;
 

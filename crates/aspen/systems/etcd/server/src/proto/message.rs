@@ -1,4 +1,4 @@
-//! Two macros that declare messages and enumerations of a protocol, as protobuf and as JSON.
+//! Two macros that declare the messages and enumerations of the etcd API, as protobuf and as JSON.
 //!
 //! A line gives a field's name, kind and number. `as "name"` is its name in JSON, and `| "name"` a second
 //! name that JSON requests may use. The fields of a protobuf `oneof` are optional fields here: the bytes are

@@ -1,4 +1,4 @@
-//! Messages of the service `Watch`.
+//! Messages of the etcd service `Watch`.
 
 use serde::{Deserializer, Serializer};
 

@@ -1,4 +1,4 @@
-//! Converts changes of the store to events, and divides the events into answers.
+//! Converts changes of the store to etcd watch events, and divides the events into responses.
 
 use aspen_api::kv::{Change, ChangesResult, Item};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! One client's watch stream, which multiplexes many watches.
+//! One etcd client's watch stream, which multiplexes many watches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

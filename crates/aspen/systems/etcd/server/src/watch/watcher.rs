@@ -1,4 +1,4 @@
-//! One watch: reads the changes of its keys and sends them as events.
+//! One etcd watch: reads the changes of its keys and sends them as events.
 //!
 //! Invariants: a watch holds at most 64 KiB of events while its client does not read, and all watches of a
 //! stream together two pages; a read that does not wait is never cancelled, so a watch always makes progress.

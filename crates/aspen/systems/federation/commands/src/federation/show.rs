@@ -1,4 +1,4 @@
-//! Sources, followers and conflicts, as text and as JSON.
+//! Formats sources, followers and conflicts as text and JSON for `aspen federation`.
 
 use aspen_command::{Columns, Failure, Outcome, Printer, columns};
 use aspen_federation::{

@@ -1,4 +1,5 @@
-//! Code that issues and patches share: their requests, and how they look as text and as JSON.
+//! Code that `aspen repo issue` and `aspen repo patch` share: their requests, and their output as text and
+//! JSON.
 //!
 //! Invariant: texts of people are indented, so a comment cannot imitate an approval.
 

@@ -1,4 +1,5 @@
-//! `repo login` and `repo logout`: the saved token, and the credential helper that gives it to git.
+//! The `aspen repo login` and `aspen repo logout` commands: the saved token, and the credential helper that
+//! gives it to git.
 //!
 //! Invariant: the token is never part of git's configuration or of the arguments of a process.
 

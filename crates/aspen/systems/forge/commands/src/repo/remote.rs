@@ -1,4 +1,5 @@
-//! `repo remote-helper`: git's remote helper for `aspen://TICKET/TEAM/NAME` (`gitremote-helpers(7)`).
+//! The `aspen repo remote-helper` command: git's remote helper for `aspen://TICKET/TEAM/NAME`
+//! (`gitremote-helpers(7)`).
 //!
 //! Git runs `git remote-aspen`, which `repo login` makes an alias of this command. The helper has the
 //! capability `connect`: it joins git with the server of fetches or of pushes on a member, through the mesh.

@@ -1,4 +1,4 @@
-//! A diff on the page of a commit or a patch.
+//! Renders a diff on the forge's web page for a commit or a patch.
 //!
 //! Invariant: the page says so wherever it leaves out a file or a line, since reviewers approve what they see.
 

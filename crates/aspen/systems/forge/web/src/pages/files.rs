@@ -1,4 +1,4 @@
-//! Folders and files at a revision, and the first page of a repository.
+//! The forge's web pages for folders and files at a revision, and a repository's home page.
 
 use aspen_forge_server::{ApiResult, Git};
 use axum::response::Response;

@@ -1,4 +1,4 @@
-//! The history of a revision or a path, and one commit.
+//! The forge's web pages that list the commits of a git revision or a path, and that show one commit.
 
 use aspen_forge::Oid;
 use aspen_forge_server::ApiResult;

@@ -1,4 +1,4 @@
-//! The log and the artifact of a job.
+//! The forge's web pages for the log and the artifact of a pipeline job.
 //!
 //! The page of a log is one answer that grows while the job writes, so it is live without a script and without
 //! polling. The style sheet keeps its end in view.

@@ -1,4 +1,4 @@
-//! The pages. Each reads what it needs, and then writes its HTML on another thread.
+//! The forge's web pages. Each handler reads its data, and then writes its HTML on another thread.
 
 mod changes;
 pub(crate) mod files;

@@ -1,4 +1,4 @@
-//! The first page of a Pijul repository.
+//! The forge's home page for a Pijul repository.
 
 use aspen_forge::Branch;
 use maud::html;

@@ -1,4 +1,4 @@
-//! Serves the raw contents of files.
+//! Serves the raw contents of a repository's files over HTTP.
 //!
 //! Invariant: a browser shows a file only as plain text or as an image without scripts, and in a sandbox, which
 //! has an origin of its own. It downloads all other files.

@@ -1,4 +1,4 @@
-//! Branches and tags.
+//! The forge's web page for branches and tags.
 
 use aspen_forge::Branch;
 use aspen_forge_server::ApiResult;

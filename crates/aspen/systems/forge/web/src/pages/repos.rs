@@ -1,4 +1,4 @@
-//! The list of repositories.
+//! The forge's web page that lists repositories.
 
 use aspen_forge::Repo;
 use aspen_forge::requests::ListRepos;

@@ -1,4 +1,5 @@
-//! One issue or patch: its timeline and, for a patch, its commits and its diff with the comments on lines.
+//! The forge's web page for one issue or patch. It shows the timeline and, for a patch, the commits and the
+//! diff with line comments.
 
 use std::collections::{BTreeMap, BTreeSet};
 

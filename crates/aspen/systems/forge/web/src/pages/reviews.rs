@@ -1,4 +1,4 @@
-//! The lists of issues and patches.
+//! The forge's web pages that list issues and patches.
 
 use aspen_forge::requests::ListReviews;
 use aspen_forge::{ReviewKind, State, Summary};

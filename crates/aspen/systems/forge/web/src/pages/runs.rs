@@ -1,4 +1,5 @@
-//! The runs of a repository's pipeline, and one run with its stages and jobs.
+//! The forge's web pages that list a repository's pipeline runs, and that show one run with its stages and
+//! jobs.
 
 use aspen_ci::requests::{GetRun, ListRuns, RepeatRun, RunList};
 use aspen_ci::{JobState, Run, RunJob, RunStatus, RunSummary};

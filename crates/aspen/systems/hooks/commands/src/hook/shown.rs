@@ -1,4 +1,4 @@
-//! Hooks as text and as JSON.
+//! Formats hooks as text and JSON for `aspen hook`.
 
 use aspen_command::{Columns, Exit, Outcome, columns};
 use aspen_hooks::requests::{Dispatch, HookDetails, HookStatus, HookUrl};

@@ -1,4 +1,4 @@
-//! The tokens that the cluster signs and lists.
+//! The `aspen token` subcommands for tokens that the cluster signs and lists.
 
 use aspen_auth::Capability;
 use aspen_command::show::shown_time;

@@ -1,4 +1,5 @@
-//! `token revoke-key`: shows what ends with a key, asks, and revokes it.
+//! The `aspen token revoke-key` command: lists the credentials that depend on a key, asks for confirmation, and
+//! revokes the key.
 
 use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKey};
 use aspen_client::Client;

@@ -1,4 +1,5 @@
-//! Waiting for a job, and showing its log and its progress meanwhile. A wait outlasts outages of the cluster.
+//! Waits for a job in `aspen job`, and shows the job's log and progress meanwhile. A wait outlasts outages of
+//! the cluster.
 
 use std::future::pending;
 use std::io::{self, IsTerminal, Write};

@@ -1,4 +1,4 @@
-//! The options from which a job is made.
+//! The options of `aspen job` that define a new job.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

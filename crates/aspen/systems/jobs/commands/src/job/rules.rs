@@ -1,4 +1,4 @@
-//! `job limit`, `job pause` and `job resume`.
+//! The `aspen job limit`, `aspen job pause` and `aspen job resume` commands.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `job schedule`: what can be typed, and how schedules are shown.
+//! The `aspen job schedule` command: its arguments and its output.
 
 use std::time::Duration;
 

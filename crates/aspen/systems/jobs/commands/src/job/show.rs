@@ -1,4 +1,4 @@
-//! Jobs as people and programs read them.
+//! Formats jobs as text and JSON for `aspen job`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::rules;
 
-/// Characters of the note in a table, and of the data or the result in the text of a job.
+/// Maximum number of characters in the note in a table, and of the data or the result in the text of a job.
 const MAX_NOTE_CHARS: usize = 60;
 const MAX_VALUE_CHARS: usize = 2_000;
 

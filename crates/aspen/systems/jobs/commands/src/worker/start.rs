@@ -1,4 +1,4 @@
-//! `job worker start`: takes jobs, and runs a command for each.
+//! The `aspen job worker start` command: takes jobs, and runs a command for each.
 
 use std::cell::Cell;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The usual sandbox: `bwrap`, with new namespaces and a seccomp filter.
+//! The usual sandbox for jobs: `bwrap`, with new namespaces and a seccomp filter.
 //!
 //! `bwrap` builds the sandbox and then waits. Meanwhile the keeper opens the root through `/proc`, and fills
 //! it. The open folder outlives the sandbox, so the keeper packs the results when no process is left to

@@ -1,4 +1,4 @@
-//! A sandbox that another runtime builds, such as `runc`. See the OCI Runtime Specification 1.0.2.
+//! A job sandbox that another runtime builds, such as `runc`. See the OCI Runtime Specification 1.0.2.
 //!
 //! After `create`, the container's first process is the keeper's child, and has the keeper's pipes.
 //!

@@ -1,4 +1,4 @@
-//! A virtual machine as the sandbox.
+//! A virtual machine as the sandbox of a job.
 //!
 //! ```text
 //! keeper ── bwrap ── QEMU ┆ guest kernel ── init.sh ── keeper ── bwrap ── the job's processes

@@ -1,4 +1,4 @@
-//! Evicts (*parks*) jobs from the leader's memory at the end of a turn. `backlog.rs` loads them again.
+//! Evicts (*parks*) jobs from the leader's memory after each batch of requests. `backlog.rs` loads them again.
 //!
 //! A type with few jobs parks none, so it pays for no index.
 //!

@@ -1,4 +1,4 @@
-//! Types: their rows, their rules, and the cooldowns that their rates cause.
+//! Job types: their rows, their rules, and the cooldowns that their rate limits cause.
 //!
 //! A type's row has the time of its next start, and changes in the transaction of each start. The cooldowns of
 //! keys are in memory alone, so a new leader may start one job of each key early.

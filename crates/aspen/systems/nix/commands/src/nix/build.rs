@@ -1,4 +1,4 @@
-//! `nix build`: a job that builds with Nix.
+//! The `aspen nix build` command: a job that builds with Nix.
 
 use std::path::PathBuf;
 

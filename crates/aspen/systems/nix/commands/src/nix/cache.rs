@@ -1,4 +1,4 @@
-//! `nix cache`: binary caches and their settings.
+//! The `aspen nix cache` command: binary caches and their settings.
 
 use std::time::Duration;
 

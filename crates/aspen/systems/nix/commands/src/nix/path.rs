@@ -1,4 +1,4 @@
-//! `nix path`: the store paths of a cache.
+//! The `aspen nix path` command: the store paths of a cache.
 
 use aspen_client::Client;
 use aspen_command::{Columns, Failure, Outcome, columns};

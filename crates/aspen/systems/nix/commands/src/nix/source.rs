@@ -1,4 +1,4 @@
-//! Chooses the files that a build sends, and names its targets as the job sees them.
+//! Chooses the files that `aspen nix build` sends, and names the build's targets as the job sees them.
 //!
 //! Invariant: of a git repository, only tracked files and the last commit leave the machine, unless a target
 //! starts with `path:`.

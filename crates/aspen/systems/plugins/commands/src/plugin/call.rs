@@ -1,4 +1,4 @@
-//! `plugin call`: one request to a plugin.
+//! The `aspen plugin call` command: one request to a plugin.
 
 use std::path::Path;
 

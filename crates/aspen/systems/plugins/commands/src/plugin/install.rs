@@ -1,4 +1,5 @@
-//! `plugin install`: a module, its manifest and its signature are checked here, stored, and then installed.
+//! The `aspen plugin install` command: checks a module, its manifest and its signature locally, then stores and
+//! installs them.
 //!
 //! Invariants: what the cluster would refuse is refused before the module is sent; a signature is sent only if
 //! it covers the manifest that is installed.

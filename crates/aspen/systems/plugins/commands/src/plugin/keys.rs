@@ -1,4 +1,5 @@
-//! The keys under the prefixes of a plugin. They need not be its own: it may have got a prefix that others use.
+//! The keys under a plugin's prefixes, for `aspen plugin`. Other clients may have written them, since a plugin
+//! can be granted a shared prefix.
 
 use aspen_api::kv::{Consistency, CountKeys};
 use aspen_api::{KeyRange, Prefix, Request};

@@ -1,4 +1,4 @@
-//! `plugin logs`: what a plugin has logged on all nodes, in the order of time.
+//! The `aspen plugin logs` command: what a plugin has logged on all nodes, in the order of time.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -1,4 +1,5 @@
-//! How plugins are on each member, and waiting until all of them have taken a change.
+//! Reads the state of plugins on each member for `aspen plugin`, and waits until all members have applied a
+//! change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The output of commands that show plugins.
+//! Formats the output of the `aspen plugin` commands.
 
 use aspen_api::cluster::GetMembers;
 use aspen_client::Client;

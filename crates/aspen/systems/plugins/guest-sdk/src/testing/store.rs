@@ -19,7 +19,7 @@ pub(super) struct Store {
     revision: u64,
 }
 
-/// Most keys of a batch.
+/// Maximum number of keys of a batch.
 const MAX_BATCH: usize = 100;
 
 /// How many keys an operation compares, reads or changes.

@@ -1,4 +1,4 @@
-//! A certificate and its key as files that servers read.
+//! Writes a certificate and its key from `aspen secret pki` to files that servers read.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! Fields of a secret, as they are typed and printed.
+//! Parses and prints the fields of a secret for `aspen secret`.
 
 use std::io::Read;
 use std::path::Path;

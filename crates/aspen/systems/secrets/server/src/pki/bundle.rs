@@ -9,7 +9,7 @@ use crate::failure::invalid;
 use crate::key_bytes::KeyBytes;
 use crate::key_bytes::pem;
 
-/// Keys and certificates in one text.
+/// Maximum number of keys and certificates in one text.
 const MAX_PARTS: usize = 10;
 
 /// The certificates of an authority, and perhaps its key.

@@ -6,9 +6,9 @@ use super::role::Role;
 use crate::Failure;
 use crate::failure::invalid;
 
-/// Bytes of a host name.
+/// Maximum size of a host name in bytes.
 const MAX_HOST_BYTES: usize = 253;
-/// Bytes between two dots of a host name.
+/// Maximum number of bytes between two dots of a host name.
 const MAX_LABEL_BYTES: usize = 63;
 
 /// A name that a certificate is valid for.

@@ -7,7 +7,7 @@ use crate::Failure;
 use crate::arguments::Arguments;
 use crate::failure::invalid;
 
-/// Bytes of each part of a subject, which X.509 allows.
+/// Maximum size in bytes of each part of a subject, which X.509 allows.
 const MAX_PART: usize = 64;
 /// The identifiers of parts that the library has no name for.
 const STREET: [u64; 4] = [2, 5, 4, 9];

@@ -11,7 +11,7 @@ use crate::{Failure, Reply, Rows};
 /// The addresses of each mount.
 pub(super) const URLS: SealedTable<String, Urls> = sealed("pki_urls", "__secrets:pki/urls/{}");
 
-/// Addresses of one kind.
+/// Maximum number of addresses per kind.
 const MAX_URLS: usize = 8;
 const MAX_URL_BYTES: usize = 512;
 

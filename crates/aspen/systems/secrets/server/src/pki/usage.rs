@@ -28,7 +28,7 @@ const EXTENDED: [(&str, Extended); 7] = [
     ("TimeStamping", Extended::TimeStamping),
     ("OCSPSigning", Extended::OcspSigning),
 ];
-/// Bytes of an object identifier.
+/// Maximum size of an object identifier in bytes.
 const MAX_OID_BYTES: usize = 128;
 
 /// The usages of a role. The fields have the names of Vault.

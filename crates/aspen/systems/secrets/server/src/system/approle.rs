@@ -17,7 +17,7 @@ use crate::reply::Outcome;
 use crate::rows::SealedTxn;
 use crate::{Arguments, Failure};
 
-/// Bytes of the name or the id of a role.
+/// Maximum size in bytes of the name or the id of a role.
 const MAX_NAME_BYTES: usize = 128;
 
 /// Checks the name of a role.

@@ -14,7 +14,7 @@ use crate::policy::Acl;
 use crate::reply::Outcome;
 use crate::state::MOUNTS;
 
-/// Bytes of a description.
+/// Maximum size of a description in bytes.
 const MAX_DESCRIPTION_BYTES: usize = 1 << 10;
 
 impl System {

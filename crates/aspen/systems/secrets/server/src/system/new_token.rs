@@ -13,7 +13,7 @@ use crate::reply::{Outcome, Secret};
 use crate::token::{DEFAULT, Issued, Known, ROOT, Token};
 use crate::{Arguments, Failure};
 
-/// Bytes of the metadata of a token.
+/// Maximum size in bytes of the metadata of a token.
 const MAX_META_BYTES: usize = 16 << 10;
 
 impl System {

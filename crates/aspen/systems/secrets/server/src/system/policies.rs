@@ -12,7 +12,7 @@ use crate::reply::Outcome;
 use crate::state::set_policy;
 use crate::token::ROOT;
 
-/// Bytes of the name of a policy.
+/// Maximum size in bytes of the name of a policy.
 const MAX_NAME_BYTES: usize = aspen_auth::limits::MAX_POLICY_NAME_BYTES;
 
 impl System {
@@ -93,7 +93,7 @@ impl System {
     }
 }
 
-/// Paths that one call asks about. Each is compared with all rules.
+/// Maximum number of paths that one call asks about. Each is compared with all rules.
 const MAX_PATHS: usize = 100;
 
 /// What policies allow with the paths in the arguments.

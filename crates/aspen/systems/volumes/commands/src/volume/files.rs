@@ -1,4 +1,4 @@
-//! Files of a volume for machines without FUSE. Paths do not follow symbolic links.
+//! The `aspen volume` subcommands that access files without FUSE. Paths do not follow symbolic links.
 
 use std::io::{Read, Write};
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! What a file has beside its content: times, mode and extended attributes.
+//! The metadata of a file in a mount of keys: times, mode and extended attributes.
 
 #![allow(unreachable_pub, reason = "records are always public")]
 

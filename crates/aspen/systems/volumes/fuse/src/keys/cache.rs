@@ -1,4 +1,4 @@
-//! The read cache, and the watches that keep it current.
+//! The read cache of a mount of keys, and the watches that keep the cache current.
 //!
 //! Invariants: the cache answers only while the leader has recently confirmed every watch. An answer of the
 //! cluster is cached only if no change arrived while it was under way.

@@ -1,4 +1,4 @@
-//! The content of an open file, which all its handles share.
+//! The content of an open file in a mount of keys. All handles of the file share it.
 
 use aspen_api::Revision;
 use aspen_blobs::limits::MAX_VALUE_IN_MEMORY;

@@ -1,4 +1,4 @@
-//! Tells the last `close` of a file from earlier ones.
+//! Detects the last `close` of a file in a mount of keys.
 //!
 //! The kernel sends `flush` for each descriptor that closes: in `{ a; b; } > file`, also when `a` ends. Saving
 //! then would publish half a value. `release` comes only once, but too late to report an error.

@@ -1,4 +1,4 @@
-//! Opens, changes and saves files.
+//! Opens, changes and saves files in a mount of keys.
 
 use std::sync::Arc;
 

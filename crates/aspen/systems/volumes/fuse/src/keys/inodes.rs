@@ -1,4 +1,5 @@
-//! What only this mount knows: inode numbers, open files and folders, and empty folders that are not stored.
+//! The local state of a mount of keys: inode numbers, open files and folders, and empty folders that are not
+//! stored.
 //!
 //! If another client changes a key whose file is open, the key gets a new inode, as if the file had been
 //! replaced by a rename. So a reader never sees parts of two values. The kernel bounds the inodes, by

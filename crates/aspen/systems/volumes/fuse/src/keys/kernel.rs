@@ -1,4 +1,5 @@
-//! Translates the kernel's calls. A signal can interrupt each call that waits for the cluster.
+//! Handles the kernel's FUSE calls for a mount of keys. A signal can interrupt each call that waits for the
+//! cluster.
 
 use std::ffi::{OsStr, OsString};
 use std::io;

@@ -1,4 +1,4 @@
-//! Lists a folder, without reading all keys of its subfolders.
+//! Lists a folder in a mount of keys, without reading all keys of its subfolders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! How names of files map to keys, and back.
+//! Maps file names to keys, and keys to file names.
 //!
-//! A part of a key that is no valid name, such as `..` or the empty part of `a//b`, gets the suffix `%key` or
-//! `%dir`. So does a part that ends with such a suffix. `NAME%key` is always the key, also beside a folder
-//! `NAME`.
+//! A segment of a key that is no valid name, such as `..` or the empty segment of `a//b`, gets the suffix
+//! `%key` or `%dir`. So does a segment that ends with such a suffix. `NAME%key` is always the key, also beside
+//! a folder `NAME`.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Renames a file or a folder in one transaction.
+//! Renames a file or a folder in a mount of keys, in one transaction.
 //!
 //! A folder that is too large for that gives `EXDEV`, as overlayfs does. `mv` then copies and deletes, and a
 //! program that relies on an atomic rename learns that it got none.

@@ -1,5 +1,5 @@
-//! Reads and writes entries in the cluster. Methods called `read..` ask the leader, and the others try the
-//! cache.
+//! Reads and writes the entries of a mount of keys in the cluster's store. Methods called `read..` ask the
+//! leader, and the others try the cache.
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Finds, creates and removes the entries of folders, and answers `stat`.
+//! Finds, creates and removes folder entries in a mount of keys, and answers `stat`.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! A daemon counts events, whatever dies meanwhile.
+//! A step of `aspen dev --tour`: a daemon keeps counting events while nodes fail.
 
 use std::time::Duration;
 

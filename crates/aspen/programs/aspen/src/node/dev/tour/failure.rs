@@ -1,4 +1,4 @@
-//! The leader dies while clients write.
+//! A step of `aspen dev --tour`: the leader dies while clients write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! The first step: many clients write at once.
+//! The first step of `aspen dev --tour`: many clients write at once.
 
 use std::io::IsTerminal;
 

@@ -1,4 +1,4 @@
-//! A secret that is stored before nodes die, and read afterwards.
+//! A step of `aspen dev --tour`: stores a secret before nodes die, and reads it afterwards.
 
 use aspen_api::SecretText;
 use aspen_secrets::{Operation, SecretsCall, SecretsReply};

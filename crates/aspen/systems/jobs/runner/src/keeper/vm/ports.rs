@@ -1,4 +1,4 @@
-//! The serial ports of a guest.
+//! The serial ports of a job's virtual machine.
 //!
 //! | Port | Carries |
 //! |---|---|

@@ -59,8 +59,8 @@ pub enum Choice {
 }
 
 impl Choice {
-    /// Takes the first of: `ticket`, `context`, `ASPEN_TICKET`, `ASPEN_CONTEXT`, and the current context. Blank
-    /// texts count as missing.
+    /// Takes the first of: `ticket`, `context`, `ASPEN_TICKET`, `ASPEN_CONTEXT`, and the current context. A
+    /// blank text is an error.
     pub fn find(ticket: Option<&str>, context: Option<&str>) -> Result<Self, Failure> {
         Self::given(ticket, context)?.or_else(|| Context::current().map(Self::Context)).ok_or_else(|| {
             Failure::not_connected(
@@ -73,20 +73,27 @@ impl Choice {
     /// As [`Choice::find`], without the current context.
     pub fn given(ticket: Option<&str>, context: Option<&str>) -> Result<Option<Self>, Failure> {
         let variable = |name| std::env::var(name).ok();
-        let filled = |text: Option<String>| text.filter(|text| !text.trim().is_empty());
-        for (ticket, context, source) in [
-            (ticket.map(str::to_owned), context.map(str::to_owned), "--ticket"),
-            (variable("ASPEN_TICKET"), variable("ASPEN_CONTEXT"), "ASPEN_TICKET"),
-        ] {
-            if let Some(given) = filled(ticket) {
-                return Ok(Some(Self::Ticket { given, source }));
-            }
-            if let Some(name) = filled(context) {
-                let context = Context::existing(&name).map_err(|it| Failure::usage(it.message))?;
-                return Ok(Some(Self::Context(context)));
-            }
+        let sources = [
+            (ticket.map(str::to_owned), "--ticket", true),
+            (context.map(str::to_owned), "--context", false),
+            (variable("ASPEN_TICKET"), "ASPEN_TICKET", true),
+            (variable("ASPEN_CONTEXT"), "ASPEN_CONTEXT", false),
+        ];
+        let first = sources
+            .into_iter()
+            .find_map(|(given, source, is_ticket)| Some((given?, source, is_ticket)));
+        let Some((given, source, is_ticket)) = first else { return Ok(None) };
+        // A script's variable was not set, and the current context may be production.
+        if given.trim().is_empty() {
+            return Err(Failure::usage(format!(
+                "{source} is empty. Give it a value, or leave it out"
+            )));
         }
-        Ok(None)
+        if is_ticket {
+            return Ok(Some(Self::Ticket { given, source }));
+        }
+        let context = Context::existing(&given).map_err(|it| Failure::usage(it.message))?;
+        Ok(Some(Self::Context(context)))
     }
 
     /// Reads the ticket and the token. Call it again to see changes of their file.

@@ -154,6 +154,9 @@ impl Session {
             return Ok(choice);
         }
         let choice = self.given()?.map_or_else(|| Choice::find(None, None), Ok)?;
+        if let Choice::Context(context) = &choice {
+            net_commands::input::CONTEXT.get_or_init(|| context.name().to_owned());
+        }
         Ok(self.choice.get_or_init(|| choice))
     }
 

@@ -79,10 +79,12 @@ fn dispatch(mut words: Vec<OsString>) -> Result<ExitCode, clap::Error> {
             return Ok(main(command.try_get_matches_from(&words)?, words));
         }
     }
-    let root = tree::for_command(&entries, words.get(start).and_then(|word| word.to_str()));
+    let first = words.get(start).and_then(|word| word.to_str()).map(str::to_owned);
+    let root = tree::for_command(&entries, first.as_deref());
     let line = std::iter::once("aspen".into()).chain(words);
-    let matches =
-        root.try_get_matches_from(line).map_err(|error| tree::suggest(&entries, error))?;
+    let matches = root
+        .try_get_matches_from(line)
+        .map_err(|error| tree::suggest(&entries, first.as_deref(), error))?;
     let (index, own) = tree::find(&entries, &matches)?;
     let session = session(
         &matches,

@@ -42,9 +42,9 @@ pub(crate) fn entries() -> Vec<Entry> {
                 "aspen",
                 &mut script,
             );
-            let json =
-                json!({ "shell": shell.to_string(), "script": String::from_utf8_lossy(&script) });
-            Ok(Outcome { text: Text::Raw(script), ..Outcome::new(json, "") })
+            let script = with_contexts(shell, &String::from_utf8_lossy(&script));
+            let json = json!({ "shell": shell.to_string(), "script": script });
+            Ok(Outcome { text: Text::Raw(script.into_bytes()), ..Outcome::new(json, "") })
         },
     );
     let pages = Entry::arguments(
@@ -61,4 +61,44 @@ pub(crate) fn entries() -> Vec<Entry> {
         },
     );
     vec![completions.section(Section::Operation), pages]
+}
+
+/// Adds the names of contexts to a script. They change, so the script asks the program for them.
+fn with_contexts(shell: Shell, script: &str) -> String {
+    const NAMES: &str = "aspen context ls --csv 2>/dev/null | tail -n +2 | cut -d, -f2";
+    match shell {
+        Shell::Bash => format!(
+            r#"{script}
+_aspen_with_contexts() {{
+    if [[ $3 == --context || ${{COMP_WORDS[*]:0:COMP_CWORD}} =~ \ context\ (use|show|rename|rm)$ ]]; then
+        COMPREPLY=($(compgen -W "$({NAMES})" -- "$2"))
+    else
+        _aspen "$@"
+    fi
+}}
+complete -F _aspen_with_contexts -o bashdefault -o default aspen
+"#
+        ),
+        Shell::Zsh => {
+            let is_context = |line: &str| {
+                line.starts_with("'--context=") || line.contains(":name -- The context")
+            };
+            let line = |line: &str| {
+                if is_context(line) {
+                    line.replace(":_default", ":_aspen_contexts")
+                } else {
+                    line.to_owned()
+                }
+            };
+            let (first, rest) = script.split_once('\n').unwrap_or_default();
+            let rest: Vec<_> = rest.lines().map(line).collect();
+            format!("{first}\n_aspen_contexts() {{ compadd -- $({NAMES}) }}\n{}\n", rest.join("\n"))
+        }
+        Shell::Fish => format!(
+            "{script}complete -c aspen -l context -x -a '({NAMES})'\n\
+             complete -c aspen -n '__fish_seen_subcommand_from context; and __fish_seen_subcommand_from use show \
+             rename rm' -f -a '({NAMES})'\n"
+        ),
+        _ => script.to_owned(),
+    }
 }

@@ -8,7 +8,6 @@
 mod address;
 mod auth;
 mod certificates;
-mod counter;
 mod dev;
 mod health;
 pub(crate) mod host;

@@ -12,22 +12,34 @@ use std::fmt::Write;
 
 use aspen_command::{ClusterOptions, Entry, Globals, Scope};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Args, Command};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 use net_commands::paths::MeshOptions;
 use net_types::EXIT_CODES;
 
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The usual other spellings of a verb. Each is accepted unless it is a command of its own.
-const ALIASES: [(&str, &[&str]); 8] = [
+const ALIASES: [(&str, &[&str]); 9] = [
     ("ls", &["list"]),
-    ("show", &["inspect", "describe", "info", "status", "get"]),
+    ("show", &["inspect", "describe", "info", "view", "status", "get"]),
     ("status", &["show"]),
     ("create", &["add", "new"]),
     ("add", &["create"]),
     ("rm", &["remove", "delete", "del"]),
+    ("delete", &["del"]),
     ("set", &["put"]),
     ("put", &["set"]),
+];
+/// First words that other programs have, and our commands for them.
+const GUESSES: [(&str, &str); 8] = [
+    ("status", "cluster status"),
+    ("health", "cluster health"),
+    ("member", "cluster status"),
+    ("node", "cluster status"),
+    ("version", "--version"),
+    ("logout", "context rm"),
+    ("config", "context"),
+    ("server", "start"),
 ];
 /// Maximum number of commands that an error suggests.
 const MAX_SUGGESTIONS: usize = 4;
@@ -80,7 +92,15 @@ pub(crate) fn scope_of(entries: &[Entry], word: Option<&str>) -> Option<Scope> {
 /// The program with only the command of this first word, or with all commands if there is no such command.
 pub(crate) fn for_command(entries: &[Entry], word: Option<&str>) -> Command {
     match entries.iter().find(|entry| Some(entry.path) == word) {
-        Some(entry) => root(entry.scope).subcommand(with_aliases(branch(entries, entry))),
+        Some(entry) => {
+            // A link such as `net-mesh` has no word before its options.
+            let command = with_aliases(branch(entries, entry));
+            root(entry.scope).subcommand(if entry.scope == Scope::Mesh {
+                command.version(VERSION).display_name("aspen")
+            } else {
+                command
+            })
+        }
         None => whole(entries),
     }
 }
@@ -125,12 +145,25 @@ fn with_aliases(command: Command) -> Command {
     let spellings = |it: &Command| {
         it.get_all_aliases().chain([it.get_name()]).map(str::to_owned).collect::<Vec<_>>()
     };
-    let taken: Vec<String> = command.get_subcommands().flat_map(spellings).collect();
-    command.mut_subcommands(|child| {
-        let usual =
-            ALIASES.iter().filter(|(verb, _)| *verb == child.get_name()).flat_map(|(_, all)| *all);
-        let free: Vec<_> = usual.filter(|alias| !taken.iter().any(|name| name == *alias)).collect();
-        with_aliases(child.aliases(free))
+    let mut taken: Vec<String> = command.get_subcommands().flat_map(spellings).collect();
+    // Where `delete` can be undone and `rm` cannot, `del` means `delete`.
+    let has_delete = command.get_subcommands().any(|it| it.get_name() == "delete");
+    command.mut_subcommands(|mut child| {
+        let name = child.get_name().to_owned();
+        for alias in ALIASES.iter().filter(|(verb, _)| *verb == name).flat_map(|(_, all)| *all) {
+            if !taken.iter().any(|it| it == alias)
+                && !(name == "rm" && *alias == "del" && has_delete)
+            {
+                taken.push((*alias).to_owned());
+                child = child.alias(alias);
+            }
+        }
+        // Scripts may pass --yes to each `rm`, also to one that does not ask.
+        if name == "rm" && child.get_arguments().all(|it| it.get_long() != Some("yes")) {
+            let yes = Arg::new("yes").long("yes").short('y').action(ArgAction::SetTrue);
+            child = child.arg(yes.help("Has no effect").hide(true));
+        }
+        with_aliases(child)
     })
 }
 
@@ -161,15 +194,28 @@ fn walk<'c>(command: &'c Command, path: &str, found: &mut Vec<(String, &'c Comma
 }
 
 /// Names the commands that end with an unknown first word, such as `coord semaphore` for `semaphore`.
-pub(crate) fn suggest(entries: &[Entry], mut error: clap::Error) -> clap::Error {
+pub(crate) fn suggest(
+    entries: &[Entry],
+    first: Option<&str>,
+    mut error: clap::Error,
+) -> clap::Error {
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else {
         return error;
     };
-    let root = whole(entries);
-    let mut all = Vec::new();
-    walk(&root, "", &mut all);
-    let meant = all.into_iter().filter(|(_, command)| command.get_name() == typed);
-    let meant: Vec<_> = meant.map(|(path, _)| format!("aspen {path}")).collect();
+    let is_in_mesh = first == Some("mesh") && scope_of(entries, Some(typed)) == Some(Scope::Both);
+    let meant = if is_in_mesh {
+        vec![format!("aspen --context mesh {typed}")]
+    } else if first != Some(typed) {
+        return error;
+    } else if let Some((_, command)) = GUESSES.iter().find(|(word, _)| word == typed) {
+        vec![format!("aspen {command}")]
+    } else {
+        let root = whole(entries);
+        let mut all = Vec::new();
+        walk(&root, "", &mut all);
+        let meant = all.into_iter().filter(|(_, command)| command.get_name() == typed);
+        meant.map(|(path, _)| format!("aspen {path}")).collect()
+    };
     if (1..=MAX_SUGGESTIONS).contains(&meant.len()) {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(meant));
     }

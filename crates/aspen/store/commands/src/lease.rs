@@ -52,6 +52,9 @@ Examples:
         /// Show the keys that would be deleted, and delete nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask, although the lease has several keys.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Renew a lease.
     #[command(after_help = "Example:\n  aspen kv lease keepalive 7")]
@@ -83,13 +86,24 @@ pub(crate) async fn run(client: &Client, command: LeaseCommand) -> Result<Outcom
                 json!({ "status": "success", "lease_id": lease, "ttl_seconds": ttl_seconds });
             Ok(Outcome::new(json, lease.to_string()))
         }
-        LeaseCommand::Revoke { id, dry_run: true } => {
+        LeaseCommand::Revoke { id, dry_run: true, .. } => {
             let request = LeaseTimeToLive { lease_id: id, should_include_keys: true };
             let outcome =
                 time_to_live(&client.send(request).await?, true).with("status", "dry_run");
             Ok(outcome.with_note("nothing was deleted; these keys would be deleted with the lease"))
         }
-        LeaseCommand::Revoke { id, dry_run: false } => {
+        LeaseCommand::Revoke { id, dry_run: false, yes } => {
+            if !yes {
+                let lease = client
+                    .send(LeaseTimeToLive { lease_id: id, should_include_keys: true })
+                    .await?;
+                if lease.keys.len() > 1 {
+                    net_commands::input::confirm(&format!(
+                        "Revoke the lease {}, and delete its keys?",
+                        id.0
+                    ))?;
+                }
+            }
             let keys = client.send(LeaseRevoke { lease_id: id }).await?.keys_deleted;
             let json = json!({ "status": "success", "lease_id": id.0, "keys_deleted": keys });
             Ok(Outcome::new(json, format!("{keys} keys deleted")))

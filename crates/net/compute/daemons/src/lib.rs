@@ -19,6 +19,7 @@ pub mod backup;
 mod chain;
 mod client;
 mod controller;
+pub mod counter;
 mod create;
 mod dependencies;
 mod drain;
@@ -68,3 +69,6 @@ pub use server::{DaemonHost, HostOptions};
 pub fn is_blob_name(name: &str) -> bool {
     name.starts_with("program of ") || name.starts_with("state of ")
 }
+
+/// The start of the reason why a daemon of an unknown native type does not run.
+pub const UNKNOWN_TYPE: &str = "no node has daemons of the type";

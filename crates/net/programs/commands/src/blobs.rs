@@ -96,6 +96,10 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
                 "nodes": names(&sent.nodes),
             });
             printer.progress(&format!("{} files, {}", sent.files, HumanBytes(sent.bytes)));
+            if !store {
+                printer
+                    .note("one node keeps the folder for a day. To keep it for good, add --store");
+            }
             print_hash(sent.hash, &value, printer)
         }
         BlobCommand::RecvDir { reference, dest, replace } => {
@@ -126,7 +130,7 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
             }
             Ok(())
         }
-        BlobCommand::Gc { older_than, dry_run } => {
+        BlobCommand::Gc { older_than, dry_run, .. } => {
             let collected = blobs.collect(*older_than, *dry_run).await?;
             if let Some(Err(error)) =
                 collected.values().next().filter(|_| collected.values().all(Result::is_err))

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 pub use args::{DaemonCommand, ForkDaemon, RunDaemon};
 pub(crate) use explain::obstacles;
 use net_blobs::KeepOptions;
-use net_daemons::{DaemonInfo, Daemons, NewDaemon, NewFork, history_of, line_of};
+use net_daemons::{DaemonInfo, Daemons, NewDaemon, NewFork, UNKNOWN_TYPE, history_of, line_of};
 use net_node::NodeId;
 use net_redex::Position;
 use net_types::limits::MAX_WASM_MODULE_BYTES;
@@ -49,9 +49,11 @@ const DAEMON: Columns<Described> = columns!(|(it, replica_problems)| {
     identity: it.identity,
 });
 /// Time between two looks at a daemon that changes.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a change, unless --timeout says it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time in which all nodes hear of the types of daemons that a new program has.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for which the next node of a daemon may have a reason not to take it.
 const REFUSAL: Duration = Duration::from_secs(3);
 /// Time for a host that waits for a log to hand its daemon over.
@@ -88,7 +90,7 @@ async fn until(
     is_done: impl Fn(&DaemonInfo) -> Result<bool, Failure>,
 ) -> Result<DaemonInfo, Failure> {
     let daemons = mesh.daemons();
-    let time = mesh.work_time.unwrap_or(PATIENCE);
+    let time = mesh.work_time.unwrap_or(CHANGE_TIMEOUT);
     let mut reason = None;
     let poll = async {
         loop {
@@ -97,7 +99,7 @@ async fn until(
                 return Ok(daemon);
             }
             reason = daemon.reason;
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let polled = tokio::time::timeout(time, poll).await;
@@ -285,8 +287,20 @@ async fn start(
         key: options.key.clone(),
     };
     daemons.run(&name, new).await?;
-    let what = "no node runs the daemon";
-    print(&(until(mesh, &name, what, runs).await?, None), printer)
+    let begun = Instant::now();
+    let is_started = |daemon: &DaemonInfo| match &daemon.reason {
+        Some(reason) if reason.starts_with(UNKNOWN_TYPE) && begun.elapsed() > OFFER_TIMEOUT => {
+            let advice = "Check its spelling, or start the program that has it first. native:counter is built in";
+            Err(Failure::not_found(format!("{reason}. {advice}")))
+        }
+        _ => runs(daemon),
+    };
+    let started = until(mesh, &name, "no node runs the daemon", is_started).await;
+    // It has never run, and would be in the way of the corrected command.
+    if started.as_ref().is_err_and(|failure| failure.message.starts_with(UNKNOWN_TYPE)) {
+        daemons.remove(&name).await?;
+    }
+    print(&(started?, None), printer)
 }
 
 async fn fork(mesh: &Mesh, options: &ForkDaemon, printer: &Printer) -> Result<(), Failure> {

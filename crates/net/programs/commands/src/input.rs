@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use data_encoding::BASE64;
@@ -32,6 +33,9 @@ pub fn text_of(argument: &str) -> Result<String, Failure> {
     }
 }
 
+/// The context that questions are about, once the command has chosen it.
+pub static CONTEXT: OnceLock<String> = OnceLock::new();
+
 /// Fails unless a person at the terminal says yes.
 pub fn confirm(question: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
@@ -39,7 +43,8 @@ pub fn confirm(question: &str) -> Result<(), Failure> {
             "cannot ask for confirmation without a terminal. Pass --yes to confirm",
         ));
     }
-    let asked = write!(io::stderr(), "{question} [y/N] ");
+    let context = CONTEXT.get().map(|name| format!("In the context {name}: ")).unwrap_or_default();
+    let asked = write!(io::stderr(), "{context}{question} [y/N] ");
     let mut answer = String::new();
     let read = asked.and_then(|()| io::stdin().read_line(&mut answer));
     read.map_err(|error| Failure::other(format!("cannot ask: {error}")))?;

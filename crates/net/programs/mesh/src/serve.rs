@@ -138,6 +138,10 @@ fn stored(paths: &Paths, options: &Start, key: Option<BlobKey>) -> HostOptions {
             key,
             ..net_blobs::StorageOptions::default()
         },
+        daemons: net_daemons::HostOptions {
+            natives: net_daemons::counter::natives(),
+            ..Default::default()
+        },
         secret: Some(paths.secret_file().to_owned()),
         ..HostOptions::default()
     }

@@ -178,7 +178,7 @@ class Scenarios(unittest.TestCase):
             seen.append(mesh.ask(0, "blob status")[0]["pressure"])
         for _ in range(2):
             mesh.at(0, f"blob unpin {hashes.pop()}")
-            mesh.at(0, "blob gc --older-than 0s")
+            mesh.at(0, "blob gc --yes --older-than 0s")
             seen.append(mesh.ask(0, "blob status")[0]["pressure"])
         self.assertEqual(seen, ["low", "low", "high", "high", "low"])
 

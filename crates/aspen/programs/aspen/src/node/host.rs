@@ -14,7 +14,8 @@ use net_host::{Host, HostError, HostOptions, MeshKey};
 use net_node::NodeId;
 use net_reconcile::Audit;
 
-use crate::node::{counter, health, maintenance};
+use crate::node::{health, maintenance};
+use net_daemons::counter;
 
 /// The services of the mesh that answer guests. Each of them asks for a token, or for a pass that a token has
 /// given.

@@ -135,7 +135,8 @@ fn usual_spellings_are_accepted() {
 fn commands_that_destroy_data_take_yes() {
     let not_asked = lines(NOT_ASKED);
     check_all(|path, command| {
-        let yes = command.get_arguments().find(|it| it.get_long() == Some("yes"));
+        let yes =
+            command.get_arguments().find(|it| it.get_long() == Some("yes") && !it.is_hide_set());
         let is_exempt = not_asked.iter().any(|(words, _)| *words == path);
         let fault = match yes {
             None if DESTRUCTIVE.contains(&command.get_name()) && !is_exempt => Some("no --yes"),

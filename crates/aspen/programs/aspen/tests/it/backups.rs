@@ -253,7 +253,9 @@ fn cold_blobs_leave_the_disk_and_are_in_backups() {
     let hash = user.ok("yes plain-text | head -c 3000000 >f; aspen blob put f --name old/f");
     user.ok("aspen blob policy old/ --cold s3://far/cold --after 0s --credentials backup/s3");
     until("a cold blob", || user.json(&format!("blob show {hash}")).get("cold").map(drop));
-    assert!(user.json("blob gc --older-than 0s")["items"][0]["bytes"].as_u64() >= Some(3_000_000));
+    assert!(
+        user.json("blob gc --yes --older-than 0s")["items"][0]["bytes"].as_u64() >= Some(3_000_000)
+    );
     user.ok(&format!(
         "aspen blob get {hash} | cmp - f; ! grep -r plain-text far; aspen backup create b"
     ));

@@ -28,7 +28,8 @@ fn a_collection_frees_what_deleted_keys_needed_and_nothing_else() {
     assert_eq!(cli.run_with(&["kv", "set", "kept", "--file", "-"], &kept).code, 0);
     assert_eq!(cli.run_with(&["kv", "set", "deleted", "--file", "-"], &deleted).code, 0);
     assert_eq!(cli.run(&["kv", "rm", "deleted"]).code, 0);
-    let collect = |age| cli.json(&["blob", "gc", "--older-than", age]).json()["items"].take();
+    let collect =
+        |age| cli.json(&["blob", "gc", "--yes", "--older-than", age]).json()["items"].take();
     assert_eq!(collect("1h")[0]["bytes"], 0);
     let freed = collect("0s")[0]["bytes"].as_u64().unwrap();
     assert!((2_000_000..2_100_000).contains(&freed), "{freed}");
@@ -104,7 +105,7 @@ async fn a_blob_is_held_until_its_row_is_written_whichever_member_sweeps() {
     let (stored, hold) = put().await;
     let survives = || {
         for node in &nodes {
-            Cli::with(&only(node)).json(&["blob", "gc", "--older-than", "0s"]).json();
+            Cli::with(&only(node)).json(&["blob", "gc", "--yes", "--older-than", "0s"]).json();
         }
         Cli::of(&nodes[0]).run(&["blob", "get", &stored.hash.to_string()]).code == 0
     };

@@ -96,6 +96,16 @@ fn a_write_reaches_the_starred_context_or_fails() {
     command.env("ASPEN_CONTEXT", "dev").env("ASPEN_TICKET", "/nonexistent");
     assert_eq!(Ran::finish(command, b"").text(), "production", "the option beats the environment");
 
+    for (name, value) in [("ASPEN_TICKET", ""), ("ASPEN_CONTEXT", " ")] {
+        let mut command = user.command("kv set owner mistake");
+        command.env(name, value);
+        assert_eq!(Ran::finish(command, b"").code, 2, "an empty {name} chooses nothing");
+    }
+    assert_eq!(user.run("--context= kv set owner mistake").code, 2);
+    user.ok("context rename production live");
+    assert_eq!(user.current(), "live");
+    user.ok("context rename live production");
+
     user.ok("context use dev");
     signal(&dev.0, "INT");
     dev.0.wait().unwrap();
@@ -118,6 +128,13 @@ fn the_same_commands_reach_a_mesh_or_a_cluster() {
         user.ok(&format!("log append where {context}"));
         assert_eq!(user.ok("log tail where --from 0 --end"), context);
         assert_eq!(user.run("log ls where --json").json()["items"][0]["log"], "where");
+        let mistake = user.run("daemon run native:countr --name count --input where --output sum");
+        assert!(
+            mistake.code == 3 && mistake.stderr.contains("native:counter"),
+            "{}",
+            mistake.stderr
+        );
+        user.ok("daemon run native:counter --name count --input where --output sum");
     }
     let refused = user.run("log rm where --yes --node default");
     assert!(

@@ -275,7 +275,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("job schedule run none", NOT_FOUND),
     ("job schedule pause none", NOT_FOUND),
     ("job schedule resume none", NOT_FOUND),
-    ("job schedule rm none", NOT_FOUND),
+    ("job schedule rm none --yes", NOT_FOUND),
     ("job ls", 0),
     ("job status", 0),
     ("job limit none --running 1", 0),
@@ -416,6 +416,7 @@ const OFFLINE: &[&str] = &[
     "context show",
     "context create",
     "context ls",
+    "context rename",
     "context rm",
     "context use",
     "backup ls",
@@ -592,7 +593,13 @@ fn every_command_says_by_its_exit_code_what_went_wrong() {
     let flags = [&["--require-token-auth"], &with_secrets[..]].concat();
     let guarded = Node::start(&folder.path().join("2"), &flags).unwrap();
     std::fs::remove_file(guarded.folder().join(ROOT_TOKEN_FILE)).unwrap();
-    // Anyone may read the certificate of an authority.
-    let expected = |command: &str, alone| if command == "secret pki ca" { alone } else { DENIED };
+    // Anyone may read certificates.
+    let expected = |command: &str, alone| {
+        if command == "secret pki ca" || command.starts_with("secret pki show") {
+            alone
+        } else {
+            DENIED
+        }
+    };
     check(&typed, &Cli::of(&guarded), &[], expected);
 }

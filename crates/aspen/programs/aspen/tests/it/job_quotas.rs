@@ -51,7 +51,7 @@ fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
     assert_eq!(run(&b, "job run --order-key schedule/one -- true", &[]).code, 5);
     assert_eq!(run(&b, "job schedule create two --every 1h -- true", &[]).code, 0);
     assert_eq!(run(&b, "job run -- echo hello", &[]).text(), "hello\n");
-    assert_eq!(run(&a, "job schedule rm one", &[]).code, 0);
+    assert_eq!(run(&a, "job schedule rm one --yes", &[]).code, 0);
 }
 
 #[test]

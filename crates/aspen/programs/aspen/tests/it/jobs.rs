@@ -210,7 +210,7 @@ fn a_schedule_runs_a_script_and_a_waiting_worker_does_not_hold_up_its_node() {
     ];
     assert_eq!(cli.run(&[&nightly[..], &["Europe/Bonn"]].concat()).code, 2);
     assert!(cli.run(&[&nightly[..], &["Asia/Tokyo"]].concat()).text().contains("03:00:00 JST"));
-    assert_eq!(cli.run(&words("job schedule rm tick")).code, 0);
+    assert_eq!(cli.run(&words("job schedule rm tick --yes")).code, 0);
     assert_eq!(cli.json(&words("job schedule ls")).json()["count"], 1);
     let (status, log) = node.stop();
     assert!(status.success() && !log.contains("before some requests had finished"), "{log}");
@@ -297,7 +297,7 @@ fn commands_need_a_right_of_their_own() {
         (&jobs, "job schedule create mine --every 1h -- true", 5),
         (&jobs, "job schedule create root --every 1h --type resize", 5),
         (&jobs, "job schedule run root", 5),
-        (&jobs, "job schedule rm root", 5),
+        (&jobs, "job schedule rm root --yes", 5),
     ] {
         assert_eq!(run(token, line).code, code, "{line}");
     }

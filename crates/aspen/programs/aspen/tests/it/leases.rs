@@ -37,7 +37,7 @@ fn leases_are_granted_used_kept_alive_and_revoked() {
     let plan = cli.json(&["kv", "lease", "revoke", "7", "--dry-run"]).json();
     assert_eq!((&plan["status"], &plan["keys"]), (&json!("dry_run"), &json!(["k"])));
     assert_eq!(cli.run(&["kv", "get", "k"]).code, 0, "nothing was deleted");
-    let revoked = cli.json(&["kv", "lease", "revoke", "7"]).json();
+    let revoked = cli.json(&["kv", "lease", "revoke", "7", "--yes"]).json();
     assert_eq!(revoked, json!({ "status": "success", "lease_id": 7, "keys_deleted": 1 }));
     assert_eq!(cli.json(&["kv", "get", "k"]).document()["does_exist"], false);
     for verb in ["revoke", "keepalive", "show", "ttl"] {

@@ -171,7 +171,7 @@ fn a_push_runs_stages_that_pass_artifacts_and_hide_secrets() {
     // The run keeps its logs and artifacts without its jobs, for those who may read the repository.
     until("the removal of the jobs", || (alice.json("job ls")["count"] == 0).then_some(()));
     let admin = token(&node, "admin", &["admin"]);
-    alice.cli.json(&["--token", &admin, "blob", "gc", "--older-than", "0s"]).json();
+    alice.cli.json(&["--token", &admin, "blob", "gc", "--yes", "--older-than", "0s"]).json();
     let reader = User::new(&folder, &node, "reader", &["repo-read:team/app"]);
     assert_eq!(reader.run("ci logs team/app ship").text(), "$Format:%H$\n*** 7\n");
     let archive = folder.path().join("build.tar");

@@ -135,7 +135,7 @@ fn a_plugin_is_installed_changed_found_and_removed() {
     }
     assert_eq!(plugin(&["ls"]).json()["count"], 0);
     // The cluster does not keep modules that no plugin needs.
-    cli.json(&["blob", "gc", "--older-than", "0s"]).json();
+    cli.json(&["blob", "gc", "--yes", "--older-than", "0s"]).json();
     assert_eq!(cli.json(&["blob", "ls"]).json()["items"], json!([]));
 }
 
@@ -205,7 +205,7 @@ fn more_permissions_wait_for_approval_and_a_version_can_come_back() {
     let increment = ["plugin", "call", "kv-counter", "increment", r#"{"name": "a"}"#];
     assert_eq!(cli.json(&increment).refusal(), (1, "UNHANDLED".into()));
     assert_eq!(states(&change(&cli, &["approve", "kv-counter"])), ["ready"]);
-    let collected = cli.json(&["blob", "gc", "--older-than", "0s"]).json();
+    let collected = cli.json(&["blob", "gc", "--yes", "--older-than", "0s"]).json();
     assert_eq!(collected["items"][0]["bytes"], 0, "the module is needed");
     assert_eq!(cli.run(&increment).text(), "1\n");
     assert_eq!(states(&change(&cli, &["rollback", "kv-counter"])), ["ready"]);

@@ -71,7 +71,7 @@ fn boto3_finds_what_it_expects() {
     program.env("LIMITED_SECRET", limited["secret_access_key"].as_str().unwrap());
     succeeds(&mut program);
     // Objects outlive the collection of what deleted ones needed.
-    let collected = Cli::of(&node).json(&["blob", "gc", "--older-than", "0s"]).json();
+    let collected = Cli::of(&node).json(&["blob", "gc", "--yes", "--older-than", "0s"]).json();
     assert!(collected["items"][0]["bytes"].as_u64() > Some(0), "{collected}");
     let read = format!(
         "{CLIENT}assert len(s3.get_object(Bucket='films', Key='parts')['Body'].read()) > 1e7"
@@ -103,7 +103,7 @@ for n in range(100): s3.get_object(Bucket='films', Key=str(n))['Body'].read()"
         let uploading =
             scope.spawn(|| succeeds(Command::new(&python).args(["-c", &upload, &url]).envs(key)));
         while !uploading.is_finished() {
-            Cli::of(&node).json(&["blob", "gc", "--older-than", "0s"]).json();
+            Cli::of(&node).json(&["blob", "gc", "--yes", "--older-than", "0s"]).json();
         }
     });
 }

@@ -158,6 +158,18 @@ fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
     assert_eq!(laptop.text(&format!("login {login}"), "name"), "admin");
     laptop.json("kv set greeting hello");
 
+    // A second person's login replaces the first only by its name, and after a question.
+    let alice = laptop.text("user create alice --role developer", "login");
+    assert_eq!(laptop.cli(&format!("login {alice} --no-git --as default")).code, 2);
+    assert_ne!(laptop.text(&format!("login {alice} --no-git"), "context"), "default");
+    laptop.json("context use default");
+    assert_eq!(laptop.text("user whoami", "name"), "admin");
+    // A command in the wrong terminal changes no setting of the running node.
+    let settings = || fs::read(first.data().join("node.toml")).unwrap();
+    let before = settings();
+    first.refuses(&["join", &one, "--zone", "wrong"], "another process");
+    assert!(settings() == before && !first.data().join("joining").exists());
+
     let told: ClusterTicket = laptop.text("cluster ticket", "ticket").parse().unwrap();
     assert!(told.is_guest() && told.mesh_key != ticket(&first.data()).mesh_key);
     laptop.refuses(&["--ticket", told.to_text().expose()], "is for clients");

@@ -62,7 +62,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen cluster release")]
     Release,
     /// List the members and their roles.
-    #[command(alias = "ls", after_help = "Example:\n  aspen --json cluster status")]
+    #[command(aliases = ["ls", "members"], after_help = "Example:\n  aspen --json cluster status")]
     Status,
     /// Check all members and all data. Exit code 0 only if nothing is wrong.
     #[command(after_help = "\

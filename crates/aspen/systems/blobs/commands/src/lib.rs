@@ -12,6 +12,9 @@ use net_commands::blobs::{BlobCommand, run as run_blob};
 /// Time for a member to read all keys.
 const READ_ALL: Duration = Duration::from_secs(600);
 
+/// Age at which nodes delete unnamed blobs by themselves.
+const USUAL_AGE: Duration = Duration::from_secs(24 * 3_600);
+
 /// The commands.
 pub fn entries() -> Vec<Entry> {
     let blob = Entry::subcommands("blob", "Store files and folders by their hashes", run);
@@ -46,7 +49,14 @@ fn can_repeat(command: &BlobCommand) -> bool {
 }
 
 async fn run(session: &Session, command: BlobCommand) -> Result<Outcome, Failure> {
-    if let Some(paths) = session.mesh(false)? {
+    let paths = session.mesh(false)?;
+    if matches!(command, BlobCommand::Gc { older_than, dry_run: false, yes: false } if older_than < USUAL_AGE)
+    {
+        net_commands::input::confirm(
+            "Delete the blobs without a name for good, also those of the last day?",
+        )?;
+    }
+    if let Some(paths) = paths {
         let work = async |mesh: &_, printer: &_| run_blob(mesh, &command, printer).await;
         return session.in_mesh(&paths, Role::PEER.with_names(), work).await;
     }
@@ -67,7 +77,7 @@ async fn attempt_once(session: &Session, command: &BlobCommand) -> Result<(), Fa
     let blobs = ClusterBlobs::open(client, rights(command)).await?;
     let (mut mesh, printer) = session.through(blobs.member().into()).await?;
     mesh.blobs = Blobs::clone(&blobs);
-    if let BlobCommand::Gc { older_than, dry_run: false } = command {
+    if let BlobCommand::Gc { older_than, dry_run: false, .. } = command {
         let release = ReleaseBlobs { age_ms: older_than.as_millis() as u64 };
         let lost = client.send_within(release, READ_ALL).await?.lost_count;
         if lost > 0 {

@@ -10,6 +10,7 @@ use aspen_forge_commands::repo::login::{forget_authority, logout};
 use aspen_identity::WhoAmI;
 use clap::Subcommand;
 use net_commands::attach::parse_peer;
+use net_commands::input::confirm;
 use net_commands::paths::MeshOptions;
 use serde_json::json;
 
@@ -24,7 +25,7 @@ pub(crate) enum ContextCommand {
     #[command(after_help = "Example:\n  aspen context ls")]
     Ls,
     /// Show a context.
-    #[command(after_help = "Example:\n  aspen context show")]
+    #[command(alias = "current", after_help = "Example:\n  aspen context show")]
     Show {
         /// The context [default: the one that commands use]
         name: Option<String>,
@@ -49,11 +50,22 @@ Examples:
         /// The new context.
         name: String,
     },
+    /// Give a context another name.
+    #[command(after_help = "Example:\n  aspen context rename default production")]
+    Rename {
+        /// The context.
+        name: String,
+        /// Its new name.
+        new_name: String,
+    },
     /// Log out: remove a context, and its settings of git.
     #[command(after_help = "Example:\n  aspen context rm staging")]
     Rm {
         /// The context.
         name: String,
+        /// Do not ask, although the context has a login.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -103,6 +115,10 @@ impl Row {
     }
 }
 
+fn show(context: Context) -> Outcome {
+    Outcome::record(&CONTEXT, &Row::read(context)).with_sections(&["marker"], [])
+}
+
 pub(super) fn failed(context: &Context, error: &std::io::Error) -> Failure {
     Failure::other(format!("cannot write {}: {error}", context.file().display()))
 }
@@ -128,12 +144,10 @@ pub(crate) fn run(session: &Session, command: ContextCommand) -> Result<Outcome,
                 "no contexts. Add one with `aspen login` or `aspen dev`",
             )))
         }
-        ContextCommand::Show { name: Some(name) } => {
-            Ok(Outcome::record(&CONTEXT, &Row::read(Context::existing(&name)?)))
-        }
+        ContextCommand::Show { name: Some(name) } => Ok(show(Context::existing(&name)?)),
         ContextCommand::Show { name: None } => {
             match session.given()?.map_or_else(|| Choice::find(None, None), Ok)? {
-                Choice::Context(context) => Ok(Outcome::record(&CONTEXT, &Row::read(context))),
+                Choice::Context(context) => Ok(show(context)),
                 Choice::Ticket { source, .. } => {
                     Err(Failure::not_found(format!("commands use {source}, and no context")))
                 }
@@ -145,11 +159,13 @@ pub(crate) fn run(session: &Session, command: ContextCommand) -> Result<Outcome,
             Ok(with_override(Outcome::new(json!({ "context": name }), format!("using {name}"))))
         }
         ContextCommand::Create { name } => create(session, &name),
-        ContextCommand::Rm { name } => remove(&Context::existing(&name)?),
+        ContextCommand::Rename { name, new_name } => rename(&saved(&name)?, &unused(&new_name)?),
+        ContextCommand::Rm { name, yes } => remove(&saved(&name)?, yes),
     }
 }
 
-fn create(session: &Session, name: &str) -> Result<Outcome, Failure> {
+/// A context that does not exist yet.
+fn unused(name: &str) -> Result<Context, Failure> {
     let context = Context::named(name).filter(Context::is_saved).ok_or_else(|| {
         Failure::usage(format!(
             "invalid name {name:?}: use letters, digits, - and _, but not dev or local"
@@ -161,6 +177,27 @@ fn create(session: &Session, name: &str) -> Result<Outcome, Failure> {
             format!("the context {name} exists. Remove it first"),
         ));
     }
+    Ok(context)
+}
+
+/// A context with a file of the user.
+fn saved(name: &str) -> Result<Context, Failure> {
+    let context = Some(Context::existing(name)?).filter(|it| it.is_saved() && it.file().exists());
+    context.ok_or_else(|| {
+        Failure::usage(format!("the context {name} is built in, and cannot be changed"))
+    })
+}
+
+fn rename(old: &Context, new: &Context) -> Result<Outcome, Failure> {
+    std::fs::rename(old.file(), new.file()).map_err(|error| failed(new, &error))?;
+    if Context::current().as_ref() == Some(old) {
+        new.select().map_err(|error| failed(new, &error))?;
+    }
+    Ok(Outcome::new(json!({ "context": new.name() }), "renamed"))
+}
+
+fn create(session: &Session, name: &str) -> Result<Outcome, Failure> {
+    let context = unused(name)?;
     let options = &session.mesh_options;
     let text = match (&session.cluster_options.ticket, *options != MeshOptions::default()) {
         (Some(given), false) => {
@@ -201,14 +238,14 @@ pub fn mesh_text(options: &MeshOptions) -> String {
         .unwrap_or_default()
 }
 
-fn remove(context: &Context) -> Result<Outcome, Failure> {
+fn remove(context: &Context, yes: bool) -> Result<Outcome, Failure> {
     let name = context.name();
-    if !context.is_saved() || !context.file().exists() {
-        return Err(Failure::usage(format!(
-            "the context {name} is built in, and cannot be removed"
-        )));
-    }
     let target = context.read().ok().flatten();
+    if !yes && target.as_ref().is_some_and(|it| it.token.is_some()) {
+        confirm(&format!(
+            "Remove the context {name}? To log in again, you need a copy of its login."
+        ))?;
+    }
     std::fs::remove_file(context.file()).map_err(|error| failed(context, &error))?;
     let outcome = Outcome::new(json!({ "context": name, "was_deleted": true }), "removed");
     let Some(Target { ticket, token: Some(_), .. }) = target else { return Ok(outcome) };

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Read};
 
-use aspen_api::ClusterTicket;
+use aspen_api::{ClusterId, ClusterTicket};
 use aspen_auth::{LOGIN, Token};
 use aspen_client::{Context, Target};
 use aspen_command::show::shown_time;
@@ -12,6 +12,7 @@ use aspen_command::{
 use aspen_forge_commands::repo::login::{GitSetup, parse_address, set_up_git};
 use aspen_identity::{LogIn, WhoAmI};
 use clap::Args;
+use net_commands::input::confirm;
 use serde_json::json;
 
 use super::context::{failed, with_override};
@@ -33,7 +34,7 @@ Examples:
 pub(crate) struct LoginArguments {
     /// The login, or - to read it from standard input [default: the one in use]
     login: Option<String>,
-    /// The name of the context [default: the one of this cluster, or "default"]
+    /// The name of the context [default: your context for this cluster, or a new one]
     #[arg(long = "as", value_name = "CONTEXT")]
     save_as: Option<String>,
     /// Another address at which git reaches the cluster. Repeat it for more.
@@ -42,6 +43,9 @@ pub(crate) struct LoginArguments {
     /// Leave the settings of git as they are.
     #[arg(long)]
     no_git: bool,
+    /// Do not ask before the context loses the login of another person or cluster.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 impl LoginArguments {
@@ -69,28 +73,39 @@ fn token_of(source: &TokenSource) -> Option<Token> {
     source.token.as_ref()?.expose().parse().ok()
 }
 
-/// Where a login is saved. Only a name that the user gives replaces the login of another cluster.
-fn place(named: Option<&str>, target: &Target, ticket: &ClusterTicket) -> Result<Context, Failure> {
-    let is_ours = |it: &Context| {
-        it.is_saved()
-            && it
-                .read()
-                .ok()
-                .flatten()
-                .is_some_and(|old| old.ticket.cluster_id == ticket.cluster_id)
-    };
-    let known = || {
-        target
-            .context
-            .clone()
-            .filter(Context::is_saved)
-            .or_else(|| Context::current().into_iter().chain(Context::all()).find(is_ours))
-    };
-    let first = || Context::named("default").filter(|it| !it.file().exists());
-    let further = || Context::named(&format!("cluster-{:.8}", ticket.cluster_id.to_string()));
+/// The cluster of a context's login, and the name in its token.
+fn holder(context: &Context) -> Option<(ClusterId, Option<String>)> {
+    let Target { ticket, token, .. } = context.read().ok()??;
+    Some((ticket.cluster_id, token.and_then(|it| it.claims().holder().map(str::to_owned))))
+}
+
+/// Whether a login can be saved in a context without the loss of another login or of a mesh.
+fn is_free(context: &Context, cluster: ClusterId, person: &str) -> bool {
+    let is_same =
+        |(old, name): (_, Option<String>)| old == cluster && name.is_none_or(|it| it == person);
+    !context.file().exists() || holder(context).is_some_and(is_same)
+}
+
+/// The context for a login: the named one, else the person's context for this cluster, else a new one.
+fn place(
+    named: Option<&str>,
+    target: &Target,
+    cluster: ClusterId,
+    person: &str,
+) -> Result<Context, Failure> {
+    let is_usable = |it: &Context| it.is_saved() && it.name() != Context::MESH;
+    let is_ours = |it: &Context| is_usable(it) && is_free(it, cluster, person);
+    let known = target.context.clone().into_iter().chain(Context::current()).chain(Context::all());
+    let short = format!("{:.8}", cluster.to_string());
+    let person_name = person.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    let new =
+        ["default".to_owned(), format!("cluster-{short}"), format!("{person_name:.50}-{short}")];
     let context = match named {
-        Some(name) => Context::named(name).filter(|it| it.is_saved() && name != Context::MESH),
-        None => known().or_else(first).or_else(further),
+        Some(name) => Context::named(name).filter(is_usable),
+        None => known
+            .filter(|it| it.file().exists())
+            .chain(new.iter().filter_map(|name| Context::named(name)))
+            .find(is_ours),
     };
     context.ok_or_else(|| {
         Failure::usage("cannot save the login. Use letters, digits, - and _ for --as, but not dev, local or mesh; and set HOME or XDG_CONFIG_HOME")
@@ -111,7 +126,19 @@ pub(super) async fn login(
             "this cluster requires no tokens, so it has no logins. For git, run: aspen repo login",
         ));
     };
-    let context = place(arguments.save_as.as_deref(), target, &ticket)?;
+    // With a login to save, --context has no other meaning.
+    let named = arguments.save_as.as_deref().or(session
+        .globals
+        .context
+        .as_deref()
+        .filter(|_| arguments.login.is_some()));
+    let context = place(named, target, ticket.cluster_id, &name)?;
+    if !arguments.yes && !is_free(&context, ticket.cluster_id, &name) {
+        confirm(&format!(
+            "The context {} has another person's login or another cluster. Replace it?",
+            context.name()
+        ))?;
+    }
     client.send(LogIn { machine: net_node::host_name().chars().take(16).collect() }).await?;
     context
         .write(&ticket, &token)

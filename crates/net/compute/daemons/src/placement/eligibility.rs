@@ -43,7 +43,7 @@ impl NodeWorld {
         let requires = spec.requires.parse::<Predicate>().ok().filter(|_| !takers.is_empty());
         let Some(requires) = requires else {
             return Some(match spec.program.strip_prefix(NATIVE) {
-                Some(kind) => format!("no node has daemons of the type {kind:?}"),
+                Some(kind) => format!("{} {kind:?}", crate::UNKNOWN_TYPE),
                 None => {
                     "no node runs WebAssembly modules. Build one with the feature `wasm`".to_owned()
                 }

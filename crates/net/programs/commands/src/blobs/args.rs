@@ -90,6 +90,7 @@ Examples:
 Examples:
   aspen blob unpin HASH                      release all its names
   aspen blob unpin HASH --name release-1     keep it if it has other names")]
+    #[command(alias = "rm")]
     Unpin {
         /// Hash of the blob
         hash: BlobHash,
@@ -115,6 +116,9 @@ Examples:
         /// Remove nothing
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask, although --older-than is less than a day
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Have each node read all its blobs now, and repair damaged ones from other copies. Nodes do so themselves
     /// once a week, at a low pace

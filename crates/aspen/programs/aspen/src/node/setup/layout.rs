@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use aspen_cluster::disk::FolderLock;
 use clap::ArgMatches;
 
 use crate::node::run_error::RunError;
@@ -42,6 +43,7 @@ fn systemctl(verb: &str) -> Result<(), RunError> {
 }
 
 impl Layout {
+    /// Fails if a node runs in the folder, unless that node is the service.
     pub(super) fn of(flags: &ArgMatches) -> Result<Self, RunError> {
         let named = flags.get_one::<PathBuf>("data_dir").cloned();
         if named.is_none() && Path::new(SERVICE_SETTINGS).exists() && Path::new(SYSTEMD).is_dir() {
@@ -57,6 +59,11 @@ impl Layout {
             || RunError::Setup("cannot find your home folder. Pass --data-dir".to_owned());
         let data = named.or_else(default_folder).ok_or_else(homeless)?;
         let data: PathBuf = std::path::absolute(&data).map_err(at(&data))?.components().collect();
+        // The service is restarted with its new settings. Another node would find them only at a later start.
+        if data.is_dir() {
+            let path = data.display().to_string();
+            FolderLock::acquire(&data).map_err(|source| RunError::Locked { path, source })?;
+        }
         Ok(Self { file: data.join(FOLDER_SETTINGS), data, is_service: false })
     }
 

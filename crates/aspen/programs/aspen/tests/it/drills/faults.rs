@@ -95,7 +95,7 @@ fn the_clock_of_the_leader_jumps() {
 fn blobs_are_collected_during_writes() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
-    let collect = || drop(drill.cluster.admin("blob gc --older-than 0s"));
+    let collect = || drop(drill.cluster.admin("blob gc --yes --older-than 0s"));
     drill.while_writing(|| {
         std::thread::scope(|scope| {
             let writes = scope.spawn(|| (0..3).for_each(|_| drill.wait_for_writes()));

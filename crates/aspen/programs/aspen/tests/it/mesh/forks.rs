@@ -62,7 +62,7 @@ fn scenario_27_a_fork_has_the_past_of_its_parent_and_a_future_of_its_own() {
     assert_eq!((totals(folder, &[], "totals", 4)[3], totals(folder, &[], "tens", 1)[0]), (4, 13));
 
     ask(folder, "daemon fork trial --name heir --output more");
-    for line in ["daemon stop trial", "daemon rm trial --yes", "blob gc --older-than 0s"] {
+    for line in ["daemon stop trial", "daemon rm trial --yes", "blob gc --yes --older-than 0s"] {
         assert_eq!(code(folder, line), 0, "{line}");
     }
     drop(node);

@@ -136,7 +136,7 @@ fn disk_space_problem(
         (DiskSpace::Scarce, true) => Some((
             writable,
             "the data disk is almost full: writes that add data are refused. Delete keys with `aspen kv \
-             delete PREFIX --prefix`, remove other files, or enlarge the disk",
+             rm PREFIX --prefix`, remove other files, or enlarge the disk",
         )),
         (DiskSpace::Scarce, false) => Some((
             None,

@@ -101,7 +101,13 @@ pub(crate) enum ScheduleCommand {
     Resume(Named),
     /// Remove a schedule. Its jobs stay.
     #[command(after_help = "Example:\n  aspen job schedule rm nightly")]
-    Rm(Named),
+    Rm {
+        /// The schedule.
+        name: Tag,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -132,7 +138,12 @@ pub(super) async fn run(session: &Session, command: ScheduleCommand) -> Result<O
         }
         ScheduleCommand::Pause(Named { name }) => pause(name, true).await,
         ScheduleCommand::Resume(Named { name }) => pause(name, false).await,
-        ScheduleCommand::Rm(Named { name }) => {
+        ScheduleCommand::Rm { name, yes } => {
+            if !yes {
+                net_commands::input::confirm(&format!(
+                    "Remove the schedule {name} with its script and data?"
+                ))?;
+            }
             client.send(RemoveSchedule { name: name.clone() }).await?;
             let json = json!({ "name": name.as_str(), "was_deleted": true });
             Ok(Outcome::new(json, format!("removed {name}")))

@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::say;
-use crate::node::counter::KIND;
 use crate::node::dev::{DevCluster, DevError};
+use net_daemons::counter::KIND;
 
 const DAEMON: &str = "tour";
 const CLICKS: &str = "tour/clicks";

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use net_daemon::{DaemonError, Event, MeshDaemon, Outputs};
-use net_daemons::Factory;
+
+use crate::Factory;
 
 /// Its kind, after `native:`.
-pub(crate) const KIND: &str = "counter";
+pub const KIND: &str = "counter";
 
 /// Answers each event with the number of events until then.
 #[derive(Debug, Default)]
@@ -35,7 +36,7 @@ impl MeshDaemon for Counter {
 }
 
 /// The daemons that are part of this program, by their kinds.
-pub(crate) fn natives() -> BTreeMap<String, Factory> {
+pub fn natives() -> BTreeMap<String, Factory> {
     let counter: Factory = Arc::new(|| Box::new(Counter::default()));
     BTreeMap::from([(KIND.to_owned(), counter)])
 }

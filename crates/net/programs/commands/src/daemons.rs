@@ -298,6 +298,8 @@ async fn start(
     let started = until(mesh, &name, "no node runs the daemon", is_started).await;
     // It has never run, and would be in the way of the corrected command.
     if started.as_ref().is_err_and(|failure| failure.message.starts_with(UNKNOWN_TYPE)) {
+        daemons.stop(&name).await?;
+        until(mesh, &name, "the daemon still runs", |daemon| Ok(daemon.phase == "stopped")).await?;
         daemons.remove(&name).await?;
     }
     print(&(started?, None), printer)

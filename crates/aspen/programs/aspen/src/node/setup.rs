@@ -145,6 +145,7 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
         )));
     }
     let text = written::settings(&layout, &flags, route_out(Ipv4Addr::UNSPECIFIED.into()))?;
+    layout.ensure_stopped()?;
     layout.create(folder)?;
     if !has_started {
         Identity::begin_cluster(folder)?;
@@ -207,6 +208,7 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         joining::redeem(&new, &Identity::key(&new)?, (&members, secret)).await?;
         layout.replace_data(&new, &text)?;
     } else {
+        layout.ensure_stopped()?;
         layout.create(folder)?;
         // No start may find the ticket without the settings that require tokens.
         layout.save(&text)?;

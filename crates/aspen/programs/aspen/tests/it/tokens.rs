@@ -209,7 +209,7 @@ fn a_lease_with_keys_of_others_is_closed_to_a_token() {
         &["kv", "lease", "keepalive"][..],
         &["kv", "lease", "show", "--keys"],
         &["kv", "lease", "revoke", "--dry-run"],
-        &["kv", "lease", "revoke"],
+        &["kv", "lease", "revoke", "--yes"],
     ];
     for (id, token, foreign) in [("7", &app, "other/x"), ("8", &everything, "_sys:x")] {
         assert_eq!(with(token, &["kv", "lease", "grant", "600s", "--id", id]).code, 0);
@@ -252,7 +252,9 @@ fn a_lease_without_keys_is_closed_to_other_tokens() {
     let with = |token: &str, args: &[&str]| cli.json(&[&["--token", token][..], args].concat());
     assert_eq!(with(&app, &["kv", "lease", "grant", "600s", "--id", "7"]).code, 0);
     let hang = ["kv", "set", "b/x", "v", "--lease", "7"];
-    for args in [&hang[..], &["kv", "lease", "keepalive", "7"], &["kv", "lease", "revoke", "7"]] {
+    for args in
+        [&hang[..], &["kv", "lease", "keepalive", "7"], &["kv", "lease", "revoke", "7", "--yes"]]
+    {
         assert_eq!(with(&other, args).refusal(), (5, "FORBIDDEN".into()), "{args:?}");
     }
     for owner in [&app, &again] {

@@ -43,7 +43,6 @@ fn systemctl(verb: &str) -> Result<(), RunError> {
 }
 
 impl Layout {
-    /// Fails if a node runs in the folder, unless that node is the service.
     pub(super) fn of(flags: &ArgMatches) -> Result<Self, RunError> {
         let named = flags.get_one::<PathBuf>("data_dir").cloned();
         if named.is_none() && Path::new(SERVICE_SETTINGS).exists() && Path::new(SYSTEMD).is_dir() {
@@ -59,11 +58,6 @@ impl Layout {
             || RunError::Setup("cannot find your home folder. Pass --data-dir".to_owned());
         let data = named.or_else(default_folder).ok_or_else(homeless)?;
         let data: PathBuf = std::path::absolute(&data).map_err(at(&data))?.components().collect();
-        // The service is restarted with its new settings. Another node would find them only at a later start.
-        if data.is_dir() {
-            let path = data.display().to_string();
-            FolderLock::acquire(&data).map_err(|source| RunError::Locked { path, source })?;
-        }
         Ok(Self { file: data.join(FOLDER_SETTINGS), data, is_service: false })
     }
 
@@ -78,6 +72,20 @@ impl Layout {
     pub(super) fn settings(&self, file: &Path) -> Result<Settings, RunError> {
         let line = ["aspen".as_ref(), "--config".as_ref(), file, "--data-dir".as_ref(), &self.data];
         Ok(Settings::read(line.map(OsString::from).into())?)
+    }
+
+    /// Fails if a node runs in the folder. It would find changed settings only at a later start, unlike the
+    /// service, which is restarted.
+    pub(super) fn ensure_stopped(&self) -> Result<(), RunError> {
+        if self.is_service || !self.data.is_dir() {
+            return Ok(());
+        }
+        FolderLock::acquire(&self.data).map(drop).map_err(|error| {
+            let folder = self.data.display();
+            RunError::Setup(format!(
+                "data folder {folder}: {error}. Nothing was changed, and no invitation was used"
+            ))
+        })
     }
 
     pub(super) fn create(&self, folder: &Path) -> Result<(), RunError> {

@@ -99,7 +99,7 @@ async fn run(folder: &Path) -> Result<()> {
     let (count, bytes) = storage.blobs().get_folder(reference, &restored, false).await?;
     println!("restored {count} files, {bytes} bytes");
     if is_same(&files, &restored)? {
-        println!("all files are as they were")
+        println!("all files are as they were");
     } else {
         return Err("files differ".into());
     }

@@ -151,9 +151,8 @@ fn with_aliases(command: Command) -> Command {
     command.mut_subcommands(|mut child| {
         let name = child.get_name().to_owned();
         for alias in ALIASES.iter().filter(|(verb, _)| *verb == name).flat_map(|(_, all)| *all) {
-            if !taken.iter().any(|it| it == alias)
-                && !(name == "rm" && *alias == "del" && has_delete)
-            {
+            let is_ambiguous = name == "rm" && *alias == "del" && has_delete;
+            if !is_ambiguous && taken.iter().all(|it| it != alias) {
                 taken.push((*alias).to_owned());
                 child = child.alias(alias);
             }

@@ -133,9 +133,9 @@ impl<T: WriteTables> Applier<'_, T> {
         put_varint(id.counter, &mut self.row_scratch);
         put_varint(self.revision.0, &mut self.row_scratch);
         if self.ledger.drops_values || reply.size_hint() > MAX_RECORDED_REPLY_BYTES {
-            reply.without_values().put(&mut self.row_scratch)
+            reply.without_values().put(&mut self.row_scratch);
         } else {
-            reply.put(&mut self.row_scratch)
+            reply.put(&mut self.row_scratch);
         }
         if owner.is_some() {
             let old = self.tables.row(TableId::Replies, &row_key)?.map(|row| row.as_ref().len());

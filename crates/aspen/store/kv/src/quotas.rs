@@ -276,9 +276,9 @@ impl<T: WriteTables> Applier<'_, T> {
     pub(crate) fn put_usage(&mut self) -> Result<(), Fault<T>> {
         for (owner, row) in core::mem::take(&mut self.ledger).changed {
             if row.usage == Usage::default() {
-                self.tables.delete_row(TableId::Usage, &owner.key())?
+                self.tables.delete_row(TableId::Usage, &owner.key())?;
             } else {
-                self.tables.put_row(TableId::Usage, &owner.key(), &row.to_bytes())?
+                self.tables.put_row(TableId::Usage, &owner.key(), &row.to_bytes())?;
             }
         }
         Ok(())

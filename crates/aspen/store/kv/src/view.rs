@@ -299,7 +299,7 @@ impl<'t, T: ReadTables> View<'t, T> {
                 found = Some(changes.revision);
                 to = middle;
             } else {
-                from = changes.revision.0 + 1
+                from = changes.revision.0 + 1;
             }
         }
         Ok(found)

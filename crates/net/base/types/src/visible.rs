@@ -16,9 +16,9 @@ pub fn visible(text: &str) -> Cow<'_, str> {
     let mut shown = String::with_capacity(text.len() + 16);
     for character in text.chars() {
         if acts(character) {
-            shown.push_str(&format!("\\u{:04x}", u32::from(character)))
+            shown.push_str(&format!("\\u{:04x}", u32::from(character)));
         } else {
-            shown.push(character)
+            shown.push(character);
         }
     }
     shown.into()

@@ -253,9 +253,9 @@ impl Ring {
         let settled = self.in_hand.start..self.in_hand.end.min(self.in_hand.start + events as u64);
         self.in_hand.start = settled.end;
         if is_stored {
-            self.counts.dispatched += settled.end - settled.start
+            self.counts.dispatched += settled.end - settled.start;
         } else {
-            self.lose(settled)
+            self.lose(settled);
         }
     }
 

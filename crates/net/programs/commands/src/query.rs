@@ -58,11 +58,11 @@ pub async fn run_with(
     let work = async {
         let mut answer = ask(query).await?;
         if printer.is_csv() {
-            print_csv(&mut answer).await?
+            print_csv(&mut answer).await?;
         } else if printer.is_json() {
             return print_json(&mut answer).await;
         } else {
-            print_table(&mut answer).await?
+            print_table(&mut answer).await?;
         }
         answer.missing.iter().for_each(|what| printer.warn(&format!("the answer lacks {what}")));
         answer.warnings.iter().for_each(|text| printer.warn(text));

@@ -172,9 +172,9 @@ impl List {
     pub(crate) fn sort(&mut self, Sort { column, is_descending }: Sort) {
         let key = |row: &Row| row.cells.get(column).map(|cell| (cell.value, natural(&cell.text)));
         if is_descending {
-            self.rows.sort_by_cached_key(|row| Reverse(key(row)))
+            self.rows.sort_by_cached_key(|row| Reverse(key(row)));
         } else {
-            self.rows.sort_by_cached_key(key)
+            self.rows.sort_by_cached_key(key);
         }
     }
 }

@@ -406,9 +406,9 @@ impl Channel {
             // A subscriber that is cut off before it acknowledges may return for the rest.
             let is_waiting = is_reliable && work.cx.unacknowledged_bytes(session, stream) > 0;
             if is_waiting {
-                work.counts.blocked += 1
+                work.counts.blocked += 1;
             } else {
-                work.ended.push(member.stream_key)
+                work.ended.push(member.stream_key);
             }
             is_waiting
         });

@@ -423,7 +423,7 @@ impl<R: Reader> Protocol for Channels<R> {
             }
             StreamEvent::Reset { reason, .. } => self.on_reset(cx, stream_key, reason),
             StreamEvent::Opened { mode } => {
-                self.subscribing.on_opened(stream_key, mode.is_reliable)
+                self.subscribing.on_opened(stream_key, mode.is_reliable);
             }
             // What waits is offered again each turn.
             StreamEvent::Flushed | StreamEvent::Writable => {}

@@ -333,9 +333,9 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         if core::mem::take(&mut self.has_given_up) {
             for arrived in core::mem::take(out) {
                 if self.services.is_open(arrived.to.session, arrived.to.call) {
-                    out.push_back(arrived)
+                    out.push_back(arrived);
                 } else {
-                    unused.push(arrived.handler)
+                    unused.push(arrived.handler);
                 }
             }
         }

@@ -259,11 +259,11 @@ impl StreamTable {
         let is_flushed = entry.is_flushed;
         self.forget(session, id);
         if !is_over {
-            cx.reset_stream(session, id, ResetReason::Closed)
+            cx.reset_stream(session, id, ResetReason::Closed);
         } else if is_flushed {
             // Both halves are done, and the last acknowledgements end it.
         } else {
-            cx.finish_stream(session, id)
+            cx.finish_stream(session, id);
         }
     }
 }

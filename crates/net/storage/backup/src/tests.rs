@@ -228,7 +228,7 @@ async fn a_repair_keeps_a_pack_without_lists_while_a_backup_lacks_data() {
         });
         assert!(!archive.repair(&progress).await.unwrap().backups[0].1);
         if has_copy {
-            std::fs::write(index, sound).unwrap()
+            std::fs::write(index, sound).unwrap();
         } else {
             let _ = mesh.back_up(&archive).await;
         }

@@ -178,7 +178,7 @@ impl Objects {
         if is_s3(&self.location) {
             let _ = std::thread::Builder::new().spawn(delete);
         } else {
-            delete()
+            delete();
         }
     }
 }

@@ -106,9 +106,9 @@ fn files(folder: &Path) -> Vec<String> {
         let path = entry.unwrap().path();
         let name = path.display().to_string();
         if path.is_dir() && !name.contains("aspen-dev-") {
-            found.extend(files(&path))
+            found.extend(files(&path));
         } else {
-            found.push(name)
+            found.push(name);
         }
     }
     found

@@ -31,7 +31,7 @@ pub(crate) fn copy(from: &Path, to: &Path, prefix: &str) {
             continue;
         }
         if path.is_dir() {
-            copy(&path, &to.join(name), "")
+            copy(&path, &to.join(name), "");
         } else {
             fs::copy(&path, to.join(name)).unwrap();
         }
@@ -134,9 +134,9 @@ fn a_folder_that_lacks_a_part_or_has_an_older_one_is_refused() {
         damaged(&|path| {
             for name in names {
                 if path.join(name).is_dir() {
-                    fs::remove_dir_all(path.join(name)).unwrap()
+                    fs::remove_dir_all(path.join(name)).unwrap();
                 } else {
-                    fs::remove_file(path.join(name)).unwrap()
+                    fs::remove_file(path.join(name)).unwrap();
                 }
             }
         })

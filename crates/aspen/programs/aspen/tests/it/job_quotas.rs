@@ -44,7 +44,9 @@ fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
         &run(&a, "job schedule create two --every 1h -- echo", &[&data]).stderr,
         "would exceed its quota",
     );
-    for line in ["create one --every 1h -- true", "show one", "pause one", "run one", "rm one --yes"] {
+    for line in
+        ["create one --every 1h -- true", "show one", "pause one", "run one", "rm one --yes"]
+    {
         has(&run(&b, &format!("job schedule {line}"), &[]).stderr, "belongs to the team a");
     }
     assert!(!run(&b, "job schedule ls", &[]).text().contains("one"));

@@ -202,10 +202,7 @@ fn only_reason(node: &Node, parts: &[&str]) -> String {
     let cli = Cli::with(&only(node));
     let single = |document: &Value| match &document["reasons"].as_array()?[..] {
         [Value::String(text)] if parts.iter().all(|part| text.contains(part)) => Some(text.clone()),
-        reasons => {
-            println!("{reasons:#?}");
-            None
-        }
+        _ => None,
     };
     until("one reason in the report", || single(&report(node, "")));
     until("one reason in the health", || {

@@ -73,9 +73,9 @@ impl Store {
                 let is_warm = !matches!(table, TableId::History | TableId::Changes);
                 for (key, value) in frozen.layer.changes(*table) {
                     if is_warm {
-                        files.put_warm(&file_key(*table, key), value)?
+                        files.put_warm(&file_key(*table, key), value)?;
                     } else {
-                        files.put(&file_key(*table, key), value)?
+                        files.put(&file_key(*table, key), value)?;
                     }
                 }
             }

@@ -318,9 +318,9 @@ impl WriteTables for StoreTables {
         }
         // What came and went since the last checkpoint leaves nothing to write.
         if self.may_be_below(table, key)? {
-            self.newest.put(table, key, None)
+            self.newest.put(table, key, None);
         } else {
-            self.newest.forget(table, key)
+            self.newest.forget(table, key);
         }
         self.gaps[table as usize].clear(key);
         Ok(())

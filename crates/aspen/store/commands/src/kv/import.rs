@@ -123,9 +123,9 @@ fn read(mut reader: Box<dyn BufRead + Send>, mut sink: Sink) -> Result<(), Strin
     let start = reader.fill_buf().map_err(|e| e.to_string())?.trim_ascii_start();
     let is_json = matches!(start.first(), Some(b'{' | b'['));
     if is_json {
-        read_json(reader, &mut sink)?
+        read_json(reader, &mut sink)?;
     } else {
-        read_lines(reader, &mut sink)?
+        read_lines(reader, &mut sink)?;
     }
     sink.flush()
 }

@@ -266,7 +266,7 @@ async fn back_up(
         .and_then(|key| site.mesh.secrets().first.open(DOMAIN, &key));
     let key =
         key_of(key).ok_or_else(|| Failure::other("its key is damaged; set the schedule again"))?;
-    let archive = Archive::open(objects(&schedule, site).await?, key).await?;
+    let archive = Archive::open(objects(schedule, site).await?, key).await?;
     let access = ClusterAccess::Node(&site.others);
     let logs = Logs::through(&site.mesh, site.mesh.node_id());
     let backup = Backup::begin(&archive, Arc::default()).await?;

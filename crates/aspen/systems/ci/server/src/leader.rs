@@ -43,9 +43,9 @@ impl Attempts {
                 let pause = self.backoff.pause();
                 // A change of the leader causes a few errors.
                 if pause == PAUSES.1 {
-                    tracing::warn!(%error, "a pipeline makes no progress; retrying")
+                    tracing::warn!(%error, "a pipeline makes no progress; retrying");
                 } else {
-                    tracing::debug!(%error, "a pipeline makes no progress; retrying")
+                    tracing::debug!(%error, "a pipeline makes no progress; retrying");
                 }
                 self.failures = self.failures.saturating_add(1);
                 tokio::time::sleep(pause).await;

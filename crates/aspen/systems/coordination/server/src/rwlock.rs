@@ -134,7 +134,7 @@ impl Machine for RwLock {
                 let is_writer =
                     self.is_write && self.holders(now_ms).any(|h| h.holder == wanted.holder);
                 if is_open {
-                    self.acquire(wanted, *is_write, now_ms)
+                    self.acquire(wanted, *is_write, now_ms);
                 } else if is_writer {
                 } else {
                     return None;

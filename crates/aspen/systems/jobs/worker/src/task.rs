@@ -394,7 +394,7 @@ impl<L: Link> Reporter<L> {
                 let news = async {
                     let is_stored = lock(&shared.unsent).log.is_empty();
                     if is_stored {
-                        shared.has_news.notified().await
+                        shared.has_news.notified().await;
                     } else {
                         let _ =
                             tokio::time::timeout(REPEAT_PAUSE, shared.has_news.notified()).await;

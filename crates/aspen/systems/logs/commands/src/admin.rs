@@ -71,7 +71,7 @@ impl OperatorKey {
 pub async fn open(session: &Session) -> Result<(ClusterLogs, Mesh, Printer), Failure> {
     let client = session.client()?;
     let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
-    let (mut mesh, printer) = session.through(logs.gate().into()).await?;
+    let (mut mesh, printer) = session.through(logs.gate()).await?;
     mesh.admin_key = admin_key(client).await?;
     Ok((logs, mesh, printer))
 }

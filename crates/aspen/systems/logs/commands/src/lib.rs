@@ -49,7 +49,7 @@ async fn log(session: &Session, command: LogCommand) -> Result<Outcome, Failure>
         }
         (opened, _) => opened?,
     };
-    let (mesh, printer) = session.through(logs.gate().into()).await?;
+    let (mesh, printer) = session.through(logs.gate()).await?;
     match (run_log(&mesh, &command, &printer).await, &command) {
         (Err(failure), LogCommand::Append(append))
             if failure.exit == Exit::Denied && !is_internal(&append.log) =>
@@ -88,7 +88,7 @@ async fn daemon(session: &Session, command: DaemonCommand) -> Result<Outcome, Fa
         wants.extend(intents::of_program(&inputs, fork.output.as_deref())?);
         logs = ClusterLogs::open(client, wants).await?;
     }
-    let (mut mesh, printer) = session.through(logs.gate().into()).await?;
+    let (mut mesh, printer) = session.through(logs.gate()).await?;
     let blobs = if command.uploads_module() {
         Some(ClusterBlobs::open(client, Rights::Write).await?)
     } else {

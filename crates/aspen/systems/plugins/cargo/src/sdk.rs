@@ -51,9 +51,9 @@ mod tests {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                files(&path, root, found)
+                files(&path, root, found);
             } else {
-                found.push(path.strip_prefix(root).unwrap().to_str().unwrap().to_owned())
+                found.push(path.strip_prefix(root).unwrap().to_str().unwrap().to_owned());
             }
         }
     }

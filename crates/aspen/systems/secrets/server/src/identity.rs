@@ -134,10 +134,10 @@ impl System {
         }
         let mut policies = policy::names(verified.grant.policies());
         if verified.grant.is_admin() {
-            policies = vec![ROOT.to_owned()]
+            policies = vec![ROOT.to_owned()];
         } else {
             // Else a policy named "root" would allow everything.
-            policies.retain(|name| name != ROOT)
+            policies.retain(|name| name != ROOT);
         }
         if policies.is_empty() {
             return Err(refused(

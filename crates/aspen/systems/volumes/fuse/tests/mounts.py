@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster import NUMBERS, Cluster, shared_cluster
 from nodes import eventually
 
-ROOT = Path(__file__).resolve().parents[5]
+ROOT = Path(__file__).resolve().parents[6]
 
 
 def options_at(folder):

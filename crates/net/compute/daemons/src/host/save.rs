@@ -90,9 +90,9 @@ impl<W: World> Host<W> {
                 break;
             }
             if self.refusal.is_some() {
-                self.wait_for_quota().await?
+                self.wait_for_quota().await?;
             } else {
-                tokio::time::sleep(RETRY_DELAY).await
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
         Ok(())

@@ -39,9 +39,9 @@ impl Nodes for SimWorld {
     async fn ping(&self, node: u64) -> bool {
         let slow = *lock(&self.shared.slow_zone);
         if (slow == Some(zone(node))) == (slow == Some(zone(self.own))) {
-            self.shared.delay().await
+            self.shared.delay().await;
         } else {
-            sleep(Duration::from_millis(400)).await
+            sleep(Duration::from_millis(400)).await;
         }
         self.heard(node).is_some()
     }

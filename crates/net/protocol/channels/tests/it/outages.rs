@@ -135,9 +135,9 @@ fn outages_of_minutes_lose_nothing_however_many_there_are() {
                     net.run_until(MINUTES, |net| program(net).accounted() == published).unwrap();
                 }
                 if is_cut {
-                    net.network().isolate(addr(2))
+                    net.network().isolate(addr(2));
                 } else {
-                    net.network().rejoin(addr(2))
+                    net.network().rejoin(addr(2));
                 }
                 publish(&mut net, channel, b"event", count, pause);
                 published += count;

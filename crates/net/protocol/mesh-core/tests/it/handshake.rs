@@ -452,11 +452,11 @@ fn a_peer_that_names_a_foreign_address_first_floods_it_with_nothing() {
         now += millis(10);
         for datagram in b.take_datagrams(now) {
             if datagram.to == victim {
-                to_victim += datagram.bytes.len()
+                to_victim += datagram.bytes.len();
             } else if datagram.kind() == Kind::PathChallenge {
                 // The attacker has the keys, and leaves every question open.
             } else {
-                a.feed(now, addr(2), &datagram.bytes)
+                a.feed(now, addr(2), &datagram.bytes);
             }
         }
         for datagram in a.take_datagrams(now) {

@@ -129,9 +129,9 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let len = FRAME_OVERHEAD_BYTES + request.headers.len() + request.body.len();
         cx.send_with(session, stream, len, |out| {
             if shape.has_requests() {
-                writer.request_init(&info, &request.headers, out)
+                writer.request_init(&info, &request.headers, out);
             } else {
-                writer.request(&info, &request.headers, request.body, out)
+                writer.request(&info, &request.headers, request.body, out);
             }
         })?;
         if !shape.has_requests() {

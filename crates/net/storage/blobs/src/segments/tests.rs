@@ -122,9 +122,9 @@ fn a_damaged_or_missing_file_of_the_index_loses_nothing() {
         for is_missing in [false, true] {
             let disk = disk.crash();
             if is_missing {
-                disk.remove(file).unwrap()
+                disk.remove(file).unwrap();
             } else {
-                disk.damage(file, |bytes| bytes[9] ^= 1)
+                disk.damage(file, |bytes| bytes[9] ^= 1);
             }
             let map = open(&disk).unwrap();
             if map.scan(&[1], &[u8::MAX], usize::MAX).is_err() {

@@ -237,7 +237,7 @@ impl Store {
             if is_full {
                 tracing::error!(target: "net::logs", %folder, "the disk is almost full; logs take no events");
             } else {
-                tracing::info!(target: "net::logs", %folder, "the disk has free space again")
+                tracing::info!(target: "net::logs", %folder, "the disk has free space again");
             }
         }
     }

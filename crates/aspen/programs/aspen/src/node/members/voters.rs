@@ -146,9 +146,9 @@ impl Member {
             let is_there = place.is_some() && !conditions.is_in_maintenance(node_id(&member));
             let seat = Seat { id: member.node_id, place, is_movable };
             if member.is_voter {
-                voters.push(seat)
+                voters.push(seat);
             } else if is_movable && is_there {
-                learners.push(seat)
+                learners.push(seat);
             }
         }
         Ok((voters, learners))

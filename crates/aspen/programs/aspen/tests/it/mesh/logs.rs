@@ -147,7 +147,7 @@ fn one_command_recovers_all_logs_and_their_readers_continue() {
     ask(folder, 0, &["mesh", "chain", "append", "audit", "before"]);
     wait_for(|| events(folder, 0, "totals").len() == 2);
     let known = ["clicks", "totals", "daemon/counter", "daemon/counter/1", "db/records/users"];
-    for log in known.into_iter().chain(["admin", "audit", "sys/names"]) {
+    for log in known.into_iter().chain(["audit", "sys/names"]) {
         until(folder, &["--node", "0", "log", "show", log], |status| {
             let replicas = status["replicas"].as_array().unwrap();
             let is_whole = |it: &Value| it["next"] == status["next"] && it["role"] != "catching up";

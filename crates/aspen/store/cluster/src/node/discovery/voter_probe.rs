@@ -126,9 +126,9 @@ impl VoterProbe {
             tokio::time::sleep(if self.is_removed() { REMOVED_INTERVAL } else { POLL_INTERVAL })
                 .await;
             if self.is_leaderless() {
-                self.ask().await
+                self.ask().await;
             } else {
-                *lock(&self.found) = ProbeResults::default()
+                *lock(&self.found) = ProbeResults::default();
             }
         }
     }

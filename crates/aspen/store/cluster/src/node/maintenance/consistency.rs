@@ -101,9 +101,9 @@ impl Comparison {
         let is_different = self.consensus.difference(&own).is_some();
         if self.condition.note_difference(is_different) {
             if is_different {
-                tracing::error!("the state of this node differs from that of the others")
+                tracing::error!("the state of this node differs from that of the others");
             } else {
-                tracing::info!("the state of this node is that of the others again")
+                tracing::info!("the state of this node is that of the others again");
             }
             self.consensus.set_bar(ElectionBlocker::DifferentState, is_different);
         }

@@ -152,7 +152,7 @@ impl Maintenance {
             let has_space = |id| self.consensus.peers.has_space(id) == Some(true);
             match self.members.transfer_to_any(|id| healthy.contains(&id) && has_space(id)).await {
                 Ok(()) => {
-                    tracing::warn!("another node leads, since the data disk here lacks space")
+                    tracing::warn!("another node leads, since the data disk here lacks space");
                 }
                 Err(error) => {
                     tracing::debug!(%error, "this node stays leader although its disk is full");

@@ -77,9 +77,9 @@ impl GroupCommit {
             }
             let (tx, rx) = oneshot::channel();
             if bytes <= SMALL_BYTES {
-                state.small.push_back(tx)
+                state.small.push_back(tx);
             } else {
-                state.large.push_back((bytes, tx))
+                state.large.push_back((bytes, tx));
             }
             if cfg!(debug_assertions) {
                 state.check_invariants();

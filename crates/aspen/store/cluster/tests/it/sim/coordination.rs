@@ -192,7 +192,7 @@ async fn run(world: &World, seed: u64) -> Result<(usize, usize), String> {
     let mut empty = 0;
     while empty < 3 {
         if consume(&mut last, &items).await {
-            empty = 0
+            empty = 0;
         } else {
             empty += 1;
             tokio::time::sleep(Duration::from_millis(VISIBLE_AFTER_MS)).await;

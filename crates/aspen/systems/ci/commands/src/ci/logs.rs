@@ -110,7 +110,7 @@ impl Logs<'_> {
         for job in &run.jobs {
             let stream = self.stream(summary, &job.name, width);
             if self.should_follow && !job.state.is_final() {
-                live.push(stream)
+                live.push(stream);
             } else {
                 stream.await?;
             }
@@ -197,9 +197,9 @@ impl Logs<'_> {
             text.extend((width > 0 && !line.ends_with(b"\n")).then_some(b'\n'));
         }
         if out.is_terminal() {
-            write!(out, "{}", visible(&String::from_utf8_lossy(&text)))?
+            write!(out, "{}", visible(&String::from_utf8_lossy(&text)))?;
         } else {
-            out.write_all(&text)?
+            out.write_all(&text)?;
         }
         out.flush()
     }

@@ -96,7 +96,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
                 // Its caller may be gone.
                 let _ = asked.reply.send(Err(error.clone()));
             } else {
-                self.waiting.push_back(asked)
+                self.waiting.push_back(asked);
             }
         }
     }

@@ -179,9 +179,9 @@ impl Machine for Queue {
                 let id = u64::from_be_bytes(id);
                 let row = Row::from_bytes(value)?;
                 if id < self.state.first_id {
-                    self.unclean.push_back((id, row.payload_bytes as usize))
+                    self.unclean.push_back((id, row.payload_bytes as usize));
                 } else {
-                    self.items.put(id, row)
+                    self.items.put(id, row);
                 }
             }
             Some((&SEEN, id)) => {

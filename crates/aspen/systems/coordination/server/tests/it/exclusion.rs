@@ -223,7 +223,7 @@ impl World {
         let mut granted = Vec::new();
         for (holder, (size, asking)) in std::mem::take(&mut self.waiting) {
             if asking.is_finished() {
-                granted.extend(asking.await.unwrap().map(|token| (token, holder, size)))
+                granted.extend(asking.await.unwrap().map(|token| (token, holder, size)));
             } else {
                 self.waiting.insert(holder, (size, asking));
             }

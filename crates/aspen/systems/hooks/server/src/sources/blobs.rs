@@ -95,9 +95,9 @@ async fn report(feed: &mut Feed, Listing { blobs, is_complete }: Listing) -> Api
     let mut hashes: Vec<BlobHash> = blobs.keys().copied().collect();
     for hash in known.iter().filter(|hash| !blobs.contains_key(hash)) {
         if is_complete {
-            events.push(event(EventType::BlobDeleted, hash, json!({ "hash": hash.to_string() })))
+            events.push(event(EventType::BlobDeleted, hash, json!({ "hash": hash.to_string() })));
         } else {
-            hashes.push(*hash)
+            hashes.push(*hash);
         }
     }
     let is_unsure = hashes.len() > blobs.len();

@@ -247,9 +247,9 @@ impl Jobs<'_> {
         let time =
             humantime::format_duration(Duration::from_millis(begun.elapsed().as_millis() as u64));
         if task.finish(outcome).await {
-            self.start.note(&format!("{id} {how} ({time})"))
+            self.start.note(&format!("{id} {how} ({time})"));
         } else {
-            self.start.note(&format!("{id} {how}, but the cluster had ended the attempt before"))
+            self.start.note(&format!("{id} {how}, but the cluster had ended the attempt before"));
         }
     }
 }

@@ -49,7 +49,7 @@ impl Args {
             args.add(&[&"--share-net"]);
         }
         if spec.is_in_memory {
-            args.add(&[&"--size", &launch.max_disk.to_string(), &"--tmpfs", &"/"])
+            args.add(&[&"--size", &launch.max_disk.to_string(), &"--tmpfs", &"/"]);
         } else {
             args.add(&[&"--bind", &Folder::create_root(&launch.folder, launch.user)?, &"/"]);
         }

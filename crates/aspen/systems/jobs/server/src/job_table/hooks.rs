@@ -104,7 +104,7 @@ impl JobTable {
         if self.is_tight(team, 5) {
             let _ = self.remove(id, u64::MAX);
         } else {
-            self.spares.note(team, id.number)
+            self.spares.note(team, id.number);
         }
     }
 

@@ -71,9 +71,9 @@ impl Keys {
             let replaced = target.and_then(|entry| entry.item);
             self.plan_entry(&mut plan, (from, to), source, replaced.as_ref()).await?;
             if from.is_folder {
-                self.plan_contents(&mut plan, from, to).await?
+                self.plan_contents(&mut plan, from, to).await?;
             } else {
-                plan.compares.push(unchanged(to.key()?, revision_of(replaced.as_ref())))
+                plan.compares.push(unchanged(to.key()?, revision_of(replaced.as_ref())));
             }
             if let Some(revision) = self.store.commit(plan.compares, plan.steps).await? {
                 self.inodes().rename((from, to), &plan.before, revision);

@@ -26,7 +26,7 @@ use crate::requests::{BackupRow, NeededBlob, RestoreRows, RestoredRow, SelectRow
 /// What to restore.
 #[derive(Clone, Copy, Debug)]
 pub struct Only<'a> {
-    /// `keys`, or a kind of [`aspen_table::Table::part_of`].
+    /// `keys`, or a kind of `Table::part_of`.
     pub kind: &'a str,
     /// The prefix of the keys, or the name of the thing.
     pub name: &'a str,

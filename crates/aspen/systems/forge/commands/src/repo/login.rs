@@ -205,7 +205,7 @@ async fn trust_authority(
     urls.into_iter().try_for_each(|url| set(url).map(drop))
 }
 
-/// Undoes [`trust_authority`].
+/// Removes the settings with which git trusts the authority of a cluster.
 pub fn forget_authority(ticket: &ClusterTicket) -> Result<(), Failure> {
     let file = authority_file(ticket)?;
     for key in keys_with(r"^http\..*\.sslcainfo$", &file.to_string_lossy())? {

@@ -157,7 +157,7 @@ fn with_aliases(command: Command) -> Command {
                 child = child.alias(alias);
             }
         }
-        // Scripts may pass --yes to each `rm`, also to one that does not ask.
+        // Scripts may pass --yes to each `rm`, even if that command never asks.
         if name == "rm" && child.get_arguments().all(|it| it.get_long() != Some("yes")) {
             let yes = Arg::new("yes").long("yes").short('y').action(ArgAction::SetTrue);
             child = child.arg(yes.help("Has no effect").hide(true));

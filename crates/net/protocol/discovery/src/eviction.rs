@@ -74,7 +74,7 @@ fn surplus(nodes: &Nodes, own: NodeId, peers: &[NodeId], capacity: usize) -> Vec
 }
 
 impl Discovery {
-    /// A new node finds the table full: those that have more than their quota make space.
+    /// A new node finds the table full: nodes above their quota make space.
     pub(crate) fn evict_over_quota(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
         if now < self.next_eviction_at {

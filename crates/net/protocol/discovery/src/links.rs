@@ -39,7 +39,7 @@ pub(crate) struct Link {
     pub(crate) debt: Option<PendingUpdates>,
     /// Its pace of questions and hints, each of which may cost this node a search.
     pub(crate) questions: TokenBucket,
-    /// Its quotas of signature checks, for nodes that are new and for those that are known.
+    /// Its quotas of signature checks, for new nodes and for known nodes.
     pub(crate) checks: [TokenBucket; 2],
     /// Whether this side dialled, and so leads.
     pub(crate) is_initiator: bool,

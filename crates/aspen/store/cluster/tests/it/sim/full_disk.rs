@@ -1,4 +1,4 @@
-//! Disks without space: what is refused and what is not, and that there is a way out.
+//! Full disks: which requests fail, which still work, and how to free space.
 
 use std::time::Duration;
 

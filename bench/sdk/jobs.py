@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 ROLE, SYSTEM, PLACE = sys.argv[1:]
 WORKERS = SUBMITTERS = 16
-PATIENCE = 120
+WAIT_TIMEOUT = 120
 
 
 def empty(number):
@@ -38,7 +38,7 @@ def aspen():
         worker.job("empty")(empty)
         sys.exit(worker.run())
     jobs = net_mesh.blocking.Cluster.connect(PLACE).jobs
-    return (lambda number: jobs.submit("empty", number)), (lambda job: job.result(timeout=PATIENCE))
+    return (lambda number: jobs.submit("empty", number)), (lambda job: job.result(timeout=WAIT_TIMEOUT))
 
 
 def celery():
@@ -53,7 +53,7 @@ def celery():
         sys.exit(app.worker_main(["--quiet", "worker", f"--concurrency={WORKERS}", *options]))
     # A submit would also subscribe to its result, which doubles its cost. Our submit does not do that.
     type(app.backend).on_task_call = lambda *_: None
-    return task.delay, (lambda job: job.get(timeout=PATIENCE))
+    return task.delay, (lambda job: job.get(timeout=WAIT_TIMEOUT))
 
 
 class Submitter:

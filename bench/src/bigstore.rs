@@ -71,7 +71,7 @@ fn key(number: u64) -> Key {
 }
 
 /// Does `work` for each number below `count`, by several clients.
-async fn share<F: Future<Output = ()> + Send>(
+async fn distribute<F: Future<Output = ()> + Send>(
     node: &Node,
     count: u64,
     work: impl Fn(Arc<Client>, u64) -> F + Copy + Send + Sync + 'static,
@@ -111,7 +111,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         let folder = TempDir::new().unwrap();
         let node = Node::start(folder.path()).await;
         let filling = Instant::now();
-        share(&node, keys / BATCH, |client, batch| async move {
+        distribute(&node, keys / BATCH, |client, batch| async move {
             let set = |n| WriteOperation::set(key(batch * BATCH + n), vec![n as u8; VALUE_BYTES]);
             client.write((0..BATCH).map(set).collect()).await.unwrap();
         })
@@ -121,7 +121,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         let node = Node::start(folder.path()).await;
         let client = node.client();
         let before = written_bytes(&client).await;
-        share(&node, RANDOM_WRITES, move |client, number| async move {
+        distribute(&node, RANDOM_WRITES, move |client, number| async move {
             let random = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;
             client.set(key(random % keys), vec![number as u8; VALUE_BYTES]).await.unwrap();
         })

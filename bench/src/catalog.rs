@@ -29,7 +29,7 @@ pub(crate) enum Run {
 pub(crate) const GROUPS: &[(&str, &[Measurement])] = &[
     ("store", cluster::STORE),
     ("coordination", cluster::COORDINATION),
-    ("doors", cluster::DOORS),
+    ("apis", cluster::APIS),
     ("calls", mesh::CALLS),
     ("events", mesh::EVENTS),
     ("discovery", mesh::DISCOVERY),

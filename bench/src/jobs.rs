@@ -57,12 +57,12 @@ impl Side {
     /// Returns once each program has run a job. Celery is one program with a pool of processes.
     fn start(
         system: &str,
-        place: &str,
+        location: &str,
         programs: usize,
         servers: Vec<u32>,
         folder: &TempDir,
     ) -> Self {
-        let start = |role| Program::start("jobs.py", &[role, system, place], folder.path());
+        let start = |role| Program::start("jobs.py", &[role, system, location], folder.path());
         let workers = (0..programs).map(|_| start("work")).collect();
         let mut side = Self { submitter: start("submit"), workers, servers };
         let is_warm = (0..30).any(|_| {

@@ -251,7 +251,7 @@ pub(crate) fn write_512(plan: &Plan) -> Outcome {
 }
 
 /// The same gRPC clients at our listener and at etcd.
-fn at_the_door(plan: &Plan, operation: Operation) -> Outcome {
+fn through_etcd_api(plan: &Plan, operation: Operation) -> Outcome {
     crate::rpc::runtime().block_on(async {
         let folder = TempDir::new().unwrap();
         let etcd = EtcdCluster::start(folder.path()).await;
@@ -260,11 +260,11 @@ fn at_the_door(plan: &Plan, operation: Operation) -> Outcome {
         let session = aspen.connect().await;
         let urls: Vec<_> =
             (port..port + 3).map(|port| format!("http://127.0.0.1:{port}")).collect();
-        let door = EtcdCluster::leader_of(&urls).await;
+        let endpoint = EtcdCluster::leader_of(&urls).await;
         let mut ours = Vec::new();
         let mut theirs = Vec::new();
         for _ in 0..64 {
-            ours.push(EtcdCluster::session(&door).await);
+            ours.push(EtcdCluster::session(&endpoint).await);
             theirs.push(etcd.connect().await);
         }
         fill(&session).await;
@@ -283,12 +283,12 @@ fn at_the_door(plan: &Plan, operation: Operation) -> Outcome {
 
 /// Writes by 64 gRPC clients.
 pub(crate) fn etcd_write_64(plan: &Plan) -> Outcome {
-    at_the_door(plan, Operation::Put)
+    through_etcd_api(plan, Operation::Put)
 }
 
 /// Linearizable reads by 64 gRPC clients.
 pub(crate) fn etcd_read_64(plan: &Plan) -> Outcome {
-    at_the_door(plan, Operation::Get)
+    through_etcd_api(plan, Operation::Get)
 }
 
 /// Linearizable reads by 64 clients.
@@ -391,11 +391,11 @@ pub(crate) fn idle(plan: &Plan) -> Outcome {
         for _ in 0..plan.rounds.min(5) {
             let before = (aspen.usage(), etcd.usage(), Instant::now());
             tokio::time::sleep(plan.round_time.max(Duration::from_secs(3))).await;
-            let share = |now: Usage, then: Usage| {
+            let fraction = |now: Usage, then: Usage| {
                 100.0 * (now.cpu - then.cpu).as_secs_f64() / before.2.elapsed().as_secs_f64() / 3.0
             };
-            ours.push(share(aspen.usage(), before.0));
-            base.push(share(etcd.usage(), before.1));
+            ours.push(fraction(aspen.usage(), before.0));
+            base.push(fraction(etcd.usage(), before.1));
         }
         let mib = |usage: Usage| usage.max_rss_bytes as f64 / f64::from(1 << 20);
         let notes = vec![

@@ -132,7 +132,7 @@ pub(crate) fn append_synced(plan: &Plan) -> Outcome {
 pub(crate) async fn run_member(role: &str) {
     let mut words = role.split(' ').skip(1);
     let seed = words.next().unwrap().parse().unwrap();
-    let others: Vec<PeerAddr> = words.map(place).collect();
+    let others: Vec<PeerAddr> = words.map(address).collect();
     let folder = tempfile::tempdir().unwrap();
     let node = node(seed, &others).await;
     let _storage = if others.is_empty() {
@@ -145,7 +145,7 @@ pub(crate) async fn run_member(role: &str) {
     tokio::task::spawn_blocking(end).await.unwrap().unwrap();
 }
 
-fn place(text: &str) -> PeerAddr {
+fn address(text: &str) -> PeerAddr {
     let (entity, addr) = text.split_once('@').unwrap();
     PeerAddr::direct(entity.parse().unwrap(), addr.parse().unwrap())
 }
@@ -227,15 +227,15 @@ async fn publish(context: &async_nats::jetstream::Context, time: Duration) -> f6
 pub(crate) fn replicate(plan: &Plan) -> Outcome {
     let runtime = runtime();
     let mut members = Vec::new();
-    let mut places: Vec<String> = Vec::new();
+    let mut addresses: Vec<String> = Vec::new();
     for seed in 1..=3 {
-        let role = format!("log-member {seed} {}", places.join(" "));
+        let role = format!("log-member {seed} {}", addresses.join(" "));
         let (member, line) = start_peer(role.trim());
         members.push(Ended(member));
-        places.push(line);
+        addresses.push(line);
     }
     let (buffered, synced, (_cluster, context)) = runtime.block_on(async {
-        let peers: Vec<PeerAddr> = places.iter().map(|text| place(text)).collect();
+        let peers: Vec<PeerAddr> = addresses.iter().map(|text| address(text)).collect();
         let logs = Logs::new(&node(9, &peers).await);
         let settings = Settings { keep_bytes: 1 << 30, ..Settings::replicas(3) };
         let quick = settings.clone().sync_after(Duration::from_millis(100));

@@ -105,10 +105,10 @@ impl Latencies {
         self.0.len()
     }
 
-    /// The value below which `share` of the latencies lie, microseconds.
-    pub(crate) fn percentile_us(&mut self, share: f64) -> f64 {
+    /// The value below which `fraction` of the latencies lie, microseconds.
+    pub(crate) fn percentile_us(&mut self, fraction: f64) -> f64 {
         self.0.sort_unstable();
-        let at = ((self.0.len() as f64 * share) as usize).min(self.0.len().saturating_sub(1));
+        let at = ((self.0.len() as f64 * fraction) as usize).min(self.0.len().saturating_sub(1));
         self.0.get(at).map_or(f64::NAN, |ns| f64::from(*ns) / 1_000.0)
     }
 }

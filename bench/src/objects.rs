@@ -62,8 +62,8 @@ fn start_node(folder: &Path) -> (Child, String) {
     let (told, heard) = std::sync::mpsc::channel();
     // Read to its end, so that the node can write.
     std::thread::spawn(move || {
-        lines.map_while(Result::ok).filter_map(|line| field(&line, "s3")).for_each(|place| {
-            let _ = told.send(place);
+        lines.map_while(Result::ok).filter_map(|line| field(&line, "s3")).for_each(|address| {
+            let _ = told.send(address);
         });
     });
     (child, format!("http://{}", heard.recv().unwrap()))

@@ -24,8 +24,8 @@ pub(crate) fn target() -> PathBuf {
 
 /// A peer's program: where `bench/prepare` installs it, or on the path.
 pub(crate) fn peer_program(name: &str) -> PathBuf {
-    let places = [target().join("servers/bin").join(name), Path::new("/usr/sbin").join(name)];
-    places.into_iter().find(|program| program.is_file()).unwrap_or(PathBuf::from(name))
+    let locations = [target().join("servers/bin").join(name), Path::new("/usr/sbin").join(name)];
+    locations.into_iter().find(|program| program.is_file()).unwrap_or(PathBuf::from(name))
 }
 
 /// A script of the checkout, which uses the programs beside this one.

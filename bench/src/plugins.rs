@@ -22,10 +22,10 @@ const MANIFEST: &str = include_str!("../../examples/plugins/echo-plugin/plugin.j
 
 /// The example that repeats what it is asked.
 fn echo() -> Bytes {
-    let place = "guests/wasm32-unknown-unknown/release/echo_plugin.wasm";
+    let location = "guests/wasm32-unknown-unknown/release/echo_plugin.wasm";
     let program = std::env::current_exe().unwrap();
     let found: Option<PathBuf> =
-        program.ancestors().map(|folder| folder.join(place)).find(|path| path.exists());
+        program.ancestors().map(|folder| folder.join(location)).find(|path| path.exists());
     let path = found.expect("run examples/plugins/build first");
     std::fs::read(path).unwrap().into()
 }

@@ -27,7 +27,7 @@ const STALL: Duration = Duration::from_secs(5);
 /// How long clients write large values.
 const LOAD: Duration = Duration::from_secs(10);
 /// How long background work may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Keys of one transaction.
 const BATCH: u64 = 1_000;
 const DELETED_KEYS: u64 = 120_000;
@@ -112,7 +112,7 @@ impl Ground {
     async fn until_below(&self, name: &str, bound: f64) {
         let begun = Instant::now();
         while self.metrics().await.iter().any(|page| metric(page, name) >= bound) {
-            assert!(begun.elapsed() < PATIENCE, "{name} stays at {bound} or above");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "{name} stays at {bound} or above");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }

@@ -50,6 +50,6 @@ fuzz_target!(|input: &[u8]| {
     }
     let _ = inspect(input);
     let mut instance =
-        LOADED.start(Arc::new(Echo), Limits::default()).expect("there is room for one");
+        LOADED.start(Arc::new(Echo), Limits::default()).expect("there is space for one");
     let _ = instance.call("call", input);
 });

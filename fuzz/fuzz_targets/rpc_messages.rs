@@ -94,12 +94,12 @@ fn request(
 ) {
     // Requests of all lengths, and handlers that answer at once or do not.
     let bytes = budget_ms as usize % MAX_UNARY_BODY_BYTES;
-    let has_place = match services.admit(session, call, service, budget_ms, bytes) {
+    let has_slot = match services.admit(session, call, service, budget_ms, bytes) {
         Admission::Run(_) => true,
         Admission::Wait(_) => matches!(services.begin(session, call), Admission::Run(())),
         Admission::Refuse(_) | Admission::Ignore => false,
     };
-    if has_place && call.0 & 1 == 0 && services.keep(session, call) {
+    if has_slot && call.0 & 1 == 0 && services.keep(session, call) {
         services.set_stop(session, call, || {});
     }
 }

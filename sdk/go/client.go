@@ -67,7 +67,7 @@ func send(ctx context.Context, native *object, item any) error {
 	return err
 }
 
-// Send sends a request, as soon as the server has room for it.
+// Send sends a request, as soon as the server has space for it.
 func (u *Upload) Send(ctx context.Context, request any) error { return send(ctx, u.native, request) }
 
 // Finish ends the requests, and decodes the response as Call does.
@@ -102,7 +102,7 @@ func (c *Client) Duplex(ctx context.Context, method string) (*Duplex, error) {
 	return &Duplex{responses, both[0].(*object)}, err
 }
 
-// Send sends a request, as soon as the server has room for it.
+// Send sends a request, as soon as the server has space for it.
 func (d *Duplex) Send(ctx context.Context, request any) error { return send(ctx, d.sender, request) }
 
 // Finish ends the requests. Responses may follow.

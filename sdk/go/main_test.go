@@ -13,7 +13,7 @@ import (
 )
 
 // Waits for something that works have an end, so that a fault does not hang the tests.
-const patience = 30 * time.Second
+const waitTimeout = 30 * time.Second
 
 // folder is for all files of the tests.
 var folder string
@@ -87,7 +87,7 @@ func TestMain(tests *testing.M) {
 
 // within is a context with an end.
 func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -223,12 +223,12 @@ fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
 fn fill(template: &str, values: &[&Expr]) -> Option<Expr> {
     let mut filled =
         Parser::new(&PostgreSqlDialect {}).try_with_sql(template).ok()?.parse_expr().ok()?;
-    let _ = visit_expressions_mut(&mut filled, |place| {
-        if let Expr::Value(literal) = place
+    let _ = visit_expressions_mut(&mut filled, |expression| {
+        if let Expr::Value(literal) = expression
             && let Value::Placeholder(name) = &literal.value
             && let Some((_, value)) = ["$1", "$2"].iter().zip(values).find(|(it, _)| *it == name)
         {
-            *place = (*value).clone();
+            *expression = (*value).clone();
         }
         Continue::<()>(())
     });

@@ -31,14 +31,14 @@ fn cargo(root: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Runs a command; what it said becomes one violation if it fails.
-fn judge(command: &mut Command, place: &str, fix: &str) -> Result<Vec<Violation>, String> {
-    let output = command.output().map_err(|error| format!("cannot run {place}: {error}"))?;
+fn judge(command: &mut Command, location: &str, fix: &str) -> Result<Vec<Violation>, String> {
+    let output = command.output().map_err(|error| format!("cannot run {location}: {error}"))?;
     if output.status.success() {
         return Ok(Vec::new());
     }
     let said =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    Ok(vec![Violation::new(place, said.join("\n"), fix)])
+    Ok(vec![Violation::new(location, said.join("\n"), fix)])
 }
 
 /// `cargo fmt --check` over the workspace.

@@ -16,7 +16,7 @@ use crate::purity::after_test_item;
 use crate::repo::{Repo, TextFile, read};
 use crate::violation::Violation;
 
-const PLACE: &str = "xtask/rules/dependencies.toml";
+const RULES_FILE: &str = "xtask/rules/dependencies.toml";
 
 /// `xtask/rules/dependencies.toml`.
 #[derive(Debug, Deserialize)]
@@ -45,7 +45,7 @@ fn check(
     sources: &[TextFile],
     rules: &Rules,
 ) -> Result<Vec<Violation>, String> {
-    let exceptions = Exceptions::new(PLACE, &rules.exception);
+    let exceptions = Exceptions::new(RULES_FILE, &rules.exception);
     let mut found = Vec::new();
     let mut stated = BTreeSet::new();
     for manifest in manifests {

@@ -24,8 +24,8 @@ fn check(documents: &[TextFile], source: impl Fn(&str) -> Option<String>) -> Vec
                     .map(|strange| format!("{path} has no line like this there: {strange}")),
             };
             if let Some(what) = fault {
-                let place = format!("{}:{line}", document.path);
-                found.push(Violation::new(place, what, "show the source as it is now"));
+                let location = format!("{}:{line}", document.path);
+                found.push(Violation::new(location, what, "show the source as it is now"));
             }
         }
     }
@@ -58,12 +58,12 @@ fn strange_line<'a>(shown: &[&'a str], text: &str) -> Option<&'a str> {
     let mut from = 0;
     for part in shown.split(is_gap).filter(|part| !part.is_empty()) {
         let lines: Vec<&str> = part.iter().map(|line| line.trim()).collect();
-        let place = source.get(from..)?.windows(lines.len()).position(|seen| seen == lines);
-        let Some(place) = place else {
+        let location = source.get(from..)?.windows(lines.len()).position(|seen| seen == lines);
+        let Some(location) = location else {
             let known = |line: &&&str| !source.iter().any(|seen| *seen == line.trim());
             return part.iter().find(known).or(part.first()).copied();
         };
-        from += place + lines.len();
+        from += location + lines.len();
     }
     None
 }
@@ -77,7 +77,10 @@ mod tests {
         let source = |path: &str| {
             (path == "a.rs").then(|| "fn a() {\n    b();\n    c();\n    d();\n}\n".to_owned())
         };
-        check(&documents, source).into_iter().map(|fault| fault.place + " " + &fault.what).collect()
+        check(&documents, source)
+            .into_iter()
+            .map(|fault| fault.location + " " + &fault.what)
+            .collect()
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::repo::{Metadata, Repo};
 use crate::violation::Violation;
 
 const FILE: &str = "layers.toml";
-const PLACE: &str = "xtask/rules/layers.toml";
+const RULES_FILE: &str = "xtask/rules/layers.toml";
 
 /// `xtask/rules/layers.toml`.
 #[derive(Debug, Deserialize)]
@@ -104,11 +104,11 @@ fn linked(metadata: &Metadata, id: &str) -> BTreeSet<String> {
 }
 
 fn check(graph: &Graph, layers: &Layers) -> Vec<Violation> {
-    let exceptions = Exceptions::new(PLACE, &layers.exception);
+    let exceptions = Exceptions::new(RULES_FILE, &layers.exception);
     let mut found = Vec::new();
     for (from, uses) in graph {
         let Some(allowed) = layers.may_use.get(from) else {
-            let fix = format!("give {from} a line in {PLACE}");
+            let fix = format!("give {from} a line in {RULES_FILE}");
             found.push(Violation::new(from, "the crate has no place in the order", fix));
             continue;
         };
@@ -131,7 +131,7 @@ fn check(graph: &Graph, layers: &Layers) -> Vec<Violation> {
     }
     for name in layers.core.crates.iter().filter(|name| !layers.may_use.contains_key(*name)) {
         let what = format!("{name} is a core crate without a place in the order");
-        found.push(Violation::new(PLACE, what, "add it to may_use"));
+        found.push(Violation::new(RULES_FILE, what, "add it to may_use"));
     }
     found.extend(chain_fault(graph, layers.longest_chain));
     found.extend(exceptions.faults());

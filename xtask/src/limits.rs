@@ -49,16 +49,16 @@ fn check(sources: &[TextFile]) -> Result<Vec<Violation>, String> {
     let mut found = Vec::new();
     for file in limit_files(sources) {
         for limit in limits(file)? {
-            let place = format!("{}:{}", file.path, limit.line);
+            let location = format!("{}:{}", file.path, limit.line);
             if limit.about.is_empty() {
                 let what = format!("{} does not say what it bounds", limit.name);
-                found.push(Violation::new(place, what, "say it, with the cost at worst"));
+                found.push(Violation::new(location, what, "say it, with the cost at worst"));
             } else if file.path == SHARED {
                 let users = users(sources, &limit.name)?;
                 if let [user] = &Vec::from_iter(users)[..] {
                     let what = format!("only {user} uses {}", limit.name);
                     let fix = format!("move it to {user}/src/limits.rs");
-                    found.push(Violation::new(place, what, fix));
+                    found.push(Violation::new(location, what, fix));
                 }
             }
         }

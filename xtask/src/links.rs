@@ -42,9 +42,9 @@ fn check(documents: &[TextFile], exists: impl Fn(&Path) -> bool) -> Vec<Violatio
                     .map(|_| format!("{} has no heading #{anchor}", path.display())),
             };
             if let Some(fault) = fault {
-                let place = format!("{}:{line}", document.path);
+                let location = format!("{}:{line}", document.path);
                 let what = format!("the link to {target} is dead: {fault}");
-                found.push(Violation::new(place, what, "correct or remove it"));
+                found.push(Violation::new(location, what, "correct or remove it"));
             }
         }
     }
@@ -121,7 +121,10 @@ mod tests {
         let exists = |path: &Path| {
             ["docs/a.md", "README.md", "crates"].iter().any(|known| path == Path::new(known))
         };
-        check(&documents, exists).into_iter().map(|fault| fault.place + " " + &fault.what).collect()
+        check(&documents, exists)
+            .into_iter()
+            .map(|fault| fault.location + " " + &fault.what)
+            .collect()
     }
 
     #[test]

@@ -30,13 +30,13 @@ pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
     let mut found = Vec::new();
     for package in repo.members() {
         let path = &package.manifest_path;
-        let place = path.strip_prefix(&repo.root).unwrap_or(path);
-        found.extend(manifest(place, &read(path)?)?);
-        found.extend(integration_tests(place, package));
-        let folder = place.parent().unwrap_or(place).join("src");
+        let location = path.strip_prefix(&repo.root).unwrap_or(path);
+        found.extend(manifest(location, &read(path)?)?);
+        found.extend(integration_tests(location, package));
+        let folder = location.parent().unwrap_or(location).join("src");
         let sources = repo.sources.iter().filter(|file| Path::new(&file.path).starts_with(&folder));
-        found.extend(unit_tests(place, package, sources.clone()));
-        found.extend(doc_tests(place, package, sources));
+        found.extend(unit_tests(location, package, sources.clone()));
+        found.extend(doc_tests(location, package, sources));
     }
     Ok(found)
 }
@@ -54,17 +54,17 @@ pub(crate) fn dependencies(manifest: &Table) -> Vec<(&'static str, &String, &Val
     all
 }
 
-fn manifest(place: &Path, text: &str) -> Result<Vec<Violation>, String> {
-    let place = place.display().to_string();
-    let manifest: Table = text.parse().map_err(|error| format!("{place}: {error}"))?;
+fn manifest(location: &Path, text: &str) -> Result<Vec<Violation>, String> {
+    let location = location.display().to_string();
+    let manifest: Table = text.parse().map_err(|error| format!("{location}: {error}"))?;
     let mut found = Vec::new();
     let is_inherited = |value: Option<&Value>| {
         value.and_then(|value| value.get("workspace")).and_then(Value::as_bool) == Some(true)
     };
-    let is_own = OWN_LINTS.iter().any(|path| place.ends_with(path));
+    let is_own = OWN_LINTS.iter().any(|path| location.ends_with(path));
     if !is_own && !is_inherited(manifest.get("lints")) {
         let fix = "add [lints] workspace = true";
-        found.push(Violation::new(&place, "the crate does not take the workspace's lints", fix));
+        found.push(Violation::new(&location, "the crate does not take the workspace's lints", fix));
     }
     for (_, name, value) in dependencies(&manifest) {
         let what = match (is_inherited(Some(value)), value.get("features")) {
@@ -75,12 +75,12 @@ fn manifest(place: &Path, text: &str) -> Result<Vec<Violation>, String> {
             (false, _) => format!("{name} has a version of its own: {value}"),
         };
         let fix = format!("state it in the root manifest and write {name}.workspace = true");
-        found.push(Violation::new(&place, what, fix));
+        found.push(Violation::new(&location, what, fix));
     }
     Ok(found)
 }
 
-fn integration_tests(place: &Path, package: &Package) -> Vec<Violation> {
+fn integration_tests(location: &Path, package: &Package) -> Vec<Violation> {
     let is_test = |kinds: &[String]| kinds.iter().any(|kind| kind == "test");
     let tests = package.targets.iter().filter(|target| is_test(&target.kind));
     // What counts allocations has an allocator of its own.
@@ -89,14 +89,14 @@ fn integration_tests(place: &Path, package: &Package) -> Vec<Violation> {
         .map(|target| {
             let what = format!("{} is an integration binary beside tests/it", target.name);
             let fix = "make it a module of tests/it/main.rs: every binary links the crate again";
-            Violation::new(place.display().to_string(), what, fix)
+            Violation::new(location.display().to_string(), what, fix)
         })
         .collect()
 }
 
 /// Unit tests must run, and a crate without any is not compiled a second time for them.
 fn unit_tests<'a>(
-    place: &Path,
+    location: &Path,
     package: &Package,
     mut sources: impl Iterator<Item = &'a TextFile>,
 ) -> Option<Violation> {
@@ -106,12 +106,16 @@ fn unit_tests<'a>(
         (false, true) => ("the unit tests of the crate do not run", "remove test = false"),
         (true, true) | (false, false) => return None,
     };
-    Some(Violation::new(place.display().to_string(), what, format!("{fix} below [lib] or [[bin]]")))
+    Some(Violation::new(
+        location.display().to_string(),
+        what,
+        format!("{fix} below [lib] or [[bin]]"),
+    ))
 }
 
 /// Examples in a library's documents must run, and a library without any says so.
 fn doc_tests<'a>(
-    place: &Path,
+    location: &Path,
     package: &Package,
     mut sources: impl Iterator<Item = &'a TextFile>,
 ) -> Option<Violation> {
@@ -122,7 +126,7 @@ fn doc_tests<'a>(
         (false, true) => ("examples of the library do not run", "remove doctest = false"),
         _ => return None,
     };
-    Some(Violation::new(place.display().to_string(), what, format!("{fix} below [lib]")))
+    Some(Violation::new(location.display().to_string(), what, format!("{fix} below [lib]")))
 }
 
 /// Whether a doc comment has a block of Rust.

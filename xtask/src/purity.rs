@@ -56,18 +56,18 @@ fn check(file: &TextFile, rules: &Rules) -> Result<Vec<Violation>, String> {
     let mut found = Vec::new();
     for (segments, line) in paths {
         let path = segments.join("::");
-        let place = || format!("{}:{line}", file.path);
+        let location = || format!("{}:{line}", file.path);
         for rule in &rules.path {
             let below = path.strip_prefix(&rule.path);
             if below.is_some_and(|below| below.is_empty() || below.starts_with("::")) {
                 let what = format!("a core crate names {path}");
-                found.push(Violation::new(place(), what, format!("use {}", rule.instead)));
+                found.push(Violation::new(location(), what, format!("use {}", rule.instead)));
             }
         }
         for rule in &rules.name {
             if segments.contains(&rule.name) {
                 let what = format!("a core crate names {}", rule.name);
-                found.push(Violation::new(place(), what, format!("use {}", rule.instead)));
+                found.push(Violation::new(location(), what, format!("use {}", rule.instead)));
             }
         }
     }
@@ -176,7 +176,7 @@ mod tests {
         let rules: Rules = toml::from_str(include_str!("../rules/purity.toml")).unwrap();
         let file = TextFile { path: "src/a.rs".into(), text: text.into() };
         let found = check(&file, &rules).unwrap();
-        found.into_iter().map(|fault| format!("{} {}", fault.place, fault.what)).collect()
+        found.into_iter().map(|fault| format!("{} {}", fault.location, fault.what)).collect()
     }
 
     #[test]

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn test_files_are_recognised_by_their_place() {
+    fn test_files_are_recognised_by_their_location() {
         let is_test = |path: &str| TextFile { path: path.into(), text: String::new() }.is_test();
         assert!(is_test("crates/net/base/wire/tests/it/main.rs"));
         assert!(is_test("crates/net/base/crypto/src/noise/tests.rs"));

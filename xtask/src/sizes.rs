@@ -38,10 +38,10 @@ fn check(files: &[TextFile], rules: &Rules) -> Result<Vec<Violation>, String> {
             if function.lines > rules.function_lines
                 && !exceptions.allow(&format!("{} {}", file.path, function.name))
             {
-                let place = format!("{}:{}", file.path, function.line);
+                let location = format!("{}:{}", file.path, function.line);
                 let Function { name, lines, .. } = function;
                 let what = format!("fn {name} has {lines} lines, at most {}", rules.function_lines);
-                found.push(Violation::new(place, what, "give its parts names of their own"));
+                found.push(Violation::new(location, what, "give its parts names of their own"));
             }
         }
     }
@@ -124,7 +124,7 @@ mod tests {
         let rules: Rules = toml::from_str(rules).unwrap();
         let file = TextFile { path: path.into(), text: text.into() };
         let found = check(&[file], &rules).unwrap();
-        found.into_iter().map(|fault| format!("{} {}", fault.place, fault.what)).collect()
+        found.into_iter().map(|fault| format!("{} {}", fault.location, fault.what)).collect()
     }
 
     const SMALL: &str = "file_lines = 12\nfunction_lines = 3\n";

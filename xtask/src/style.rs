@@ -26,14 +26,14 @@ fn check(file: &TextFile) -> Result<Vec<Violation>, String> {
 fn visit(path: &str, stream: TokenStream, found: &mut Vec<Violation>) {
     let tokens: Vec<_> = stream.into_iter().collect();
     for (index, token) in tokens.iter().enumerate() {
-        let place = || format!("{path}:{}", token.span().start().line);
+        let location = || format!("{path}:{}", token.span().start().line);
         if binds_tuple(&tokens[index..]) {
             let fix = "write one `let` for each value";
-            found.push(Violation::new(place(), "one `let` binds several values", fix));
+            found.push(Violation::new(location(), "one `let` binds several values", fix));
         }
         let TokenTree::Group(group) = token else { continue };
         if has_arm(group, "true") && has_arm(group, "false") {
-            found.push(Violation::new(place(), "a `match` tests a `bool`", "write `if`"));
+            found.push(Violation::new(location(), "a `match` tests a `bool`", "write `if`"));
         }
         visit(path, group.stream(), found);
     }

@@ -41,9 +41,9 @@ fn wide_comments(file: &TextFile) -> impl Iterator<Item = Violation> {
         line.trim_start().starts_with("//") && line.chars().count() > MAX_COMMENT_WIDTH
     });
     wide.map(|(number, _)| {
-        let place = format!("{}:{number}", file.path);
+        let location = format!("{}:{number}", file.path);
         let what = format!("the comment is wider than {MAX_COMMENT_WIDTH} characters");
-        Violation::new(place, what, "wrap it")
+        Violation::new(location, what, "wrap it")
     })
 }
 
@@ -63,9 +63,9 @@ fn words(files: &[TextFile], rules: &Rules) -> Vec<Violation> {
         for (number, line) in (1..).zip(file.text.lines()) {
             for word in rules.word.iter().filter(|word| contains(line, word)) {
                 if !exceptions.allow(&format!("{} {}", file.path, word.text)) {
-                    let place = format!("{}:{number}", file.path);
+                    let location = format!("{}:{number}", file.path);
                     let what = format!("it says \"{}\"", word.text);
-                    found.push(Violation::new(place, what, &word.instead));
+                    found.push(Violation::new(location, what, &word.instead));
                 }
             }
         }
@@ -109,7 +109,7 @@ mod tests {
             let text = format!("//! Doc.\nfn f() {{ {}(x) }} // {}", word.text, word.text);
             let found = words(&[file(text)], &rules(""));
             assert_eq!(found.len(), 1, "{}", word.text);
-            assert_eq!(found[0].place, "src/a.rs:2");
+            assert_eq!(found[0].location, "src/a.rs:2");
         }
     }
 
@@ -140,7 +140,7 @@ mod tests {
         let wide = "x".repeat(MAX_COMMENT_WIDTH);
         let found: Vec<_> = wide_comments(&file(format!("let {wide};\n    /// {wide}"))).collect();
         assert_eq!(found.len(), 1);
-        assert_eq!(found[0].place, "src/a.rs:2");
+        assert_eq!(found[0].location, "src/a.rs:2");
     }
 
     #[test]

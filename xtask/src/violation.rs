@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Violation {
     /// A path, with its line where there is one, or a crate.
-    pub(crate) place: String,
+    pub(crate) location: String,
     /// What is wrong.
     pub(crate) what: String,
     /// What to do.
@@ -15,17 +15,17 @@ pub(crate) struct Violation {
 
 impl Violation {
     pub(crate) fn new(
-        place: impl Into<String>,
+        location: impl Into<String>,
         what: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        Self { place: place.into(), what: what.into(), fix: fix.into() }
+        Self { location: location.into(), what: what.into(), fix: fix.into() }
     }
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "  {}: {}", self.place, self.what)?;
+        write!(f, "  {}: {}", self.location, self.what)?;
         if self.fix.is_empty() { Ok(()) } else { write!(f, "\n      fix: {}", self.fix) }
     }
 }

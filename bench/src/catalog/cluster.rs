@@ -124,7 +124,7 @@ pub(super) const COORDINATION: &[Measurement] = &[
     },
 ];
 
-pub(super) const DOORS: &[Measurement] = &[
+pub(super) const APIS: &[Measurement] = &[
     Measurement {
         name: "etcd-write-64",
         about: "writes of 64 etcd clients",

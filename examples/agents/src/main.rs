@@ -123,10 +123,10 @@ async fn work(tools: &MeshTools, call: &Value, hosts: &mut Vec<(String, Host)>) 
 
 async fn agent() -> Result<()> {
     let node = node(1)?;
-    let place = format!("{}@{}", node.entity_id(), node.local_addr());
+    let address = format!("{}@{}", node.entity_id(), node.local_addr());
     let mut hosts = Vec::new();
     for seed in [2, 3] {
-        hosts.push((format!("host {seed} "), Host::start(seed, &place)?));
+        hosts.push((format!("host {seed} "), Host::start(seed, &address)?));
     }
     while node.providers("tools.call").len() < hosts.len() {
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -33,10 +33,10 @@ fn bind(seed: u8) -> Result<MeshNode> {
 /// Writes files of up to 8 KiB, each of them different.
 fn fill(folder: &Path) -> Result<()> {
     for number in 0..FILES {
-        let place = folder.join(format!("{:02}", number % 100));
-        fs::create_dir_all(&place)?;
+        let location = folder.join(format!("{:02}", number % 100));
+        fs::create_dir_all(&location)?;
         let line = format!("line of file {number}\n");
-        fs::write(place.join(format!("{number}.txt")), line.repeat(number % 400))?;
+        fs::write(location.join(format!("{number}.txt")), line.repeat(number % 400))?;
     }
     Ok(())
 }

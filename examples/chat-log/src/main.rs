@@ -42,8 +42,8 @@ async fn friend(name: &str, seed: u8, folder: &Path, known: &[&str]) -> Result<(
     let identity = EntityKeypair::from_seed([seed; 32]);
     let config = MeshConfig::new(identity, secret, SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0));
     let node = MeshNode::bind(MeshConfig { discovers: true, ..config })?;
-    for place in known {
-        let (entity, addr) = place.split_once('@').ok_or("no place")?;
+    for address in known {
+        let (entity, addr) = address.split_once('@').ok_or("no address")?;
         let entity: EntityId = entity.parse().map_err(|_| "no identity")?;
         node.connect(&PeerAddr::direct(entity, addr.parse()?)).await?;
     }
@@ -80,7 +80,7 @@ async fn friend(name: &str, seed: u8, folder: &Path, known: &[&str]) -> Result<(
 struct Friend {
     process: Child,
     answers: Lines<BufReader<ChildStdout>>,
-    place: String,
+    address: String,
 }
 
 impl Friend {
@@ -90,8 +90,8 @@ impl Friend {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn()?;
         let answers = BufReader::new(process.stdout.take().ok_or("no output")?).lines();
-        let mut friend = Self { process, answers, place: String::new() };
-        friend.place = friend.answer().await?;
+        let mut friend = Self { process, answers, address: String::new() };
+        friend.address = friend.answer().await?;
         if !first.is_empty() {
             friend.tell(first).await?;
         }
@@ -100,7 +100,7 @@ impl Friend {
 
     /// The node id, by which a log names its replicas.
     fn node(&self) -> Option<NodeId> {
-        let entity: EntityId = self.place.split_once('@')?.0.parse().ok()?;
+        let entity: EntityId = self.address.split_once('@')?.0.parse().ok()?;
         Some(entity.node_id())
     }
 
@@ -127,10 +127,10 @@ impl Friend {
 
 async fn run(folder: PathBuf) -> Result<()> {
     let mut friends = Vec::new();
-    let mut places = Vec::new();
+    let mut addresses = Vec::new();
     for at in [0, 1, 2] {
-        let friend = Friend::start(at, &folder, &places, "").await?;
-        places.push(friend.place.clone());
+        let friend = Friend::start(at, &folder, &addresses, "").await?;
+        addresses.push(friend.address.clone());
         friends.push(friend);
     }
     friends[0].tell("create").await?;
@@ -140,7 +140,7 @@ async fn run(folder: PathBuf) -> Result<()> {
         friends[at].tell("hello").await?;
     }
 
-    let leader = leader(&friends[0].place).await?;
+    let leader = leader(&friends[0].address).await?;
     let leader = friends.iter().position(|friend| friend.node() == Some(leader));
     let leader = leader.ok_or("none of the three leads")?;
     println!("killing {}, whose process leads the log", NAMES[leader]);
@@ -153,8 +153,8 @@ async fn run(folder: PathBuf) -> Result<()> {
     println!("the chat went on after {:.1} s", killed.elapsed().as_secs_f64());
     friends[other].tell("yes, it works without").await?;
 
-    places.remove(leader);
-    friends[leader] = Friend::start(leader, &folder, &places, "open").await?;
+    addresses.remove(leader);
+    friends[leader] = Friend::start(leader, &folder, &addresses, "open").await?;
     friends[leader].tell("I am back").await?;
 
     let chat = friends[0].chat().await?;
@@ -171,11 +171,11 @@ async fn run(folder: PathBuf) -> Result<()> {
 }
 
 /// The node that leads the log, as another node of the mesh sees it.
-async fn leader(place: &str) -> Result<NodeId> {
+async fn leader(address: &str) -> Result<NodeId> {
     let secret = MeshSecret::from_cookie("the example's secret");
     let bind = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
     let node = MeshNode::bind(MeshConfig::new(EntityKeypair::from_seed([9; 32]), secret, bind))?;
-    let (entity, addr) = place.split_once('@').ok_or("no place")?;
+    let (entity, addr) = address.split_once('@').ok_or("no address")?;
     let entity = entity.parse().map_err(|_| "no identity")?;
     let gate = node.connect(&PeerAddr::direct(entity, addr.parse()?)).await?;
     let status = net_redex::Logs::through(&node, gate).status(CHAT).await?;

@@ -38,8 +38,8 @@ async fn join(seed: u8, known: &[&str]) -> Result<MeshNode> {
     let identity = EntityKeypair::from_seed([seed; 32]);
     let config = MeshConfig::new(identity, secret, SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0));
     let node = MeshNode::bind(MeshConfig { discovers: true, ..config })?;
-    for place in known {
-        let (entity, addr) = place.split_once('@').ok_or("no place")?;
+    for address in known {
+        let (entity, addr) = address.split_once('@').ok_or("no address")?;
         let entity: EntityId = entity.parse().map_err(|_| "no identity")?;
         node.connect(&PeerAddr::direct(entity, addr.parse()?)).await?;
     }
@@ -64,7 +64,7 @@ async fn host(seed: u8, folder: &Path, known: &[&str]) -> Result<()> {
 /// A host's process, which ends with this one.
 struct Host {
     process: Child,
-    place: String,
+    address: String,
     node: NodeId,
 }
 
@@ -74,10 +74,10 @@ impl Host {
         command.arg(seed.to_string()).arg(folder.join(seed.to_string())).args(known);
         let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let output = process.stdout.take().ok_or("no output")?;
-        let place = BufReader::new(output).lines().next_line().await?.ok_or("a host ended")?;
+        let address = BufReader::new(output).lines().next_line().await?.ok_or("a host ended")?;
         let entity: EntityId =
-            place.split('@').next().ok_or("no place")?.parse().map_err(|_| "no identity")?;
-        Ok(Self { process, node: entity.node_id(), place })
+            address.split('@').next().ok_or("no address")?.parse().map_err(|_| "no identity")?;
+        Ok(Self { process, node: entity.node_id(), address })
     }
 }
 
@@ -141,15 +141,15 @@ async fn check_history(logs: &Logs) -> Result<u64> {
 
 async fn run(folder: &Path) -> Result<()> {
     let mut hosts = Vec::new();
-    let mut places = Vec::new();
+    let mut addresses = Vec::new();
     for seed in 1..=3 {
-        let host = Host::start(seed, folder, &places).await?;
-        places.push(host.place.clone());
+        let host = Host::start(seed, folder, &addresses).await?;
+        addresses.push(host.address.clone());
         hosts.push(host);
     }
     println!("started three nodes: {}, {}, {}", hosts[0].node, hosts[1].node, hosts[2].node);
-    let places: Vec<&str> = places.iter().map(String::as_str).collect();
-    let node = join(9, &places).await?;
+    let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+    let node = join(9, &addresses).await?;
     let logs = Logs::new(&node);
     for name in ["clicks", "totals"] {
         logs.open_or_create(name, Settings::replicas(3)).await?;

@@ -107,13 +107,13 @@ impl net_sdk::Function for Function {
             let number = call.0;
             // The threads of the runtime write files for the node: handlers that wait for that must not fill
             // them.
-            let place = RUNNING.try_acquire().map_err(|_| {
+            let permit = RUNNING.try_acquire().map_err(|_| {
                 let message = "the program answers as many calls as it can already";
                 Error::new(ErrorKind::Unavailable, message)
             })?;
             let thread = std::thread::Builder::new().name("net-mesh-call".to_owned());
             let started = thread.spawn(move || {
-                let _place = place;
+                let _permit = permit;
                 let request = c_text(&String::from_utf8_lossy(&request));
                 let caller = c_text(&caller);
                 if let Some(function) = handler.function {

@@ -22,7 +22,7 @@ static void fail(int line, const char *what) {
     CHECK((call) == (expected) && net_last_error().status == (expected) && *net_last_error().message)
 
 /* Waits for something that works have an end. */
-enum { PATIENCE = 30000 };
+enum { WAIT_TIMEOUT = 30000 };
 
 static net_status publish(net_handle node, const char *channel, const char *text) {
     return net_publish(node, channel, text, strlen(text), NULL);
@@ -47,13 +47,13 @@ static void events(net_handle a, net_handle b) {
     OK(net_publish(a, "news/today", "warm", 4, &subscribers));
     CHECK(subscribers == 1);
     OK(net_publish(a, "news/today", NULL, 0, NULL));
-    OK(net_next_event(stream, PATIENCE, &event));
+    OK(net_next_event(stream, WAIT_TIMEOUT, &event));
     CHECK(!strcmp(event.channel, "news/today") && !strcmp(event.data.data, "warm") && event.data.len == 4);
     CHECK(!strcmp(event.publisher, identity) && event.sequence == 0 && event.lost == 0);
     net_event_free(&event);
     net_event_free(&event);
     CHECK(!event.channel && !event.data.data);
-    OK(net_next_event(stream, PATIENCE, &event));
+    OK(net_next_event(stream, WAIT_TIMEOUT, &event));
     CHECK(event.data.data && event.data.len == 0 && event.sequence == 1);
     net_event_free(&event);
     net_text_free(&identity);
@@ -143,16 +143,16 @@ static void keys(void) {
     CHECK(did && holds(cluster, "c/a", "3"));
 
     OK(net_scan(cluster, "c/", &entries));
-    OK(net_next_entry(entries, PATIENCE, &entry));
+    OK(net_next_entry(entries, WAIT_TIMEOUT, &entry));
     CHECK(!strcmp(entry.key, "c/a") && entry.change == NET_SET);
     net_entry_free(&entry);
-    OK(net_next_entry(entries, PATIENCE, &entry));
+    OK(net_next_entry(entries, WAIT_TIMEOUT, &entry));
     net_entry_free(&entry);
-    CHECK(net_next_entry(entries, PATIENCE, &entry) == NET_END);
+    CHECK(net_next_entry(entries, WAIT_TIMEOUT, &entry) == NET_END);
     OK(net_free(entries));
 
     OK(net_watch(cluster, "c/", revision, &changes));
-    OK(net_next_entry(changes, PATIENCE, &entry));
+    OK(net_next_entry(changes, WAIT_TIMEOUT, &entry));
     CHECK(!strcmp(entry.value.data, "1") && entry.revision == revision);
     net_entry_free(&entry);
     OK(net_close(changes));
@@ -160,7 +160,7 @@ static void keys(void) {
     FAILS(NET_TIMED_OUT, net_next_entry(changes, 50, &entry));
     OK(net_delete(cluster, "c/a", &did));
     CHECK(did);
-    OK(net_next_entry(changes, PATIENCE, &entry));
+    OK(net_next_entry(changes, WAIT_TIMEOUT, &entry));
     CHECK(entry.change == NET_DELETED && !entry.value.data && !strcmp(entry.key, "c/a"));
     net_entry_free(&entry);
     OK(net_delete(cluster, "c/a", &did));
@@ -172,11 +172,11 @@ static void keys(void) {
     FAILS(NET_TIMED_OUT, net_lock(cluster, "deploy", -1, 0, &other));
     OK(net_close(lock));
     FAILS(NET_CLOSED, net_lock_check(lock));
-    OK(net_lock(cluster, "deploy", 5000, PATIENCE, &lock));
+    OK(net_lock(cluster, "deploy", 5000, WAIT_TIMEOUT, &lock));
     OK(net_close(lock));
     OK(net_close(cluster));
     FAILS(NET_CLOSED, net_get(cluster, "c/a", &entry));
-    CHECK(net_next_entry(changes, PATIENCE, &entry) == NET_END);
+    CHECK(net_next_entry(changes, WAIT_TIMEOUT, &entry) == NET_END);
     OK(net_close(changes));
 }
 
@@ -209,7 +209,7 @@ static void operations(net_handle a, net_handle b) {
     CHECK(result.len == 18 && !memcmp(result.data, "\xc7\x0f\x02", 3) && !strcmp(result.data + 11, "Service"));
     net_bytes_free(&result);
     CHECK(net_begin(queue, 4, b, "call", call, sizeof call - 1, &result) == NET_PENDING);
-    OK(net_queue_next(queue, PATIENCE, &result));
+    OK(net_queue_next(queue, WAIT_TIMEOUT, &result));
     /* [2, 7, handle of the call, [request, caller]]: the handle is a small number, or has 8 bytes. */
     CHECK(!memcmp(result.data, "\x94\x02\x07", 3));
     net_handle handle = (unsigned char)result.data[3];
@@ -220,7 +220,7 @@ static void operations(net_handle a, net_handle b) {
     net_bytes_free(&result);
     OK(net_answer(handle, "\xa2""42", 3));
     FAILS(NET_CLOSED, net_answer(handle, "\xa2""42", 3));
-    OK(net_queue_next(queue, PATIENCE, &result));
+    OK(net_queue_next(queue, WAIT_TIMEOUT, &result));
     /* [0, 4, JSON "42"] */
     CHECK(result.len == 8 && !memcmp(result.data, "\x93\x00\x04\xc7\x02\x01""42", 8));
     net_bytes_free(&result);
@@ -296,7 +296,7 @@ int main(void) {
     FAILS(NET_CLOSED, net_close(a));
     FAILS(NET_CLOSED, net_free(a));
     FAILS(NET_CLOSED, publish(a, "news/today", "late"));
-    CHECK(net_next_event(stream, PATIENCE, &event) == NET_END);
+    CHECK(net_next_event(stream, WAIT_TIMEOUT, &event) == NET_END);
     /* The process ends with a node that is open, and with a stream. */
     OK(net_subscribe(b, "news/", &stream));
     printf("%d failures\n", failures);

@@ -34,7 +34,7 @@ impl Executor {
 /// something with `cancel()`. It must not wait. It runs on this event loop, or on a thread of its own.
 #[pyclass(frozen, module = "net_mesh._native")]
 pub(crate) struct Function {
-    place: Executor,
+    executor: Executor,
     answer: Arc<Py<PyAny>>,
 }
 
@@ -42,12 +42,12 @@ pub(crate) struct Function {
 impl Function {
     #[new]
     fn new(py: Python<'_>, answer: Py<PyAny>, on_event_loop: bool) -> PyResult<Self> {
-        let place = if on_event_loop {
+        let executor = if on_event_loop {
             Executor::Loop(Inbox::current(py)?.1)
         } else {
             Executor::Thread(Courier::current()?)
         };
-        Ok(Self { place, answer: Arc::new(answer) })
+        Ok(Self { executor, answer: Arc::new(answer) })
     }
 }
 
@@ -80,7 +80,7 @@ type Task = Arc<Mutex<Option<Py<PyAny>>>>;
 
 /// Cancels a function when its call ends without a result.
 struct Running {
-    place: Executor,
+    executor: Executor,
     task: Task,
     is_answered: bool,
 }
@@ -92,7 +92,7 @@ impl Drop for Running {
         }
         let task = self.task.clone();
         // It comes after the job that starts the function.
-        self.place.send(move |py| {
+        self.executor.send(move |py| {
             let task = task.lock().unwrap_or_else(PoisonError::into_inner).take();
             if let Some(Err(error)) = task.map(|task| task.call_method0(py, "cancel")) {
                 error.write_unraisable(py, None);
@@ -117,12 +117,12 @@ fn begin(
 impl net_sdk::Function for Function {
     fn call(&self, arguments: Vec<Value>) -> Work {
         let (sender, result) = oneshot::channel();
-        let place = self.place.clone();
+        let executor = self.executor.clone();
         let answer = self.answer.clone();
         Box::pin(async move {
             let task = Task::default();
             let started = task.clone();
-            place.send(move |py| {
+            executor.send(move |py| {
                 match begin(py, &answer, Reply(Mutex::new(Some(sender))), arguments) {
                     Ok(begun) => {
                         *started.lock().unwrap_or_else(PoisonError::into_inner) = Some(begun);
@@ -130,7 +130,7 @@ impl net_sdk::Function for Function {
                     Err(error) => error.write_unraisable(py, Some(answer.bind(py))),
                 }
             });
-            let mut running = Running { place, task, is_answered: false };
+            let mut running = Running { executor, task, is_answered: false };
             let result = result.await;
             running.is_answered = result.is_ok();
             result.unwrap_or_else(|_| {

@@ -22,7 +22,7 @@ os.environ["HOME"] = FOLDER.name
 for variable in ("ASPEN_TICKET", "ASPEN_TOKEN", "ASPEN_CONTEXT", "XDG_CONFIG_HOME"):
     os.environ.pop(variable, None)
 # Waits for something that works have an end, so that a fault does not hang the tests.
-PATIENCE = 30
+WAIT_TIMEOUT = 30
 
 
 def new_mesh(test: unittest.TestCase) -> None:
@@ -35,7 +35,7 @@ def new_mesh(test: unittest.TestCase) -> None:
 
 def until(look):
     """Repeats something until it gives a result."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + WAIT_TIMEOUT
     while not (found := look()):
         assert time.monotonic() < end, "nothing happened"
         time.sleep(0.05)
@@ -72,7 +72,7 @@ class Program:
 def python(text: str) -> "subprocess.CompletedProcess[str]":
     """Runs a program of Python to its end."""
     command = [sys.executable, "-W", "error", "-c", text]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+    return subprocess.run(command, capture_output=True, text=True, timeout=WAIT_TIMEOUT)
 
 
 class MeshTest(unittest.IsolatedAsyncioTestCase):
@@ -80,7 +80,7 @@ class MeshTest(unittest.IsolatedAsyncioTestCase):
 
     def be_patient(self) -> None:
         """The loop runs in debug mode, which makes bursts of calls slow."""
-        asyncio.get_running_loop().slow_callback_duration = PATIENCE
+        asyncio.get_running_loop().slow_callback_duration = WAIT_TIMEOUT
 
     async def asyncSetUp(self) -> None:
         self.be_patient()
@@ -98,4 +98,4 @@ class MeshTest(unittest.IsolatedAsyncioTestCase):
         return entered
 
     async def soon(self, awaitable):
-        return await asyncio.wait_for(awaitable, PATIENCE)
+        return await asyncio.wait_for(awaitable, WAIT_TIMEOUT)

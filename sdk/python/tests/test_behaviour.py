@@ -15,7 +15,7 @@ import net_mesh
 import net_mesh.blocking
 from net_mesh import _native
 from net_mesh._json import encode
-from nodes import FOLDER, PATIENCE, Program, new_mesh, program
+from nodes import FOLDER, WAIT_TIMEOUT, Program, new_mesh, program
 
 VECTORS = Path(__file__).parents[2] / "vectors"
 CASES = json.loads((VECTORS / "behaviour.json").read_text())
@@ -198,7 +198,7 @@ def is_same(expected, found):
 class AsyncSteps(Steps):
     async def wait(self, awaitable):
         is_ready = not (asyncio.isfuture(awaitable) or hasattr(awaitable, "__await__"))
-        return awaitable if is_ready else await asyncio.wait_for(awaitable, PATIENCE)
+        return awaitable if is_ready else await asyncio.wait_for(awaitable, WAIT_TIMEOUT)
 
     async def start(self, name):
         storage = os.path.join(self.folder, "..", "storage") if name == "a" else None
@@ -242,7 +242,7 @@ class AsyncSteps(Steps):
 
     async def run_step(self, step):
         if os.environ.get("TIMES"): print(round(time.monotonic(),2), step)
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + WAIT_TIMEOUT
         while True:
             try:
                 result = await self.step(step)
@@ -308,7 +308,7 @@ class BlockingSteps(Steps):
             return time.sleep(0.1)
         if "finish" in step:
             thread, done = self.known[step["finish"]]
-            thread.join(PATIENCE)
+            thread.join(WAIT_TIMEOUT)
             result, error = done[0]
             if error is not None:
                 raise error
@@ -316,7 +316,7 @@ class BlockingSteps(Steps):
         return self.begin(step["do"], step)
 
     def run_step(self, step):
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + WAIT_TIMEOUT
         while True:
             try:
                 result = self.step(step)
@@ -365,11 +365,11 @@ class Behaviour(unittest.IsolatedAsyncioTestCase):
         shutil.rmtree(os.path.dirname(folder))
 
     async def test_with_asyncio(self):
-        asyncio.get_running_loop().slow_callback_duration = PATIENCE
+        asyncio.get_running_loop().slow_callback_duration = WAIT_TIMEOUT
         await self.all_cases(AsyncSteps(net_mesh, Functions(True), ""))
 
     async def test_without_asyncio_and_all_operations_together(self):
-        asyncio.get_running_loop().slow_callback_duration = PATIENCE
+        asyncio.get_running_loop().slow_callback_duration = WAIT_TIMEOUT
         await self.all_cases(BlockingSteps(net_mesh.blocking, Functions(False), ""))
         classes = json.loads((VECTORS / "surface.json").read_text())["classes"]
         everything = {f"{name}.{operation}" for name, operations in classes.items() for operation in operations}

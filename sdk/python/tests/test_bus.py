@@ -6,7 +6,7 @@ import unittest
 
 import net_mesh
 from net_mesh.blocking import Bus
-from nodes import FOLDER, PATIENCE, Program, program
+from nodes import FOLDER, WAIT_TIMEOUT, Program, program
 
 
 def free_port() -> str:
@@ -58,7 +58,7 @@ class Servers(unittest.TestCase):
         # The server returns without its data.
         with start():
             bus.ingest("refused")
-            bus.flush(timeout=PATIENCE)
+            bus.flush(timeout=WAIT_TIMEOUT)
             self.assertIn("lost data", bus.stats()["last_loss"])
             bus.accept_loss()
             bus.ingest("again")

@@ -16,7 +16,7 @@ from pathlib import Path
 import net_mesh
 import net_mesh.blocking
 from net_mesh import JobContext, JobFailed, Worker
-from nodes import PATIENCE, MeshTest, Program, program, python
+from nodes import WAIT_TIMEOUT, MeshTest, Program, program, python
 
 SDK = Path(__file__).parents[2]
 EXAMPLE = str(SDK / "examples/worker.py")
@@ -67,7 +67,7 @@ class JobTest(MeshTest):
 
     async def failure(self, job):
         with self.assertRaises(JobFailed) as failed:
-            await job.result(timeout=PATIENCE)
+            await job.result(timeout=WAIT_TIMEOUT)
         return failed.exception
 
     async def logged(self, job, text):
@@ -89,14 +89,14 @@ class Functions(JobTest):
         worker = self.process(EXAMPLE)
         with net_mesh.blocking.Cluster.connect() as cluster:
             job = cluster.jobs.submit("resize", {"width": 200})
-            self.assertEqual(job.result(timeout=PATIENCE), {"width": 200, "height": 150})
+            self.assertEqual(job.result(timeout=WAIT_TIMEOUT), {"width": 200, "height": 150})
             self.assertEqual(job.logs(), "resizing to 200\n")
             with self.assertRaisesRegex(JobFailed, "DoNotRetry: the width must be positive") as failed:
-                cluster.jobs.submit("resize", {"width": 0}).result(timeout=PATIENCE)
+                cluster.jobs.submit("resize", {"width": 0}).result(timeout=WAIT_TIMEOUT)
             self.assertEqual(failed.exception.job.attempts, 1)
             self.assertEqual([job.status for job in cluster.jobs.list("resize")], ["failed", "completed"])
         worker.send_signal(signal.SIGINT)
-        self.assertEqual(worker.wait(PATIENCE), 0)
+        self.assertEqual(worker.wait(WAIT_TIMEOUT), 0)
 
     async def test_data_and_results_have_types_and_may_be_large(self):
         worker = Worker()
@@ -109,9 +109,9 @@ class Functions(JobTest):
         worker.job("no-json")(lambda: object())
         self.serve(worker)
         job = await self.jobs.submit("double", Size(2))
-        self.assertEqual(await job.result(returns=Size, timeout=PATIENCE), Size(4))
+        self.assertEqual(await job.result(returns=Size, timeout=WAIT_TIMEOUT), Size(4))
         large = "é" * 1_000_000
-        self.assertTrue(await (await self.jobs.submit("echo", large)).result(timeout=PATIENCE) == large)
+        self.assertTrue(await (await self.jobs.submit("echo", large)).result(timeout=WAIT_TIMEOUT) == large)
         for job_type, error in [("double", "width must be a whole number"), ("no-json", "invalid result")]:
             failed = await self.failure(await self.jobs.submit(job_type, {"width": "2"}, retries=3))
             self.assertIn(error, failed.job.error)
@@ -129,7 +129,7 @@ class Functions(JobTest):
         self.serve(worker)
         at = datetime.datetime(2020, 1, 2, tzinfo=datetime.timezone.utc)
         job = await self.jobs.submit("poll", at=at, limit_key="a")
-        self.assertEqual(await job.result(timeout=PATIENCE), [3, at.isoformat()])
+        self.assertEqual(await job.result(timeout=WAIT_TIMEOUT), [3, at.isoformat()])
         self.assertRaises(net_mesh.InvalidArgument, net_mesh.RunAgain, -1)
 
     async def test_retries_end_in_a_dead_letter_that_can_return(self):
@@ -148,7 +148,7 @@ class Functions(JobTest):
         self.assertEqual((await job.logs()).count(", in flaky\n"), 3)
         self.assertEqual([info.id async for info in self.jobs.list(status="failed", tag="team=a")], [job.id])
         await self.jobs.get(job.id).retry()
-        self.assertEqual(await job.result(timeout=PATIENCE), job.id)
+        self.assertEqual(await job.result(timeout=WAIT_TIMEOUT), job.id)
         await job.remove()
         with self.assertRaises(net_mesh.NotFound):
             await job.status()
@@ -214,15 +214,15 @@ class Functions(JobTest):
         self.assertIn("the function did not stop", await first.logs())
         self.assertEqual((await second.status()).status, "pending")
         may_end.set()
-        self.assertIs(await second.result(timeout=PATIENCE), True)
+        self.assertIs(await second.result(timeout=WAIT_TIMEOUT), True)
         self.assertEqual((await first.status()).status, "failed")
 
     async def test_slots_run_jobs_at_the_same_time(self):
         worker, barrier = Worker(slots=3), threading.Barrier(3)
-        worker.job("meet")(lambda: barrier.wait(PATIENCE))
+        worker.job("meet")(lambda: barrier.wait(WAIT_TIMEOUT))
         self.serve(worker)
         jobs = [await self.jobs.submit("meet") for _ in range(3)]
-        self.assertEqual({await job.result(timeout=PATIENCE) for job in jobs}, {0, 1, 2})
+        self.assertEqual({await job.result(timeout=WAIT_TIMEOUT) for job in jobs}, {0, 1, 2})
 
 
 class Submits(JobTest):
@@ -242,7 +242,7 @@ class Submits(JobTest):
         self.assertEqual(statuses, ["scheduled", "scheduled", "waiting"])
         await tomorrow.cancel()
         self.serve(worker)
-        await last.result(timeout=PATIENCE)
+        await last.result(timeout=WAIT_TIMEOUT)
         self.assertEqual(order, ["high", "low", "last"])
 
     async def test_invalid_options_are_rejected(self):
@@ -289,7 +289,7 @@ class Ends(JobTest):
         worker = Worker()
         worker.job(job_type)(lambda job: job.attempt)
         self.serve(worker)
-        self.assertGreater(await job.result(timeout=PATIENCE), 1)
+        self.assertGreater(await job.result(timeout=WAIT_TIMEOUT), 1)
 
     async def test_the_job_of_a_killed_worker_completes_elsewhere(self):
         process, job = await self.hanging("kill", grace=0, lease=2)
@@ -299,7 +299,7 @@ class Ends(JobTest):
     async def test_sigterm_gives_jobs_back_after_the_grace_time(self):
         process, job = await self.hanging("grace", grace=0.2)
         process.terminate()
-        self.assertEqual(await asyncio.to_thread(process.wait, PATIENCE), 0)
+        self.assertEqual(await asyncio.to_thread(process.wait, WAIT_TIMEOUT), 0)
         await self.assert_completes_elsewhere("grace", job)
 
     async def test_a_signal_lets_jobs_finish_and_a_second_one_gives_them_back(self):
@@ -307,11 +307,11 @@ class Ends(JobTest):
         finishing = await self.jobs.submit("twice", "finish")
         await self.logged(finishing, "started")
         process.terminate()
-        self.assertEqual(await finishing.result(timeout=PATIENCE), "first worker")
+        self.assertEqual(await finishing.result(timeout=WAIT_TIMEOUT), "first worker")
         self.assertEqual((await hanging.status()).status, "running")
         late = await self.jobs.submit("twice")
         process.send_signal(signal.SIGINT)
-        self.assertEqual(await asyncio.to_thread(process.wait, PATIENCE), 0)
+        self.assertEqual(await asyncio.to_thread(process.wait, WAIT_TIMEOUT), 0)
         self.assertEqual((await late.status()).status, "pending")
         await self.assert_completes_elsewhere("twice", hanging)
 
@@ -334,7 +334,7 @@ class Ends(JobTest):
         worker = Worker()
         worker.job("closed")(lambda: None)
         serving = self.serve(worker)
-        await (await self.jobs.submit("closed")).result(timeout=PATIENCE)
+        await (await self.jobs.submit("closed")).result(timeout=WAIT_TIMEOUT)
         await self.cluster.close()
         with self.assertRaises(net_mesh.Closed):
             await self.soon(serving)
@@ -372,7 +372,7 @@ class Tokens(MeshTest):
         serving = asyncio.ensure_future(allowed.serve())
         async with net_mesh.Cluster.connect(self.ticket, token=submits) as cluster:
             job = await cluster.jobs.submit("mail.send", "a" * 2_000_000)
-            self.assertTrue(await job.result(timeout=PATIENCE) == "A" * 2_000_000)
+            self.assertTrue(await job.result(timeout=WAIT_TIMEOUT) == "A" * 2_000_000)
         # An idle worker stops although the cluster is gone, and does not use its grace time.
         self.node.process.kill()
         allowed.stop()

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import net_mesh
 from net_mesh import Worker
-from nodes import PATIENCE, program, python
+from nodes import WAIT_TIMEOUT, program, python
 from test_jobs import JobTest, setUpModule, tearDownModule  # noqa: F401
 
 WORKER = """
@@ -111,7 +111,7 @@ class WorkerTest(JobTest):
         return await self.jobs.submit(f"{self.prefix}.def", what, **options)
 
     async def result(self, what=None, **options):
-        return await (await self.submit(what, **options)).result(timeout=PATIENCE)
+        return await (await self.submit(what, **options)).result(timeout=WAIT_TIMEOUT)
 
     async def hanging(self, **options):
         """A job that hangs, and its processes."""
@@ -133,7 +133,7 @@ class WorkerTest(JobTest):
 
     async def ended(self, worker):
         """The exit code of a worker, and what it has written."""
-        said, _ = await asyncio.to_thread(worker.communicate, timeout=PATIENCE)
+        said, _ = await asyncio.to_thread(worker.communicate, timeout=WAIT_TIMEOUT)
         return worker.returncode, said
 
 
@@ -207,7 +207,7 @@ class Threads(WorkerTest):
         await asyncio.to_thread(subprocess.run, limit, check=True, capture_output=True)
         limited = await self.submit("hang", timeout=0.1, limit_key="k")
         code, said = await self.ended(worker)
-        self.assertIn("it keeps its place in the limit on running jobs", await limited.logs())
+        self.assertIn("it keeps its slot in the limit on running jobs", await limited.logs())
         self.assertEqual(code, 1)
         self.assertRegex(said, rf"(?s){first.id} is stuck.*in hang\n.*in all its slots")
         self.assertEqual((await first.status()).error, "timeout after 500ms")
@@ -223,7 +223,7 @@ class Both(WorkerTest):
         for options in ({}, {"processes": True}, {"slots": 1, "capture_output": False}):
             worker = self.start(**options)
             job = await self.submit("log")
-            await job.result(timeout=PATIENCE)
+            await job.result(timeout=WAIT_TIMEOUT)
             expected = f"before {self.prefix}.def\nWARNING shop: low on tea\nafter\n"
             self.assertEqual(await job.logs(), expected if options.get("capture_output", True) else "")
             worker.terminate()
@@ -291,7 +291,7 @@ class Values(JobTest):
 
         self.serve(worker)
         job = await self.jobs.submit("invoice", INVOICE, delay=datetime.timedelta(milliseconds=1))
-        self.assertEqual(await job.result(returns=Invoice, timeout=PATIENCE), INVOICE)
+        self.assertEqual(await job.result(returns=Invoice, timeout=WAIT_TIMEOUT), INVOICE)
         with self.assertRaises(net_mesh.NotFound):
             await job.data()
         data = {**await job.result(), "sent": "2030-01-31T12:00:00Z", "sum": "much" * 500_000}

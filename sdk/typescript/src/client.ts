@@ -57,7 +57,7 @@ export class Upload<T = any> implements AsyncDisposable {
     this.#native = native;
   }
 
-  /** Sends a request, as soon as the server has room for it. */
+  /** Sends a request, as soon as the server has space for it. */
   async send(request: unknown, options?: WaitOptions): Promise<void> {
     await run(this.#native, "send", [toJson(request)], options);
   }
@@ -87,7 +87,7 @@ export class Duplex<T = any> extends Stream<T> {
     this.#sender = sender;
   }
 
-  /** Sends a request, as soon as the server has room for it. */
+  /** Sends a request, as soon as the server has space for it. */
   async send(request: unknown, options?: WaitOptions): Promise<void> {
     await run(this.#sender, "send", [toJson(request)], options);
   }

@@ -86,7 +86,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         // Their results keep the type of this argument, and `ceil(9.5)` needs another digit.
         Expr::ScalarFunction(call) if matches!(call.name(), "ceil" | "floor") => {
-            call.args.iter_mut().try_for_each(|value| add_room(value, inputs))?;
+            call.args.iter_mut().try_for_each(|value| maximize_precision(value, inputs))?;
         }
         Expr::WindowFunction(call) if matches!(call.fun.name(), "lag" | "lead") => {
             prepare_default(&mut call.params.args, inputs)?;
@@ -103,7 +103,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
 }
 
 /// Gives a numeric all the digits of its width. A literal has only its own.
-pub(super) fn add_room(value: &mut Expr, inputs: &DFSchema) -> Result<()> {
+pub(super) fn maximize_precision(value: &mut Expr, inputs: &DFSchema) -> Result<()> {
     if let DataType::Decimal128(_, scale) = value.get_type(inputs)? {
         *value = cast(std::mem::take(value), DataType::Decimal128(DECIMAL128_MAX_PRECISION, scale));
     }
@@ -118,7 +118,7 @@ fn prepare_default(arguments: &mut [Expr], inputs: &DFSchema) -> Result<()> {
     if of.is_unsigned_integer() || of.is_integer() && is_wider {
         *value = cast(std::mem::take(value), DataType::Int64);
     }
-    add_room(value, inputs)
+    maximize_precision(value, inputs)
 }
 
 /// Prepares the arguments of `round` or `trunc`.

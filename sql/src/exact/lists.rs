@@ -7,7 +7,7 @@ use datafusion::functions_nested::expr_fn::{array_empty, array_has};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast};
 
 use super::Rewritten;
-use super::casts::add_room;
+use super::casts::maximize_precision;
 use super::functions::Check;
 use crate::error::refuse;
 
@@ -23,7 +23,7 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             let of = value.get_type(inputs)?;
             let element = element.data_type();
             let mut value = value.clone();
-            add_room(&mut value, inputs)?;
+            maximize_precision(&mut value, inputs)?;
             let is_found =
                 search((list, element), (&value, &of)).or(Check::Unknown.of([list.clone()]));
             return Ok(Transformed::yes(is_found.and(!array_empty(list.clone()))));

@@ -71,16 +71,16 @@ fn rust_tests(table: &Table) -> Vec<Violation> {
         }
     }
     for test in table.ignored.iter().filter(|test| !test.reason.starts_with(NOT_A_TEST)) {
-        let place = format!("{}: {}", test.file, test.function);
+        let location = format!("{}: {}", test.file, test.function);
         if !test.suite().and_then(|name| table.find(name)).is_some_and(|it| it.uses(MARKED)) {
             let fix = format!("give it the reason \"{MARK}SUITE\", for a suite that uses {MARKED}");
-            found.push(Violation::new(&place, "no suite runs this test", fix));
+            found.push(Violation::new(&location, "no suite runs this test", fix));
         }
         // `cargo test NAME` runs each test whose name contains NAME.
         let mut others = table.ignored.iter().filter(|other| other.reason != test.reason);
         if let Some(other) = others.find(|other| other.function.contains(&test.function)) {
             let what = format!("its suite would also run {}", other.function);
-            found.push(Violation::new(&place, what, "rename one of the two tests"));
+            found.push(Violation::new(&location, what, "rename one of the two tests"));
         }
     }
     found
@@ -170,8 +170,8 @@ mod tests {
     use super::super::tests::{ignored, krate, suite};
     use super::*;
 
-    fn places(found: Vec<Violation>) -> Vec<String> {
-        found.into_iter().map(|violation| violation.place).collect()
+    fn locations(found: Vec<Violation>) -> Vec<String> {
+        found.into_iter().map(|violation| violation.location).collect()
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
         let suites = vec![suite("sql", "sql", ""), suite("gone", "old", "$CRATES $MARKED")];
         let table = Table { suites, ..Table::default() };
         let files = ["README.md", "sql/src/a.rs", "sqlite/b.rs"].map(str::to_owned);
-        assert_eq!(places(folders(&table, &files)), ["sqlite"]);
+        assert_eq!(locations(folders(&table, &files)), ["sqlite"]);
         assert_eq!(entries(&table, &files).len(), 3);
     }
 
@@ -195,7 +195,7 @@ mod tests {
                 ignored("d.rs", "child_of_boto", "not a test: the other process"),
             ],
         };
-        assert_eq!(places(rust_tests(&table)), ["s3", "a.rs: boto", "b.rs: slow", "c.rs: psql"]);
+        assert_eq!(locations(rust_tests(&table)), ["s3", "a.rs: boto", "b.rs: slow", "c.rs: psql"]);
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
         let found =
             hidden_tests(&table, &sources.map(file), &[file(("plugins/test", "cargo test"))]);
         assert_eq!(
-            places(found),
+            locations(found),
             ["kv/tests/it/orphan.rs", "kv/tests/it/slow.rs", "guests/counter/src/lib.rs"]
         );
     }
@@ -229,7 +229,7 @@ mod tests {
             ("nix/tests/test_nix.py", ""),
         ];
         let scripts = scripts.map(|(path, text)| TextFile { path: path.into(), text: text.into() });
-        let found = places(unused_scripts(&table, &scripts, &[]));
+        let found = locations(unused_scripts(&table, &scripts, &[]));
         assert_eq!(found, ["nix/tests/run", "nix/tests/test_nix.py"]);
     }
 }

@@ -112,10 +112,10 @@ fn affected_crates<'t>(table: &'t Table, path: &str) -> BTreeSet<&'t str> {
     affected
 }
 
-/// The suites that are not `chosen`, beginning with another one for each `turn`.
-pub(super) fn rotation<'t>(table: &'t Table, chosen: &[&Suite], turn: u64) -> Vec<&'t Suite> {
+/// The suites that are not `chosen`, beginning with another one for each `round`.
+pub(super) fn rotation<'t>(table: &'t Table, chosen: &[&Suite], round: u64) -> Vec<&'t Suite> {
     let mut suites: Vec<_> = table.suites.iter().filter(|it| it.when == When::Changed).collect();
-    let first = turn.checked_rem(suites.len() as u64).unwrap_or(0);
+    let first = round.checked_rem(suites.len() as u64).unwrap_or(0);
     suites.rotate_left(first as usize);
     suites.retain(|suite| chosen.iter().all(|other| other.name != suite.name));
     suites
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn each_suite_comes_first_in_the_rotation_once() {
         let table = table();
-        let firsts: Vec<_> = (4..8).map(|turn| rotation(&table, &[], turn)[0]).collect();
+        let firsts: Vec<_> = (4..8).map(|round| rotation(&table, &[], round)[0]).collect();
         assert_eq!(names(&firsts), ["sql", "python", "chat", "nix"]);
     }
 

@@ -34,7 +34,7 @@ fn read(doc: &AutoCommit, object: &ObjId, depth: usize) -> Result<Value> {
     if depth >= MAX_DEPTH {
         return Err(invalid(format!("a document has at most {MAX_DEPTH} levels")));
     }
-    let child = |place: Prop| match doc.get(object, place).map_err(invalid)? {
+    let child = |location: Prop| match doc.get(object, location).map_err(invalid)? {
         Some((automerge::Value::Object(_), id)) => read(doc, &id, depth + 1),
         Some((automerge::Value::Scalar(scalar), _)) => Ok(json!(*scalar)),
         None => Ok(Value::Null),
@@ -53,19 +53,19 @@ pub fn edit(doc: &mut AutoCommit, path: &str, value: Option<&Value>) -> Result<(
     let mut object = ROOT;
     let last = steps.next_back().filter(|last| !last.is_empty()).ok_or_else(absent)?;
     for step in steps {
-        match doc.get(&object, place(doc, &object, step).ok_or_else(absent)?) {
+        match doc.get(&object, location(doc, &object, step).ok_or_else(absent)?) {
             Ok(Some((automerge::Value::Object(_), id))) => object = id,
             _ => return Err(absent()),
         }
     }
-    let place = place(doc, &object, last).ok_or_else(absent)?;
+    let location = location(doc, &object, last).ok_or_else(absent)?;
     match value {
-        Some(value) => put(doc, &object, place, value),
-        None => doc.delete(&object, place).map_err(invalid),
+        Some(value) => put(doc, &object, location, value),
+        None => doc.delete(&object, location).map_err(invalid),
     }
 }
 
-fn place(doc: &AutoCommit, object: &ObjId, step: &str) -> Option<Prop> {
+fn location(doc: &AutoCommit, object: &ObjId, step: &str) -> Option<Prop> {
     match doc.object_type(object).ok()? {
         ObjType::Text => None,
         ObjType::List if step == "-" => Some(Prop::Seq(doc.length(object))),
@@ -78,14 +78,14 @@ pub fn put_fields(doc: &mut AutoCommit, map: &ObjId, fields: &Map<String, Value>
     fields.iter().try_for_each(|(name, value)| put(doc, map, name.as_str().into(), value))
 }
 
-fn put(doc: &mut AutoCommit, parent: &ObjId, place: Prop, value: &Value) -> Result<()> {
-    let end = match place {
+fn put(doc: &mut AutoCommit, parent: &ObjId, location: Prop, value: &Value) -> Result<()> {
+    let end = match location {
         Prop::Seq(at) if at == doc.length(parent) => Some(at),
         _ => None,
     };
     let mut create = |kind| match end {
         Some(end) => doc.insert_object(parent, end, kind).map_err(invalid),
-        None => doc.put_object(parent, place.clone(), kind).map_err(invalid),
+        None => doc.put_object(parent, location.clone(), kind).map_err(invalid),
     };
     let scalar: ScalarValue = match value {
         Value::Object(fields) => {
@@ -108,6 +108,6 @@ fn put(doc: &mut AutoCommit, parent: &ObjId, place: Prop, value: &Value) -> Resu
     };
     match end {
         Some(end) => doc.insert(parent, end, scalar).map_err(invalid),
-        None => doc.put(parent, place, scalar).map_err(invalid),
+        None => doc.put(parent, location, scalar).map_err(invalid),
     }
 }

@@ -373,7 +373,7 @@ class Upload:
         self._native = native
 
     async def send(self, request: Any) -> None:
-        """Sends a request, as soon as the server has room for it."""
+        """Sends a request, as soon as the server has space for it."""
         await self._native.call("send", to_json(request))
 
     @overload
@@ -407,7 +407,7 @@ class Duplex(Stream[_Item]):
         self._sender = sender
 
     async def send(self, request: Any) -> None:
-        """Sends a request, as soon as the server has room for it."""
+        """Sends a request, as soon as the server has space for it."""
         await self._sender.call("send", to_json(request))
 
     async def finish(self) -> None:

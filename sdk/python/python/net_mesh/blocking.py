@@ -372,7 +372,7 @@ class Upload:
         self._native = native
 
     def send(self, request: Any) -> None:
-        """Sends a request, as soon as the server has room for it."""
+        """Sends a request, as soon as the server has space for it."""
         self._native.call_blocking("send", to_json(request))
 
     @overload
@@ -406,7 +406,7 @@ class Duplex(Stream[_Item]):
         self._sender = sender
 
     def send(self, request: Any) -> None:
-        """Sends a request, as soon as the server has room for it."""
+        """Sends a request, as soon as the server has space for it."""
         self._sender.call_blocking("send", to_json(request))
 
     def finish(self) -> None:

@@ -166,7 +166,7 @@ record! {
         /// leader knows it of all members that answer.
         pub top_level: Option<Level>,
         /// Whether its data disk lacks space for more data, as far as the answering node knows.
-        pub lacks_room: bool,
+        pub is_disk_full: bool,
     }
 
     /// The members after or without a change.

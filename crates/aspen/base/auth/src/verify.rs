@@ -309,8 +309,8 @@ mod tests {
         };
         let verifier = Verifier { roots: &[entity(1)], caller: Some(entity(3)), now: NOW };
         let refusal = |record| verifier.verify(record).unwrap_err();
-        let stranger = Token::sign(&key(9), held_by(3, &["read:"])).unwrap();
-        assert_eq!(refusal(forged(&stranger)), Rejection::Untrusted, "no signature was looked at");
+        let outsider = Token::sign(&key(9), held_by(3, &["read:"])).unwrap();
+        assert_eq!(refusal(forged(&outsider)), Rejection::Untrusted, "no signature was looked at");
         let damaged = Rejection::Token(TokenError::Damaged);
         let root = Token::sign(&key(1), held_by(2, &["full:", "delegate"])).unwrap();
         let child = root.delegate(&key(2), held_by(3, &["read:"])).unwrap();

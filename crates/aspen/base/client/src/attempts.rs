@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_waits_for_a_place_and_hears_why_in_the_end() {
+    fn a_client_waits_for_a_slot_and_hears_why_in_the_end() {
         let begun = Instant::now();
         let mut attempts = Attempts::default();
         let full = ApiError::new(ErrorCode::AtCapacity, "works for 200 clients");

@@ -153,7 +153,7 @@ impl Client {
     #[net_task::boxed]
     async fn send_frame_to(&self, peer: &PeerAddr, body: Bytes) -> Result<EncodedReply, ApiError> {
         let until = Instant::now() + self.requests.deadline;
-        let _turn = self.requests.turn(until).await?;
+        let _permit = self.requests.permit(until).await?;
         let left = until.saturating_duration_since(Instant::now());
         let answer = self.requests.routing.call(peer, body, left).await;
         answer.map_err(|error| unanswered(&error))?.result

@@ -31,7 +31,7 @@ const PROBE_DEADLINE: Duration = Duration::from_millis(1_000);
 
 impl Routing {
     /// How long a peer that is about to be asked may be silent.
-    pub(crate) fn patience(&self, peer: usize) -> Duration {
+    pub(crate) fn max_wait(&self, peer: usize) -> Duration {
         if lock(&self.peers).has_session(peer) { SUSPECT_AFTER } else { DIAL_TIMEOUT }
     }
 
@@ -41,7 +41,7 @@ impl Routing {
         &self,
         peer: usize,
         audience: Audience,
-        patience: Duration,
+        max_wait: Duration,
     ) -> usize {
         if audience == Audience::First {
             return std::future::pending().await;
@@ -50,7 +50,7 @@ impl Routing {
         let mut choice = self.first_choice(audience).subscribe();
         let mut probes = Vec::new();
         let mut candidate = peer;
-        let mut next = Instant::now() + patience;
+        let mut next = Instant::now() + max_wait;
         loop {
             tokio::select! {
                 Ok(()) = choice.changed() => {

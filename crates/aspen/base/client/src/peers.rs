@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_left_make_room_for_new_ones_and_those_of_the_ticket_stay() {
+    fn members_that_left_make_space_for_new_ones_and_those_of_the_ticket_stay() {
         let mut peers = Peers::new(vec![peer(1, 1)]);
         // Three members at a time, each of which is replaced in the end.
         for n in 2..200 {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_used_longest_ago_makes_room() {
+    fn the_session_used_longest_ago_makes_space() {
         let mut peers = Peers::new((1..=10).map(|n| peer(n, n.into())).collect());
         let entity = |n| EntityId([n; 32]);
         for n in 0..8 {

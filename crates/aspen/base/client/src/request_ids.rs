@@ -61,7 +61,7 @@ impl RequestIds {
             }
         }
         let mut lane = Lane::new(draw());
-        let id = lane.open(since).expect("a new lane has room");
+        let id = lane.open(since).expect("a new lane has space");
         self.lanes.insert(0, lane);
         id
     }

@@ -37,12 +37,12 @@ type Encode = Box<dyn FnOnce(&Routing, RequestId) -> Bytes + Send>;
 
 /// Waits for a slot among so many requests.
 async fn acquire_permit(
-    turns: &Semaphore,
+    permits: &Semaphore,
     count: usize,
     until: Instant,
 ) -> Result<SemaphorePermit<'_>, ApiError> {
-    match tokio::time::timeout_at(until, turns.acquire()).await {
-        Ok(Ok(turn)) => Ok(turn),
+    match tokio::time::timeout_at(until, permits.acquire()).await {
+        Ok(Ok(permit)) => Ok(permit),
         Ok(Err(_)) | Err(_) => Err(ApiError::new(
             ErrorCode::ServiceUnavailable,
             format!(
@@ -60,7 +60,7 @@ pub(crate) struct Requests {
     pub(crate) deadline: Duration,
     ids: Mutex<RequestIds>,
     /// As many requests under way as a node takes from one client.
-    turns: Semaphore,
+    permits: Semaphore,
     /// The same for requests that wait for something.
     waits: Semaphore,
     pub(crate) watches: SharedWatches,
@@ -92,10 +92,10 @@ impl Drop for OpenId<'_> {
 impl Requests {
     /// Requests over `routing`.
     pub(crate) fn new(routing: Routing, deadline: Duration) -> Self {
-        let turns = Semaphore::new(MAX_REQUESTS_PER_CLIENT);
+        let permits = Semaphore::new(MAX_REQUESTS_PER_CLIENT);
         let waits = Semaphore::new(MAX_WAITS_PER_CLIENT);
         let (ids, watches) = Default::default();
-        Self { routing, deadline, ids, turns, waits, watches, origin: Instant::now() }
+        Self { routing, deadline, ids, permits, waits, watches, origin: Instant::now() }
     }
 
     pub(crate) async fn send<R: Request>(
@@ -133,10 +133,10 @@ impl Requests {
         if kind == Kind::Write && self.routing.seen() == Revision(0) {
             self.see_a_revision(deadline / 2).await;
         }
-        let _turn = if does_wait {
+        let _permit = if does_wait {
             acquire_permit(&self.waits, MAX_WAITS_PER_CLIENT, until).await?
         } else {
-            self.turn(until).await?
+            self.permit(until).await?
         };
         let id = match kind {
             Kind::Write => self.new_id()?,
@@ -208,8 +208,8 @@ impl Requests {
 
     /// Waits until one more request may be under way. The questions about the leader need no permit:
     /// each is asked for a request that waits elsewhere.
-    pub(crate) async fn turn(&self, until: Instant) -> Result<SemaphorePermit<'_>, ApiError> {
-        acquire_permit(&self.turns, MAX_REQUESTS_PER_CLIENT, until).await
+    pub(crate) async fn permit(&self, until: Instant) -> Result<SemaphorePermit<'_>, ApiError> {
+        acquire_permit(&self.permits, MAX_REQUESTS_PER_CLIENT, until).await
     }
 
     /// Asks one peer and, while it is silent, looks out for a better one.
@@ -263,9 +263,9 @@ impl Requests {
         body: &Outgoing,
         was_sent: &AtomicBool,
     ) -> Failure {
-        let patience = self.routing.patience(peer);
+        let max_wait = self.routing.max_wait(peer);
         let better = async {
-            let better = self.routing.better_than(peer, audience, patience).await;
+            let better = self.routing.better_than(peer, audience, max_wait).await;
             // Another member would carry it out too.
             if body.is_single && was_sent.load(Ordering::Relaxed) {
                 std::future::pending().await

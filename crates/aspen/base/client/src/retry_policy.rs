@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn backoff_starts_anew_at_another_peer() {
+    fn backoff_starts_again_at_another_peer() {
         let mut run = Run::start(2, 0);
         run.fails(Failure::NotReady);
         assert_eq!(run.fails(Failure::NotReady), Some((0, 200)));

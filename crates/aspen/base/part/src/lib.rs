@@ -18,6 +18,6 @@ pub use aspen_table::AnyStore;
 pub use era::{QUIET, released};
 pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};
-pub use passes::{PassHolder, Passes, has_room};
+pub use passes::{PassHolder, Passes, has_capacity};
 pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables, SourceId};
 pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};

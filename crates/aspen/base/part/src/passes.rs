@@ -19,9 +19,9 @@ use tokio::time::Instant;
 
 use crate::Site;
 
-/// Whether a table with `used` of `capacity` places takes another client. `own` counts the places of its team;
+/// Whether a table with `used` of `capacity` slots takes another client. `own` counts the slots of its team;
 /// `None` for an administrator.
-pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
+pub fn has_capacity(own: Option<usize>, used: usize, capacity: usize) -> bool {
     let free = capacity.saturating_sub(used) as u64;
     own.map_or(free, |own| QuotaRule::FourFifths.available(own as u64, free)) > 0
 }
@@ -77,9 +77,9 @@ struct State<K, V> {
 }
 
 impl<K: Ord, V> State<K, V> {
-    fn has_room(&self, team: Option<&str>, capacity: usize) -> bool {
+    fn has_capacity(&self, team: Option<&str>, capacity: usize) -> bool {
         let own = team.map(|team| self.counts.get(team).copied().unwrap_or(0));
-        has_room(own, self.passes.len(), capacity)
+        has_capacity(own, self.passes.len(), capacity)
     }
 
     fn drop_ended(&mut self) {
@@ -120,10 +120,10 @@ impl<K: Ord, V> Passes<K, V> {
         let PassHolder { team, token, name } = holder.into();
         let mut state = lock(&self.state);
         let is_counted = state.passes.get(&client).is_some_and(|old| old.team.as_deref() == team);
-        if !is_counted && !state.has_room(team, self.capacity) {
+        if !is_counted && !state.has_capacity(team, self.capacity) {
             state.drop_ended();
         }
-        if !is_counted && !state.has_room(team, self.capacity) {
+        if !is_counted && !state.has_capacity(team, self.capacity) {
             let whose = team.map(|team| format!(" of the team {team}")).unwrap_or_default();
             let text = format!(
                 "too many clients{whose} use {} of this node. Reuse clients, or try again in {} s",
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_team_leaves_places_for_others_and_gets_ended_places_back() {
+    fn a_team_leaves_slots_for_others_and_gets_ended_slots_back() {
         let passes = Passes::new("the logs", 100);
         let fill = |from: u32, team, until| {
             let clients = from..from + 200;

@@ -86,7 +86,7 @@ pub struct Site {
     pub blob_key: Option<BlobKey>,
     /// The disk quotas of this node's disk. Count the files of a team in an account, so that they stay within
     /// its quota.
-    pub room: DiskQuotas,
+    pub disk_quotas: DiskQuotas,
     /// A runtime with several threads, beside the thread of consensus and the mesh. Listeners and
     /// [`Part::work`](crate::Part::work) run on it. Requests from the mesh do not: spawn their long work here.
     pub pool: Handle,

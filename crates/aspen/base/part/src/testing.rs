@@ -76,7 +76,7 @@ pub async fn site(
         blobs: Blobs::through(&mesh, mesh.node_id()),
         logs: Arc::default(),
         blob_key: None,
-        room: net_disk::DiskQuotas::default(),
+        disk_quotas: net_disk::DiskQuotas::default(),
         pool: tokio::runtime::Handle::current(),
         ports: Ports {
             host: Ipv4Addr::LOCALHOST.into(),

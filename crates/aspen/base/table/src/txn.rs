@@ -210,9 +210,9 @@ impl Txn {
     /// `DISK_FULL` if the writes need space that the cluster lacks.
     pub(crate) fn check_disk_space(&self) -> Result<(), ApiError> {
         let state = lock(&self.0.state);
-        let needs_room = !state.is_allowed_on_full_disk && state.grows();
+        let needs_space = !state.is_allowed_on_full_disk && state.grows();
         drop(state);
-        let member = self.0.transactor.member.as_ref().filter(|_| needs_room);
+        let member = self.0.transactor.member.as_ref().filter(|_| needs_space);
         member.map_or(Ok(()), |member| member.check_disk_space())
     }
 

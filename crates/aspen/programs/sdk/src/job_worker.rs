@@ -4,7 +4,7 @@
 //! stop of the worker are decided here, so that they also work while the language is blocked.
 //!
 //! Invariants: a function that ignores an interruption for [`STOP_TIME`] is stuck. Its attempt then ends
-//! without it, unless other jobs must not run beside it ([`Task::keeps_place`]). A stuck function keeps
+//! without it, unless other jobs must not run beside it ([`Task::keeps_slot`]). A stuck function keeps
 //! its slot until it returns, so such functions do not pile up. A worker whose slots are all stuck ends.
 
 use std::sync::{Arc, Mutex};
@@ -278,10 +278,10 @@ async fn abandon(task: &Task, mut phase: watch::Receiver<Phase>, stuck: &Stuck) 
     let is_over = |phase: &Phase| *phase == Phase::Abandoning;
     let is_stuck = timeout(STOP_TIME, phase.wait_for(is_over)).await.is_err();
     let _counted = is_stuck.then(|| stuck.add(task));
-    if is_stuck && task.keeps_place() {
+    if is_stuck && task.keeps_slot() {
         note(match task.job().options.order_key {
             Some(_) => "the next job of its order key waits for it",
-            None => "it keeps its place in the limit on running jobs",
+            None => "it keeps its slot in the limit on running jobs",
         });
         let _ = phase.wait_for(is_over).await;
     }

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_has_room_again_only_when_it_has_clearly_more_and_its_reserve_is_whole() {
+    fn a_disk_has_space_again_only_when_it_has_clearly_more_and_its_reserve_is_whole() {
         use DiskSpace::{Ample, Full, Scarce, Spent};
         use ReserveLevel::{Last, Part, Whole};
         for (before, available_bytes, kept, after) in [
@@ -218,8 +218,8 @@ mod tests {
             assert_eq!(before.next(usage, kept, true), Full);
         }
         let large = DiskUsage { total_bytes: 1 << 50, available_bytes: DISK_LOW_BYTES };
-        let room = Ample.next(large, Whole, false);
-        assert_eq!(room, Ample, "a large disk may be used up to the last GiB");
+        let free_space = Ample.next(large, Whole, false);
+        assert_eq!(free_space, Ample, "a large disk may be used up to the last GiB");
     }
 
     fn transact(step: TransactionOperation) -> Command {

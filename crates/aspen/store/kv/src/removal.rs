@@ -71,11 +71,11 @@ impl<T: WriteTables> Applier<'_, T> {
         let is_small = lease.drained.is_empty() && lease.key_count <= ENDED_PER_ENTRY as u64;
         let Some(mut left) = self.lease_budget.filter(|_| is_small) else {
             let cost = |_: &[u8], bytes| 1 + bytes / REMOVED_ROW_BYTES;
-            let has_room = *budget > 0;
-            if has_room {
+            let has_capacity = *budget > 0;
+            if has_capacity {
                 self.remove_lease(id, lease, deadline_ms, budget, cost)?;
             }
-            return Ok(has_room);
+            return Ok(has_capacity);
         };
         // A lease that might not fit into the remaining budget has the next entry for itself.
         if left < ENDED_PER_ENTRY && lease.key_count.saturating_mul(4) >= left as u64 {

@@ -274,9 +274,9 @@ impl<'t, T: ReadTables> View<'t, T> {
         let before = |(change, ended): (&Change, &Revision)| {
             let item = self.item(&change.key, Revision(ended.0.saturating_sub(1)))?;
             let len = item.as_ref().map_or(0, |item| item.value.len());
-            let has_room = *bytes + len <= MAX_TRANSACTION_READ_BYTES;
-            *bytes += if has_room { len } else { 0 };
-            Ok(item.filter(|_| has_room))
+            let has_capacity = *bytes + len <= MAX_TRANSACTION_READ_BYTES;
+            *bytes += if has_capacity { len } else { 0 };
+            Ok(item.filter(|_| has_capacity))
         };
         changes.iter().zip(ends).map(before).collect()
     }

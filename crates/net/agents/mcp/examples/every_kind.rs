@@ -247,12 +247,12 @@ async fn new() -> &'static str {
 
 #[tokio::main]
 async fn http(server: McpServer, port: u16) -> io::Result<()> {
-    let door = server
+    let listener = server
         .http(HttpOptions { port, token: "secret".to_owned(), hosts: Vec::new(), is_ready: None })
         .await?;
-    writeln!(io::stdout(), "{}", door.url())?;
+    writeln!(io::stdout(), "{}", listener.url())?;
     let ended = tokio::task::spawn_blocking(|| io::stdin().read_to_end(&mut Vec::new()));
-    door.serve(ended.map(drop)).await;
+    listener.serve(ended.map(drop)).await;
     Ok(())
 }
 

@@ -156,7 +156,7 @@ mod tests {
         let (end, ended) = tokio::sync::oneshot::channel::<Value>();
         let last = async { ToolEvent::Result { data: ended.await.expect("it is told") } };
         let run = iter([progress(50.0)]).chain(futures_util::stream::once(last)).boxed();
-        let id = started.begin(run).expect("there is room");
+        let id = started.begin(run).expect("there is space");
         let far = json!({ "call": id, "done": false, "percent": 50.0, "message": "halfway" });
         assert_eq!(answer(&started, &id).await, far);
         end.send(json!(7)).expect("it waits");
@@ -172,23 +172,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_call_without_an_end_is_stopped() {
         let started = Started::default();
-        let id = started.begin(pending().boxed()).expect("there is room");
+        let id = started.begin(pending().boxed()).expect("there is space");
         sleep(MCP_STARTED_TIME + Duration::from_secs(1)).await;
         let failure = started.answer(&id, Duration::ZERO).await.expect_err("it was stopped");
         assert!(failure.message.contains("stopped"), "{failure:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_make_room_for_new_calls_and_calls_that_run_do_not() {
+    async fn answers_make_space_for_new_calls_and_calls_that_run_do_not() {
         let started = Started::default();
         let ended = || iter([ToolEvent::Result { data: Value::Null }]).boxed();
-        let first = started.begin(ended()).expect("there is room");
+        let first = started.begin(ended()).expect("there is space");
         assert_eq!(answer(&started, &first).await["done"], true);
         for _ in 1..MAX_MCP_STARTED {
-            started.begin(pending().boxed()).expect("there is room");
+            started.begin(pending().boxed()).expect("there is space");
         }
-        let last = started.begin(pending().boxed()).expect("an answer makes room");
-        started.answer(&first, Duration::ZERO).await.expect_err("it made room");
+        let last = started.begin(pending().boxed()).expect("an answer makes space");
+        started.answer(&first, Duration::ZERO).await.expect_err("it made space");
         assert_eq!(started.begin(ended()), None);
         assert_eq!(answer(&started, &last).await["done"], false);
     }

@@ -63,7 +63,7 @@ pub struct HttpOptions {
 
 /// An open port. Dropping it closes it.
 pub struct HttpListener {
-    doors: Listeners,
+    listeners: Listeners,
     addr: SocketAddr,
 }
 
@@ -99,10 +99,10 @@ impl McpServer {
         let limits = ListenerLimits { connections: MAX_MCP_CONNECTIONS, idle: None };
         let addr = (Ipv4Addr::LOCALHOST, options.port).into();
         let config = ListenerConfig { limits, ..ListenerConfig::new(addr) };
-        let mut doors = Listeners::new();
-        let door = McpListener { server: self.clone(), options };
-        let addr = doors.open(door, config).await.map_err(|error| error.source)?;
-        Ok(HttpListener { doors, addr })
+        let mut listeners = Listeners::new();
+        let listener = McpListener { server: self.clone(), options };
+        let addr = listeners.open(listener, config).await.map_err(|error| error.source)?;
+        Ok(HttpListener { listeners, addr })
     }
 }
 
@@ -115,7 +115,7 @@ impl HttpListener {
     /// Serves until `stop` is done, and then for up to a second, in which answers may end.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         stop.await;
-        self.doors.close(MCP_DRAIN_TIMEOUT).await;
+        self.listeners.close(MCP_DRAIN_TIMEOUT).await;
     }
 }
 

@@ -43,7 +43,7 @@ pub struct MeshTools {
     node: MeshNode,
     table: Arc<watch::Sender<Table>>,
     approved: Option<watch::Receiver<BTreeSet<String>>>,
-    turn: AtomicUsize,
+    rotation: AtomicUsize,
     looking: AbortHandle,
 }
 
@@ -103,7 +103,7 @@ impl MeshTools {
         let approved = selection.approved.clone();
         let looking =
             net_task::spawn(scan_mesh(node.clone(), selection, Arc::clone(&table))).abort_handle();
-        Self { node, table, approved, turn: AtomicUsize::new(0), looking }
+        Self { node, table, approved, rotation: AtomicUsize::new(0), looking }
     }
 
     /// What approves a tool, a text for each node that offers it: the node's identity, the tool's name there,
@@ -354,8 +354,8 @@ impl ToolHost for MeshTools {
             let message = "the tool may not be called: its user has not approved it as it is now";
             return refusal(ToolFailure::NEEDS_APPROVAL, message);
         }
-        let turn = self.turn.fetch_add(1, Relaxed) % nodes.len();
-        nodes.rotate_left(turn);
+        let rotation = self.rotation.fetch_add(1, Relaxed) % nodes.len();
+        nodes.rotate_left(rotation);
         nodes.sort_by_key(|node| self.node.is_silent(*node));
         let run = Run {
             node: self.node.clone(),

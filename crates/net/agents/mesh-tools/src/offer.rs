@@ -118,17 +118,17 @@ impl Drop for OfferedTools {
 /// The descriptors from a position on, as many as fit and at least one.
 fn page<'a>(tools: impl Iterator<Item = &'a Arc<ToolDescriptor>>, from: u32) -> Page {
     let mut page = Page { tools: Vec::new(), next: None };
-    let mut room = TOOL_PAGE_BYTES;
+    let mut remaining = TOOL_PAGE_BYTES;
     for (at, tool) in (0u32..).zip(tools).skip(from as usize) {
         let Ok(tool) = serde_json::to_value(&**tool) else {
             continue;
         };
         let bytes = tool.to_string().len();
-        if bytes > room && !page.tools.is_empty() {
+        if bytes > remaining && !page.tools.is_empty() {
             page.next = Some(at);
             break;
         }
-        room = room.saturating_sub(bytes);
+        remaining = remaining.saturating_sub(bytes);
         page.tools.push(tool);
     }
     page

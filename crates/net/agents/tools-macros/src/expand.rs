@@ -270,9 +270,9 @@ mod tests {
             ("name = \"b\"", "/// It.\nasync fn look() {}", (1, 0), "or `idempotent`"),
             ("id", "/// It.\nasync fn look() {}", (1, 0), "or `idempotent`"),
         ];
-        for (options, function, place, part) in cases {
+        for (options, function, location, part) in cases {
             let (line, column, text) = refusal(options, function);
-            assert_eq!((line, column), place, "{function}: {text}");
+            assert_eq!((line, column), location, "{function}: {text}");
             assert!(text.contains(part), "{function}: {text}");
         }
     }

@@ -279,7 +279,7 @@ pub(crate) fn parts(
     let one = ONE.into_iter().filter_map(field).map(|(keyword, part)| (keyword, None, part));
     let lists = LISTS.into_iter().filter_map(field).flat_map(|(keyword, list)| {
         let list = list.as_array().into_iter().flatten().enumerate();
-        list.map(move |(place, part)| (keyword, Some(place.to_string()), part))
+        list.map(move |(position, part)| (keyword, Some(position.to_string()), part))
     });
     let maps = MAPS.into_iter().filter_map(field).flat_map(|(keyword, map)| {
         let map = map.as_object().into_iter().flatten();

@@ -198,9 +198,9 @@ mod tests {
         let mac = keys().mac1(b"packet");
         assert!(keys().verify_mac1(b"packet", &mac));
         assert!(!keys().verify_mac1(b"Packet", &mac));
-        let stranger = MacKeys::new(&MeshSecret::new([9; 32]), &EntityId([2; 32]));
+        let outsider = MacKeys::new(&MeshSecret::new([9; 32]), &EntityId([2; 32]));
         let elsewhere = MacKeys::new(&MeshSecret::new([1; 32]), &EntityId([3; 32]));
-        assert!(!stranger.verify_mac1(b"packet", &mac));
+        assert!(!outsider.verify_mac1(b"packet", &mac));
         assert!(!elsewhere.verify_mac1(b"packet", &mac));
     }
 

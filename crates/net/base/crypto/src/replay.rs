@@ -39,7 +39,7 @@ pub struct ReplayWindow {
     words: [u64; WORDS],
 }
 
-fn place(counter: u64) -> (usize, u64) {
+fn position(counter: u64) -> (usize, u64) {
     ((counter / WORD_BITS % WORDS as u64) as usize, 1 << (counter % WORD_BITS))
 }
 
@@ -51,7 +51,7 @@ impl ReplayWindow {
 
     /// Asserts that the newest counter is marked, and that nothing is before the first.
     pub fn check_invariants(&self) {
-        match self.newest().map(place) {
+        match self.newest().map(position) {
             Some((word, bit)) => assert_ne!(self.words[word] & bit, 0, "the newest is not marked"),
             None => assert_eq!(self.words, [0; WORDS]),
         }
@@ -75,7 +75,7 @@ impl ReplayWindow {
         if self.next - counter > REPLAY_WINDOW {
             return Err(ReplayError::TooOld);
         }
-        let (word, bit) = place(counter);
+        let (word, bit) = position(counter);
         if self.words[word] & bit == 0 { Ok(()) } else { Err(ReplayError::Duplicate) }
     }
 
@@ -89,7 +89,7 @@ impl ReplayWindow {
         if counter >= self.next {
             self.slide_to(counter);
         }
-        let (word, bit) = place(counter);
+        let (word, bit) = position(counter);
         self.words[word] |= bit;
     }
 

@@ -119,7 +119,7 @@ impl FromStr for SecretLines {
         let mut lines = text.trim().lines();
         let mut found = Self::new(lines.next().unwrap_or_default().trim_end().to_owned());
         for (at, line) in lines.enumerate() {
-            let place = match line.split_once(' ') {
+            let location = match line.split_once(' ') {
                 Some(("retired", hash)) if found.retired.len() < MAX_RETIRED_SECRETS => {
                     found.retired.push(hash.trim().to_owned());
                     continue;
@@ -128,7 +128,7 @@ impl FromStr for SecretLines {
                 Some(("first", secret)) => (&mut found.first, secret),
                 _ => return Err(SecretLinesError(at + 2)),
             };
-            *place.0 = Some(place.1.trim().to_owned());
+            *location.0 = Some(location.1.trim().to_owned());
         }
         Ok(found)
     }

@@ -13,19 +13,19 @@ pub const DISK_LOW_BYTES: u64 = 1 << 30;
 /// The part of a small disk that counts as low at most.
 pub const DISK_LOW_DIVISOR: u64 = 20;
 /// A database may store one of so many parts of the capacity that it shares with files.
-pub const DATABASE_ROOM_PARTS: u64 = 5;
+pub const DATABASE_SPACE_PARTS: u64 = 5;
 /// Bytes of a disk that files leave for the log and the history of such a database.
 pub const DATABASE_LOG_BYTES: u64 = 256 << 20;
 /// These are at most one of so many parts of a small disk.
 pub const DATABASE_LOG_PARTS: u64 = 10;
 /// Files leave one of so many parts of the capacity for the rows of teams.
-pub const ROW_ROOM_PARTS: u64 = 20;
+pub const ROW_SPACE_PARTS: u64 = 20;
 /// These are at most so many bytes: the default quota of etcd.
-pub const ROW_ROOM_BYTES: u64 = 2 << 30;
+pub const ROW_SPACE_BYTES: u64 = 2 << 30;
 /// Free bytes that one byte of further rows needs: for the row, the log, and a merge that writes it again.
 pub const ROW_DISK_FACTOR: u64 = 3;
 /// Whatever other teams have, a team's rows may take one of so many parts of the spare bytes of the disk, up to
-/// [`ROW_ROOM_BYTES`].
+/// [`ROW_SPACE_BYTES`].
 pub const SMALL_TEAM_PARTS: u64 = 6;
 /// Teams leave one of so many parts of the space for files to administrators and to the cluster.
 pub const TEAM_RESERVE_PARTS: u64 = 10;

@@ -19,8 +19,8 @@ use net_types::{NodeId, QuotaExceeded, QuotaRule, lock};
 
 use crate::DiskUsage;
 use crate::limits::{
-    DATABASE_LOG_BYTES, DATABASE_LOG_PARTS, DATABASE_ROOM_PARTS, ROW_DISK_FACTOR, ROW_ROOM_BYTES,
-    ROW_ROOM_PARTS, SMALL_TEAM_PARTS, TEAM_RESERVE_PARTS,
+    DATABASE_LOG_BYTES, DATABASE_LOG_PARTS, DATABASE_SPACE_PARTS, ROW_DISK_FACTOR, ROW_SPACE_BYTES,
+    ROW_SPACE_PARTS, SMALL_TEAM_PARTS, TEAM_RESERVE_PARTS,
 };
 
 /// Tells the team of a node that stores something; `None` for administrators and members.
@@ -176,7 +176,7 @@ impl DiskQuotas {
     pub fn limit(&self, disk: DiskUsage, stored_bytes: u64) -> u64 {
         let own = disk.available_bytes.saturating_add(stored_bytes);
         let capacity = own.saturating_add(self.file_bytes());
-        let part = capacity.min(disk.total_bytes) / DATABASE_ROOM_PARTS;
+        let part = capacity.min(disk.total_bytes) / DATABASE_SPACE_PARTS;
         // Other files may have taken what teams have left.
         part.min(own / 3 * 2).min(self.0.wanted_bytes.load(Ordering::Relaxed))
     }
@@ -191,7 +191,7 @@ impl DiskQuotas {
 
     fn row_reserve(&self, disk: DiskUsage) -> u64 {
         let capacity = disk.available_bytes.saturating_add(self.file_bytes()).min(disk.total_bytes);
-        if self.has_quotas() { ROW_ROOM_BYTES.min(capacity / ROW_ROOM_PARTS) } else { 0 }
+        if self.has_quotas() { ROW_SPACE_BYTES.min(capacity / ROW_SPACE_PARTS) } else { 0 }
     }
 
     /// Notes the bytes of the rows that teams have in the database, and returns how many they may have. Rows
@@ -204,7 +204,7 @@ impl DiskQuotas {
         let free = self.free_for_teams(disk);
         RowLimit {
             all_bytes: stored_bytes + free / ROW_DISK_FACTOR,
-            least_bytes: ROW_ROOM_BYTES.min(disk.spare_bytes() / SMALL_TEAM_PARTS),
+            least_bytes: ROW_SPACE_BYTES.min(disk.spare_bytes() / SMALL_TEAM_PARTS),
         }
     }
 

@@ -174,7 +174,7 @@ struct Backing {
 impl Backing {
     /// Writes, with as much of the reserve as it takes. A write that did not fit has changed nothing
     /// that a second one does not change in the same way.
-    fn with_room<T>(&self, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn with_free_space<T>(&self, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             match write() {
                 Err(error) if is_full(&error) && self.reserve.release(self.claim) => {}
@@ -217,16 +217,16 @@ impl Disk for BackedDisk {
     }
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.backing.with_room(|| self.disk.create(name, len))?;
+        let file = self.backing.with_free_space(|| self.disk.create(name, len))?;
         Ok(self.file(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.backing.with_room(|| self.disk.rename(from, to))
+        self.backing.with_free_space(|| self.disk.rename(from, to))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.backing.with_room(|| self.disk.remove(name))
+        self.backing.with_free_space(|| self.disk.remove(name))
     }
 
     // What a failed sync has left on the disk is unknown, so that it is never tried again.
@@ -235,7 +235,7 @@ impl Disk for BackedDisk {
     }
 
     fn folder(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        let disk = self.backing.with_room(|| self.disk.folder(name))?;
+        let disk = self.backing.with_free_space(|| self.disk.folder(name))?;
         Ok(Arc::new(Self { disk, backing: self.backing.clone() }))
     }
 
@@ -258,11 +258,11 @@ impl DiskFile for BackedFile {
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-        self.backing.with_room(|| self.file.write_at(buf, offset))
+        self.backing.with_free_space(|| self.file.write_at(buf, offset))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.backing.with_room(|| self.file.set_len(len))
+        self.backing.with_free_space(|| self.file.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -311,7 +311,7 @@ mod tests {
         assert!(reserve.is_spent());
         assert!(is_full(&all.create("c", 1).unwrap_err()));
         let again = Reserve::open(&disk).unwrap();
-        assert!(!again.restore().unwrap(), "no room");
+        assert!(!again.restore().unwrap(), "no space");
         drop(filler);
         disk.remove("other program").unwrap();
         assert!(again.restore().unwrap());

@@ -209,7 +209,7 @@ mod tests {
     fn a_registry_gathers_what_the_parts_count() {
         let registry = Registry::new();
         let none: [(&str, f64); 0] = [];
-        let door = collector("door", move |out| {
+        let listener = collector("door", move |out| {
             out.counters("packets_total", "Packets.", "dir", [("in", 2), ("out", 3)]);
             out.gauges("rtt_seconds", "Round trips.", "peer", none);
             out.summary("call_seconds", "Calls.", 0.5, 4);
@@ -218,7 +218,7 @@ mod tests {
             out.histograms("read_seconds", "Reads.", "kind", [("stale", times)]);
             out.info("build_info", "The program.", &[("version", "1.2"), ("name", "a")]);
         });
-        registry.register(door).unwrap();
+        registry.register(listener).unwrap();
         registry.register(collector("store", |out| out.gauge("keys", "Keys.", 7.0))).unwrap();
         let text = TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
         for line in [

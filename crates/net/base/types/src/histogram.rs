@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_time_counts_in_the_first_bucket_that_has_room_for_it() {
+    fn each_time_counts_in_the_first_bucket_that_has_space_for_it() {
         let mut one = Histogram::default();
         let mut other = Histogram::default();
         for us in [0, 50, 51, 1_000] {

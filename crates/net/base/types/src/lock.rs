@@ -88,7 +88,7 @@ mod tests {
     fn no_thread_waits_for_a_disk_with_a_lock_that_tasks_take() {
         let moment = Mutex::new(());
         let long = Mutex::new(());
-        let _turn = lock_for_disk(&long);
+        let _guard = lock_for_disk(&long);
         assert_may_wait();
         let held = lock(&moment);
         assert!(std::panic::catch_unwind(assert_may_wait).is_err());

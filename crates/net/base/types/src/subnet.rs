@@ -73,10 +73,10 @@ impl FromStr for SubnetPath {
             return Ok(Self::default());
         }
         let mut levels = [0; LEVELS];
-        let mut places = levels.iter_mut();
+        let mut slots = levels.iter_mut();
         for part in text.split('.') {
-            let place = places.next().ok_or(BadSubnet)?;
-            *place = part.parse().ok().filter(|level| *level != 0).ok_or(BadSubnet)?;
+            let slot = slots.next().ok_or(BadSubnet)?;
+            *slot = part.parse().ok().filter(|level| *level != 0).ok_or(BadSubnet)?;
         }
         Ok(Self(levels))
     }
@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn each_visibility_reaches_what_it_says() {
-        let places = ["3.1", "3.1.5", "3", "root", "3.2", "31"].map(subnet);
-        let reached = |of: Visibility| places.map(|place| of.reaches(subnet("3.1"), place));
+        let slots = ["3.1", "3.1.5", "3", "root", "3.2", "31"].map(subnet);
+        let reached = |of: Visibility| slots.map(|slot| of.reaches(subnet("3.1"), slot));
         assert_eq!(reached(Visibility::Global), [true; 6]);
         assert_eq!(reached(Visibility::SubnetLocal), [true, false, false, false, false, false]);
         assert_eq!(reached(Visibility::ParentVisible), [true, false, true, true, false, false]);

@@ -129,8 +129,8 @@ impl Chain {
         let is_next = |fork: &&mut Fork| fork.branch.contains(&first.parent);
         if let Some(fork) = self.forks.iter_mut().find(is_next) {
             let new: Vec<_> = hashes.filter(|hash| !fork.branch.contains(hash)).collect();
-            let room = MAX_BRANCH - fork.branch.len();
-            fork.branch.extend(new.into_iter().take(room));
+            let remaining = MAX_BRANCH - fork.branch.len();
+            fork.branch.extend(new.into_iter().take(remaining));
             return Ok(0);
         }
         let kept = self.hash(first.sequence).ok_or(unconnected)?;

@@ -56,8 +56,8 @@ impl CausalLink {
     pub fn encode(&self) -> [u8; LINK_BYTES] {
         let mut out = [0; LINK_BYTES];
         let numbers = [self.origin.0, self.horizon, self.sequence];
-        for (place, number) in out.chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (slot, number) in out.chunks_exact_mut(8).zip(numbers) {
+            slot.copy_from_slice(&number.to_le_bytes());
         }
         out[24..].copy_from_slice(&self.parent.0);
         out

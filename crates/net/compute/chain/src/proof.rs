@@ -49,8 +49,9 @@ impl ContinuityProof {
 
     /// Compares the proof with a chain.
     pub fn check(&self, chain: &Chain) -> Continuity {
-        let places = chain.hash(self.first).zip(chain.hash(self.last));
-        match places.filter(|_| chain.head().link.origin == self.origin && self.first <= self.last)
+        let positions = chain.hash(self.first).zip(chain.hash(self.last));
+        match positions
+            .filter(|_| chain.head().link.origin == self.origin && self.first <= self.last)
         {
             None => Continuity::Unverifiable,
             Some(found) if found == (self.first_hash, self.last_hash) => Continuity::Continuous,
@@ -62,8 +63,8 @@ impl ContinuityProof {
     pub fn encode(&self) -> [u8; PROOF_BYTES] {
         let mut out = [0; PROOF_BYTES];
         let numbers = [self.origin.0, self.first, self.last];
-        for (place, number) in out.chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (slot, number) in out.chunks_exact_mut(8).zip(numbers) {
+            slot.copy_from_slice(&number.to_le_bytes());
         }
         out[24..56].copy_from_slice(&self.first_hash.0);
         out[56..].copy_from_slice(&self.last_hash.0);

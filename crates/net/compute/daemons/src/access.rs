@@ -50,7 +50,7 @@ pub(crate) fn of_daemon(
 /// The check of an order. What else a new program of a daemon needs is known once its history was read.
 pub(crate) fn of_order(world: &NodeWorld, caller: NodeId, order: &Order) -> DaemonsResult<()> {
     world.check(caller, Intent::Daemon(&order.daemon))?;
-    match &order.wish {
+    match &order.kind {
         OrderKind::Create(new) => of_program(world, caller, &new.inputs, new.output.as_deref()),
         OrderKind::Fork(new) => {
             world.check(caller, Intent::Daemon(&new.parent.to_ascii_lowercase()))

@@ -60,45 +60,45 @@ impl Daemons {
         }
     }
 
-    async fn wish(&self, daemon: &str, wish: OrderKind) -> DaemonsResult<()> {
+    async fn send_order(&self, daemon: &str, kind: OrderKind) -> DaemonsResult<()> {
         // The node compiles a new program before it answers.
         let has_program =
-            matches!(wish, OrderKind::Create(_) | OrderKind::Fork(_) | OrderKind::Update { .. });
+            matches!(kind, OrderKind::Create(_) | OrderKind::Fork(_) | OrderKind::Update { .. });
         let time =
             if has_program { REQUEST_TIMEOUT + 2 * WASM_COMPILE_TIME } else { REQUEST_TIMEOUT };
-        let order = Order { daemon: daemon.to_owned().into(), wish };
-        self.ask((self.gate.node(), "wish"), &order, time).await
+        let order = Order { daemon: daemon.to_owned().into(), kind };
+        self.ask((self.gate.node(), "order"), &order, time).await
     }
 
     /// Creates a daemon and starts it on a node that can run it.
     #[net_task::boxed]
     pub async fn run(&self, name: &str, new: NewDaemon) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Create(new)).await
+        self.send_order(name, OrderKind::Create(new)).await
     }
 
     /// Starts a daemon that was stopped, where it left off.
     #[net_task::boxed]
     pub async fn start(&self, name: &str) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Start).await
+        self.send_order(name, OrderKind::Start).await
     }
 
     /// Stops a daemon. Its identity and its state stay.
     #[net_task::boxed]
     pub async fn stop(&self, name: &str) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Stop).await
+        self.send_order(name, OrderKind::Stop).await
     }
 
     /// Has another program continue with the state of a daemon.
     #[net_task::boxed]
     pub async fn update(&self, name: &str, program: &str) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Update { program: program.to_owned() }).await
+        self.send_order(name, OrderKind::Update { program: program.to_owned() }).await
     }
 
     /// Moves a daemon to a node, and keeps it there until [`Daemons::unpin`]. Returns at once;
     /// [`Daemons::show`] says when it is there.
     #[net_task::boxed]
     pub async fn move_to(&self, name: &str, node: NodeId) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Move { to: node.0 }).await
+        self.send_order(name, OrderKind::Move { to: node.0 }).await
     }
 
     /// Like [`Daemons::stop`], but fails with [`DaemonsError::Invalid`] if the daemon's host or program differs
@@ -107,7 +107,7 @@ impl Daemons {
     pub async fn stop_if_unchanged(&self, seen: DaemonInfo) -> Result<(), DaemonsError> {
         let host = seen.host;
         let program = seen.settings.program;
-        self.wish(&seen.name, OrderKind::StopIf { host, program }).await
+        self.send_order(&seen.name, OrderKind::StopIf { host, program }).await
     }
 
     /// Like [`Daemons::move_to`], with the check of [`Daemons::stop_if_unchanged`].
@@ -119,31 +119,31 @@ impl Daemons {
     ) -> Result<(), DaemonsError> {
         let host = seen.host;
         let program = seen.settings.program;
-        self.wish(&seen.name, OrderKind::MoveIf { to: node.0, host, program }).await
+        self.send_order(&seen.name, OrderKind::MoveIf { to: node.0, host, program }).await
     }
 
     /// Gives up the move of a daemon. An earlier pin stays.
     #[net_task::boxed]
     pub async fn cancel_move(&self, name: &str) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Stay).await
+        self.send_order(name, OrderKind::Stay).await
     }
 
     /// Lets the mesh choose the node of a daemon again. A move that is under way is given up.
     #[net_task::boxed]
     pub async fn unpin(&self, name: &str) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Unpin).await
+        self.send_order(name, OrderKind::Unpin).await
     }
 
     /// Creates a daemon from the present state of another one, and starts it.
     #[net_task::boxed]
     pub async fn fork(&self, name: &str, new: NewFork) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Fork(new)).await
+        self.send_order(name, OrderKind::Fork(new)).await
     }
 
     /// Leaves out the event at which a daemon [crashes](DaemonInfo::crashes_at). Refuses any other event.
     #[net_task::boxed]
     pub async fn skip(&self, name: &str, event: u64) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Skip { event }).await
+        self.send_order(name, OrderKind::Skip { event }).await
     }
 
     /// The ancestors of a daemon, its parent first; empty unless it is a fork.
@@ -167,7 +167,7 @@ impl Daemons {
         replicas: u32,
         standbys: Option<u32>,
     ) -> Result<(), DaemonsError> {
-        self.wish(name, OrderKind::Scale { replicas, standbys }).await
+        self.send_order(name, OrderKind::Scale { replicas, standbys }).await
     }
 
     /// Removes a daemon that was stopped, with its replicas and its history. The logs of its inputs and outputs

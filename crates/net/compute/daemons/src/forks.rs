@@ -110,7 +110,7 @@ pub(crate) async fn branch(world: &NodeWorld, request: Branch) -> DaemonsResult<
     let Branch { parent, name, spec } = request;
     let spec =
         Spec::from_bytes(spec.into()).map_err(|error| DaemonsError::Invalid(error.to_string()))?;
-    let _turn = world.fork_turn.lock().await;
+    let _guard = world.fork_lock.lock().await;
     check_name(world, &name).await?;
     let (spec, records) = first_records(world, &parent, &name, spec).await.map_err(|fault| {
         match fault {

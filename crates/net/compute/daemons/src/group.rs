@@ -29,7 +29,7 @@ impl Default for Group {
             held: None,
             held_at: Vec::new(),
             is_over: false,
-            shares: Vec::new(),
+            partitionings: Vec::new(),
         }
     }
 }
@@ -71,17 +71,18 @@ impl Group {
                 }
                 self.held = Some(change);
             }
-            DaemonCommand::Share { change, shares } => {
+            DaemonCommand::Partition { change, partitionings } => {
                 if self.held != Some(change) {
                     return false;
                 }
                 // One that has ended has passed the last position that it knew.
-                let passed = self.shares.last().map(|last| last.from.clone()).unwrap_or_default();
+                let passed =
+                    self.partitionings.last().map(|last| last.from.clone()).unwrap_or_default();
                 let is_needed = |partitioning: &Partitioning| {
                     partitioning.from >= passed && partitioning.count > self.index
                 };
-                self.is_over &= !shares.iter().any(is_needed);
-                (self.shares, self.applied) = (shares, change);
+                self.is_over &= !partitionings.iter().any(is_needed);
+                (self.partitionings, self.applied) = (partitionings, change);
                 (self.held, self.held_at) = (None, Vec::new());
             }
             DaemonCommand::Start {}
@@ -99,13 +100,19 @@ impl Group {
 
     /// Whether the number of replicas has changed after events were read.
     pub(crate) fn has_positions(&self) -> bool {
-        self.shares.iter().flat_map(|partitioning| &partitioning.from).any(|position| *position > 0)
+        self.partitionings
+            .iter()
+            .flat_map(|partitioning| &partitioning.from)
+            .any(|position| *position > 0)
     }
 
     /// How many replicas share an event.
     fn count_at(&self, input: usize, sequence: u64) -> u32 {
-        let partitioning =
-            self.shares.iter().rev().find(|partitioning| at(&partitioning.from, input) <= sequence);
+        let partitioning = self
+            .partitionings
+            .iter()
+            .rev()
+            .find(|partitioning| at(&partitioning.from, input) <= sequence);
         partitioning.map_or(1, |partitioning| partitioning.count.max(1))
     }
 
@@ -127,7 +134,7 @@ impl Group {
     /// Whether this replica may get any event of a range, whatever their keys are.
     pub(crate) fn may_get_any(&self, input: usize, events: &Range<u64>) -> bool {
         let positions = self
-            .shares
+            .partitionings
             .iter()
             .map(|partitioning| at(&partitioning.from, input))
             .chain([events.start]);
@@ -139,23 +146,25 @@ impl Group {
     /// Whether this replica gets any event of a range.
     pub(crate) fn gets_any(&self, input: usize, events: &Range<u64>) -> bool {
         // From each of these positions on, the replicas get the events round robin.
-        let positions = self.shares.iter().map(|partitioning| at(&partitioning.from, input));
+        let positions = self.partitionings.iter().map(|partitioning| at(&partitioning.from, input));
         let positions =
             positions.chain([events.start]).filter(|position| events.contains(position));
-        let mut turns =
+        let mut rotations =
             positions.flat_map(|position| (position..events.end).take(MAX_REPLICAS as usize));
-        turns.any(|sequence| self.gets(input, sequence))
+        rotations.any(|sequence| self.gets(input, sequence))
     }
 
     /// The first event at a position or after it that this replica may get.
     pub(crate) fn next_from(&self, input: usize, position: u64) -> u64 {
         let takes_part = |partitioning: &Partitioning| partitioning.count > self.index;
-        let present =
-            self.shares.iter().rposition(|partitioning| at(&partitioning.from, input) <= position);
-        if present.map_or(self.index == 0, |present| takes_part(&self.shares[present])) {
+        let present = self
+            .partitionings
+            .iter()
+            .rposition(|partitioning| at(&partitioning.from, input) <= position);
+        if present.map_or(self.index == 0, |present| takes_part(&self.partitionings[present])) {
             return position;
         }
-        let mut later = self.shares.iter().skip(present.map_or(0, |present| present + 1));
+        let mut later = self.partitionings.iter().skip(present.map_or(0, |present| present + 1));
         later
             .find(|partitioning| takes_part(partitioning))
             .map_or(position, |partitioning| at(&partitioning.from, input))
@@ -166,7 +175,7 @@ impl Group {
         let is_passed = |partitioning: &Partitioning| {
             (0..read.len()).all(|input| at(&partitioning.from, input) <= read[input])
         };
-        self.shares.last().is_some_and(|last| last.count <= self.index && is_passed(last))
+        self.partitionings.last().is_some_and(|last| last.count <= self.index && is_passed(last))
     }
 }
 
@@ -181,7 +190,7 @@ impl From<History> for Part {
     fn from(history: History) -> Self {
         let saved = history.saved.map(|saved| saved.read);
         // One that has ended has passed the last position that it knows.
-        let last = history.group.shares.last().filter(|_| history.group.is_over);
+        let last = history.group.partitionings.last().filter(|_| history.group.is_over);
         let saved = last.map(|last| last.from.clone()).or(saved).unwrap_or_default();
         Self { saved, group: history.group }
     }
@@ -190,7 +199,7 @@ impl From<History> for Part {
 /// The partitionings after a `change` to `count` replicas, of replicas that are held: what they know already,
 /// and a new partitioning from the furthest position on. `None` if that would be too many partitionings.
 pub(crate) fn partitioning(parts: &[Part], count: u32, change: u64) -> Option<Vec<Partitioning>> {
-    let known = || parts.iter().flat_map(|part| part.group.shares.clone());
+    let known = || parts.iter().flat_map(|part| part.group.partitionings.clone());
     // A replica that has ended may have been further than all others are now.
     let held_at = parts.iter().map(|part| part.group.held_at.clone());
     let positions: Vec<Vec<u64>> =
@@ -201,9 +210,9 @@ pub(crate) fn partitioning(parts: &[Part], count: u32, change: u64) -> Option<Ve
     // Another node may have begun this, and told some replicas.
     let is_begun = known().any(|partitioning| partitioning.change == change);
     let new = (!is_begun).then_some(Partitioning { from, count, change });
-    let mut shares: Vec<Partitioning> = known().chain(new).collect();
-    shares.sort_by(|one, other| (&one.from, other.change).cmp(&(&other.from, one.change)));
-    shares.dedup_by(|later, kept| later.from == kept.from);
+    let mut partitionings: Vec<Partitioning> = known().chain(new).collect();
+    partitionings.sort_by(|one, other| (&one.from, other.change).cmp(&(&other.from, one.change)));
+    partitionings.dedup_by(|later, kept| later.from == kept.from);
     // No replica reads events again from before these positions.
     let has_passed = |part: &Part, partitioning: &Partitioning| {
         let mut positions = partitioning.from.iter().enumerate();
@@ -211,51 +220,58 @@ pub(crate) fn partitioning(parts: &[Part], count: u32, change: u64) -> Option<Ve
     };
     let is_passed =
         |partitioning: &Partitioning| parts.iter().all(|part| has_passed(part, partitioning));
-    let passed = shares.iter().skip(1).take_while(|partitioning| is_passed(partitioning)).count();
-    shares.drain(..passed);
-    (shares.len() <= MAX_PARTITIONINGS).then_some(shares)
+    let passed =
+        partitionings.iter().skip(1).take_while(|partitioning| is_passed(partitioning)).count();
+    partitionings.drain(..passed);
+    (partitionings.len() <= MAX_PARTITIONINGS).then_some(partitionings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn group(index: u32, shares: &[(u64, u32)]) -> Group {
+    fn group(index: u32, partitionings: &[(u64, u32)]) -> Group {
         let partitioning = |(from, count): &(u64, u32)| Partitioning {
             from: vec![*from],
             count: *count,
             change: *from,
         };
-        let shares = shares.iter().map(partitioning);
-        Group { index, shares: shares.collect(), ..Group::default() }
+        let partitionings = partitionings.iter().map(partitioning);
+        Group { index, partitionings: partitionings.collect(), ..Group::default() }
     }
 
     #[test]
     fn each_event_goes_to_one_replica_however_often_their_number_changes() {
-        let shares = [(10, 3), (25, 5), (40, 1), (41, 2)];
+        let partitionings = [(10, 3), (25, 5), (40, 1), (41, 2)];
         for sequence in 0..100 {
-            let gets = |index: &u32| group(*index, &shares).gets(0, sequence);
+            let gets = |index: &u32| group(*index, &partitionings).gets(0, sequence);
             assert_eq!((0..5).filter(gets).count(), 1, "event {sequence}");
         }
-        assert!((0..10).all(|sequence| group(0, &shares).gets(0, sequence)));
+        assert!((0..10).all(|sequence| group(0, &partitionings).gets(0, sequence)));
         assert_eq!(
-            [0, 30, 41, 90].map(|from| group(4, &shares).next_from(0, from)),
+            [0, 30, 41, 90].map(|from| group(4, &partitionings).next_from(0, from)),
             [25, 30, 41, 90]
         );
-        assert_eq!([0, 40, 41].map(|from| group(1, &shares).next_from(0, from)), [10, 41, 41]);
-        let gets_any = |events| group(4, &shares).gets_any(0, &events);
+        assert_eq!(
+            [0, 40, 41].map(|from| group(1, &partitionings).next_from(0, from)),
+            [10, 41, 41]
+        );
+        let gets_any = |events| group(4, &partitionings).gets_any(0, &events);
         assert_eq!([0..29, 0..30, 40..u64::MAX].map(gets_any), [false, true, false]);
     }
 
     #[test]
     fn the_new_number_counts_from_the_furthest_place() {
-        let held = |index, at: u64, saved: u64, shares: &[(u64, u32)]| {
-            let group = Group { held_at: vec![at], ..group(index, shares) };
+        let held = |index, at: u64, saved: u64, partitionings: &[(u64, u32)]| {
+            let group = Group { held_at: vec![at], ..group(index, partitionings) };
             Part { group, saved: vec![saved] }
         };
         let counts = |parts: &[Part], count, change| -> Vec<(u64, u32)> {
-            let shares = partitioning(parts, count, change).unwrap();
-            shares.iter().map(|partitioning| (partitioning.from[0], partitioning.count)).collect()
+            let partitionings = partitioning(parts, count, change).unwrap();
+            partitionings
+                .iter()
+                .map(|partitioning| (partitioning.from[0], partitioning.count))
+                .collect()
         };
         let parts = [held(0, 30, 9, &[(10, 2)]), held(1, 34, 20, &[(10, 2)]), held(2, 0, 0, &[])];
         assert_eq!(counts(&parts, 3, 34), [(10, 2), (34, 3)]);

@@ -174,7 +174,7 @@ impl History {
             }
             DaemonCommand::Scale { .. }
             | DaemonCommand::Hold { .. }
-            | DaemonCommand::Share { .. } => {
+            | DaemonCommand::Partition { .. } => {
                 return self.group.apply(at, ask);
             }
         }

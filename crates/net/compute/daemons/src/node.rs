@@ -52,7 +52,7 @@ pub(crate) struct Parts {
     /// Empty once the node runs no daemons any more: what makes them may hold much.
     pub(crate) natives: Mutex<BTreeMap<String, Factory>>,
     pub(crate) modules: Modules,
-    pub(crate) fork_turn: tokio::sync::Mutex<()>,
+    pub(crate) fork_lock: tokio::sync::Mutex<()>,
     pub(crate) cpu: Mutex<CpuMeter>,
     admission: Option<Admission>,
     pub(crate) teams: Option<net_blobs::Teams>,
@@ -206,7 +206,7 @@ impl NodeWorld {
             audit: options.audit,
             objections: options.objections,
             cpu: Mutex::new(CpuMeter::new()),
-            fork_turn: tokio::sync::Mutex::default(),
+            fork_lock: tokio::sync::Mutex::default(),
             hosts: OnceLock::new(),
         }))
     }

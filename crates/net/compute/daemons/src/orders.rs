@@ -63,7 +63,7 @@ impl From<&DaemonsError> for Failed {
 /// An order in the words of the audit.
 pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
     let name = &*order.daemon;
-    let verb = match &order.wish {
+    let verb = match &order.kind {
         OrderKind::Fork(new) => {
             return (["fork", "forked"], format!("the daemon {} as {name}", new.parent));
         }
@@ -87,8 +87,8 @@ pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
 /// Writes into the history of a daemon what an operator wants.
 pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> DaemonsResult<()> {
     check_freeze(world).await?;
-    let Order { daemon, wish } = order;
-    match wish {
+    let Order { daemon, kind } = order;
+    match kind {
         OrderKind::Create(_) | OrderKind::Fork(_) => {}
         OrderKind::Stop | OrderKind::StopIf { .. } => check_first(world, daemon, "stop").await?,
         OrderKind::Update { .. } => check_first(world, daemon, "update").await?,
@@ -102,7 +102,7 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
             exists(world, daemon).await?;
         }
     }
-    let ask = match wish {
+    let ask = match kind {
         OrderKind::Create(new) => return create(world, caller, daemon, new).await,
         OrderKind::Fork(new) => return forks::create(world, caller, daemon, new).await,
         OrderKind::Start => DaemonCommand::Start {},

@@ -183,7 +183,7 @@ impl Deref for DaemonName {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) daemon: DaemonName,
-    pub(crate) wish: OrderKind,
+    pub(crate) kind: OrderKind,
 }
 
 /// Something that an operator wants.

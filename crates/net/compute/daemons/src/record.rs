@@ -140,7 +140,7 @@ record! {
         /// Whether the replica has handled its last event and stopped.
         pub is_over: bool,
         /// Who gets which events, in order. Before the first position, the first replica gets all.
-        pub shares: Vec<Partitioning> [MAX_PARTITIONINGS],
+        pub partitionings: Vec<Partitioning> [MAX_PARTITIONINGS],
     }
 
     /// An output.
@@ -197,11 +197,11 @@ choice! {
             change: u64,
         } = 6,
         /// To handle events again, with these partitionings.
-        Share {
+        Partition {
             /// The change for which the replica is held.
             change: u64,
-            /// See [`Group::shares`].
-            shares: Vec<Partitioning> [MAX_PARTITIONINGS],
+            /// See [`Group::partitionings`].
+            partitionings: Vec<Partitioning> [MAX_PARTITIONINGS],
         } = 7,
         /// To move to another node.
         Move {

@@ -255,20 +255,20 @@ async fn change<M: Mesh>(
     let text =
         "the number of replicas changed too often. Their hosts have to save their states first";
     let too_many = || Fault::Passing(text.to_owned());
-    let shares = partitioning(&parts, group.replicas, change).ok_or_else(too_many)?;
-    step(name, ask(mesh, name, DaemonCommand::Share { change, shares })).await?;
+    let partitionings = partitioning(&parts, group.replicas, change).ok_or_else(too_many)?;
+    step(name, ask(mesh, name, DaemonCommand::Partition { change, partitionings })).await?;
     // Another node may have been quicker, or there is a later change.
     let first = Part::from(step(name, read_history(mesh, name)).await?);
     if first.group.applied != change {
         return Err(Fault::Passing("there is a later change".to_owned()));
     }
     parts.push(first);
-    let shares = partitioning(&parts, group.replicas, change).ok_or_else(too_many)?;
+    let partitionings = partitioning(&parts, group.replicas, change).ok_or_else(too_many)?;
     for (some, parts) in others.chunks(PARALLEL_REPLICAS).zip(parts[1..].chunks(PARALLEL_REPLICAS))
     {
         let told = some.iter().zip(parts).map(|(other, part)| {
             let partitioning = (part.group.applied < change)
-                .then(|| DaemonCommand::Share { change, shares: shares.clone() });
+                .then(|| DaemonCommand::Partition { change, partitionings: partitionings.clone() });
             step(other, release(mesh, other, partitioning))
         });
         try_join_all(told).await?;

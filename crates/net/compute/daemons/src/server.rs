@@ -245,7 +245,7 @@ fn with_explanations(service: Service, world: &NodeWorld) -> Service {
 
 fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> Service {
     let service = with_explanations(for_hosts(world, seen), world);
-    let service = on(service, world, ("wish", of_order), async |world, caller, order: Order| {
+    let service = on(service, world, ("order", of_order), async |world, caller, order: Order| {
         world.audit.record(caller, words(&order), grant(&world, caller, &order)).await
     });
     let service = on(service, world, ("show", of_daemon), async |world, _, daemon: DaemonName| {

@@ -47,7 +47,7 @@ pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History)
         output_at: history.output_at,
         parent: spec.lineage.first().map(|proof| proof.point.parent.clone()),
         shared_from: group
-            .shares
+            .partitionings
             .last()
             .map(|partitioning| partitioning.from.clone())
             .unwrap_or_default(),

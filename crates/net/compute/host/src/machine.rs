@@ -351,16 +351,16 @@ mod tests {
         let claim = machine.claim("door.lock").unwrap().unwrap();
         assert!(machine.claim("door.lock").unwrap().is_none());
 
-        let mut door = machine.claim_run_file("door").unwrap().unwrap();
+        let mut run_file = machine.claim_run_file("door").unwrap().unwrap();
         assert!(machine.claim_run_file("door").unwrap().is_none());
         assert!(machine.running().is_empty(), "it does not listen yet");
-        door.tell(keys.entity_id(), "[::]:4646".parse().unwrap()).unwrap();
+        run_file.tell(keys.entity_id(), "[::]:4646".parse().unwrap()).unwrap();
         let name = "door".to_owned();
         let identity = keys.entity_id();
         let addr = "127.0.0.1:4646".parse().unwrap();
         assert_eq!(machine.running(), [Running { name, identity, addr }]);
         assert!(machine.was_node("door"));
-        drop((door, claim));
+        drop((run_file, claim));
         assert!(machine.running().is_empty() && !machine.was_node("door"));
         assert_eq!(machine.load_identity("door").unwrap().keypair.entity_id(), identity);
     }

@@ -63,7 +63,7 @@ pub fn serve(
     let asked = node.clone();
     let own = Arc::new(own);
     // One question at a time, and none of them on the node's driver task.
-    let turn = Arc::new(tokio::sync::Mutex::new(()));
+    let serial = Arc::new(tokio::sync::Mutex::new(()));
     let handler = move |context: RpcContext, body: Bytes| {
         if !may_ask(context.peer) {
             let detail = "this node does not answer your questions about the mesh";
@@ -72,11 +72,11 @@ pub fn serve(
         }
         let asked = asked.clone();
         let own = own.clone();
-        let turn = turn.clone();
+        let serial = serial.clone();
         HandlerFuture::later(async move {
-            let turn = turn.lock_owned().await;
+            let guard = serial.lock_owned().await;
             let answer = net_task::spawn_blocking(move || {
-                let _turn = turn;
+                let _guard = guard;
                 let question = serde_json::from_slice::<Query>(&body);
                 let question =
                     question.map_err(|error| bad(&format!("not a question: {error}")))?;

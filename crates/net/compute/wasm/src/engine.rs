@@ -57,7 +57,7 @@ impl Engine {
         if let Some(module) = self.known(bytes)? {
             return Ok(module);
         }
-        let _turn = CompilerPermit::wait(owner, is_cancelled)?;
+        let _permit = CompilerPermit::wait(owner, is_cancelled)?;
         // An earlier holder of the permit may have compiled the same module.
         if let Some(module) = self.known(bytes)? {
             return Ok(module);

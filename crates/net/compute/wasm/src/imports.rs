@@ -77,9 +77,9 @@ fn log(mut caller: Caller<'_, State>, level: i32, address: i32, len: i32) -> was
 fn result_read(mut caller: Caller<'_, State>, address: i32, len: i32) -> wasmtime::Result<i32> {
     let (memory, state) = memory(&mut caller)?.data_and_store_mut(&mut caller);
     let reply = std::mem::take(&mut state.reply);
-    let room = range(memory, address, len)?;
-    let len = reply.len().min(room.len());
-    memory[room.start..room.start + len].copy_from_slice(&reply[..len]);
+    let target_range = range(memory, address, len)?;
+    let len = reply.len().min(target_range.len());
+    memory[target_range.start..target_range.start + len].copy_from_slice(&reply[..len]);
     Ok(len as i32)
 }
 

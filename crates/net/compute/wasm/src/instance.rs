@@ -95,8 +95,8 @@ impl Instance {
             return Err(WasmError::OutOfMemory { limit: self.limits.memory_bytes }.into());
         }
         let memory = self.memory.data_mut(&mut self.store);
-        let room = range(memory, address, len)?;
-        memory[room].copy_from_slice(input);
+        let target_range = range(memory, address, len)?;
+        memory[target_range].copy_from_slice(input);
         let answer = function.call(&mut self.store, (address, len))?;
         let memory = self.memory.data(&self.store);
         let answer = range(memory, (answer >> 32) as i32, answer as i32)?;

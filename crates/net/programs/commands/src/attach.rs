@@ -52,13 +52,13 @@ impl Role {
 
 /// Reads `ID@HOST:PORT`.
 pub fn parse_peer(text: &str) -> Result<(EntityId, String), Failure> {
-    let parts = text.split_once('@').and_then(|(id, place)| Some((id.parse().ok()?, place)));
-    let has_port = |place: &str| {
-        let port = place.rsplit_once(':').map(|(_, port)| port.parse::<NonZeroU16>());
+    let parts = text.split_once('@').and_then(|(id, address)| Some((id.parse().ok()?, address)));
+    let has_port = |address: &str| {
+        let port = address.rsplit_once(':').map(|(_, port)| port.parse::<NonZeroU16>());
         matches!(port, Some(Ok(_)))
     };
     match parts {
-        Some((entity, place)) if has_port(place) => Ok((entity, place.to_owned())),
+        Some((entity, address)) if has_port(address) => Ok((entity, address.to_owned())),
         _ => {
             let form = "ID@HOST:PORT, where ID is the identity that `aspen mesh status` shows";
             Err(Failure::new(Exit::Usage, format!("invalid node {text:?}: expected {form}")))
@@ -156,11 +156,11 @@ async fn keep(
     node: MeshNode,
     paths: Paths,
     peer: EntityId,
-    mut place: String,
+    mut address: String,
     is_json: bool,
     tell: watch::Sender<bool>,
 ) {
-    node.add_peer_at(peer, place.clone());
+    node.add_peer_at(peer, address.clone());
     let printer = Printer::new(is_json);
     let mut missed = 0;
     let mut kept = pin!(node.keep_session(peer.node_id()));
@@ -168,19 +168,19 @@ async fn keep(
         let is_there = node.peers().iter().any(|(id, at)| *id == peer.node_id() && !at.is_silent);
         tell.send_replace(is_there);
         if is_there && missed >= MISSED_LOOKS {
-            printer.note(&format!("connected to the node at {place} again"));
+            printer.note(&format!("connected to the node at {address} again"));
         }
         missed = if is_there { 0 } else { missed + 1 };
         if missed == MISSED_LOOKS {
-            printer.note(&format!("the node at {place} does not answer; retrying"));
+            printer.note(&format!("the node at {address} does not answer; retrying"));
         }
         if let Ok((entity, now)) = find(&paths)
             && entity == peer
-            && now != place
+            && now != address
         {
             node.disconnect(peer.node_id());
             node.add_peer_at(peer, now.clone());
-            place = now;
+            address = now;
         }
     }
 }
@@ -204,10 +204,10 @@ impl Attached {
         let options = &paths.options;
         let timeout = paths.timeout.unwrap_or(TIMEOUT);
         let uses_identity = role.uses_identity.unwrap_or(options.identity.is_some());
-        let (peer, place) = find(paths)?;
-        let fail = |why: String| Failure::new(Exit::NotConnected, format!("{place}: {why}"));
+        let (peer, address) = find(paths)?;
+        let fail = |why: String| Failure::new(Exit::NotConnected, format!("{address}: {why}"));
         let addrs: Vec<SocketAddr> =
-            place.to_socket_addrs().map_err(|error| fail(error.to_string()))?.collect();
+            address.to_socket_addrs().map_err(|error| fail(error.to_string()))?.collect();
         let bind = (Ipv6Addr::UNSPECIFIED, 0).into();
         let (identity, claim) = if uses_identity || options.membership.is_some() {
             identity(paths).await?
@@ -228,7 +228,7 @@ impl Attached {
                     node.clone(),
                     paths.clone(),
                     peer,
-                    place,
+                    address,
                     printer.is_json(),
                     tell,
                 ));

@@ -139,9 +139,9 @@ pub async fn reservations(mesh: &Mesh, printer: &Printer) -> Result<(), Failure>
     let offers: BTreeMap<NodeId, _> = mesh.node.offers().into_iter().collect();
     let mut rows = Vec::new();
     for (resource, line) in mesh.node.claims() {
-        for (place, node) in line.iter().enumerate() {
+        for (position, node) in line.iter().enumerate() {
             let by = offers.get(node).and_then(|it| it.offer.capabilities.metadata_value(CLAIMANT));
-            let state = if place == 0 { "holds" } else { "waits" };
+            let state = if position == 0 { "holds" } else { "waits" };
             rows.push(
                 json!({ "resource": resource, "state": state, "node": node.to_string(), "by": by }),
             );

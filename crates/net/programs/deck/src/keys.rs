@@ -104,8 +104,8 @@ fn browse(model: &mut Model, code: KeyCode) {
             order(model, key == 'O');
         }
         KeyCode::Char('?') => model.has_help = true,
-        KeyCode::Tab | KeyCode::Right => turn(model, 1),
-        KeyCode::BackTab | KeyCode::Left => turn(model, model.tabs.len() - 1),
+        KeyCode::Tab | KeyCode::Right => switch_tab(model, 1),
+        KeyCode::BackTab | KeyCode::Left => switch_tab(model, model.tabs.len() - 1),
         KeyCode::Esc | KeyCode::Backspace if model.page.is_some() => model.page = None,
         KeyCode::Esc => {
             model.list_mut().filter.clear();
@@ -141,7 +141,7 @@ fn order(model: &mut Model, is_reversed: bool) {
 }
 
 /// Shows the list so many tabs to the right.
-fn turn(model: &mut Model, by: usize) {
+fn switch_tab(model: &mut Model, by: usize) {
     model.show(model.tabs[(model.tab + by) % model.tabs.len()].0);
 }
 

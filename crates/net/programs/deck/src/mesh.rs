@@ -94,10 +94,10 @@ pub(crate) struct Mesh {
 }
 
 /// Adds a thing, unless a node that was heard later has told it too.
-fn put<K: Ord, T>(all: &mut BTreeMap<K, (u64, T)>, key: K, age_ms: u64, thing: T) {
+fn put<K: Ord, T>(all: &mut BTreeMap<K, (u64, T)>, key: K, age_ms: u64, item: T) {
     match all.get(&key) {
         Some((known, _)) if *known <= age_ms => {}
-        _ => drop(all.insert(key, (age_ms, thing))),
+        _ => drop(all.insert(key, (age_ms, item))),
     }
 }
 

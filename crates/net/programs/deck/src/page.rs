@@ -149,7 +149,7 @@ fn of_daemon(model: &Model, page: &Page, name: &str, facts: &mut Sheet, lines: &
     match mesh.daemon(name) {
         None => facts.fact("State", "gone: it was removed, or its node does not answer", Tone::Bad),
         Some(daemon) => {
-            let place = match (daemon.host, daemon.target) {
+            let location = match (daemon.host, daemon.target) {
                 (Some(from), Some(to)) if from != to => {
                     format!(" on {}, moves to {}", mesh.name(from), mesh.name(to))
                 }
@@ -158,7 +158,7 @@ fn of_daemon(model: &Model, page: &Page, name: &str, facts: &mut Sheet, lines: &
                 (None, None) => String::new(),
             };
             let tone = if daemon.is_healthy() { Tone::Good } else { Tone::Bad };
-            facts.fact("State", &format!("{}{place}", daemon.phase), tone);
+            facts.fact("State", &format!("{}{location}", daemon.phase), tone);
             if let Some(reason) = &daemon.reason {
                 facts.fact("Reason", reason, Tone::Plain);
             }

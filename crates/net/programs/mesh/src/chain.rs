@@ -80,7 +80,7 @@ async fn append(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let keys = paths.load_identity(&paths.identity)?.keypair;
-    let _turn = paths.claim_chain().await?;
+    let _guard = paths.claim_chain().await?;
     let ledger = read(log, |_, _| {}, |_| Ok(true)).await?;
     let origin = origin_hash(&keys.entity_id());
     let mut author = match ledger.get(origin) {
@@ -100,11 +100,11 @@ async fn show(log: &Log, printer: &Printer) -> Result<(), Failure> {
             return Ok(true);
         }
         let author = event.link.origin.to_string();
-        let place = event.link.sequence;
+        let position = event.link.sequence;
         let text = text_or_base64(&event.payload);
-        let value = json!({ "author": author, "place": place, "event": text });
+        let value = json!({ "author": author, "position": position, "event": text });
         let shown = text.as_str().map_or_else(|| text.to_string(), str::to_owned);
-        printer.event(format!("{author} {place:>6}  {shown}").as_bytes(), &value)
+        printer.event(format!("{author} {position:>6}  {shown}").as_bytes(), &value)
     };
     let ledger =
         read(log, |seq, fault| printer.note(&format!("event {seq}: {fault}")), taken).await?;

@@ -23,9 +23,9 @@ async fn round_trip(mesh: &Mesh, peer: NodeId, body: Bytes) -> Result<Duration, 
     Ok(begun.elapsed())
 }
 
-/// The value below which a share of the samples lies; samples are sorted.
-fn quantile(samples: &[Duration], share: f64) -> Duration {
-    let at = (samples.len() as f64 * share).ceil() as usize;
+/// The value below which a fraction of the samples lies; samples are sorted.
+fn quantile(samples: &[Duration], fraction: f64) -> Duration {
+    let at = (samples.len() as f64 * fraction).ceil() as usize;
     samples.get(at.clamp(1, samples.len().max(1)) - 1).copied().unwrap_or_default()
 }
 

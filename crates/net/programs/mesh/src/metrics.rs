@@ -17,12 +17,12 @@ use crate::limits::METRICS_IDLE_TIMEOUT;
 /// Serves the counters of a node, its logs and its blobs, and those of its gateway's port if it has one, until
 /// the listeners are dropped. Also returns where.
 pub(crate) async fn serve(
-    place: &str,
+    address: &str,
     node: &MeshNode,
     (host, monitor): (&Host, &Monitor),
     ports: Option<&PortMap>,
 ) -> Result<(String, Listeners), Failure> {
-    let fail = |why: String| Failure::other(format!("cannot serve metrics at {place}: {why}"));
+    let fail = |why: String| Failure::other(format!("cannot serve metrics at {address}: {why}"));
     let fail_io = |error: io::Error| match error.kind() {
         io::ErrorKind::InvalidInput => Failure::usage(fail(error.to_string()).message),
         _ => fail(error.to_string()),
@@ -38,15 +38,15 @@ pub(crate) async fn serve(
     for collector in parts.into_iter().flatten() {
         registry.register(collector).map_err(|error| fail(error.to_string()))?;
     }
-    let addrs = match place.parse::<u16>() {
+    let addrs = match address.parse::<u16>() {
         Ok(port) => vec![SocketAddr::from((Ipv4Addr::LOCALHOST, port))],
-        Err(_) => lookup_host(place).await.map_err(fail_io)?.collect(),
+        Err(_) => lookup_host(address).await.map_err(fail_io)?.collect(),
     };
     let mut listeners = Listeners::new();
     registry.register(listeners.collector()).map_err(|error| fail(error.to_string()))?;
     let mut last = fail("the name has no address".to_owned());
     for addr in addrs {
-        match listeners.open(MetricsListener(registry.clone()), config(addr, place)).await {
+        match listeners.open(MetricsListener(registry.clone()), config(addr, address)).await {
             Ok(addr) => return Ok((format!("http://{addr}/metrics"), listeners)),
             Err(error) => last = fail_io(error.source),
         }
@@ -54,10 +54,10 @@ pub(crate) async fn serve(
     Err(last)
 }
 
-fn config(addr: SocketAddr, place: &str) -> ListenerConfig {
+fn config(addr: SocketAddr, address: &str) -> ListenerConfig {
     let limits = ListenerLimits { idle: Some(METRICS_IDLE_TIMEOUT), ..ListenerLimits::default() };
     let hosts = if addr.ip().is_loopback() {
-        Hosts::new(place.rsplit_once(':').map(|(name, _)| name.to_owned()))
+        Hosts::new(address.rsplit_once(':').map(|(name, _)| name.to_owned()))
     } else {
         Hosts::any()
     };

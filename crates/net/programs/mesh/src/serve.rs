@@ -35,7 +35,7 @@ const FIRST_LOOK: Duration = Duration::from_secs(2);
 const JOIN_TIME: Duration = Duration::from_secs(10);
 /// Time for which the peers of the last run are dialled.
 const FORMER_TIME: Duration = Duration::from_secs(60);
-/// Maximum number of peers whose places are kept.
+/// Maximum number of peers whose addresses are kept.
 const MAX_FORMER: usize = 16;
 
 pub(crate) async fn run(
@@ -72,11 +72,13 @@ pub(crate) async fn run(
     let queries = Queries::new(&node, host.logs().logs(), Arc::new(OpenMesh));
     let queries = queries.serve().map_err(|e| Failure::other(e.to_string()))?;
     let metrics = match &options.metrics {
-        Some(place) => Some(metrics::serve(place, &node, (&host, &monitor), ports.as_ref()).await?),
+        Some(address) => {
+            Some(metrics::serve(address, &node, (&host, &monitor), ports.as_ref()).await?)
+        }
         None => None,
     };
-    for (entity, place) in joined {
-        node.add_peer_at(entity, place);
+    for (entity, address) in joined {
+        node.add_peer_at(entity, address);
         let node = node.clone();
         // Waits for its address, and for as long as it takes to get there.
         net_task::spawn(async move { node.keep_session(entity.node_id()).await });
@@ -95,7 +97,7 @@ pub(crate) async fn run(
     let stopped = match started {
         Ok(()) => tokio::select! {
             () = signals.recv() => Ok(()),
-            () = tend(paths, &subject, printer) => Ok(()),
+            () = maintain(paths, &subject, printer) => Ok(()),
             () = paths.follow_secret(&node, |text| printer.note(text)) => Ok(()),
         },
         error => error,
@@ -153,8 +155,8 @@ fn dial_former(paths: &Paths, node: &MeshNode, joins: &[String]) -> Result<(), F
     let mut former = read_lines(&paths.peers_file())?;
     former
         .retain(|line| !joins.iter().any(|join| join.split('@').next() == line.split('@').next()));
-    for (entity, place) in former.iter().flat_map(|line| parse_peer(line)) {
-        node.add_peer_at(entity, place);
+    for (entity, address) in former.iter().flat_map(|line| parse_peer(line)) {
+        node.add_peer_at(entity, address);
         let node = node.clone();
         // One that is not reached by then has moved or gone.
         net_task::spawn(async move {
@@ -164,8 +166,8 @@ fn dial_former(paths: &Paths, node: &MeshNode, joins: &[String]) -> Result<(), F
     Ok(())
 }
 
-/// Says if the node stays alone although it was to join others, and keeps the places of its peers.
-async fn tend(paths: &Paths, subject: &Subject, printer: &Printer) {
+/// Says if the node stays alone although it was to join others, and keeps the addresses of its peers.
+async fn maintain(paths: &Paths, subject: &Subject, printer: &Printer) {
     let mut kept = BTreeSet::new();
     for look in 0_u64.. {
         tokio::time::sleep(if look == 0 { FIRST_LOOK } else { JOIN_TIME }).await;
@@ -231,9 +233,9 @@ fn announce(
         "metrics": metrics,
     }))?;
     let is_anywhere = addr.ip().is_unspecified();
-    let place = if is_anywhere { format!("HOST:{}", addr.port()) } else { addr.to_string() };
+    let address = if is_anywhere { format!("HOST:{}", addr.port()) } else { addr.to_string() };
     printer.note(&format!(
-        "To add a node, copy the secret {1} to it and run: aspen mesh start --join {0}@{place}",
+        "To add a node, copy the secret {1} to it and run: aspen mesh start --join {0}@{address}",
         node.entity_id(),
         paths.secret_file().display()
     ));

@@ -64,14 +64,14 @@ impl Node {
     #[net_task::boxed]
     pub async fn connect(&self, address: &str) -> Result<NodeId, Error> {
         let parsed = address.split_once('@');
-        let parsed = parsed.and_then(|(id, place)| Some((id.parse::<EntityId>().ok()?, place)));
-        let (entity, place) =
-            parsed.filter(|(_, place)| place.rsplit_once(':').is_some()).ok_or_else(|| {
+        let parsed = parsed.and_then(|(id, host)| Some((id.parse::<EntityId>().ok()?, host)));
+        let (entity, host) =
+            parsed.filter(|(_, host)| host.rsplit_once(':').is_some()).ok_or_else(|| {
                 invalid(format!("invalid address {address:?}"))
                     .with_hint("Use the form IDENTITY@HOST:PORT")
             })?;
         let mesh = self.full_mesh()?;
-        mesh.add_peer_at(entity, place.to_owned());
+        mesh.add_peer_at(entity, host.to_owned());
         let peer = entity.node_id();
         let has_session = mesh.until(|mesh| mesh.has_session(peer).then_some(()));
         let connected = tokio::select! {
@@ -79,7 +79,7 @@ impl Node {
             () = mesh.keep_session(peer) => return Err(Error::closed()),
         };
         connected.map_err(|_| {
-            Error::new(ErrorKind::Unavailable, format!("the node at {place} does not answer"))
+            Error::new(ErrorKind::Unavailable, format!("the node at {host} does not answer"))
                 .with_hint("Check the address, and that both nodes have the same mesh secret")
         })?;
         if self.kept().peers.insert(peer) {

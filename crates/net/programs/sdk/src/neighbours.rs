@@ -33,7 +33,7 @@ pub(crate) struct Neighbours {
     machine: Machine,
     /// Where each of them listens, and what keeps the session.
     known: BTreeMap<EntityId, (SocketAddr, AbortHandle)>,
-    door: Option<RunFile>,
+    run_file: Option<RunFile>,
 }
 
 impl Drop for Neighbours {
@@ -44,7 +44,7 @@ impl Drop for Neighbours {
 
 impl Neighbours {
     pub(crate) fn new(mesh: MeshNode, machine: Machine) -> Self {
-        Self { mesh, machine, known: BTreeMap::new(), door: None }
+        Self { mesh, machine, known: BTreeMap::new(), run_file: None }
     }
 
     /// Waits for a session with one of the nodes. If none runs, has others find this one.
@@ -54,7 +54,7 @@ impl Neighbours {
             // The node that was there at first may end meanwhile.
             self.scan()?;
             let has_session = |entity: &EntityId| self.mesh.has_session(entity.node_id());
-            if self.door.is_some() || self.known.keys().any(has_session) {
+            if self.run_file.is_some() || self.known.keys().any(has_session) {
                 return Ok(());
             }
             if Instant::now() >= end {
@@ -105,10 +105,10 @@ impl Neighbours {
                 self.known.insert(*entity, (*addr, keeping.abort_handle()));
             }
         }
-        if running.is_empty() && self.door.is_none() {
-            self.door = self.machine.claim_run_file(RUN_FILE_NAME)?;
-            if let Some(door) = &mut self.door {
-                door.tell(own, self.mesh.local_addr())?;
+        if running.is_empty() && self.run_file.is_none() {
+            self.run_file = self.machine.claim_run_file(RUN_FILE_NAME)?;
+            if let Some(run_file) = &mut self.run_file {
+                run_file.tell(own, self.mesh.local_addr())?;
             }
         }
         Ok(())

@@ -58,7 +58,7 @@ pub struct Pool {
     /// How many of them fail.
     failing: usize,
     /// Picks so far, for round robin.
-    turn: usize,
+    rotation: usize,
     /// When one is probed next while all fail.
     common_probe_at: Instant,
     retries: Retries,
@@ -138,8 +138,8 @@ impl Pool {
             return Err(Unavailable::AllFail { wait: self.common_probe_at.since(now) });
         }
         self.common_probe_at = now + COMMON_PROBE_INTERVAL;
-        self.turn = self.turn.wrapping_add(1);
-        Ok(self.begin(now, candidates[self.turn % candidates.len()], true))
+        self.rotation = self.rotation.wrapping_add(1);
+        Ok(self.begin(now, candidates[self.rotation % candidates.len()], true))
     }
 
     /// Those that get calls: the well, and of those that answer with failures as many as are beyond half of
@@ -161,8 +161,8 @@ impl Pool {
         let count = from.len();
         let at = match routing {
             Routing::RoundRobin => {
-                self.turn = self.turn.wrapping_add(1);
-                self.turn % count
+                self.rotation = self.rotation.wrapping_add(1);
+                self.rotation % count
             }
             Routing::Random => (random % count as u64) as usize,
             Routing::Sticky(key) => {

@@ -39,15 +39,15 @@ impl BloomFilter {
 
     /// Puts a key into the set.
     pub fn insert(&mut self, key: &[u8]) {
-        for bit in places(key, self.probes, self.bits.len()) {
+        for bit in positions(key, self.probes, self.bits.len()) {
             self.bits[bit / 8] |= 1 << (bit % 8);
         }
     }
 
     /// Whether a key may be in the set; if not, it is not.
     pub fn may_contain(&self, key: &[u8]) -> bool {
-        let mut places = places(key, self.probes, self.bits.len());
-        places.all(|bit| self.bits[bit / 8] & (1 << (bit % 8)) != 0)
+        let mut positions = positions(key, self.probes, self.bits.len());
+        positions.all(|bit| self.bits[bit / 8] & (1 << (bit % 8)) != 0)
     }
 
     /// Appends its bytes.
@@ -71,7 +71,7 @@ impl BloomFilter {
 }
 
 /// The bits of a key, of which there are eight in each of `bytes`.
-fn places(key: &[u8], probes: u8, bytes: usize) -> impl Iterator<Item = usize> {
+fn positions(key: &[u8], probes: u8, bytes: usize) -> impl Iterator<Item = usize> {
     let hash = xxh3_128_with_seed(key, SEED);
     let first = hash as u64;
     let step = (hash >> 64) as u64 | 1;

@@ -40,7 +40,7 @@ struct Value(u64, Box<str>);
 const TEXTS: u64 = u64::MAX;
 
 /// The rank of a number; it is below [`TEXTS`].
-fn place(number: f64) -> u64 {
+fn position(number: f64) -> u64 {
     // Zero has no sign here; the bits of other numbers are in their order but for the negative ones.
     let bits = (number + 0.0).to_bits();
     if bits >> 63 == 1 { !bits } else { bits | 1 << 63 }
@@ -48,12 +48,12 @@ fn place(number: f64) -> u64 {
 
 impl Value {
     fn new(text: &str) -> Self {
-        Self(number(text).map_or(TEXTS, place), text.into())
+        Self(number(text).map_or(TEXTS, position), text.into())
     }
 
     /// The first one of all that have this rank or a later one.
-    fn first(place: u64) -> Self {
-        Self(place, Box::default())
+    fn first(position: u64) -> Self {
+        Self(position, Box::default())
     }
 }
 
@@ -67,13 +67,13 @@ struct KeyEntries {
 impl KeyEntries {
     fn numbers(&self, (low, high): &Range<f64>) -> impl Iterator<Item = &Slots> {
         let low = match low {
-            Bound::Included(number) => place(*number),
-            Bound::Excluded(number) => place(*number) + 1,
+            Bound::Included(number) => position(*number),
+            Bound::Excluded(number) => position(*number) + 1,
             Bound::Unbounded => 0,
         };
         let high = match high {
-            Bound::Included(number) => place(*number) + 1,
-            Bound::Excluded(number) => place(*number),
+            Bound::Included(number) => position(*number) + 1,
+            Bound::Excluded(number) => position(*number),
             Bound::Unbounded => TEXTS,
         };
         let range = (low < high).then(|| self.values.range(Value::first(low)..Value::first(high)));
@@ -148,61 +148,61 @@ impl CapabilityIndex {
     pub fn put(&mut self, node: NodeId, set: Arc<CapabilitySet>) -> bool {
         let rows = set.tags().len() + set.metadata().len();
         let most = 2 * set.memory_bytes() + rows * (ROW_BYTES + KEY_BYTES + VALUE_BYTES);
-        let place = self.slot_of.get(&node).copied();
-        let is_full = place.is_none() && self.slot_of.len() >= MAX_INDEXED_NODES;
+        let position = self.slot_of.get(&node).copied();
+        let is_full = position.is_none() && self.slot_of.len() >= MAX_INDEXED_NODES;
         if is_full || most * HEADROOM_FACTOR > self.max_bytes.saturating_sub(self.bytes) {
             self.refused += 1;
-            if let Some(place) = place {
-                self.change(place, Arc::default());
+            if let Some(position) = position {
+                self.change(position, Arc::default());
             }
             return false;
         }
-        let place = place.unwrap_or_else(|| self.take_slot(node));
-        self.change(place, set);
+        let position = position.unwrap_or_else(|| self.take_slot(node));
+        self.change(position, set);
         true
     }
 
     /// Forgets a node. False if it was not there.
     pub fn remove(&mut self, node: NodeId) -> bool {
-        let Some(place) = self.slot_of.remove(&node) else { return false };
-        self.change(place, Arc::default());
-        self.taken.remove(place);
-        self.free.push(place);
+        let Some(position) = self.slot_of.remove(&node) else { return false };
+        self.change(position, Arc::default());
+        self.taken.remove(position);
+        self.free.push(position);
         true
     }
 
     fn take_slot(&mut self, node: NodeId) -> u16 {
-        let place = self.free.pop().unwrap_or_else(|| {
+        let position = self.free.pop().unwrap_or_else(|| {
             self.nodes.push((node, Arc::default()));
             self.bytes += self.nodes[0].1.memory_bytes();
             (self.nodes.len() - 1) as u16
         });
-        self.nodes[usize::from(place)].0 = node;
-        self.slot_of.insert(node, place);
-        self.taken.insert(place);
-        place
+        self.nodes[usize::from(position)].0 = node;
+        self.slot_of.insert(node, position);
+        self.taken.insert(position);
+        position
     }
 
     /// Puts a set at a slot and changes the rows that differ.
-    fn change(&mut self, place: u16, new: Arc<CapabilitySet>) {
-        let old = core::mem::replace(&mut self.nodes[usize::from(place)].1, new.clone());
+    fn change(&mut self, position: u16, new: Arc<CapabilitySet>) {
+        let old = core::mem::replace(&mut self.nodes[usize::from(position)].1, new.clone());
         self.bytes = self.bytes + new.memory_bytes() - old.memory_bytes();
         let changes = new.changes_since(&old);
         for tag in changes.removed {
-            self.remove_tag(place, tag, &new);
+            self.remove_tag(position, tag, &new);
         }
         for tag in changes.added {
-            self.add_tag(place, tag);
+            self.add_tag(position, tag);
         }
         for change in changes.metadata {
             match (change.old, change.new) {
                 (None, _) => {
                     let slots = entry(&mut self.metadata, change.key, VALUE_BYTES, &mut self.bytes);
-                    self.bytes += ROW_BYTES * usize::from(slots.insert(place));
+                    self.bytes += ROW_BYTES * usize::from(slots.insert(position));
                 }
                 (Some(_), None) => {
                     let Some(slots) = self.metadata.get_mut(change.key) else { continue };
-                    slots.remove(place);
+                    slots.remove(position);
                     self.bytes -= ROW_BYTES;
                     if slots.len() == 0 {
                         self.metadata.remove(change.key);
@@ -214,20 +214,20 @@ impl CapabilityIndex {
         }
     }
 
-    fn add_tag(&mut self, place: u16, tag: Tag<'_>) {
+    fn add_tag(&mut self, position: u16, tag: Tag<'_>) {
         let said = entry(&mut self.tags, &general(tag.key), KEY_BYTES, &mut self.bytes);
-        self.bytes += ROW_BYTES * usize::from(said.by.insert(place));
+        self.bytes += ROW_BYTES * usize::from(said.by.insert(position));
         if let Some(text) = tag.value {
             let slots = said.values.entry(Value::new(text)).or_insert_with(|| {
                 self.bytes += VALUE_BYTES + text.len();
                 Slots::default()
             });
-            self.bytes += ROW_BYTES * usize::from(slots.insert(place));
+            self.bytes += ROW_BYTES * usize::from(slots.insert(position));
         }
     }
 
     /// Removes what a tag said, unless another item of the new set says it too.
-    fn remove_tag(&mut self, place: u16, tag: Tag<'_>, new: &CapabilitySet) {
+    fn remove_tag(&mut self, position: u16, tag: Tag<'_>, new: &CapabilitySet) {
         let key = general(tag.key);
         let Some(said) = self.tags.get_mut(&*key) else { return };
         if let Some(text) = tag.value
@@ -235,7 +235,7 @@ impl CapabilityIndex {
         {
             let value = Value::new(text);
             if let Some(slots) = said.values.get_mut(&value) {
-                self.bytes -= ROW_BYTES * usize::from(slots.remove(place));
+                self.bytes -= ROW_BYTES * usize::from(slots.remove(position));
                 if slots.len() == 0 {
                     said.values.remove(&value);
                     self.bytes -= VALUE_BYTES + text.len();
@@ -243,7 +243,7 @@ impl CapabilityIndex {
             }
         }
         if !new.has_key(&key) {
-            self.bytes -= ROW_BYTES * usize::from(said.by.remove(place));
+            self.bytes -= ROW_BYTES * usize::from(said.by.remove(position));
         }
         if said.by.len() == 0 && said.values.is_empty() {
             self.tags.remove(&*key);
@@ -255,7 +255,7 @@ impl CapabilityIndex {
     pub fn find(&self, predicate: &Predicate) -> Vec<NodeId> {
         let found = self.select(predicate);
         let mut nodes = Vec::with_capacity(found.count());
-        nodes.extend(found.iter().map(|place| self.nodes[usize::from(place)].0));
+        nodes.extend(found.iter().map(|position| self.nodes[usize::from(position)].0));
         nodes
     }
 
@@ -270,8 +270,8 @@ impl CapabilityIndex {
         said.flat_map(|said| said.values.iter().map(|(value, slots)| (&*value.1, slots.len())))
     }
 
-    fn set(&self, place: u16) -> &CapabilitySet {
-        &self.nodes[usize::from(place)].1
+    fn set(&self, position: u16) -> &CapabilitySet {
+        &self.nodes[usize::from(position)].1
     }
 
     fn select(&self, predicate: &Predicate) -> Bits {
@@ -318,8 +318,8 @@ impl CapabilityIndex {
     /// Leaves the nodes whose sets pass.
     fn retain_matching(&self, found: &mut Bits, passes: impl Fn(&CapabilitySet) -> bool) {
         let slot_of: Vec<_> = found.iter().collect();
-        for place in slot_of.into_iter().filter(|place| !passes(self.set(*place))) {
-            found.remove(place);
+        for position in slot_of.into_iter().filter(|position| !passes(self.set(*position))) {
+            found.remove(position);
         }
     }
 

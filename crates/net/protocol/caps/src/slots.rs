@@ -145,12 +145,12 @@ mod tests {
     fn places_are_the_same_whether_few_or_many() {
         let mut slots = Slots::default();
         let mut model = BTreeSet::new();
-        let places = |step: u32| (0..2_000u32).map(move |i| (i * step % 65_536) as u16);
-        for slot in places(7_919) {
+        let positions = |step: u32| (0..2_000u32).map(move |i| (i * step % 65_536) as u16);
+        for slot in positions(7_919) {
             assert_eq!(slots.insert(slot), model.insert(slot));
         }
         assert!(matches!(slots, Slots::Many { .. }) && !slots.insert(0));
-        for (at, slot) in places(7_919).enumerate() {
+        for (at, slot) in positions(7_919).enumerate() {
             let mut bits = Bits::default();
             slots.add_to(&mut bits);
             if at % 100 == 0 {

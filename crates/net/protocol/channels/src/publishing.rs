@@ -362,17 +362,17 @@ impl Publishing {
         if retries {
             // Those that are left have subscribers that are behind. Many with little do not limit the others.
             let behind = self.dirty.len() + self.waiting.len() + self.closing.len();
-            let share = MAX_CHANNEL_QUEUES_BYTES / behind.max(1);
-            let is_scarce = share < MAX_CHANNEL_QUEUE_BYTES
+            let quota = MAX_CHANNEL_QUEUES_BYTES / behind.max(1);
+            let is_scarce = quota < MAX_CHANNEL_QUEUE_BYTES
                 && self.waiting_bytes() > MAX_CHANNEL_QUEUES_BYTES / 2;
-            self.queue_limit = if is_scarce { share } else { MAX_CHANNEL_QUEUE_BYTES };
+            self.queue_limit = if is_scarce { quota } else { MAX_CHANNEL_QUEUE_BYTES };
         }
         self.forget(work.ended);
         if self.kept_bytes > MAX_CHANNEL_HISTORIES_BYTES {
             // Half of it, so that this is rare.
             let channels = self.keeping.len() + self.closing.len() + self.closed.len();
-            let share = MAX_CHANNEL_HISTORIES_BYTES / 2 / channels.max(1);
-            self.each_keeping(|channel| channel.shrink_kept(share));
+            let quota = MAX_CHANNEL_HISTORIES_BYTES / 2 / channels.max(1);
+            self.each_keeping(|channel| channel.shrink_kept(quota));
         }
         has_sent
     }

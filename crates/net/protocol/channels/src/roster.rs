@@ -38,7 +38,7 @@ pub(crate) struct Reader {
     pub(crate) id: ReaderId,
     pub(crate) members: Vec<Member>,
     /// The member that gets the next event.
-    turn: usize,
+    rotation: usize,
     /// Index of the next frame.
     pub(crate) next: u64,
     /// Sequence of the next event.
@@ -56,7 +56,7 @@ impl Reader {
     pub(crate) fn new(id: ReaderId, next: u64, sequence: u64) -> Self {
         let members = Vec::new();
         let returned = UnreadFrames::default();
-        Self { id, members, turn: 0, next, sequence, lost: 0, returned, offline_since: None }
+        Self { id, members, rotation: 0, next, sequence, lost: 0, returned, offline_since: None }
     }
 
     pub(crate) fn is_group(&self) -> bool {
@@ -151,7 +151,7 @@ impl Reader {
     ) -> Vec<(usize, T)> {
         let count = self.members.len();
         let mut ready = Vec::new();
-        for at in (0..count).map(|i| (self.turn + i) % count) {
+        for at in (0..count).map(|i| (self.rotation + i) % count) {
             if ready.len() == take {
                 break;
             }
@@ -160,7 +160,7 @@ impl Reader {
             }
         }
         if let Some((last, _)) = ready.last() {
-            self.turn = (last + 1) % count;
+            self.rotation = (last + 1) % count;
         }
         ready
     }

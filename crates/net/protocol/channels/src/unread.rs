@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_no_room_for_is_missing_until_it_was_read() {
+    fn what_there_is_no_space_for_is_missing_until_it_was_read() {
         let mut handed = UnreadFrames::default();
         (0..10).for_each(|i| handed.add(given(100, 3 * i, 3)));
         handed.shrink(handed.cost() / 2);

@@ -238,9 +238,9 @@ impl Nodes {
                 let len = signed.as_bytes().len();
                 let after = bytes_of(others.clone()) + len;
                 let is_full = self.bytes - before + after > MAX_ANNOUNCED_TOTAL_BYTES;
-                let share = if is_full { GUARANTEED_ANNOUNCED_BYTES } else { MAX_ANNOUNCED_BYTES };
+                let quota = if is_full { GUARANTEED_ANNOUNCED_BYTES } else { MAX_ANNOUNCED_BYTES };
                 // The presence and this one come to them.
-                others.count() + 2 <= MAX_TOPICS_PER_NODE && after <= share
+                others.count() + 2 <= MAX_TOPICS_PER_NODE && after <= quota
             }
             None => signed.topic == Topic::PRESENCE && self.nodes.len() < MAX_ROUTES,
         }

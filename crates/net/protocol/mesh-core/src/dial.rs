@@ -487,7 +487,7 @@ mod tests {
     use crate::limits::MAX_PROVISIONAL_SESSIONS;
 
     #[test]
-    fn a_dial_succeeds_though_all_places_for_the_dials_of_others_are_taken() {
+    fn a_dial_succeeds_though_all_slots_for_the_dials_of_others_are_taken() {
         let now = Instant::ZERO;
         let [keys, others] = [1, 2].map(|i| EntityKeypair::from_seed([i; 32]));
         let entity = others.entity_id();

@@ -26,7 +26,7 @@ pub(crate) fn seeded(seed: u64) -> SeedableRandomState {
 /// An address in one form, whether a socket shows it as IPv4 or mapped to IPv6.
 type AddrKey = (u128, u16);
 
-fn place(addr: SocketAddr) -> AddrKey {
+fn address(addr: SocketAddr) -> AddrKey {
     let ip = match addr.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
@@ -67,7 +67,7 @@ impl Neighbours {
     /// The session of the neighbour at this address.
     #[inline]
     pub(crate) fn at(&self, addr: SocketAddr) -> Option<usize> {
-        self.by_addr.get(&place(addr)).copied()
+        self.by_addr.get(&address(addr)).copied()
     }
 
     fn forget(&mut self, node: NodeId, slot: usize, addr: SocketAddr) {
@@ -75,13 +75,13 @@ impl Neighbours {
             self.by_id.remove(&node);
         }
         if self.at(addr) == Some(slot) {
-            self.by_addr.remove(&place(addr));
+            self.by_addr.remove(&address(addr));
         }
     }
 
     fn learn(&mut self, node: NodeId, slot: usize, addr: SocketAddr) {
         self.by_id.insert(node, Neighbour { slot, addr });
-        self.by_addr.insert(place(addr), slot);
+        self.by_addr.insert(address(addr), slot);
     }
 }
 

@@ -197,9 +197,9 @@ impl Endpoint {
     ) {
         let is_guest = secret >= self.config.secrets.accepted().count();
         // Guests leave a quarter of the slots to members.
-        let share = |places: usize| if is_guest { places - places / 4 } else { places };
-        if self.provisional_sessions >= share(MAX_PROVISIONAL_SESSIONS)
-            || is_guest && self.sessions.len() >= share(MAX_SESSIONS)
+        let quota = |slots: usize| if is_guest { slots - slots / 4 } else { slots };
+        if self.provisional_sessions >= quota(MAX_PROVISIONAL_SESSIONS)
+            || is_guest && self.sessions.len() >= quota(MAX_SESSIONS)
         {
             return self.counters.dropped(DropReason::HandshakeOverload);
         }

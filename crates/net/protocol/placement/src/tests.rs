@@ -11,8 +11,11 @@ fn topology(nodes: &[(&str, &str, u64)]) -> Topology {
     let node = |(id, (zone, machine, used)): (u64, &(&str, &str, u64))| {
         let location =
             Location { zone: Some((*zone).to_owned()), machine: Some((*machine).to_owned()) };
-        let load =
-            Load { used_bytes: used * GIB, free_bytes: (100 - used) * GIB, room_bytes: 100 * GIB };
+        let load = Load {
+            used_bytes: used * GIB,
+            free_bytes: (100 - used) * GIB,
+            capacity_bytes: 100 * GIB,
+        };
         (NodeId(id), Candidate { location, standing: Standing::Steady, load: Some(load) })
     };
     Topology { nodes: (0..).zip(nodes).map(node).collect() }

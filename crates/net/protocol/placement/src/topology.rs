@@ -44,18 +44,18 @@ pub struct Load {
     /// Bytes that are free for further copies.
     pub free_bytes: u64,
     /// Free bytes, and the bytes that this kind of data has on the disk. A move does not change it.
-    pub room_bytes: u64,
+    pub capacity_bytes: u64,
 }
 
 impl Load {
     /// The used part of the capacity, with so many bytes more.
     fn fill(self, more: u64) -> f64 {
-        self.used_bytes.saturating_add(more) as f64 / self.room_bytes.max(1) as f64
+        self.used_bytes.saturating_add(more) as f64 / self.capacity_bytes.max(1) as f64
     }
 
     /// Whether the node takes so many bytes of copies that are not missing elsewhere.
-    pub fn has_room_for(self, bytes: u64) -> bool {
-        self.free_bytes.saturating_sub(bytes) > self.room_bytes / 100 * FREE_PERCENT
+    pub fn has_space_for(self, bytes: u64) -> bool {
+        self.free_bytes.saturating_sub(bytes) > self.capacity_bytes / 100 * FREE_PERCENT
     }
 }
 
@@ -184,7 +184,7 @@ impl Topology {
     pub fn welcomes(&self, node: NodeId, bytes: u64) -> bool {
         self.nodes.get(&node).is_some_and(|node| {
             node.standing == Standing::Steady
-                && node.load.is_some_and(|load| load.has_room_for(bytes))
+                && node.load.is_some_and(|load| load.has_space_for(bytes))
         })
     }
 
@@ -215,10 +215,10 @@ impl Topology {
     /// The nodes that are clearly emptier than `from`, even with so many bytes more, each with its fill then.
     fn emptier(&self, from: NodeId, bytes: u64) -> impl Iterator<Item = (NodeId, f64)> {
         let source = self.load(from).unwrap_or_default();
-        let least_gap = LEAST_GAP_BYTES.min(source.room_bytes / 20) as f64;
+        let least_gap = LEAST_GAP_BYTES.min(source.capacity_bytes / 20) as f64;
         self.nodes.iter().filter_map(move |(id, node)| {
             let target = node.load.filter(|_| self.welcomes(*id, bytes))?;
-            let gap_bytes = (source.fill(0) - target.fill(0)) * source.room_bytes.max(1) as f64;
+            let gap_bytes = (source.fill(0) - target.fill(0)) * source.capacity_bytes.max(1) as f64;
             let is_clear = target.fill(bytes) * CLEAR_GAIN < source.fill(0);
             (is_clear && gap_bytes >= least_gap).then_some((*id, target.fill(bytes)))
         })

@@ -197,16 +197,18 @@ mod tests {
     #[test]
     fn chunks_come_out_as_they_went_in_whatever_fits_in_a_frame() {
         let bodies: [&[u8]; 5] = [b"one", b"", b"three", b"a longer one", b""];
-        for (most, room) in [(5, 100), (2, 100), (5, 16), (5, 1), (1, 1)] {
+        for (most, remaining) in [(5, 100), (2, 100), (5, 16), (5, 1), (1, 1)] {
             let mut unsent = Unsent::default();
             let mut got = Vec::new();
             for body in bodies {
                 unsent.push(append(body)).unwrap();
             }
             while !unsent.is_empty() {
-                let (count, bytes) = unsent.front(most, room);
+                let (count, bytes) = unsent.front(most, remaining);
                 assert!(
-                    count > 0 && u64::from(count) <= most && (count == 1 || bytes.len() <= room)
+                    count > 0
+                        && u64::from(count) <= most
+                        && (count == 1 || bytes.len() <= remaining)
                 );
                 let len = bytes.len();
                 let chunks = Chunks::new(count, Bytes::copy_from_slice(bytes));
@@ -214,7 +216,7 @@ mod tests {
                 unsent.pop_front(count, len);
                 unsent.free_sent();
             }
-            assert_eq!(got, bodies, "{most} in {room} bytes");
+            assert_eq!(got, bodies, "{most} in {remaining} bytes");
             assert_eq!(unsent.take_sent(), bodies.concat().len());
         }
         assert_eq!(all(Chunks::one(Bytes::new())), [b""]);

@@ -70,7 +70,7 @@ impl Sending {
 
     /// Credit that this half has and that `to` will tell it of: the window, if nothing is under way or unread.
     #[cfg(test)]
-    pub(crate) fn room(&self, to: &Receiving) -> u64 {
+    pub(crate) fn send_window(&self, to: &Receiving) -> u64 {
         let untold = to.taken + u64::from(to.window) - to.granted;
         assert!(untold < u64::from(to.window.div_ceil(2)), "{untold} of {}", to.window);
         self.allowed - self.sent + untold
@@ -418,7 +418,7 @@ mod tests {
             for choice in [1, 2, 3].into_iter().cycle().take(20_000) {
                 pair.step(choice);
             }
-            assert_eq!(pair.sending.room(&pair.receiving), window.into());
+            assert_eq!(pair.sending.send_window(&pair.receiving), window.into());
         }
     }
 }

@@ -138,8 +138,8 @@ mod tests {
         assert!(replies.is_waiting(SessionId(1), STREAM));
         assert!(!replies.is_waiting(SessionId(3), STREAM));
         let mut sent = Vec::new();
-        let mut take = |frame: Bytes, room: usize| {
-            if sent.len() >= room {
+        let mut take = |frame: Bytes, remaining: usize| {
+            if sent.len() >= remaining {
                 return Err(SendError::Backpressure);
             }
             sent.push(frame[0]);

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_finds_no_room_is_dropped_and_counted() {
+    fn what_finds_no_space_is_dropped_and_counted() {
         let mut queue = ControlQueue::default();
         let mut counters = Counters::default();
         for id in 0..=MAX_FRAMES as u32 {

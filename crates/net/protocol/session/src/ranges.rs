@@ -18,7 +18,7 @@ pub(crate) struct RangeSet(Vec<(u64, u64)>);
 pub(crate) enum Inserted {
     New,
     Duplicate,
-    NoRoom,
+    NoSpace,
 }
 
 impl RangeSet {
@@ -79,7 +79,7 @@ impl RangeSet {
 
     /// Inserts a value and, if there is no space for another range, all between it and the nearest one.
     pub(crate) fn insert_about(&mut self, value: u64) {
-        if self.insert(value) != Inserted::NoRoom {
+        if self.insert(value) != Inserted::NoSpace {
             return;
         }
         let at = self.0.partition_point(|r| r.1 < value);
@@ -95,7 +95,7 @@ impl RangeSet {
 
     fn add(&mut self, at: usize, value: u64) -> Inserted {
         if self.0.len() >= MAX_RANGES {
-            return Inserted::NoRoom;
+            return Inserted::NoSpace;
         }
         self.0.insert(at, (value, value + 1));
         Inserted::New
@@ -144,13 +144,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_room_a_value_takes_those_between_it_and_the_nearest_range() {
+    fn without_space_a_value_takes_those_between_it_and_the_nearest_range() {
         let mut ranges = RangeSet::default();
         for value in 0..MAX_RANGES as u64 {
             ranges.insert_about(100 + 10 * value);
         }
         for value in [103, 108, 7, 1_000_000] {
-            assert_eq!(ranges.insert(value), Inserted::NoRoom);
+            assert_eq!(ranges.insert(value), Inserted::NoSpace);
             ranges.insert_about(value);
             assert!(ranges.contains(value));
             ranges.check_invariants();
@@ -219,7 +219,7 @@ mod tests {
         for i in 0..MAX_RANGES as u64 {
             assert_eq!(ranges.insert(i * 2), Inserted::New);
         }
-        assert_eq!(ranges.insert(1_000_000), Inserted::NoRoom);
+        assert_eq!(ranges.insert(1_000_000), Inserted::NoSpace);
         assert_eq!(ranges.insert(1), Inserted::New);
     }
 }

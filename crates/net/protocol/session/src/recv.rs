@@ -66,7 +66,7 @@ struct Held {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     /// Next to the newest, or above it and nothing before it is newly missing.
-    InTurn,
+    Expected,
     /// Something before it is now missing.
     OpensGap,
     /// It was missing.
@@ -211,7 +211,7 @@ impl RecvStream {
     /// [`Self::accept`] says why.
     pub(crate) fn need(&self, arrival: &Arrival<'_>) -> Need {
         let Arrival { sequence, frag_index, frag_count, payload, .. } = *arrival;
-        if self.judge(sequence) != (Accepted::Yes { order: Order::InTurn }) {
+        if self.judge(sequence) != (Accepted::Yes { order: Order::Expected }) {
             return Need::Nothing;
         }
         if self.mode.is_ordered && sequence != self.next_delivery {
@@ -230,7 +230,7 @@ impl RecvStream {
     /// Decides on a packet, which counts `cost` in the window, and records its sequence.
     pub(crate) fn accept(&mut self, sequence: u64, cost: usize) -> Accepted {
         let known = self.judge(sequence);
-        if known != (Accepted::Yes { order: Order::InTurn }) {
+        if known != (Accepted::Yes { order: Order::Expected }) {
             return known;
         }
         if !self.mode.is_reliable {
@@ -238,7 +238,7 @@ impl RecvStream {
         }
         let order = match sequence.cmp(&self.highest) {
             Ordering::Less => Order::FillsGap,
-            Ordering::Equal => Order::InTurn,
+            Ordering::Equal => Order::Expected,
             Ordering::Greater => Order::OpensGap,
         };
         if sequence == self.next {
@@ -247,7 +247,7 @@ impl RecvStream {
             match self.above.insert(sequence) {
                 Inserted::New => {}
                 Inserted::Duplicate => return Accepted::Duplicate,
-                Inserted::NoRoom => return Accepted::Beyond,
+                Inserted::NoSpace => return Accepted::Beyond,
             }
         }
         self.highest = self.highest.max(sequence + 1);
@@ -271,7 +271,7 @@ impl RecvStream {
         if sequence >= MAX_SEQUENCE || (self.mode.is_reliable && (is_far || is_over)) {
             return Accepted::Beyond;
         }
-        Accepted::Yes { order: Order::InTurn }
+        Accepted::Yes { order: Order::Expected }
     }
 
     /// Adds a piece of a packet. The packet's payload when it is whole, or why the piece is of no

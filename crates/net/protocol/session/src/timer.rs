@@ -127,9 +127,9 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_has_a_place_of_its_own() {
-        for (place, timer) in Timer::ALL.into_iter().enumerate() {
-            assert_eq!(timer as usize, place);
+    fn every_reason_has_a_slot_of_its_own() {
+        for (position, timer) in Timer::ALL.into_iter().enumerate() {
+            assert_eq!(timer as usize, position);
         }
     }
 

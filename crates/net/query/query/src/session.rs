@@ -34,21 +34,21 @@ type OpenScan = (VecDeque<Box<dyn Cursor>>, Vec<usize>);
 type Entries<T> = HashMap<u64, Arc<T>>;
 
 /// The right to hold a large reply in memory, until it is written.
-type Room = (Option<OwnedSemaphorePermit>, Option<Permit>);
+type Reservation = (Option<OwnedSemaphorePermit>, Option<Permit>);
 
 pub(crate) struct Session {
     queries: Queries,
     caller: Credentials,
     team: Option<String>,
     /// One page at a time, so that a stuck engine holds only one of the node's slots for pages.
-    page_turn: Arc<Semaphore>,
+    page_permits: Arc<Semaphore>,
     /// Takes the answer, unless the engine talks to its client itself.
     pub(crate) output: Option<mpsc::Sender<QueryResult<Output>>>,
     /// The only table of an engine that computes a step.
     pub(crate) events: Option<Mutex<Vec<Box<dyn Cursor>>>>,
     pub(crate) cancel: Arc<Notify>,
     pong: Notify,
-    turns: Semaphore,
+    permits: Semaphore,
     statements: Mutex<Entries<OnceCell<Arc<dyn View>>>>,
     cursors: Mutex<Entries<tokio::sync::Mutex<OpenScan>>>,
 }
@@ -71,20 +71,20 @@ fn entry<T>(entries: &Mutex<Entries<T>>, id: u64) -> QueryResult<Arc<T>> {
 impl Session {
     pub(crate) fn new(queries: &Queries, caller: Credentials, slot: &Permit) -> Self {
         let team = slot.team().map(str::to_owned);
-        let page_turn = Arc::new(Semaphore::new(1));
+        let page_permits = Arc::new(Semaphore::new(1));
         let (output, events, cancel, pong, statements, cursors) = Default::default();
         let queries = queries.clone();
-        let turns = Semaphore::new(MAX_ENGINE_CALLS);
+        let permits = Semaphore::new(MAX_ENGINE_CALLS);
         Self {
             queries,
             caller,
             team,
-            page_turn,
+            page_permits,
             output,
             events,
             cancel,
             pong,
-            turns,
+            permits,
             statements,
             cursors,
         }
@@ -110,7 +110,7 @@ impl Session {
     async fn receive(
         self: &Arc<Self>,
         reader: OwnedReadHalf,
-        outbox: &mpsc::Sender<(ToEngine, Room)>,
+        outbox: &mpsc::Sender<(ToEngine, Reservation)>,
     ) -> QueryResult<()> {
         let mut reader = BufReader::new(reader);
         let mut tasks = JoinSet::new();
@@ -136,10 +136,10 @@ impl Session {
                     let session = self.clone();
                     let outbox = outbox.clone();
                     let task = tasks.spawn(async move {
-                        let _turn = session.turns.acquire().await;
-                        let room = session.room_for(&call).await;
+                        let _permit = session.permits.acquire().await;
+                        let reservation = session.reserve_for(&call).await;
                         outbox
-                            .send((ToEngine::Reply(id, session.answer(call).await), room))
+                            .send((ToEngine::Reply(id, session.answer(call).await), reservation))
                             .await
                             .is_ok()
                     });
@@ -151,12 +151,14 @@ impl Session {
     }
 
     /// Returns once the engine is stuck in one computation, where it obeys no time limit.
-    async fn watch(&self, outbox: &mpsc::Sender<(ToEngine, Room)>) -> QueryError {
+    async fn watch(&self, outbox: &mpsc::Sender<(ToEngine, Reservation)>) -> QueryError {
         let answers = async |message, time| {
             let pong = self.pong.notified();
-            timeout(time, async { tokio::join!(outbox.send((message, Room::default())), pong) })
-                .await
-                .is_ok()
+            timeout(time, async {
+                tokio::join!(outbox.send((message, Reservation::default())), pong)
+            })
+            .await
+            .is_ok()
         };
         let pings = async {
             while answers(ToEngine::Ping, ENGINE_IDLE_TIMEOUT).await {
@@ -189,15 +191,15 @@ impl Session {
         self.queries.catalog.view(&self.caller).await
     }
 
-    async fn room_for(&self, call: &Call) -> Room {
+    async fn reserve_for(&self, call: &Call) -> Reservation {
         match call {
             // The few engines for steps are limited by their own slots.
             Call::Explain(_) | Call::Fetch(..) if self.events.is_none() => {
-                let turn = self.page_turn.clone().acquire_owned().await.ok();
-                (turn, Some(self.queries.pages.acquire(self.team.as_deref()).await))
+                let permit = self.page_permits.clone().acquire_owned().await.ok();
+                (permit, Some(self.queries.pages.acquire(self.team.as_deref()).await))
             }
             Call::Step(_) => (None, Some(self.queries.results.acquire(self.team.as_deref()).await)),
-            _ => Room::default(),
+            _ => Reservation::default(),
         }
     }
 
@@ -258,10 +260,10 @@ impl Session {
 async fn send(
     mut engine: OwnedWriteHalf,
     task: Task,
-    mut queued: mpsc::Receiver<(ToEngine, Room)>,
+    mut queued: mpsc::Receiver<(ToEngine, Reservation)>,
 ) -> std::io::Result<()> {
     write_frame(&mut engine, task).await?;
-    while let Some((message, _room)) = queued.recv().await {
+    while let Some((message, _reservation)) = queued.recv().await {
         write_frame(&mut engine, message).await?;
     }
     Ok(())

@@ -64,13 +64,13 @@ async fn run(cli: &Cli) -> Result<(), String> {
     let mut joined = Vec::new();
     for text in &settings.join {
         let parts = text.split_once('@');
-        let peer = parts.and_then(|(id, place)| Some((id.parse::<EntityId>().ok()?, place)));
-        let (id, place) = peer.ok_or_else(|| format!("{text:?} is no node: ID@HOST:PORT"))?;
-        joined.push((id, place.to_owned()));
+        let peer = parts.and_then(|(id, address)| Some((id.parse::<EntityId>().ok()?, address)));
+        let (id, address) = peer.ok_or_else(|| format!("{text:?} is no node: ID@HOST:PORT"))?;
+        joined.push((id, address.to_owned()));
     }
     let node = bind(&settings)?;
-    for (id, place) in joined {
-        node.add_peer_at(id, place);
+    for (id, address) in joined {
+        node.add_peer_at(id, address);
         let node = node.clone();
         net_task::spawn(async move { node.keep_session(id.node_id()).await });
     }

@@ -65,8 +65,8 @@ impl Summary {
         }
         let mut parts: Vec<(String, u64)> = parts.into_iter().collect();
         parts.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
-        let room = MAX_SUMMARY_VALUES.saturating_sub(totals.len());
-        Self { at, values: totals.into_iter().chain(parts.into_iter().take(room)).collect() }
+        let remaining = MAX_SUMMARY_VALUES.saturating_sub(totals.len());
+        Self { at, values: totals.into_iter().chain(parts.into_iter().take(remaining)).collect() }
     }
 
     /// Adds it to what a node says of itself.

@@ -57,7 +57,7 @@ pub(crate) fn limits(roots: &Roots) -> Limits {
 
 /// Where a mount shows the hierarchy of these controllers, and in it the group at `path`.
 fn folder(roots: &Roots, mount: &str, controllers: &str, path: &str) -> Option<(PathBuf, PathBuf)> {
-    let (place, system) = mount.split_once(" - ")?;
+    let (location, system) = mount.split_once(" - ")?;
     let mut system = system.split(' ');
     let is_hierarchy = match (system.next()?, controllers) {
         ("cgroup2", "") => true,
@@ -68,9 +68,9 @@ fn folder(roots: &Roots, mount: &str, controllers: &str, path: &str) -> Option<(
         }
         _ => false,
     };
-    let mut place = place.split(' ').skip(3);
-    let root = place.next()?;
-    let point = place.next().filter(|_| is_hierarchy)?;
+    let mut location = location.split(' ').skip(3);
+    let root = location.next()?;
+    let point = location.next().filter(|_| is_hierarchy)?;
     let top = match Path::new(point).strip_prefix("/sys") {
         Ok(below) => roots.sys.join(below),
         Err(_) => point.into(),

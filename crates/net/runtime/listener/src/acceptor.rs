@@ -216,10 +216,10 @@ impl Acceptor {
                     return connection;
                 },
                 (tcp, peer) = self.socket.accept() => {
-                    let place = Arc::new(self.slots.enter(&self.quota, peer));
+                    let slot = Arc::new(self.slots.enter(&self.quota, peer));
                     let tls = self.tls.clone();
                     let stop = self.stop.clone();
-                    self.arriving.spawn(arrive(tcp, place, tls, self.idle, stop));
+                    self.arriving.spawn(arrive(tcp, slot, tls, self.idle, stop));
                 }
             }
         }
@@ -229,12 +229,12 @@ impl Acceptor {
 /// Waits for the first byte of a client and for the memory to read it, and does the handshake.
 async fn arrive(
     tcp: TcpStream,
-    place: Arc<SlotGuard>,
+    slot: Arc<SlotGuard>,
     tls: Option<Arc<dyn Encrypt>>,
     idle: Option<Duration>,
     stop: Stop,
 ) -> Option<Connection> {
-    let client = place.0.clone();
+    let client = slot.0.clone();
     let listener = client.listener();
     let peer = client.peer();
     let mut first_byte = [0];
@@ -250,8 +250,8 @@ async fn arrive(
     if let Err(error) = tcp.set_nodelay(true) {
         tracing::debug!(listener = listener.name, %peer, %error, "TCP_NODELAY is not set");
     }
-    let stream = Box::new(Socket::new(tcp, place.clone(), idle, stop));
-    let Some(tls) = tls else { return Some(Connection { stream, place }) };
+    let stream = Box::new(Socket::new(tcp, slot.clone(), idle, stop));
+    let Some(tls) = tls else { return Some(Connection { stream, slot }) };
     let mut handshake = tls.handshake(stream);
     let encrypted = timeout(TLS_HANDSHAKE_TIMEOUT, client.run(handshake.as_mut())).await;
     match encrypted.unwrap_or_else(|_| Some(Err(ErrorKind::TimedOut.into())))? {
@@ -259,7 +259,7 @@ async fn arrive(
             if is_certified {
                 client.certify();
             }
-            Some(Connection { stream, place })
+            Some(Connection { stream, slot })
         }
         Err(error) => {
             listener.meter.tls_failures.inc();

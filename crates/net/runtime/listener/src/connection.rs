@@ -32,13 +32,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub struct Connection {
     /// The bytes, decrypted if the listener has TLS. One task reads and writes them.
     pub stream: Box<dyn Stream>,
-    pub(crate) place: Arc<SlotGuard>,
+    pub(crate) slot: Arc<SlotGuard>,
 }
 
 impl Connection {
     /// The client at the other end.
     pub fn client(&self) -> &Client {
-        &self.place.0
+        &self.slot.0
     }
 }
 
@@ -65,7 +65,7 @@ impl IdleTimer {
 /// A TCP connection within the limits of its listener.
 pub(crate) struct Socket {
     tcp: TcpStream,
-    place: Arc<SlotGuard>,
+    slot: Arc<SlotGuard>,
     idle_limit: Option<Duration>,
     idle: IdleTimer,
     closed: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -79,11 +79,11 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) fn new(
         tcp: TcpStream,
-        place: Arc<SlotGuard>,
+        slot: Arc<SlotGuard>,
         idle_limit: Option<Duration>,
         mut stop: Stop,
     ) -> Self {
-        let client = place.0.clone();
+        let client = slot.0.clone();
         let closed = Box::pin(async move {
             tokio::select! {
                 () = stop.closed() => {}
@@ -92,11 +92,11 @@ impl Socket {
         });
         let sleep = Box::pin(sleep(idle_limit.unwrap_or(CONNECTION_IDLE_TIMEOUT)));
         let idle = IdleTimer { last: Instant::now(), sleep };
-        Self { tcp, place, idle_limit, idle, closed, cut: None, is_blocked: false, pause: None }
+        Self { tcp, slot, idle_limit, idle, closed, cut: None, is_blocked: false, pause: None }
     }
 
     fn client(&self) -> &Client {
-        &self.place.0
+        &self.slot.0
     }
 
     /// Reads or writes, unless the connection is cut. A closed listener cuts at once; an idle connection

@@ -129,7 +129,7 @@ async fn serve(
 ) {
     let client = connection.client().clone();
     let spent = Arc::new(Notify::new());
-    let Connection { stream, place } = connection;
+    let Connection { stream, slot } = connection;
     let sender = client.clone();
     let mut frames = Frames::START;
     let stream = InspectReader::new(stream, move |received| {
@@ -138,7 +138,7 @@ async fn serve(
         }
     });
     let service = service_fn(|request| {
-        respond(request, &*handler, place.0.clone(), place.begin_request(), spent.clone())
+        respond(request, &*handler, slot.0.clone(), slot.begin_request(), spent.clone())
     });
     // The two kinds of connections share no trait.
     macro_rules! drive {

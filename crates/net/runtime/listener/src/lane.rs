@@ -62,9 +62,9 @@ impl Client {
     async fn run_with_permits<T>(&self, mut work: Pin<&mut (dyn Future<Output = T> + Send)>) -> T {
         while self.stage() == Stage::Unauthenticated {
             let lane = self.slots().lane(self);
-            let turn = tokio::select! {
+            let permit = tokio::select! {
                 biased;
-                turn = lane.permits.acquire() => turn,
+                permit = lane.permits.acquire() => permit,
                 // Another request of the connection may prove the client.
                 () = self.reaches(Stage::Known) => break,
             };
@@ -75,7 +75,7 @@ impl Client {
             if let Some(pause) = pause {
                 tokio::time::sleep(pause).await;
             }
-            drop(turn);
+            drop(permit);
             match (polled, pause) {
                 (Poll::Ready(output), _) => return output,
                 // The work may have woken this task during the pause.

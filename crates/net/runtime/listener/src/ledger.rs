@@ -38,7 +38,7 @@ struct Entry {
 }
 
 #[derive(Default)]
-struct Share {
+struct Usage {
     amount: usize,
     connections: BTreeSet<Candidate>,
 }
@@ -51,14 +51,14 @@ pub(crate) struct Ledger {
     large: usize,
     total: usize,
     entries: HashMap<u64, Entry>,
-    shares: HashMap<Source, Share>,
+    usages: HashMap<Source, Usage>,
     ranking: BTreeSet<(Reverse<usize>, Candidate)>,
 }
 
 impl Ledger {
     pub(crate) fn new(unit: usize, large: usize) -> Self {
-        let (total, entries, shares, ranking) = Default::default();
-        Self { unit, large, total, entries, shares, ranking }
+        let (total, entries, usages, ranking) = Default::default();
+        Self { unit, large, total, entries, usages, ranking }
     }
 
     pub(crate) fn total(&self) -> usize {
@@ -66,8 +66,8 @@ impl Ledger {
     }
 
     /// The amount that a source holds.
-    pub(crate) fn share(&self, source: Source) -> usize {
-        self.shares.get(&source).map_or(0, |share| share.amount)
+    pub(crate) fn usage(&self, source: Source) -> usize {
+        self.usages.get(&source).map_or(0, |usage| usage.amount)
     }
 
     /// The connection to close first.
@@ -82,9 +82,9 @@ impl Ledger {
         let candidate = Candidate { is_small: amount <= self.large, since, id };
         self.entries.insert(id, Entry { source, amount, candidate });
         self.total += amount;
-        self.change(source, |share| {
-            share.amount += amount;
-            share.connections.insert(candidate);
+        self.change(source, |usage| {
+            usage.amount += amount;
+            usage.connections.insert(candidate);
         });
     }
 
@@ -92,28 +92,28 @@ impl Ledger {
     pub(crate) fn remove(&mut self, id: u64) -> usize {
         let Some(Entry { source, amount, candidate }) = self.entries.remove(&id) else { return 0 };
         self.total -= amount;
-        self.change(source, |share| {
-            share.amount -= amount;
-            share.connections.remove(&candidate);
+        self.change(source, |usage| {
+            usage.amount -= amount;
+            usage.connections.remove(&candidate);
         });
         amount
     }
 
     /// Changes the usage of a source, and its rank with it.
-    fn change(&mut self, source: Source, change: impl FnOnce(&mut Share)) {
+    fn change(&mut self, source: Source, change: impl FnOnce(&mut Usage)) {
         let unit = self.unit;
-        let rank = |share: &Share| {
-            let first = share.connections.first()?;
-            Some((Reverse(share.amount.div_ceil(unit)), *first))
+        let rank = |usage: &Usage| {
+            let first = usage.connections.first()?;
+            Some((Reverse(usage.amount.div_ceil(unit)), *first))
         };
-        let share = self.shares.entry(source).or_default();
-        if let Some(old) = rank(share) {
+        let usage = self.usages.entry(source).or_default();
+        if let Some(old) = rank(usage) {
             self.ranking.remove(&old);
         }
-        change(share);
-        match rank(share) {
+        change(usage);
+        match rank(usage) {
             Some(new) => drop(self.ranking.insert(new)),
-            None => drop(self.shares.remove(&source)),
+            None => drop(self.usages.remove(&source)),
         }
     }
 }
@@ -134,7 +134,7 @@ mod tests {
             ledger.remove(id);
             ids.push(id);
         }
-        assert_eq!((ledger.total(), ledger.shares.len()), (0, 0));
+        assert_eq!((ledger.total(), ledger.usages.len()), (0, 0));
         ids
     }
 

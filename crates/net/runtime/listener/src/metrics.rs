@@ -53,8 +53,8 @@ impl ListenerMetrics {
         Self {
             connections: IntGaugeVec::new(open, &LABEL).expect(VALID),
             accepted: counter("accepted_total", "Connections accepted."),
-            refused: counter("refused_total", "Connections closed because all places were busy."),
-            evicted: counter("evicted_total", "Unproven or idle connections closed to make room."),
+            refused: counter("refused_total", "Connections closed because all slots were busy."),
+            evicted: counter("evicted_total", "Unproven or idle connections closed to make space."),
             pauses: counter("accept_pauses_total", "Times that the system took no connections."),
             tls_failures: counter("tls_failures_total", "TLS handshakes that failed."),
             received: counter("received_bytes_total", "Bytes from clients."),

@@ -140,7 +140,7 @@ impl Slots {
         if client.stage() != Stage::Unread {
             return;
         }
-        let queue = table.unauthenticated.share(client.source()).clamp(1, CROWD).ilog2();
+        let queue = table.unauthenticated.usage(client.source()).clamp(1, CROWD).ilog2();
         table.waiting[queue as usize].insert(client.id());
         self.settle(&mut table);
     }
@@ -210,12 +210,12 @@ impl Slots {
     pub(crate) fn begin_large_body(&self, client: &Client) -> bool {
         let bodies = &mut lock(&self.table).large_bodies;
         bodies.remove(client.id());
-        let has_room = bodies.total() < MAX_LARGE_BODIES
-            && bodies.share(client.source()) < MAX_LARGE_BODIES / 2;
-        if has_room {
+        let has_capacity = bodies.total() < MAX_LARGE_BODIES
+            && bodies.usage(client.source()) < MAX_LARGE_BODIES / 2;
+        if has_capacity {
             bodies.add(client.id(), client.source(), 1, 0);
         }
-        has_room
+        has_capacity
     }
 
     pub(crate) fn end_large_body(&self, client: &Client) {
@@ -324,7 +324,7 @@ impl Table {
     fn is_in_crowd(&self, id: u64) -> bool {
         self.clients
             .get(&id)
-            .is_some_and(|client| self.unauthenticated.share(client.source()) >= CROWD)
+            .is_some_and(|client| self.unauthenticated.usage(client.source()) >= CROWD)
     }
 
     fn stop_waiting(&mut self, id: u64) {

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_waited_is_refused_to_a_stranger_also_when_its_service_has_stopped() {
+    fn a_call_that_waited_is_refused_to_an_outsider_also_when_its_service_has_stopped() {
         let config =
             EndpointConfig::new(EntityKeypair::from_seed([1; 32]), MeshSecret::from_cookie("m"));
         let endpoint = Endpoint::new(NOW, config, [1; 32]).unwrap();

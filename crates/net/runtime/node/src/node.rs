@@ -287,7 +287,7 @@ impl MeshNode {
         let mut is_logged = false;
         loop {
             // Of many that lose one peer, not all return at once, neither at first nor later.
-            let share = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
+            let jitter = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
             match self.ensure_session(peer).await {
                 Ok(()) => {
                     backoff.reset();
@@ -302,7 +302,7 @@ impl MeshNode {
             }
             let pause = backoff.pause();
             tokio::select! {
-                () = tokio::time::sleep(KEEP_SESSION_RETRY / 2 + pause.mul_f64(share)) => {}
+                () = tokio::time::sleep(KEEP_SESSION_RETRY / 2 + pause.mul_f64(jitter)) => {}
                 _ = networks.changed() => backoff.reset(),
             }
         }

@@ -64,8 +64,8 @@ impl MeshStream {
     pub async fn send(&self, message: Bytes) -> Result<(), StreamError> {
         let Parts { session, id, changed, .. } = &self.parts;
         loop {
-            let mut room = std::pin::pin!(changed.notified());
-            room.as_mut().enable();
+            let mut writable = std::pin::pin!(changed.notified());
+            writable.as_mut().enable();
             {
                 let now = self.shared.now();
                 let mut core = self.shared.lock();
@@ -83,7 +83,7 @@ impl MeshStream {
                     Err(SendError::SessionClosed) => return Err(StreamError::SessionClosed),
                 }
             }
-            room.await;
+            writable.await;
         }
     }
 

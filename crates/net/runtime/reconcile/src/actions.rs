@@ -106,7 +106,7 @@ mod tests {
         let start = ("start daemon", "resize", "its host is gone");
         for at in 1..=3 {
             let id = actions.begin(UnixMillis(at), start, Outcome::Running);
-            actions.end(id, Outcome::Failed("no room".to_owned()));
+            actions.end(id, Outcome::Failed("no space".to_owned()));
         }
         let id = actions.begin(UnixMillis(4), start, Outcome::Running);
         actions.end(id, Outcome::Done);

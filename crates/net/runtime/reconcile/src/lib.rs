@@ -45,7 +45,7 @@ struct Parts {
     actions: Mutex<Actions>,
     conditions: watch::Sender<Arc<Conditions>>,
     /// What `conditions` is made of.
-    wishes: Mutex<(Conditions, Membership)>,
+    desired: Mutex<(Conditions, Membership)>,
     changed: watch::Sender<()>,
     /// How many [`Paused`] exist.
     pauses: watch::Sender<usize>,
@@ -140,18 +140,18 @@ impl Reconciler {
 
     /// Says what operators want of the nodes from now on.
     pub fn set_conditions(&self, new: Conditions) {
-        self.wish(|(conditions, _)| *conditions = new);
+        self.request_change(|(conditions, _)| *conditions = new);
     }
 
     /// Says what the cluster wants of its members from now on.
     pub fn set_membership(&self, new: Membership) {
-        self.wish(|(_, membership)| *membership = new);
+        self.request_change(|(_, membership)| *membership = new);
     }
 
-    fn wish(&self, change: impl FnOnce(&mut (Conditions, Membership))) {
-        let mut wishes = lock(&self.0.wishes);
-        change(&mut wishes);
-        let (mut new, Membership { leaving, tolerated_failures }) = wishes.clone();
+    fn request_change(&self, change: impl FnOnce(&mut (Conditions, Membership))) {
+        let mut desired = lock(&self.0.desired);
+        change(&mut desired);
+        let (mut new, Membership { leaving, tolerated_failures }) = desired.clone();
         new.nodes.extend(leaving.into_iter().map(|node| (node, Service::Leaving)));
         new.tolerated_failures = new.tolerated_failures.max(tolerated_failures);
         self.0.conditions.send_if_modified(|conditions| {

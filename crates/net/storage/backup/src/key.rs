@@ -47,8 +47,10 @@ impl BackupKey {
 
     /// The file that was named, or else `backup.key` in a folder of the user's configuration.
     pub fn file(named: Option<&Path>, folder: &str) -> Result<PathBuf> {
-        let place = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
-        let config = place("XDG_CONFIG_HOME").or_else(|| Some(place("HOME")?.join(".config")));
+        let location =
+            |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
+        let config =
+            location("XDG_CONFIG_HOME").or_else(|| Some(location("HOME")?.join(".config")));
         let file =
             named.map(Path::to_owned).or_else(|| Some(config?.join(folder).join("backup.key")));
         file.ok_or_else(|| {

@@ -71,13 +71,13 @@ impl Rebuild {
         key_file: impl FnOnce() -> Result<PathBuf>,
     ) -> Result<Option<Self>> {
         let is_meant = |known: &str| id.is_none_or(|id| id == known);
-        let place = if is_s3(location) {
+        let source = if is_s3(location) {
             location.trim_end_matches('/').to_owned()
         } else {
             real_path(location.as_ref()).display().to_string()
         };
         if read_mark(folder, RESTORED)?
-            .is_some_and(|(known, from)| is_meant(&known) && from == place)
+            .is_some_and(|(known, from)| is_meant(&known) && from == source)
         {
             return Ok(None);
         }
@@ -95,7 +95,7 @@ impl Rebuild {
             restore,
             is_resumed: begun.is_some(),
             folder: folder.to_owned(),
-            location: place,
+            location: source,
         };
         rebuild.check().await.map(|()| Some(rebuild))
     }

@@ -80,7 +80,7 @@ impl Restore {
 
     /// Stores one piece. Returns its children.
     async fn piece(&self, blobs: &Blobs, hash: BlobHash) -> Result<Vec<BlobHash>> {
-        let _turn = self.pieces.acquire().await;
+        let _permit = self.pieces.acquire().await;
         let bytes = self.index.read(&hash).await?;
         let is_node = self.index.kind(&hash) == Some(true);
         blobs.put_piece(bytes.clone(), is_node).await?;

@@ -37,6 +37,8 @@ pub(crate) fn set_policy(SetPolicy { prefix, policy, .. }: &SetPolicy) -> Words 
     Some(match policy.as_ref().map(|policy| &policy.tier) {
         None => (["remove", "removed"], object),
         Some(Tier::Shards(code)) => (["set"; 2], format!("{object} to shards {code}")),
-        Some(Tier::Cold(place)) => (["set"; 2], format!("{object} to {:?}", place.location)),
+        Some(Tier::Cold(cold_store)) => {
+            (["set"; 2], format!("{object} to {:?}", cold_store.location))
+        }
     })
 }

@@ -130,7 +130,7 @@ impl Blobs {
     /// The same blobs for storing new ones: through another node if this one is low on space and others are
     /// not.
     #[net_task::boxed]
-    pub async fn with_room(&self) -> Self {
+    pub async fn with_free_space(&self) -> Self {
         match self.ask::<_, Usage>("usage", &()).await {
             Ok(own) if own.is_short() => {}
             Ok(_) | Err(_) => return self.clone(),

@@ -38,9 +38,9 @@ pub(crate) fn keep_listed(root: &Path, list: &List) -> io::Result<()> {
         list.entries.iter().map(|entry| (&*entry.path, entry.kind)).collect();
     let mut rest = vec![String::new()];
     while let Some(folder) = rest.pop() {
-        let place = root.join(&folder);
-        fs::set_permissions(&place, Permissions::from_mode(0o700))?;
-        for entry in fs::read_dir(&place)? {
+        let location = root.join(&folder);
+        fs::set_permissions(&location, Permissions::from_mode(0o700))?;
+        for entry in fs::read_dir(&location)? {
             let entry = entry?;
             let name = entry.file_name().into_string().unwrap_or_default();
             let path = if folder.is_empty() { name } else { format!("{folder}/{name}") };

@@ -74,7 +74,7 @@ record! {
     #[derive(Serialize, Deserialize)]
     pub struct Cold {
         /// Its server.
-        pub place: ColdLocation,
+        pub cold_store: ColdLocation,
         /// When it began, Unix milliseconds.
         pub created_ms: u64,
         /// The key of its pieces.
@@ -111,14 +111,14 @@ impl ColdLocation {
 }
 
 impl Cold {
-    fn new(place: ColdLocation) -> Self {
-        Self { place, created_ms: unix_ms(), key: Bytes::copy_from_slice(&random::<32>()) }
+    fn new(cold_store: ColdLocation) -> Self {
+        Self { cold_store, created_ms: unix_ms(), key: Bytes::copy_from_slice(&random::<32>()) }
     }
 
     fn folder(&self, blob: BlobHash) -> String {
         let digits =
             HEXLOWER.encode(&blake3::derive_key("net-blobs 2026 cold folder", &self.key)[..4]);
-        format!("{}/{blob}-{}-{digits}", self.place.space, self.created_ms)
+        format!("{}/{blob}-{}-{digits}", self.cold_store.space, self.created_ms)
     }
 
     /// A key encrypts only one text, so its nonce is zero.
@@ -164,20 +164,20 @@ impl Store {
 }
 
 impl Peers {
-    async fn server(&self, place: &ColdLocation) -> BlobResult<Objects> {
-        let known = lock(&self.servers).get(place).cloned();
+    async fn server(&self, cold_store: &ColdLocation) -> BlobResult<Objects> {
+        let known = lock(&self.servers).get(cold_store).cloned();
         if let Some((_, objects)) = known.filter(|(since, _)| since.elapsed() < CREDENTIALS_TIME) {
             return Ok(objects);
         }
-        place.validate()?;
-        let objects = match (&place.credentials, &self.credentials) {
-            (None, _) => Objects::from_environment(&place.location)?,
+        cold_store.validate()?;
+        let objects = match (&cold_store.credentials, &self.credentials) {
+            (None, _) => Objects::from_environment(&cold_store.location)?,
             (Some(path), Some(read)) => {
                 let failed = |why| {
-                    BlobError::Storage(format!("no credentials for {}: {why}", place.location))
+                    BlobError::Storage(format!("no credentials for {}: {why}", cold_store.location))
                 };
                 let values = read(path.clone()).await.map_err(failed)?;
-                Objects::at(&place.location, &|name| values.get(name).cloned())?
+                Objects::at(&cold_store.location, &|name| values.get(name).cloned())?
             }
             (Some(_), None) => {
                 let text =
@@ -187,54 +187,54 @@ impl Peers {
         };
         let mut servers = lock(&self.servers);
         servers.retain(|_, (since, _)| since.elapsed() < CREDENTIALS_TIME);
-        servers.insert(place.clone(), (Instant::now(), objects.clone()));
+        servers.insert(cold_store.clone(), (Instant::now(), objects.clone()));
         Ok(objects)
     }
 
     /// Whether a server has the folder of a location. Fails if it cannot be used.
-    async fn probe(&self, place: &ColdLocation) -> BlobResult<bool> {
-        let server = self.server(place).await?;
-        let name = format!("{}/{PROBE}", place.space);
+    async fn probe(&self, cold_store: &ColdLocation) -> BlobResult<bool> {
+        let server = self.server(cold_store).await?;
+        let name = format!("{}/{PROBE}", cold_store.space);
         let found = match timeout(PROBE_TIME, server.get(&name, 0..1)).await {
             Ok(found) => found.map_err(BlobError::from),
             Err(_) => Err(BlobError::Storage(format!("the server of {server} does not answer"))),
         };
         let mut outages = lock(&self.outages);
-        outages.retain(|known, (at, _)| known != place && at.elapsed() < OUTAGE_TIME);
+        outages.retain(|known, (at, _)| known != cold_store && at.elapsed() < OUTAGE_TIME);
         if let Err(error) = &found {
-            outages.insert(place.clone(), (Instant::now(), error.clone()));
+            outages.insert(cold_store.clone(), (Instant::now(), error.clone()));
         }
         Ok(found?.is_some())
     }
 
     /// Checks that this node can write to a server. Returns the location with its `space`.
-    pub(crate) async fn open_location(&self, place: ColdLocation) -> BlobResult<ColdLocation> {
+    pub(crate) async fn open_location(&self, cold_store: ColdLocation) -> BlobResult<ColdLocation> {
         let known = self
             .store
             .policies()
             .cold_locations()
-            .find(|it| it.location == place.location)
+            .find(|it| it.location == cold_store.location)
             .cloned();
         let space = known.map_or_else(|| HEXLOWER.encode(&random::<8>()), |known| known.space);
-        let place = ColdLocation { space, ..place };
+        let cold_store = ColdLocation { space, ..cold_store };
         let probe = random::<32>();
-        lock(&self.servers).remove(&place);
-        self.server(&place)
+        lock(&self.servers).remove(&cold_store);
+        self.server(&cold_store)
             .await?
-            .put(&format!("{}/{PROBE}", place.space), probe.to_vec().into())
+            .put(&format!("{}/{PROBE}", cold_store.space), probe.to_vec().into())
             .await?;
         if crate::gateway::info(self, BlobHash::of(&probe, false)).await?.is_some() {
             return Err(BlobError::Invalid(format!(
                 "{} is stored on these nodes; choose an outside server",
-                place.location
+                cold_store.location
             )));
         }
-        Ok(place)
+        Ok(cold_store)
     }
 
     /// Whether the server lists all pieces of a blob.
     pub(crate) async fn is_on_server(&self, record: &Record, cold: &Cold) -> BlobResult<bool> {
-        let listed = self.server(&cold.place).await?.list(&cold.folder(record.hash)).await?;
+        let listed = self.server(&cold.cold_store).await?.list(&cold.folder(record.hash)).await?;
         let listed =
             listed.iter().filter_map(|object| object.name.rsplit('/').next()?.parse().ok());
         let listed: BTreeSet<BlobHash> = listed.collect();
@@ -257,11 +257,11 @@ impl Peers {
             return Ok(None);
         };
         // Each request to a silent server would hold a thread for minutes.
-        let outage = lock(&self.outages).get(&cold.place).cloned();
+        let outage = lock(&self.outages).get(&cold.cold_store).cloned();
         if let Some((_, error)) = outage.filter(|(at, _)| at.elapsed() < OUTAGE_TIME) {
             return Err(error);
         }
-        let server = self.server(&cold.place).await?;
+        let server = self.server(&cold.cold_store).await?;
         let name = format!("{}/{piece}", cold.folder(blob));
         let (bytes, is_damaged) = match server.get(&name, 0..2 * MAX_PIECE_BYTES as u64).await? {
             Some(sealed) => {

@@ -25,7 +25,7 @@ impl Store {
             self.cache.expire(now_ms.saturating_sub(collect.age_ms));
         }
         self.checked(self.segments.release_reserve())?;
-        let recording = self.turn.write().unwrap_or_else(PoisonError::into_inner);
+        let recording = self.collect_lock.write().unwrap_or_else(PoisonError::into_inner);
         self.pieces.set_collecting(true);
         drop(recording);
         let swept = self.mark(collect, now_ms).and_then(|marked| self.sweep(&marked, collect));
@@ -79,11 +79,11 @@ impl Store {
             Ok(marked.contains(hash) || self.load(hash)?.is_some_and(is_whole))
         };
         let mut collected = Collected::default();
-        let mut count = |Swept { bytes, share }| {
+        let mut count = |Swept { bytes, quota_id }| {
             collected.pieces += 1;
             collected.bytes += bytes;
-            if let Some(share) = share.filter(|_| !collect.is_dry) {
-                self.shares.release(share, bytes);
+            if let Some(quota_id) = quota_id.filter(|_| !collect.is_dry) {
+                self.quotas.release(quota_id, bytes);
             }
         };
         self.checked(self.pieces.sweep(&is_kept, (limit, collect.is_dry), &mut count))?;

@@ -120,7 +120,7 @@ impl Peers {
         let bytes = bytes.min(1 << 48);
         let all = arriving.fetch_add(bytes, Ordering::SeqCst).saturating_add(bytes);
         let arrival = Arrival(arriving, bytes);
-        if self.store.run(Store::usage).await?.load().has_room_for(all) {
+        if self.store.run(Store::usage).await?.load().has_space_for(all) {
             Ok(arrival)
         } else {
             Err(BlobError::DiskFull(self.own().to_string()))

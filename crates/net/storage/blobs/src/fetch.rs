@@ -39,7 +39,7 @@ type Source = (Holder, Duration);
 pub(crate) type Known = BTreeMap<BlobHash, (Instant, Vec<Source>)>;
 
 /// The holders in the order in which they are asked for a piece. Equally near ones are asked round robin.
-fn in_turn(sources: &[Source], piece: BlobHash) -> Vec<Holder> {
+fn rotated(sources: &[Source], piece: BlobHash) -> Vec<Holder> {
     let nearest = sources.first().map_or(Duration::ZERO, |(_, distance)| *distance);
     let near = sources.partition_point(|(_, distance)| *distance <= 2 * nearest + RTT_TOLERANCE);
     let mut holders: Vec<Holder> = sources.iter().map(|(holder, _)| *holder).collect();
@@ -224,7 +224,7 @@ impl Peers {
                 Some(sources) => (sources, BTreeSet::new()),
                 None => self.locate(blob, is_last).await,
             };
-            let holders = in_turn(&sources, piece);
+            let holders = rotated(&sources, piece);
             let mut attempt =
                 Attempt { peers: self, blob, piece, holders, silent, fault: OnceLock::new() };
             if let Some(bytes) = attempt.run(shard).await {
@@ -296,10 +296,10 @@ mod tests {
             |(node, ms)| (Holder { node: NodeId(node), shard: None }, Duration::from_millis(ms));
         let sources = [(1, 1), (2, 2), (3, 40), (4, 90)].map(source);
         let order =
-            |first| in_turn(&sources, BlobHash([first; 32])).into_iter().map(|it| it.node.0);
+            |first| rotated(&sources, BlobHash([first; 32])).into_iter().map(|it| it.node.0);
         assert!(
             order(0).eq([1, 2, 3, 4]) && order(1).eq([2, 1, 3, 4]) && order(2).eq([1, 2, 3, 4])
         );
-        assert!(in_turn(&[], BlobHash([1; 32])).is_empty());
+        assert!(rotated(&[], BlobHash([1; 32])).is_empty());
     }
 }

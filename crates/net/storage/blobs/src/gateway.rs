@@ -224,7 +224,9 @@ pub(crate) async fn set_policy(peers: &Peers, request: SetPolicy) -> BlobResult<
     policy.as_ref().map_or(Ok(()), Policy::check)?;
     match policy.as_mut().map(|policy| &mut policy.tier) {
         Some(Tier::Shards(code)) if !is_eventual => check_fit(*code, &peers.topology())?,
-        Some(Tier::Cold(place)) => *place = peers.open_location(place.clone()).await?,
+        Some(Tier::Cold(cold_store)) => {
+            *cold_store = peers.open_location(cold_store.clone()).await?;
+        }
         Some(Tier::Shards(_)) | None => {}
     }
     let set = move |all: &mut crate::policy::Policies| all.set(&prefix, policy, unix_ms());
@@ -338,7 +340,7 @@ pub(crate) fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<Bl
             .map(|(name, state)| ((name.clone(), state.replicas), (name, state.changed_ms)))
             .unzip();
         let Record { hash, bytes, is_folder, team, cold, .. } = record;
-        let cold = cold.map(|cold| cold.place.location);
+        let cold = cold.map(|cold| cold.cold_store.location);
         BlobInfo { hash, bytes, is_folder, names, nodes, shards, damaged, named_ms, team, cold }
     };
     kept.map(info).collect()

@@ -92,7 +92,7 @@ impl Store {
         );
         let is_full = self.pressure().is_ok_and(|pressure| pressure == Pressure::Full)
             || self.free_bytes().is_ok_and(|free| free < MAX_PIECE_BYTES as u64);
-        let full = "the room for files is almost used up, and uploads may fail. Enlarge the disk, or run \
+        let full = "the space for files is almost used up, and uploads may fail. Enlarge the disk, or run \
                     `aspen blob gc`";
         let all = [(count > 0, text), (unreadable > 0, lost), (is_full, full.to_owned())];
         all.into_iter().filter_map(|(is_so, text)| is_so.then_some(text)).collect()

@@ -64,24 +64,24 @@ fn stays(link: &Entry, links: &HashMap<&str, &Entry>) -> bool {
     {
         return false;
     }
-    let mut place: Vec<&str> = link.path.split('/').collect();
-    place.pop();
+    let mut location: Vec<&str> = link.path.split('/').collect();
+    location.pop();
     let mut rest: Vec<&str> = link.target.split('/').rev().collect();
     let mut followed = 0;
     while let Some(part) = rest.pop() {
         match part {
             "" | "." => {}
-            ".." if place.pop().is_none() => return false,
+            ".." if location.pop().is_none() => return false,
             ".." => {}
             name => {
-                place.push(name);
-                if let Some(next) = links.get(&place.join("/")[..]) {
+                location.push(name);
+                if let Some(next) = links.get(&location.join("/")[..]) {
                     followed += 1;
                     if followed > MAX_LINKS {
                         // They lead in a circle, which the kernel refuses to follow.
                         return true;
                     }
-                    place.pop();
+                    location.pop();
                     if next.target.starts_with('/') {
                         return false;
                     }

@@ -37,7 +37,7 @@ record! {
         /// When it was stored, Unix nanoseconds.
         pub stored_ns: u64,
         /// The quota that it counts for.
-        pub share: Option<QuotaId>,
+        pub quota_id: Option<QuotaId>,
     }
 
     /// What has happened to a piece since it was stored.
@@ -76,7 +76,7 @@ impl Piece {
 /// A piece that a sweep has removed, or would remove.
 pub(crate) struct Swept {
     pub(crate) bytes: u64,
-    pub(crate) share: Option<QuotaId>,
+    pub(crate) quota_id: Option<QuotaId>,
 }
 
 fn unix_ns(time: SystemTime) -> u64 {
@@ -98,7 +98,7 @@ impl Pieces {
     }
 
     /// Has a piece, or the record of its blob, alone.
-    pub(crate) fn turn(&self, hash: &BlobHash) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock_piece(&self, hash: &BlobHash) -> MutexGuard<'_, ()> {
         lock_for_disk(&self.locks[usize::from(hash.0[0]) % LOCKS])
     }
 
@@ -119,7 +119,7 @@ impl Pieces {
 
     /// The same, and a collection that runs now keeps the piece.
     pub(crate) fn pin(&self, hash: &BlobHash) -> io::Result<bool> {
-        let _turn = self.turn(hash);
+        let _guard = self.lock_piece(hash);
         let is_here = self.has(hash)?;
         if let Some(pinned) = lock(&self.pinned).as_mut().filter(|_| is_here) {
             pinned.insert(*hash);
@@ -140,7 +140,7 @@ impl Pieces {
 
     /// Makes a piece young again, if it is here.
     pub(crate) fn renew(&self, hash: &BlobHash) -> io::Result<()> {
-        let _turn = self.turn(hash);
+        let _guard = self.lock_piece(hash);
         let Some(entry) = self.segments.get(&key(PIECE, hash))? else { return Ok(()) };
         let (last_ns, state) = self.age(hash, &entry)?;
         let renewed_ns = unix_ns(SystemTime::now());
@@ -163,17 +163,17 @@ impl Pieces {
         &self,
         hash: &BlobHash,
         bytes: &[u8],
-        share: Option<QuotaId>,
+        quota_id: Option<QuotaId>,
     ) -> io::Result<bool> {
         self.renew(hash)?;
         if self.get(hash)?.is_some() {
             return Ok(false);
         }
-        let _turn = self.turn(hash);
+        let _guard = self.lock_piece(hash);
         let key = key(PIECE, hash);
         let old = self.segments.get(&key)?.map(|entry| decode::<PieceMeta>(&entry)).transpose()?;
-        let share = old.as_ref().map_or(share, |old| old.share);
-        let meta = PieceMeta { stored_ns: unix_ns(SystemTime::now()), share };
+        let quota_id = old.as_ref().map_or(quota_id, |old| old.quota_id);
+        let meta = PieceMeta { stored_ns: unix_ns(SystemTime::now()), quota_id };
         self.segments.set(&key, &meta.to_bytes(), bytes)?;
         self.segments.delete(&state_key(hash))?;
         Ok(old.is_none())
@@ -193,7 +193,7 @@ impl Pieces {
         if self.state(hash)?.is_damaged == is_damaged {
             return Ok(piece);
         }
-        let _turn = self.turn(hash);
+        let _guard = self.lock_piece(hash);
         // Another thread may have replaced it meanwhile. A compaction leaves the value as it is.
         if self.segments.get(&key)?.is_some_and(|now| now.value == entry.value) {
             if is_damaged {
@@ -243,7 +243,7 @@ impl Pieces {
         tell: &mut dyn FnMut(Swept),
     ) -> io::Result<()> {
         self.for_each(|hash, _| {
-            let _turn = self.turn(&hash);
+            let _guard = self.lock_piece(&hash);
             let is_pinned = lock(&self.pinned).as_ref().is_some_and(|all| all.contains(&hash));
             if !is_pinned && !is_kept(&hash)? {
                 self.remove_if_old(&hash, unix_ns(limit), is_dry)?.map(&mut *tell);
@@ -272,7 +272,7 @@ impl Pieces {
         }
         Ok(Some(Swept {
             bytes: entry.body_bytes.into(),
-            share: decode::<PieceMeta>(&entry)?.share,
+            quota_id: decode::<PieceMeta>(&entry)?.quota_id,
         }))
     }
 }

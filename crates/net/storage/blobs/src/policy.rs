@@ -37,13 +37,13 @@ impl Policy {
     pub(crate) fn check(&self) -> Result<(), BlobError> {
         match &self.tier {
             Tier::Shards(code) => code.check(),
-            Tier::Cold(place) => place.validate(),
+            Tier::Cold(cold_store) => cold_store.validate(),
         }
     }
 
-    fn cold_place(&self) -> Option<&ColdLocation> {
+    fn cold_location(&self) -> Option<&ColdLocation> {
         match &self.tier {
-            Tier::Cold(place) => Some(place),
+            Tier::Cold(cold_store) => Some(cold_store),
             Tier::Shards(_) => None,
         }
     }
@@ -70,7 +70,7 @@ impl Policies {
     }
 
     pub(crate) fn live_cold_locations(&self) -> BTreeSet<&ColdLocation> {
-        self.live().filter_map(|(_, policy)| policy.cold_place()).collect()
+        self.live().filter_map(|(_, policy)| policy.cold_location()).collect()
     }
 
     /// The same, and then the locations of earlier policies.
@@ -107,11 +107,11 @@ impl Policies {
             _ => {
                 let last = self.0.get(prefix);
                 let last_ms = last.map_or(0, |last| last.changed_ms);
-                let ended = last.and_then(|last| last.policy.as_ref()?.cold_place());
+                let ended = last.and_then(|last| last.policy.as_ref()?.cold_location());
                 let ended = ended.filter(|it| {
                     policy
                         .as_ref()
-                        .and_then(Policy::cold_place)
+                        .and_then(Policy::cold_location)
                         .is_none_or(|new| new.space != it.space)
                 });
                 let former = ended.or(last.and_then(|last| last.former.as_ref())).cloned();
@@ -130,7 +130,7 @@ impl Policies {
         let is_valid = |(prefix, version): &(&String, &Version)| {
             prefix.len() <= MAX_BLOB_NAME_BYTES
                 && version.policy.as_ref().is_none_or(|policy| policy.check().is_ok())
-                && version.former.as_ref().is_none_or(|place| place.validate().is_ok())
+                && version.former.as_ref().is_none_or(|cold_store| cold_store.validate().is_ok())
         };
         for (prefix, theirs) in other.0.iter().filter(is_valid).take(2 * MAX_BLOB_POLICIES) {
             let ours = self.0.entry(prefix.clone()).or_insert_with(|| theirs.clone());
@@ -191,7 +191,7 @@ mod tests {
             let record = Record::new(BlobHash([0; 32]), bytes, names.iter().map(name).collect());
             all.of(&record).map(|(tier, due_ms)| match tier {
                 Tier::Shards(code) => format!("{code} {due_ms}"),
-                Tier::Cold(place) => place.location,
+                Tier::Cold(cold_store) => cold_store.location,
             })
         };
         let large = LEAST_ERASURE_BYTES;

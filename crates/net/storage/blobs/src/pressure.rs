@@ -19,13 +19,14 @@ impl Usage {
     /// Whether the node or a team is low on space. What nothing keeps is then removed after an hour instead of
     /// a day.
     pub(crate) fn needs_space(&self) -> bool {
-        self.is_short() || self.has_full_share
+        self.is_short() || self.has_full_quota
     }
 
     /// Whether the node soon refuses blobs, or does so already.
     pub fn is_short(&self) -> bool {
-        let room = DiskUsage { total_bytes: self.disk_bytes, available_bytes: self.free_bytes };
-        room.available_bytes < LOW_SPACE_FACTOR * room.low_bytes()
+        let free_space =
+            DiskUsage { total_bytes: self.disk_bytes, available_bytes: self.free_bytes };
+        free_space.available_bytes < LOW_SPACE_FACTOR * free_space.low_bytes()
     }
 }
 
@@ -86,18 +87,19 @@ mod tests {
     fn a_store_counts_its_pieces_once_and_again_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            let room = DiskQuotas::default();
-            let options = crate::StorageOptions { room: Some(room.clone()), ..Default::default() };
+            let quotas = DiskQuotas::default();
+            let options =
+                crate::StorageOptions { disk_quotas: Some(quotas.clone()), ..Default::default() };
             let store = Store::open(NodeId(1), folder.path(), &options).unwrap();
             for piece in [b"a", b"b", b"a"] {
                 store.put(piece, false, None).unwrap();
             }
-            assert_eq!(room.blob_bytes().load(Ordering::Relaxed), 2 * on_disk(1));
+            assert_eq!(quotas.blob_bytes().load(Ordering::Relaxed), 2 * on_disk(1));
         }
     }
 
     #[test]
-    fn a_disk_full_of_blobs_has_room_for_a_log() {
+    fn a_disk_full_of_blobs_has_space_for_a_log() {
         const MIB: u64 = 1 << 20;
         for total_bytes in [256 * MIB, 1 << 40] {
             let disk = |available_bytes| DiskUsage { total_bytes, available_bytes };

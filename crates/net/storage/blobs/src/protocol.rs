@@ -208,7 +208,7 @@ pub struct Usage {
     pub policies: u64,
     /// Whether some team has used its disk quota, or was refused in the last two hours.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_full_share: bool,
+    pub has_full_quota: bool,
     /// Blobs whose copy on this node is damaged, and not repaired yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub damaged_blobs: u64,

@@ -99,7 +99,7 @@ type Sums = BTreeMap<QuotaId, u64>;
 
 /// The pieces of each team on this node.
 pub(crate) struct TeamQuotas {
-    pub(crate) room: DiskQuotas,
+    pub(crate) disk_quotas: DiskQuotas,
     /// With the pieces that are being written.
     sums: Mutex<Sums>,
 }
@@ -107,16 +107,16 @@ pub(crate) struct TeamQuotas {
 impl Drop for TeamQuotas {
     fn drop(&mut self) {
         for (id, bytes) in lock_for_disk(&self.sums).iter() {
-            self.room.count(id.team, *bytes, 0);
+            self.disk_quotas.count(id.team, *bytes, 0);
         }
     }
 }
 
 impl TeamQuotas {
     /// Counts the stored pieces against a disk's quotas.
-    pub(crate) fn new(sums: Sums, room: DiskQuotas) -> Self {
-        sums.iter().for_each(|(id, bytes)| room.count(id.team, 0, *bytes));
-        Self { room, sums: Mutex::new(sums) }
+    pub(crate) fn new(sums: Sums, disk_quotas: DiskQuotas) -> Self {
+        sums.iter().for_each(|(id, bytes)| disk_quotas.count(id.team, 0, *bytes));
+        Self { disk_quotas, sums: Mutex::new(sums) }
     }
 
     /// Notes that some pieces of a team had `before` bytes, and have `now`.
@@ -126,7 +126,7 @@ impl TeamQuotas {
         if new > 0 {
             sums.insert(id, new);
         }
-        self.room.count(id.team, old, new);
+        self.disk_quotas.count(id.team, old, new);
     }
 
     /// Fails unless more bytes fit into a team's quota, and into the part of it that `id` names.
@@ -138,7 +138,7 @@ impl TeamQuotas {
         free_bytes: u64,
     ) -> Result<(), Refusal> {
         let within = |used, free| growth.check(used, free, more.max(1)).map_err(Refusal::Quota);
-        let left = within(self.room.used(id.team), free_bytes)?;
+        let left = within(self.disk_quotas.used(id.team), free_bytes)?;
         match id.part {
             Some(_) => within(sums.get(&id).copied().unwrap_or(0), left).map(drop),
             None => Ok(()),
@@ -155,10 +155,11 @@ impl TeamQuotas {
         let id = charge.id();
         let mut sums = lock_for_disk(&self.sums);
         let fits = self.fits(&sums, (id, charge.growth), more, free()?);
-        fits.inspect_err(|_| self.room.note_refusal())?;
+        fits.inspect_err(|_| self.disk_quotas.note_refusal())?;
         self.count(&mut sums, id, 0, more);
-        self.room.note_name(id.team, charge.team.split(TEAM_SEPARATOR).next().unwrap_or_default());
-        Ok(self.room.pending(more))
+        self.disk_quotas
+            .note_name(id.team, charge.team.split(TEAM_SEPARATOR).next().unwrap_or_default());
+        Ok(self.disk_quotas.pending(more))
     }
 
     /// Fails if a team is above its quota.
@@ -200,6 +201,6 @@ impl TeamQuotas {
         let piece = on_disk(MAX_PIECE_BYTES as u64);
         let is_full =
             |id: &QuotaId| self.fits(&sums, (*id, Growth::New), piece, free_bytes).is_err();
-        self.room.has_refused_within(REFUSAL_TIME) || sums.keys().any(is_full)
+        self.disk_quotas.has_refused_within(REFUSAL_TIME) || sums.keys().any(is_full)
     }
 }

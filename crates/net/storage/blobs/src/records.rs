@@ -127,7 +127,7 @@ impl Store {
         blob: &BlobHash,
         change: impl FnOnce(&mut Option<Record>) -> BlobResult<T>,
     ) -> BlobResult<T> {
-        let _turn = self.pieces.turn(blob);
+        let _guard = self.pieces.lock_piece(blob);
         let before = self.record(blob)?;
         let mut record = before.clone();
         let result = change(&mut record)?;
@@ -166,7 +166,7 @@ impl Store {
     /// a shard. A shard replaces nothing: that takes [`Store::depart`].
     pub(crate) fn keep(&self, record: &Record) -> BlobResult<Kept> {
         record.check()?;
-        let turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
+        let lock_piece = self.collect_lock.read().unwrap_or_else(PoisonError::into_inner);
         // Whatever others say of the root. A node with a shard lacks a root that is data.
         let is_data = self
             .get(&record.hash)?
@@ -194,14 +194,14 @@ impl Store {
             known.merge(&record);
             Ok(if was_copy { Kept::Before } else { Kept::Now })
         })?;
-        drop(turn);
+        drop(lock_piece);
         self.sync().map(|()| kept)
     }
 
     /// Gives a copy or a shard up, or keeps the shard `into` instead, unless the record has changed meanwhile.
     /// Returns whether it did. The pieces stay until a collection.
     pub(crate) fn depart(&self, old: &Record, into: Option<Shard>) -> BlobResult<bool> {
-        let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.collect_lock.read().unwrap_or_else(PoisonError::into_inner);
         let mut new = into.map(|shard| Record { shard: Some(shard), cold: None, ..old.clone() });
         if let Some(new) = &mut new {
             new.check()?;
@@ -226,7 +226,7 @@ impl Store {
 
     /// Keeps an upload in place of the data of a copy, unless the record has changed meanwhile.
     pub(crate) fn set_cold(&self, old: &Record, cold: Cold) -> BlobResult<()> {
-        let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.collect_lock.read().unwrap_or_else(PoisonError::into_inner);
         let new = Record { cold: Some(cold), ..old.clone() };
         let Ok(stored_bytes) = self.pin(&new)? else { return Ok(()) };
         self.update(&old.hash, |known| {

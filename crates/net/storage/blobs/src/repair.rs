@@ -308,8 +308,8 @@ mod tests {
         let config = MeshConfig::new(EntityKeypair::from_seed([seed; 32]), secret, bind);
         let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
         if let Some(first) = first {
-            let place = PeerAddr::direct(first.entity_id(), first.local_addr());
-            node.connect(&place).await.unwrap();
+            let address = PeerAddr::direct(first.entity_id(), first.local_addr());
+            node.connect(&address).await.unwrap();
         }
         let storage = BlobStorage::start(&node, &folder.join(seed.to_string())).await.unwrap();
         (node, storage)

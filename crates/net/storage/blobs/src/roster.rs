@@ -51,8 +51,8 @@ impl Roster {
 
 impl Usage {
     pub(crate) fn load(&self) -> Load {
-        let room_bytes = self.free_bytes.saturating_add(self.piece_bytes);
-        Load { used_bytes: self.bytes, free_bytes: self.free_bytes, room_bytes }
+        let capacity_bytes = self.free_bytes.saturating_add(self.piece_bytes);
+        Load { used_bytes: self.bytes, free_bytes: self.free_bytes, capacity_bytes }
     }
 }
 
@@ -154,7 +154,7 @@ impl Peers {
         &self,
         change: impl FnOnce(&mut BTreeMap<u64, Remembered>),
     ) -> BlobResult<bool> {
-        let _turn = self.remembering.lock().await;
+        let _guard = self.remembering.lock().await;
         let before = lock(&self.roster).remembered.clone();
         let mut now = before.clone();
         change(&mut now);

@@ -237,7 +237,7 @@ impl Segments {
 
     /// Builds a damaged index again, merges the files of the index, and compacts segments. May take long.
     pub(crate) fn maintain(&self, thoroughness: CompactionLevel) -> io::Result<()> {
-        let _turn = lock_for_disk(&self.maintaining);
+        let _guard = lock_for_disk(&self.maintaining);
         let maintained = self.compact(thoroughness).and_then(|()| self.index.merge());
         if self.index.is_damaged() { self.rebuild() } else { maintained }
     }

@@ -73,7 +73,7 @@ pub struct StorageOptions {
     /// Bytes that blobs may use. By default all of the disk but a reserve.
     pub capacity_bytes: Option<u64>,
     /// The capacity that blobs share with a database and with logs on the same disk.
-    pub room: Option<net_disk::DiskQuotas>,
+    pub disk_quotas: Option<net_disk::DiskQuotas>,
     /// Bytes for pieces that the node has read from others; 0 for no cache. By default
     /// [`DEFAULT_CACHE_BYTES`](crate::limits::DEFAULT_CACHE_BYTES).
     pub cache_bytes: Option<u64>,
@@ -101,7 +101,7 @@ impl Default for StorageOptions {
             teams: None,
             members: None,
             capacity_bytes: None,
-            room: None,
+            disk_quotas: None,
             cache_bytes: None,
             is_steady: true,
             key: None,
@@ -128,11 +128,11 @@ impl BlobStorage {
         options: StorageOptions,
     ) -> Result<Self, BlobError> {
         let own = node.node_id();
-        let place = folder.to_owned();
+        let location = folder.to_owned();
         let settings = options.clone();
         let reconciler = options.reconciler.clone();
         let open = move || {
-            Store::open(own, &place, &settings)
+            Store::open(own, &location, &settings)
                 .map(|store| (Roster::of(store.saved(ROSTER)), store))
         };
         let opened = net_task::spawn_blocking(open).await;

@@ -45,16 +45,16 @@ pub(crate) const RELEASED_MS: u64 = 30 * 24 * 3_600 * 1_000;
 pub(crate) struct Store {
     pub(crate) segments: Arc<Segments>,
     pub(crate) pieces: Pieces,
-    pub(crate) shares: TeamQuotas,
+    pub(crate) quotas: TeamQuotas,
     pub(crate) own: NodeId,
     disk: Arc<dyn Disk>,
     /// Shared by the threads that record blobs. A collection has it alone while it begins.
-    pub(crate) turn: RwLock<()>,
+    pub(crate) collect_lock: RwLock<()>,
     /// Held by the collection that runs.
     pub(crate) collecting: Mutex<()>,
     at_work: Arc<Semaphore>,
     capacity_bytes: Option<u64>,
-    room: Option<DiskQuotas>,
+    disk_quotas: Option<DiskQuotas>,
     is_passing: bool,
     pressure: Mutex<Pressure>,
     pub(crate) moves: Moves,
@@ -82,7 +82,7 @@ pub(crate) fn unix_ms() -> u64 {
 impl Store {
     pub(crate) fn open(own: NodeId, folder: &Path, options: &StorageOptions) -> io::Result<Self> {
         let capacity_bytes = options.capacity_bytes;
-        let room = options.room.clone();
+        let disk_quotas = options.disk_quotas.clone();
         private_folder(folder)?;
         if folder.join("records").read_dir().is_ok_and(|mut files| files.next().is_some()) {
             return Err(io::Error::other(
@@ -99,20 +99,20 @@ impl Store {
         let seeds = Seeds { salt: RandomState::new().hash_one(()), first_number: unix_ms() };
         let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds, options.key.clone())?);
         let store = Self {
-            shares: TeamQuotas::new(
-                segments.totals(|all| all.shares.clone()),
-                room.clone().unwrap_or_default(),
+            quotas: TeamQuotas::new(
+                segments.totals(|all| all.quota_bytes.clone()),
+                disk_quotas.clone().unwrap_or_default(),
             ),
             pieces: Pieces::new(segments.clone()),
             scrub: scrub::control(&segments),
             segments,
             own,
             disk,
-            turn: RwLock::new(()),
+            collect_lock: RwLock::new(()),
             collecting: Mutex::new(()),
             at_work: Arc::new(Semaphore::new(MAX_DISK_CALLS)),
             capacity_bytes,
-            room,
+            disk_quotas,
             is_passing: !options.is_steady,
             pressure: Mutex::default(),
             moves: Moves::default(),
@@ -133,8 +133,9 @@ impl Store {
 
     /// Reports the size of the pieces to the disk's quotas.
     pub(crate) fn report_bytes(&self) {
-        if let Some(room) = &self.room {
-            self.segments.totals(|all| room.blob_bytes().store(all.disk_bytes, Ordering::Relaxed));
+        if let Some(disk_quotas) = &self.disk_quotas {
+            self.segments
+                .totals(|all| disk_quotas.blob_bytes().store(all.disk_bytes, Ordering::Relaxed));
         }
     }
 
@@ -149,10 +150,10 @@ impl Store {
     ) -> BlobResult<T> {
         self.ensure_key().await?;
         let closed = |error: tokio::sync::AcquireError| BlobError::Storage(error.to_string());
-        let turn = self.at_work.clone().acquire_owned().await.map_err(closed)?;
+        let permit = self.at_work.clone().acquire_owned().await.map_err(closed)?;
         let store = self.clone();
         let done = net_task::spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             work(&store)
         });
         let done = done.await.unwrap_or_else(|error| Err(BlobError::Storage(error.to_string())));
@@ -178,11 +179,11 @@ impl Store {
     /// The disk without the space of the database.
     fn disk_usage(&self) -> io::Result<DiskUsage> {
         let disk = self.disk.usage()?;
-        Ok(self.room.as_ref().map_or(disk, |room| room.for_files(disk)))
+        Ok(self.disk_quotas.as_ref().map_or(disk, |disk_quotas| disk_quotas.for_files(disk)))
     }
 
     /// Bytes that are free for blobs, and all that they may use.
-    fn room(&self) -> BlobResult<(u64, u64)> {
+    fn disk_space(&self) -> BlobResult<(u64, u64)> {
         let DiskUsage { total_bytes, available_bytes, .. } =
             self.disk_usage().map_err(|error| self.fault(&error))?;
         let Some(capacity) = self.capacity_bytes else {
@@ -200,7 +201,7 @@ impl Store {
 
     /// Bytes that teams may still use. They leave a reserve.
     fn free_for_teams(&self) -> io::Result<u64> {
-        Ok(self.shares.room.for_teams(self.free_bytes()?, self.piece_bytes()))
+        Ok(self.quotas.disk_quotas.for_teams(self.free_bytes()?, self.piece_bytes()))
     }
 
     fn refused(&self, charge: &Charge, refusal: Refusal) -> BlobError {
@@ -212,13 +213,13 @@ impl Store {
 
     /// Fails if a team is above its quota.
     pub(crate) fn check_quota(&self, charge: &Charge) -> BlobResult<()> {
-        let checked = self.shares.check(charge, || self.free_for_teams());
+        let checked = self.quotas.check(charge, || self.free_for_teams());
         checked.map_err(|refusal| self.refused(charge, refusal))
     }
 
     /// How full the disk is now.
     pub(crate) fn pressure(&self) -> BlobResult<Pressure> {
-        let (free, all) = self.room()?;
+        let (free, all) = self.disk_space()?;
         let mut pressure = lock(&self.pressure);
         *pressure = pressure.next(all.saturating_sub(free), all);
         Ok(*pressure)
@@ -271,7 +272,7 @@ impl Store {
 
     /// Caches a piece that came from another node, unless space is low.
     pub(crate) fn cache_piece(&self, get: Get, bytes: &[u8]) -> BlobResult<()> {
-        let (free_bytes, disk_bytes) = self.room()?;
+        let (free_bytes, disk_bytes) = self.disk_space()?;
         if (Usage { free_bytes, disk_bytes, ..Usage::default() }).is_short() {
             Ok(())
         } else {
@@ -324,7 +325,7 @@ impl Store {
             None => self.checked(self.pieces.put(&hash, bytes, None)).map(drop),
             Some(charge) => {
                 let stored =
-                    self.shares.put(charge, &self.pieces, (&hash, bytes), || self.free_for_teams());
+                    self.quotas.put(charge, &self.pieces, (&hash, bytes), || self.free_for_teams());
                 stored.map_err(|refusal| self.refused(charge, refusal))
             }
         };
@@ -365,7 +366,7 @@ impl Store {
         &self,
         change: impl FnOnce(&mut Policies) -> BlobResult<()>,
     ) -> BlobResult<Policies> {
-        let _turn = lock_for_disk(&self.changing_policies);
+        let _guard = lock_for_disk(&self.changing_policies);
         let before = self.policies();
         let mut now = Policies::clone(&self.policies());
         change(&mut now)?;
@@ -389,10 +390,10 @@ impl Store {
             // The sums are incomplete meanwhile. The index explains that.
             self.checked(self.segments.get(SCRUB))?;
         }
-        let (free_bytes, disk_bytes) = self.room()?;
+        let (free_bytes, disk_bytes) = self.disk_space()?;
         let pressure = self.pressure()?;
         let for_teams = self.free_for_teams().map_err(|error| self.fault(&error))?;
-        let has_full_share = self.shares.is_any_full(for_teams);
+        let has_full_quota = self.quotas.is_any_full(for_teams);
         let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.blob_bytes));
         let cache_bytes = self.cache.bytes();
         let policies = self.policies().digest();
@@ -413,7 +414,7 @@ impl Store {
             missing_copies,
             is_passing: self.is_passing,
             policies,
-            has_full_share,
+            has_full_quota,
             damaged_blobs: self.damaged_blobs(),
             scrub: self.scrub.status(),
             is_encrypted: plain_bytes.is_some(),

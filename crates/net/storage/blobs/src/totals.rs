@@ -85,7 +85,7 @@ pub(crate) struct Totals {
     /// What they take [`on_disk`].
     pub(crate) disk_bytes: u64,
     /// The same for each quota.
-    pub(crate) shares: BTreeMap<QuotaId, u64>,
+    pub(crate) quota_bytes: BTreeMap<QuotaId, u64>,
     /// The digest of the records of each placement group that has some.
     pub(crate) digests: BTreeMap<u32, u64>,
 }
@@ -106,10 +106,10 @@ impl Totals {
                 let bytes = entry.body_bytes.into();
                 change.apply(&mut self.piece_bytes, bytes);
                 change.apply(&mut self.disk_bytes, on_disk(bytes));
-                if let Ok(PieceMeta { share: Some(share), .. }) =
+                if let Ok(PieceMeta { quota_id: Some(quota_id), .. }) =
                     Wire::from_bytes(entry.value.clone())
                 {
-                    change.apply_at(&mut self.shares, share, on_disk(bytes));
+                    change.apply_at(&mut self.quota_bytes, quota_id, on_disk(bytes));
                 }
             }
             Some(_) | None => {}
@@ -139,7 +139,7 @@ impl Wire for Totals {
         let sums = [self.blobs, self.blob_bytes, self.piece_bytes, self.disk_bytes];
         sums.iter().for_each(|sum| sum.put(out));
         put_map(&self.damaged, out);
-        put_map(&self.shares, out);
+        put_map(&self.quota_bytes, out);
         put_map(&self.digests, out);
     }
 
@@ -150,7 +150,7 @@ impl Wire for Totals {
             piece_bytes: u64::take(input)?,
             disk_bytes: u64::take(input)?,
             damaged: take_map(input)?,
-            shares: take_map(input)?,
+            quota_bytes: take_map(input)?,
             digests: take_map(input)?,
         })
     }

@@ -38,11 +38,11 @@ fn events(changes: &[(u8, u64, String)]) -> Vec<Event> {
 }
 
 fn fold(
-    mut place: Positioned<Stored<TaskState>>,
+    mut position: Positioned<Stored<TaskState>>,
     events: &[Event],
 ) -> Positioned<Stored<TaskState>> {
-    events.iter().for_each(|event| place.take(event, OnError::Skip).unwrap());
-    place
+    events.iter().for_each(|event| position.take(event, OnError::Skip).unwrap());
+    position
 }
 
 proptest! {
@@ -66,8 +66,8 @@ proptest! {
 
     #[test]
     fn damaged_files_are_refused_and_never_panic(at in any::<prop::sample::Index>(), bit in 0u8..8) {
-        let place = fold(Positioned::default(), &events(&[(1, 0, "a".to_owned())]));
-        let mut bytes = Bundle(vec![place.save("id").unwrap()]).encode().unwrap();
+        let position = fold(Positioned::default(), &events(&[(1, 0, "a".to_owned())]));
+        let mut bytes = Bundle(vec![position.save("id").unwrap()]).encode().unwrap();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
         prop_assert!(Bundle::decode(&bytes.into()).is_err());
@@ -76,18 +76,20 @@ proptest! {
 
 #[test]
 fn a_gap_stops_a_fold_unless_an_event_has_all_rows() {
-    let mut place = Positioned::<Stored<TaskState>>::default();
+    let mut position = Positioned::<Stored<TaskState>>::default();
     let created = Created { title: "a".to_owned() }.to_bytes();
-    let error = place.take(&event(7, 1, &created), OnError::Skip).unwrap_err();
+    let error = position.take(&event(7, 1, &created), OnError::Skip).unwrap_err();
     assert_eq!(error.0, "the events from 0 to 6 were dropped");
     let rows = fold(Positioned::default(), &events(&[(1, 0, "a".to_owned())])).state;
     let outdated = replace_all(6, &rows).unwrap();
-    assert!(place.take(&event(7, REPLACED, &outdated), OnError::Skip).is_err());
+    assert!(position.take(&event(7, REPLACED, &outdated), OnError::Skip).is_err());
     for base in [7, ALWAYS] {
-        let mut place = Positioned::<Stored<TaskState>>::default();
-        place.take(&event(7, REPLACED, &replace_all(base, &rows).unwrap()), OnError::Stop).unwrap();
+        let mut position = Positioned::<Stored<TaskState>>::default();
+        position
+            .take(&event(7, REPLACED, &replace_all(base, &rows).unwrap()), OnError::Stop)
+            .unwrap();
         assert_eq!(
-            serde_json::to_string(&place.state).unwrap(),
+            serde_json::to_string(&position.state).unwrap(),
             serde_json::to_string(&rows).unwrap()
         );
     }

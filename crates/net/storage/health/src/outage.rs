@@ -79,8 +79,8 @@ impl Outage<'_> {
         let sentences = [
             Some(state.to_owned()),
             self.what_works(),
-            self.things("Stopped", is_stopped),
-            self.things("Fewer copies", |fault| !fault.kind.is_empty() && !is_stopped(fault)),
+            self.items("Stopped", is_stopped),
+            self.items("Fewer copies", |fault| !fault.kind.is_empty() && !is_stopped(fault)),
             self.unchecked(),
         ];
         let text = sentences.into_iter().flatten().collect::<Vec<_>>().join(". ");
@@ -102,7 +102,9 @@ impl Outage<'_> {
         let (offline, all) = self.verdict.voters();
         if self.has_lost_majority() {
             let are = if offline == 1 { "is" } else { "are" };
-            Some(format!("{offline} of {all} voters {are} offline, so only stale reads work"))
+            Some(format!(
+                "{offline} of {all} voters {are} offline, so only reads with `--consistency stale` work"
+            ))
         } else if self.verdict.status <= Status::Degraded {
             Some("Reads and writes still work".to_owned())
         } else {
@@ -111,7 +113,7 @@ impl Outage<'_> {
     }
 
     /// Counts the things in some effects by their kinds. Things that have stopped get their first names too.
-    fn things(&self, title: &str, is_meant: impl Fn(&Fault) -> bool) -> Option<String> {
+    fn items(&self, title: &str, is_meant: impl Fn(&Fault) -> bool) -> Option<String> {
         let mut kinds = BTreeMap::<&str, (u64, Vec<String>)>::new();
         // The sentence about the majority covers the store.
         let is_covered = |fault: &Fault| fault.kind == STORE && self.has_lost_majority();
@@ -220,7 +222,7 @@ mod tests {
         unlisted.fail("daemons", "no leader");
         let more = unlisted.faults().into_iter().chain([no_leader()]).collect();
         let verdict = verdict(&[2, 3], vec![store, log("a", &[1]), blob("f", &[1])], more).folded();
-        let expected = "db-2, db-3: do not answer. 2 of 3 voters are offline, so only stale reads work. Stopped: \
+        let expected = "db-2, db-3: do not answer. 2 of 3 voters are offline, so only reads with `--consistency stale` work. Stopped: \
                         1 log (a). Fewer copies: 1 file. Not checked: daemons. Start them again. If they are \
                         lost for good, recover from a remaining member: `aspen cluster recover --help`";
         assert_eq!(verdict.lines(), [expected]);

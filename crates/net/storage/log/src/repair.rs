@@ -98,11 +98,11 @@ pub fn fill(
 ) -> Result<(), LogError> {
     let site = Site::open(disk, log_id, hole.sequence)?;
     let start = hole.bytes.start;
-    let room = (hole.bytes.end - hole.bytes.start) as usize;
+    let hole_bytes = (hole.bytes.end - hole.bytes.start) as usize;
     let mut hash = site.scan.index.head;
-    let mut records = Vec::with_capacity(room);
+    let mut records = Vec::with_capacity(hole_bytes);
     for LogEntry { id, kind, payload } in entries {
-        if records.len() + record_bytes(payload.len()) > room {
+        if records.len() + record_bytes(payload.len()) > hole_bytes {
             break;
         }
         hash = chain(&hash, *id, *kind, payload);
@@ -117,7 +117,7 @@ pub fn fill(
         };
         header.encode(payload, site.segment.seed, &mut records);
     }
-    if records.len() != room || site.scan.end != start {
+    if records.len() != hole_bytes || site.scan.end != start {
         return Err(site.scan.corrupt("the entries of another replica do not fit"));
     }
     site.write(disk, start as usize, &records, hole.bytes.end)

@@ -35,7 +35,7 @@ pub(crate) struct Shared<D> {
     pub options: LogOptions,
     pub wake: Wake,
     /// Held by the thread of a pool that writes.
-    pub turn: Mutex<()>,
+    pub write_lock: Mutex<()>,
     state: Mutex<State<D>>,
 }
 
@@ -61,7 +61,7 @@ impl<D> Shared<D> {
         let usage = disk.usage()?;
         let is_frugal = usage.available_bytes < LOW_SPACE_SEGMENTS * options.segment_bytes;
         let state = Mutex::new(State::new(log_id, options, is_frugal, recovered));
-        Ok(Self { disk, options, wake: Wake::default(), turn: Mutex::new(()), state })
+        Ok(Self { disk, options, wake: Wake::default(), write_lock: Mutex::new(()), state })
     }
 
     /// The state, locked.

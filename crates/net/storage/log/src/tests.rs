@@ -315,7 +315,7 @@ fn a_failed_write_closes_the_log_and_fails_every_completion() {
 }
 
 #[test]
-fn what_finds_no_room_waits_in_order_and_is_acknowledged_once_there_is_some() {
+fn what_finds_no_space_waits_in_order_and_is_acknowledged_once_there_is_some() {
     let (disk, log) = full_with_two_segments();
     let outcomes = Outcomes::default();
     for index in 20..24 {
@@ -342,7 +342,7 @@ fn what_finds_no_room_waits_in_order_and_is_acknowledged_once_there_is_some() {
 }
 
 #[test]
-fn what_waits_for_room_fails_when_the_log_is_closed() {
+fn what_waits_for_space_fails_when_the_log_is_closed() {
     let (_disk, log) = full_with_two_segments();
     let outcomes = Outcomes::default();
     log.append([entry(1, 20, 100)], Ack(outcomes.clone(), 20)).unwrap();

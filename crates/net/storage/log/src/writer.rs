@@ -127,7 +127,7 @@ pub(crate) fn start<D: Completion>(
 
 /// Writes a batch; false if there was nothing to do.
 fn work_once<D: Completion>(shared: &Shared<D>) -> bool {
-    let _turn = lock_for_disk(&shared.turn);
+    let _guard = lock_for_disk(&shared.write_lock);
     let is_due = matches!(shared.next(), Next::Write);
     if is_due {
         write_batch(shared);
@@ -199,8 +199,8 @@ pub(crate) fn write_batch<D: Completion>(shared: &Shared<D>) {
         state.counters.syncs.merge(&syncs);
         let result = match result {
             Ok(()) => Ok(batch.end),
-            Err(Stop::NoRoom(_)) if state.waits_for_space => return state.hold(batch),
-            Err(Stop::NoRoom(error) | Stop::Failed(error)) => Err(Failure::new(&error)),
+            Err(Stop::NoSpace(_)) if state.waits_for_space => return state.hold(batch),
+            Err(Stop::NoSpace(error) | Stop::Failed(error)) => Err(Failure::new(&error)),
         };
         state.end_batch(result, dirty);
         state.failure.clone()
@@ -213,7 +213,7 @@ pub(crate) fn write_batch<D: Completion>(shared: &Shared<D>) {
 /// Why a batch is not written.
 enum Stop {
     /// The disk is full. What is left of the batch can be tried again.
-    NoRoom(io::Error),
+    NoSpace(io::Error),
     /// What the disk holds is unknown.
     Failed(io::Error),
 }
@@ -221,7 +221,7 @@ enum Stop {
 impl Stop {
     /// Of a call other than a sync: what it did not do can be done later.
     fn of_write(error: io::Error) -> Self {
-        if is_full(&error) { Self::NoRoom(error) } else { Self::Failed(error) }
+        if is_full(&error) { Self::NoSpace(error) } else { Self::Failed(error) }
     }
 }
 

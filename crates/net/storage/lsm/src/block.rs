@@ -5,7 +5,7 @@
 //! row    key bytes u16 · value bytes u32, all ones for a removed key · key · value
 //! ```
 //!
-//! Integers are little-endian. The checksum is xxh3-64 of all before it, seeded with the place of the
+//! Integers are little-endian. The checksum is xxh3-64 of all before it, seeded with the offset of the
 //! block, so that a block that stands where another belongs does not pass.
 //!
 //! Invariant: an open block is well-formed, which is checked once, so that access cannot fail.
@@ -20,7 +20,7 @@ const TAIL_BYTES: usize = 12;
 const REMOVED: u32 = u32::MAX;
 
 /// Where a block stands, as the seed of its checksum.
-pub(crate) fn place(file: u64, offset: u64) -> u64 {
+pub(crate) fn position(file: u64, offset: u64) -> u64 {
     file.rotate_left(40) ^ offset
 }
 
@@ -52,15 +52,15 @@ impl BlockWriter {
         self.offsets.is_empty()
     }
 
-    /// Appends the block, which stands at `place`, to `out` and begins the next one.
-    pub(crate) fn finish(&mut self, place: u64, out: &mut Vec<u8>) {
+    /// Appends the block, which stands at `position`, to `out` and begins the next one.
+    pub(crate) fn finish(&mut self, position: u64, out: &mut Vec<u8>) {
         let start = out.len();
         out.append(&mut self.bytes);
         for offset in &self.offsets {
             out.extend_from_slice(&offset.to_le_bytes());
         }
         out.extend_from_slice(&(self.offsets.len() as u32).to_le_bytes());
-        let checksum = xxh3_64_with_seed(&out[start..], place);
+        let checksum = xxh3_64_with_seed(&out[start..], position);
         out.extend_from_slice(&checksum.to_le_bytes());
         self.offsets.clear();
     }
@@ -80,10 +80,10 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 }
 
 impl Block {
-    /// Checks the bytes of a block that stands at `place`; what is wrong with them otherwise.
-    pub(crate) fn open(bytes: Vec<u8>, place: u64) -> Result<Self, &'static str> {
+    /// Checks the bytes of a block that stands at `position`; what is wrong with them otherwise.
+    pub(crate) fn open(bytes: Vec<u8>, position: u64) -> Result<Self, &'static str> {
         let (body, checksum) = bytes.split_last_chunk::<8>().ok_or("a block is cut")?;
-        if xxh3_64_with_seed(body, place).to_le_bytes() != *checksum {
+        if xxh3_64_with_seed(body, position).to_le_bytes() != *checksum {
             return Err("a checksum does not match");
         }
         let malformed = "a block makes no sense";
@@ -191,15 +191,15 @@ mod tests {
         writer.push(b"b", None);
         let len = writer.len();
         let mut bytes = Vec::new();
-        writer.finish(place(7, 0), &mut bytes);
+        writer.finish(position(7, 0), &mut bytes);
         assert_eq!(bytes.len(), len);
         let rows = [&[1, 0, 3, 0, 0, 0][..], b"aone", &[1, 0, 255, 255, 255, 255], b"b"].concat();
         assert_eq!(bytes[..17], rows);
         assert_eq!(bytes[17..29], [0, 0, 0, 0, 10, 0, 0, 0, 2, 0, 0, 0]);
-        let block = Arc::new(Block::open(bytes.clone(), place(7, 0)).unwrap());
+        let block = Arc::new(Block::open(bytes.clone(), position(7, 0)).unwrap());
         assert_eq!((block.rows(), block.key(1), block.value(1)), (2, &b"b"[..], None));
         assert_eq!(Row::new(&block, 0, false).value(), Some(&b"one"[..]));
         assert_eq!(["", "a", "b", "c"].map(|key| block.lower_bound(key.as_bytes())), [0, 0, 1, 2]);
-        assert!(Block::open(bytes, place(7, 4_096)).is_err());
+        assert!(Block::open(bytes, position(7, 4_096)).is_err());
     }
 }

@@ -118,10 +118,10 @@ impl Tree {
     }
 
     fn join_newest(&self, view: &View) -> Result<bool, TreeError> {
-        let mut room = self.available_bytes() / JOINED_DIVISOR;
+        let mut free_space = self.available_bytes() / JOINED_DIVISOR;
         let is_small = |run: &&Run| {
-            let fits = run.level == 0 && run.bytes() <= room;
-            room = room.saturating_sub(run.bytes());
+            let fits = run.level == 0 && run.bytes() <= free_space;
+            free_space = free_space.saturating_sub(run.bytes());
             fits
         };
         let newest: Vec<Run> = view.0.iter().take_while(is_small).cloned().collect();

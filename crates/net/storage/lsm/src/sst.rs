@@ -14,7 +14,7 @@ use net_disk::{Disk, DiskFile};
 use net_wire::record;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::block::{Block, BlockWriter, Row, place};
+use crate::block::{Block, BlockWriter, Row, position};
 use crate::cache::BlockCache;
 use crate::error::TreeError;
 use crate::filter;
@@ -139,7 +139,7 @@ impl SstWriter {
     fn end_block(&mut self) -> Result<(), TreeError> {
         let offset = self.offset();
         let start = self.buffer.len();
-        self.block.finish(place(self.number, offset), &mut self.buffer);
+        self.block.finish(position(self.number, offset), &mut self.buffer);
         if std::mem::take(&mut self.is_warm)
             && let Ok(block) = self.written_block(start, offset)
         {
@@ -154,7 +154,7 @@ impl SstWriter {
 
     /// The block that is last in the buffer, from `start` on, and stands at `offset` of the file.
     fn written_block(&self, start: usize, offset: u64) -> Result<Block, &'static str> {
-        Block::open(self.buffer[start..].to_vec(), place(self.number, offset))
+        Block::open(self.buffer[start..].to_vec(), position(self.number, offset))
     }
 
     /// Where the next byte stands.
@@ -176,11 +176,11 @@ impl SstWriter {
         let number = self.number;
         let index_at = self.offset();
         let start = self.buffer.len();
-        self.index.finish(place(number, index_at), &mut self.buffer);
+        self.index.finish(position(number, index_at), &mut self.buffer);
         let index = self.written_block(start, index_at);
         let filter_at = self.offset();
         let filter = filter::build(&self.hashes);
-        let checksum = xxh3_64_with_seed(&filter, place(number, filter_at));
+        let checksum = xxh3_64_with_seed(&filter, position(number, filter_at));
         self.buffer.extend_from_slice(&filter);
         self.buffer.extend_from_slice(&checksum.to_le_bytes());
         self.write()?;
@@ -270,7 +270,7 @@ impl Sst {
 
     fn read_block(&self, offset: u64, len: u64) -> Result<Block, TreeError> {
         let bytes = self.read(offset, len)?;
-        Block::open(bytes, place(self.record.number, offset))
+        Block::open(bytes, position(self.record.number, offset))
             .map_err(|what| self.damaged(offset, what))
     }
 
@@ -282,7 +282,7 @@ impl Sst {
         let index = self.read_block(index_at, filter_at.saturating_sub(index_at))?;
         let mut filter = self.read(filter_at, bytes.saturating_sub(filter_at))?;
         let checksum = filter.split_off(filter.len().saturating_sub(8));
-        if checksum != xxh3_64_with_seed(&filter, place(number, filter_at)).to_le_bytes() {
+        if checksum != xxh3_64_with_seed(&filter, position(number, filter_at)).to_le_bytes() {
             return Err(self.damaged(filter_at, "a checksum does not match"));
         }
         Ok(self.contents.get_or_init(|| Contents { index, filter }))

@@ -216,7 +216,7 @@ fn a_failed_addition_leaves_no_file_and_the_next_one_works() {
 }
 
 #[test]
-fn a_disk_without_room_for_a_merge_is_freed_file_by_file() {
+fn a_disk_without_space_for_a_merge_is_freed_file_by_file() {
     let disk = MemoryDisk::of_size(300_000);
     let options = TreeOptions { cache_bytes: 8_192, file_bytes: 30_000, level_bytes: 100_000 };
     let tree = Tree::open(Arc::new(disk.clone()), options).unwrap();
@@ -247,7 +247,7 @@ fn a_disk_without_room_for_a_merge_is_freed_file_by_file() {
 }
 
 #[test]
-fn without_room_for_a_merge_reads_still_look_at_few_files() {
+fn without_space_for_a_merge_reads_still_look_at_few_files() {
     let disk = MemoryDisk::of_size(100_000);
     let options = TreeOptions { cache_bytes: 8_192, file_bytes: 30_000, level_bytes: 80_000 };
     let tree = Tree::open(Arc::new(disk), options).unwrap();

@@ -105,8 +105,8 @@ impl Balancer {
         }
         let release = |node: &NodeId| self.logs.reserve(*node, pause.unwrap_or_default());
         join_all(reserved.iter().map(release)).await;
-        let share = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
-        pause.unwrap_or_else(|| interval.min(CHECK_INTERVAL).mul_f64(0.5 + share / 2.0))
+        let jitter = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
+        pause.unwrap_or_else(|| interval.min(CHECK_INTERVAL).mul_f64(0.5 + jitter / 2.0))
     }
 
     fn postpone(&mut self, choice: &Choice, interval: Duration) {

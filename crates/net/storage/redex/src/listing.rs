@@ -70,7 +70,7 @@ impl Logs {
             for log in &mut logs {
                 let listed = names.by_id(&log.manifest.id);
                 log.is_nameless = !names.has(&log.manifest.id);
-                log.set_replicas = listed.and_then(|listed| listed.wish.as_ref()?.replicas);
+                log.set_replicas = listed.and_then(|listed| listed.policy.as_ref()?.replicas);
             }
         }
         logs.sort_by_key(|log| (log.manifest.name.clone(), log.manifest.created_ms));

@@ -186,7 +186,7 @@ fn used_bytes(store: &Store) -> u64 {
 impl NodeLoad {
     fn load(&self) -> Load {
         let Self { used_bytes, free_bytes, .. } = *self;
-        Load { used_bytes, free_bytes, room_bytes: used_bytes.saturating_add(free_bytes) }
+        Load { used_bytes, free_bytes, capacity_bytes: used_bytes.saturating_add(free_bytes) }
     }
 }
 

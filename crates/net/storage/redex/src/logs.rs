@@ -72,7 +72,7 @@ pub struct Logs {
     /// When the node began to hear of others.
     pub(crate) started: Instant,
     /// Appends that may be under way.
-    pub(crate) turns: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
     pub(crate) known: Arc<Mutex<BTreeMap<String, CachedRoute>>>,
     pub(crate) placing: Arc<Mutex<PlacementState>>,
 }
@@ -107,7 +107,7 @@ impl Logs {
             team: None,
             absent: Arc::default(),
             started: Instant::now(),
-            turns: Arc::new(Semaphore::new(MAX_APPENDING)),
+            permits: Arc::new(Semaphore::new(MAX_APPENDING)),
             known: Arc::default(),
             placing: Arc::new(Mutex::new(PlacementState::new(Duration::ZERO))),
         }

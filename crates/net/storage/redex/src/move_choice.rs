@@ -50,7 +50,7 @@ pub(crate) fn improve(topology: &Topology, log: &Subject<'_>) -> Option<(MoveRea
     let moves = cold.filter_map(|from| topology.balance(log.members, from, log.weight));
     let fill = |change: &Move| {
         let load = topology.nodes.get(&change.from).and_then(|node| node.load).unwrap_or_default();
-        load.used_bytes as f64 / load.room_bytes.max(1) as f64
+        load.used_bytes as f64 / load.capacity_bytes.max(1) as f64
     };
     moves.min_by(|a, b| fill(b).total_cmp(&fill(a))).map(|change| (MoveReason::Uneven, change))
 }
@@ -73,14 +73,18 @@ mod tests {
 
     use super::*;
 
-    const ROOM: u64 = 100 << 30;
+    const CAPACITY: u64 = 100 << 30;
 
     /// Nodes 0, 1 and so on, each with its zone and its number of empty logs.
     fn topology(nodes: &[(&str, u64)]) -> Topology {
         let node = |(id, (zone, logs)): (u64, &(&str, u64))| {
             let location = Location { zone: Some((*zone).to_owned()), machine: None };
             let used_bytes = logs * LOG_SEGMENT_BYTES;
-            let load = Some(Load { used_bytes, free_bytes: ROOM - used_bytes, room_bytes: ROOM });
+            let load = Some(Load {
+                used_bytes,
+                free_bytes: CAPACITY - used_bytes,
+                capacity_bytes: CAPACITY,
+            });
             (NodeId(id), Candidate { location, load, ..Candidate::default() })
         };
         Topology { nodes: (0..).zip(nodes).map(node).collect() }

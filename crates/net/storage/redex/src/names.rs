@@ -33,7 +33,7 @@ pub struct Listed {
     pub manifest: Option<Box<Manifest>>,
     /// What people have asked for since it was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub wish: Option<ReplicaPolicy>,
+    pub policy: Option<ReplicaPolicy>,
 }
 
 /// Where people want the replicas of a log.
@@ -64,7 +64,7 @@ pub struct Eviction {
 impl Listed {
     pub(crate) fn new(manifest: &Manifest) -> Self {
         let Manifest { name, id, members, .. } = manifest.clone();
-        Self { name, id, members, epoch: manifest.epoch(), manifest: None, wish: None }
+        Self { name, id, members, epoch: manifest.epoch(), manifest: None, policy: None }
     }
 
     /// Whether this is a later state of the same log than `known`.
@@ -75,12 +75,12 @@ impl Listed {
 
     /// Takes over the members and the policy of another state of the same log, as far as they are newer.
     pub fn update(&mut self, other: Self) {
-        let version = |log: &Self| log.wish.as_ref().map(|wish| wish.version);
+        let version = |log: &Self| log.policy.as_ref().map(|policy| policy.version);
         if self.id == other.id && version(&other) > version(self) {
-            self.wish.clone_from(&other.wish);
+            self.policy.clone_from(&other.policy);
         }
         if other.supersedes(self) {
-            *self = Self { wish: self.wish.take(), ..other };
+            *self = Self { policy: self.policy.take(), ..other };
         }
     }
 }
@@ -236,7 +236,7 @@ mod tests {
     fn log(name: &str, id: &str) -> Listed {
         let name = name.to_owned();
         let id = id.to_owned();
-        Listed { name, id, members: Vec::new(), epoch: [0; 3], manifest: None, wish: None }
+        Listed { name, id, members: Vec::new(), epoch: [0; 3], manifest: None, policy: None }
     }
 
     #[test]

@@ -39,15 +39,15 @@ pub(crate) enum Plan {
     Wait,
 }
 
-/// Decides for something that is ranked by `key`, has replicas on `members` and is to have `wanted`. `patience`
-/// is the time after which a node counts as lost. Nodes that are `joining` already come first, so that a change
-/// of the loads does not begin a copy again.
+/// Decides for something that is ranked by `key`, has replicas on `members` and is to have `wanted`.
+/// `grace_period` is the time after which a node counts as lost. Nodes that are `joining` already come first,
+/// so that a change of the loads does not begin a copy again.
 pub(crate) fn plan(
     key: &[u8],
     (members, joining): (&[NodeId], &[NodeId]),
     (wanted, may_be_even): (usize, bool),
     (nodes, topology): (&BTreeMap<NodeId, Presence>, &Topology),
-    patience: Duration,
+    grace_period: Duration,
 ) -> Plan {
     let silence = |id: &NodeId| match nodes.get(id) {
         Some(Presence::Removed) => Some(Duration::MAX),
@@ -57,8 +57,10 @@ pub(crate) fn plan(
     };
     let belonging = nodes.values().filter(|node| **node != Presence::Removed);
     let gone = belonging.clone().filter(|node| matches!(node, Presence::Gone(_))).count();
-    let (lost, kept): (Vec<NodeId>, Vec<NodeId>) =
-        members.iter().copied().partition(|id| silence(id).is_some_and(|time| time >= patience));
+    let (lost, kept): (Vec<NodeId>, Vec<NodeId>) = members
+        .iter()
+        .copied()
+        .partition(|id| silence(id).is_some_and(|time| time >= grace_period));
     let is_missing = members.iter().any(|id| silence(id).is_some());
     let is_transient = |id: &NodeId| nodes.get(id) == Some(&Presence::Passing);
     if lost.is_empty() && members.len() >= wanted && !members.iter().any(is_transient) {

@@ -44,13 +44,13 @@ impl Logs {
         }
     }
 
-    fn wish(&self, id: &str) -> Option<ReplicaPolicy> {
-        self.registry.as_ref()?.names().by_id(id)?.wish.clone()
+    fn policy(&self, id: &str) -> Option<ReplicaPolicy> {
+        self.registry.as_ref()?.names().by_id(id)?.policy.clone()
     }
 
     /// Nodes that are to keep a log.
     pub(crate) fn wanted(&self, log: &Manifest) -> usize {
-        let wished = self.wish(&log.id).and_then(|wish| wish.replicas);
+        let wished = self.policy(&log.id).and_then(|policy| policy.replicas);
         wished.unwrap_or_else(|| match log.wanted {
             0 => log.settings.replicas,
             _ => self.usual_replicas(),
@@ -59,13 +59,13 @@ impl Logs {
 
     /// The evictions from a log that are in force.
     pub(crate) fn evictions(&self, log: &Manifest) -> Vec<Eviction> {
-        let all = self.wish(&log.id).into_iter().flat_map(|wish| wish.evictions);
+        let all = self.policy(&log.id).into_iter().flat_map(|policy| policy.evictions);
         all.filter(|eviction| eviction.until_ms > wall_clock().0).collect()
     }
 
     /// The nodes that people have chosen for a log, while it has so many replicas.
     pub(crate) fn policy_nodes(&self, log: &Manifest) -> Option<Vec<NodeId>> {
-        let nodes = self.wish(&log.id)?.nodes;
+        let nodes = self.policy(&log.id)?.nodes;
         (nodes.len() == log.members.len()).then(|| nodes.into_iter().map(NodeId).collect())
     }
 
@@ -81,7 +81,7 @@ impl Logs {
             Some(Presence::Cordoned) => is_member(*node) && self.is_present(*node),
             _ => false,
         };
-        let count = self.wish(&log.id)?.replicas.unwrap_or(usize::MAX);
+        let count = self.policy(&log.id)?.replicas.unwrap_or(usize::MAX);
         if count >= log.members.len() {
             let wished = self.policy_nodes(log)?;
             let is_due = wished.iter().all(is_fit) && !wished.iter().copied().all(is_member);
@@ -122,7 +122,7 @@ impl Logs {
         to: NodeId,
     ) -> Result<(), LogsError> {
         let command = Command::Move { log: name_of(name)?, from: from.0, to: to.0 };
-        self.make_policy(name, command, |log, wish, nodes| {
+        self.make_policy(name, command, |log, policy, nodes| {
             let refusal = if !log.members.contains(&from.0) {
                 format!("node {from} has no replica of {name}")
             } else if log.members.contains(&to.0) {
@@ -132,7 +132,11 @@ impl Logs {
             } else {
                 let moved =
                     log.members.iter().map(|node| if *node == from.0 { to.0 } else { *node });
-                return Ok(ReplicaPolicy { nodes: moved.collect(), evictions: Vec::new(), ..wish });
+                return Ok(ReplicaPolicy {
+                    nodes: moved.collect(),
+                    evictions: Vec::new(),
+                    ..policy
+                });
             };
             Err(LogsError::Settings(refusal))
         })
@@ -144,7 +148,7 @@ impl Logs {
     #[net_task::boxed]
     pub async fn evict(&self, name: &str, node: NodeId, is_forced: bool) -> Result<(), LogsError> {
         let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
-        self.store_policy(registry, name, |log, wish, nodes| {
+        self.store_policy(registry, name, |log, policy, nodes| {
             let mut evictions = self.evictions(log);
             evictions.retain(|known| known.node != node.0);
             evictions.truncate(MAX_LOG_REPLICAS);
@@ -161,7 +165,7 @@ impl Logs {
             } else if others.len() < least {
                 format!("it needs {least} replicas, and no other node takes this one")
             } else {
-                return Ok(ReplicaPolicy { nodes: Vec::new(), evictions, ..wish });
+                return Ok(ReplicaPolicy { nodes: Vec::new(), evictions, ..policy });
             };
             Err(LogsError::Settings(refusal))
         })
@@ -204,11 +208,12 @@ impl Logs {
         let mut nodes = self.providers(JOIN);
         let conditions = self.reconciler.conditions();
         nodes.retain(|node| conditions.takes_work(*node) && !self.node.is_silent(*node));
-        let last = listed.wish.clone().unwrap_or_default();
-        let wish = Some(ReplicaPolicy { version: last.version + 1, ..decide(log, last, &nodes)? });
-        self.decide(registry, &what, &Change::Moved(Listed { wish: wish.clone(), ..listed }))
+        let last = listed.policy.clone().unwrap_or_default();
+        let policy =
+            Some(ReplicaPolicy { version: last.version + 1, ..decide(log, last, &nodes)? });
+        self.decide(registry, &what, &Change::Moved(Listed { policy: policy.clone(), ..listed }))
             .await?;
-        if self.wish(&log.id) == wish {
+        if self.policy(&log.id) == policy {
             Ok(())
         } else {
             Err(LogsError::Settings(format!("cannot {what}: another change came first")))

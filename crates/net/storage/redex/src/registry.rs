@@ -161,7 +161,7 @@ impl Registry {
 
     /// Follows another list from now on, or the same one with newer replicas.
     pub(crate) async fn settle(&self, home: Home) -> LogsResult<()> {
-        let _turn = self.settling.lock().await;
+        let _guard = self.settling.lock().await;
         let old = self.home().filter(|old| old.id == home.id);
         if old.as_ref().is_some_and(|old| old.version >= home.version) {
             return Ok(());

@@ -45,7 +45,7 @@ struct Moving {
 pub(crate) struct Replication {
     logs: Logs,
     is_steady: bool,
-    patience: Duration,
+    grace_period: Duration,
     reconciler: Reconciler,
     /// Since when nodes with replicas are gone.
     gone: BTreeMap<NodeId, Instant>,
@@ -70,7 +70,7 @@ impl Replication {
         Self {
             logs,
             is_steady: options.is_steady,
-            patience: options.replace_after,
+            grace_period: options.replace_after,
             reconciler: options.reconciler.clone(),
             gone: BTreeMap::new(),
             moving: None,
@@ -133,22 +133,23 @@ impl Replication {
     /// Says which machines are gone, for people.
     pub(crate) fn describe(&self) -> Vec<String> {
         let now = Instant::now();
-        let patience = self.patience;
+        let grace_period = self.grace_period;
         let conditions = self.reconciler.conditions();
         let missed = self.gone.iter().filter(|(id, _)| !conditions.is_in_maintenance(**id));
         let gone = missed.map(|(id, since)| (id, now.duration_since(*since)));
-        let named =
-            gone.filter(|(_, time)| *time >= REPORT_LOST_AFTER.min(patience)).map(|(id, time)| {
+        let named = gone.filter(|(_, time)| *time >= REPORT_LOST_AFTER.min(grace_period)).map(
+            |(id, time)| {
                 let minutes = time.as_secs() / 60;
-                let next = if time < patience {
-                    format!("move to other nodes after {} min", patience.as_secs().div_ceil(60))
+                let next = if time < grace_period {
+                    format!("move to other nodes after {} min", grace_period.as_secs().div_ceil(60))
                 } else if conditions.freeze.is_some() {
                     "stay there, because the mesh is frozen".to_owned()
                 } else {
                     "are moving to other nodes, if there are enough".to_owned()
                 };
                 format!("the node {id}{IS_GONE}{minutes} min. Its replicas of logs {next}")
-            });
+            },
+        );
         named.collect()
     }
 
@@ -216,7 +217,7 @@ impl Replication {
     /// Says why a log gets other replicas.
     fn reason(&self, manifest: &Manifest, nodes: &BTreeMap<NodeId, Presence>) -> String {
         let why = |id: &u64| match nodes.get(&NodeId(*id))? {
-            Presence::Gone(time) if *time >= self.patience => {
+            Presence::Gone(time) if *time >= self.grace_period => {
                 let time = match time.as_secs() {
                     seconds @ 0..120 => format!("{seconds} s"),
                     seconds => format!("{} min", seconds / 60),
@@ -242,7 +243,7 @@ impl Replication {
     /// Has other nodes take a log that this one leads, if that is due.
     fn replicate(&mut self, held: &[Arc<LocalLog>], conditions: &Conditions) {
         let mut nodes = self.nodes(held, conditions);
-        let patience = self.patience;
+        let grace_period = self.grace_period;
         self.unable.retain(|_, since| since.elapsed() < FAILED_NODE_BACKOFF);
         for id in self.unable.keys() {
             nodes.entry(*id).and_modify(|presence| {
@@ -267,7 +268,7 @@ impl Replication {
             }
             let wished = logs.policy_move(&manifest, (&*nodes, &topology)).map(Plan::Move);
             let size = (wanted, logs.has_promise());
-            let plan = || plan(key, (members, joining), size, (&*nodes, &topology), patience);
+            let plan = || plan(key, (members, joining), size, (&*nodes, &topology), grace_period);
             let plan = wished.unwrap_or_else(plan);
             let shrinks = matches!(&plan, Plan::Move(to) if to.len() < members.len());
             let keeps_size =

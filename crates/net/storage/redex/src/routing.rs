@@ -386,7 +386,7 @@ impl Logs {
     }
 
     pub(crate) async fn append(&self, append: Append) -> LogsResult<Appended> {
-        let _turn = self.turns.acquire().await.map_err(|_| LogsError::Stopping)?;
+        let _permit = self.permits.acquire().await.map_err(|_| LogsError::Stopping)?;
         let Some(gate) = &self.gate else {
             let name = append.log.clone();
             let id = append.log_id.clone();

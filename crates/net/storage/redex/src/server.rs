@@ -50,7 +50,7 @@ pub struct StorageOptions {
     pub teams: Option<Teams>,
     /// The disk's quotas, against which the logs of each team count. By default there are no
     /// limits.
-    pub room: DiskQuotas,
+    pub disk_quotas: DiskQuotas,
     /// The nodes that store logs together. By default, all that say that they store logs.
     pub members: Option<Members>,
     /// Decides about names, where a consistent store does.
@@ -78,7 +78,7 @@ impl Default for StorageOptions {
             balance_interval: BALANCE_INTERVAL,
             admission: None,
             teams: None,
-            room: DiskQuotas::default(),
+            disk_quotas: DiskQuotas::default(),
             members: None,
             names: None,
             entry_check: None,

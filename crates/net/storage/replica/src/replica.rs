@@ -302,8 +302,8 @@ impl Replica {
     /// Waits for a sign of the leader, not as long as others do.
     pub(crate) fn expect_leader(&mut self, now: Instant) {
         self.elections += 1;
-        let share = mix(self.config.seed ^ mix(self.config.own.0 ^ self.elections)) >> 32;
-        let spread = (self.config.heartbeat * 2).mul_f64(share as f64 / f64::from(u32::MAX));
+        let jitter = mix(self.config.seed ^ mix(self.config.own.0 ^ self.elections)) >> 32;
+        let spread = (self.config.heartbeat * 2).mul_f64(jitter as f64 / f64::from(u32::MAX));
         self.timeout_at = now + self.silence() + spread;
     }
 

@@ -44,8 +44,8 @@ impl fmt::Display for Report {
         let lost = c.lost;
         let full = c.queue_full;
         writeln!(f, "{sent} packets, {lost} lost by chance, {full} dropped by a full queue")?;
-        let share = self.processor.as_secs_f64() / seconds * 100.0;
-        write!(f, "{share:.1} % of a processor")
+        let fraction = self.processor.as_secs_f64() / seconds * 100.0;
+        write!(f, "{fraction:.1} % of a processor")
     }
 }
 

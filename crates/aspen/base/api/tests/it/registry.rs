@@ -296,7 +296,7 @@ fn services_start_tier_by_tier_and_stop_in_reverse() {
 }
 
 #[test]
-fn a_door_calls_services_by_type() {
+fn a_listener_calls_services_by_type() {
     let log = Arc::default();
     let registry = Arc::new(registry(open_gate(), &log));
     let services = Services::new(registry, Origin::Listener("http"));

@@ -123,7 +123,7 @@ fn state() -> ClusterStateResult {
         is_learner: false,
         is_leader: true,
         top_level: Some(Level(2)),
-        lacks_room: true,
+        is_disk_full: true,
     };
     ClusterStateResult { nodes: vec![member], level: Level(1) }
 }

@@ -119,7 +119,7 @@ impl State {
             is_learner: false,
             is_leader: leader == Some(MemberId(*at as u64)),
             top_level: None,
-            lacks_room: false,
+            is_disk_full: false,
         };
         let nodes = self.listed.as_ref().unwrap_or(&all).iter().map(node).collect();
         let since = Revision(self.changes);

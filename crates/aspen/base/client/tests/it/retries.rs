@@ -346,7 +346,7 @@ async fn what_has_no_id_is_not_asked_again_once_it_is_left_open() {
 }
 
 #[tokio::test]
-async fn a_stale_read_is_answered_by_whoever_answers() {
+async fn a_stale_read_is_answered_by_any_node_that_answers() {
     let members = Members::start(&[Mood::Silent, Mood::Follows]);
     let client = members.client(&[0, 1], LONG);
     assert_eq!(client.get_local(key("k")).await.unwrap().item, None);

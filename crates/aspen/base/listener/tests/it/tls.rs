@@ -56,7 +56,7 @@ impl Files {
 }
 
 #[tokio::test]
-async fn a_door_with_tls_serves_its_clients_and_counts_plain_ones() {
+async fn a_listener_with_tls_serves_its_clients_and_counts_plain_ones() {
     let files = Files::new();
     let server = open(LIMITS, Some(files.load())).await;
     let mut plain = TcpStream::connect(server.addr).await.unwrap();
@@ -70,7 +70,7 @@ async fn a_door_with_tls_serves_its_clients_and_counts_plain_ones() {
 }
 
 #[tokio::test]
-async fn an_open_door_gets_a_new_certificate_once_its_key_is_there_too() {
+async fn an_open_listener_gets_a_new_certificate_once_its_key_is_there_too() {
     let old = Files::new();
     let new = Files::new();
     let tls = old.load();

@@ -100,13 +100,13 @@ pub(crate) async fn open(
     let users = clients.blobs.clone();
     let blobs = StorageOptions {
         audit: Audit::naming(move |id| users.name(id)),
-        teams: site.room.has_quotas().then_some(teams),
+        teams: site.disk_quotas.has_quotas().then_some(teams),
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
         catalog: Some(Arc::new(aspen_blobs_server::Pins(site.clone()))),
         credentials: Some(credentials),
         members: Some(members.clone()),
-        room: Some(site.room.clone()),
+        disk_quotas: Some(site.disk_quotas.clone()),
         cache_bytes,
         key: site.blob_key.clone(),
         runtime: Some(site.pool.clone()),
@@ -121,7 +121,7 @@ pub(crate) async fn open(
     let logs = net_redex::StorageOptions {
         audit: audit.clone(),
         teams: teams.clone(),
-        room: site.room.clone(),
+        disk_quotas: site.disk_quotas.clone(),
         ..logs
     };
     let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, audit, ..daemons };

@@ -20,7 +20,7 @@ use crate::node::run_error::RunError;
 
 const FILE: &str = "joining";
 /// Time for the cluster to accept an invitation.
-const PATIENCE: Duration = Duration::from_secs(10);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -57,8 +57,10 @@ pub(crate) async fn redeem(
 ) -> Result<(), RunError> {
     // Under a passing identity: a guest's session must not outlast this in the node's name.
     // All members of a cluster may start with `join`, and none must wait long for the others.
-    let client =
-        Client::connect(members, ClientOptions { deadline: PATIENCE, ..ClientOptions::default() });
+    let client = Client::connect(
+        members,
+        ClientOptions { deadline: JOIN_TIMEOUT, ..ClientOptions::default() },
+    );
     let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
     let signature = node.sign(REDEEM_DOMAIN, secret.as_bytes()).to_vec();
     let secret = SecretText::new(secret.to_owned());

@@ -46,7 +46,7 @@ use crate::node::{certificates, joining, maintenance, restore};
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
 /// Time for connections of listeners to finish when the node stops.
-const CLOSE_DOORS: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for another node to take the lead when this one stops.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
@@ -255,7 +255,7 @@ impl Parts {
         if !self.server.drain(DRAIN).await {
             tracing::warn!("stopped before some requests had finished");
         }
-        if !self.listeners.close(CLOSE_DOORS).await {
+        if !self.listeners.close(CLOSE_TIMEOUT).await {
             tracing::warn!("some connections of listeners were still open");
         }
         self.work.shutdown().await;
@@ -298,7 +298,7 @@ fn site(
         blob_key: settings
             .encrypts_blobs
             .then(|| BlobKey::pending("it is looking for the seal key")),
-        room: node.room().clone(),
+        disk_quotas: node.disk_quotas().clone(),
         pool,
         ports: Ports {
             host: settings.http.addr.ip(),
@@ -331,7 +331,7 @@ fn listeners(http: &HttpSettings) -> Result<Listeners, SettingsError> {
     let listeners = Listeners::new();
     if http.max_connections.is_some_and(|wanted| wanted > listeners.capacity()) {
         let text = format!(
-            "the limit of open files leaves room for {} connections. Raise it with `ulimit -Hn`, or with \
+            "the limit of open files leaves space for {} connections. Raise it with `ulimit -Hn`, or with \
              LimitNOFILE in a service unit",
             listeners.capacity()
         );

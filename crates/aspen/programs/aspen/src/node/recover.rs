@@ -23,7 +23,7 @@ use crate::node::settings::Settings;
 use crate::node::ticket_file::TicketFile;
 
 /// How long each of the other members has to say that it lives.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The file that tells the next start to recover the logs.
 const MARK: &str = "recovered";
 
@@ -63,8 +63,8 @@ pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
         addrs: known.into_iter().collect(),
         relays: Vec::new(),
     };
-    if let Some(place) = find_writable(&folder).await {
-        return Err(RunError::NotLost(place));
+    if let Some(address) = find_writable(&folder).await {
+        return Err(RunError::NotLost(address));
     }
     if !arguments.yes && !is_confirmed() {
         return Err(RunError::Unconfirmed);
@@ -108,7 +108,7 @@ pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Resu
         // The node is about to elect itself.
         while let Err(error) = site.begin_era(None).await {
             tracing::debug!(%error, "cannot note the recovery yet");
-            tokio::time::sleep(PATIENCE / 20).await;
+            tokio::time::sleep(PROBE_TIMEOUT / 20).await;
         }
         let logs = host.logs().continue_alone().await;
         for (log, error) in logs.iter().filter_map(|(log, done)| Some((log, done.as_ref().err()?)))
@@ -125,10 +125,10 @@ pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Resu
             .await
             .is_err()
             {
-                tokio::time::sleep(PATIENCE / 20).await;
+                tokio::time::sleep(PROBE_TIMEOUT / 20).await;
             }
         };
-        if tokio::time::timeout(5 * PATIENCE, note).await.is_err() {
+        if tokio::time::timeout(5 * PROBE_TIMEOUT, note).await.is_err() {
             tracing::warn!("cannot note the recovery in the audit");
         }
     }
@@ -139,7 +139,7 @@ pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Resu
 /// Where a member is that writes without this node: the majority is not lost then.
 async fn find_writable(folder: &Path) -> Option<String> {
     let ticket = read_ticket_file(&TicketFile::new(folder).path()).ok()??;
-    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    let options = ClientOptions { deadline: PROBE_TIMEOUT, ..ClientOptions::default() };
     let client = Client::connect(&ticket, options).ok()?;
     for peer in ticket.peers() {
         let health = client.send_to(peer, GetHealth {}).await;

@@ -29,7 +29,7 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 /// Pages of rows that wait for the store.
 const PAGES: usize = 16;
 /// Time that a service manager is asked to wait for the next report, in microseconds.
-const PATIENCE_US: u32 = 120_000_000;
+const RESTORE_TIMEOUT_US: u32 = 120_000_000;
 
 /// The backup that a cluster begins from.
 #[derive(Clone, Debug, Default, Args)]
@@ -93,7 +93,7 @@ pub(crate) async fn is_complete(folder: &Path, location: &str, id: Option<&str>)
 
 fn extend_start() {
     // Without a service manager there is no limit.
-    let _ = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(PATIENCE_US)]);
+    let _ = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(RESTORE_TIMEOUT_US)]);
 }
 
 /// The rows of the backup, for the thread that fills the store.

@@ -124,7 +124,7 @@ impl RunError {
             Self::Start { node, source } if is_lost(source) => replace(*node).into(),
             Self::Refused { node, why: Refused::Outdated(_) } => replace(*node).into(),
             Self::Listener(error) => match self.reason() {
-                Some(kind) => about_door(error.name, kind),
+                Some(kind) => about_listener(error.name, kind),
                 None => "".into(),
             },
             _ => self.short_advice().into(),
@@ -228,7 +228,7 @@ fn about_udp(kind: ErrorKind) -> &'static str {
     }
 }
 
-fn about_door(name: &str, kind: ErrorKind) -> Cow<'static, str> {
+fn about_listener(name: &str, kind: ErrorKind) -> Cow<'static, str> {
     match kind {
         ErrorKind::AddrNotAvailable => {
             "; this machine does not have the address: pass one of its addresses with --http-host"

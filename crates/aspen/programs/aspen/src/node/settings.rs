@@ -476,18 +476,18 @@ fn parse_peer(text: &str) -> Result<(EntityId, String), SettingsError> {
             "<entity id>@<host>:<port>, such as 5f..e1@node-1.example:7000 or 5f..e1@[::1]:7000";
         value("--peers", format!("{text:?} has {what}; the form is {form}"))
     };
-    let (id, place) = text.trim().split_once('@').ok_or_else(|| bad("no @"))?;
+    let (id, address) = text.trim().split_once('@').ok_or_else(|| bad("no @"))?;
     let entity = id.parse().map_err(|_| bad("no entity id of 64 hexadecimal digits"))?;
-    let (host, port) = place.rsplit_once(':').ok_or_else(|| bad("no port"))?;
+    let (host, port) = address.rsplit_once(':').ok_or_else(|| bad("no port"))?;
     if !port.parse::<u16>().is_ok_and(|port| port > 0) {
         return Err(bad("no port from 1 to 65535"));
     }
     let is_name = |c: char| c.is_alphanumeric() || matches!(c, '-' | '.' | '_');
     let is_host = !host.is_empty() && host.chars().all(is_name);
-    if !is_host && place.parse::<SocketAddr>().is_err() {
+    if !is_host && address.parse::<SocketAddr>().is_err() {
         return Err(bad("no host"));
     }
-    Ok((entity, place.to_owned()))
+    Ok((entity, address.to_owned()))
 }
 
 #[cfg(test)]
@@ -564,9 +564,9 @@ mod tests {
     #[test]
     fn a_peer_is_an_identity_at_a_host_and_a_port() {
         let id = "ab".repeat(32);
-        for place in ["node-1.example:7000", "localhost:1", "127.0.0.1:65535", "[::1]:7000"] {
-            let peer = parse_peer(&format!(" {id}@{place} ")).unwrap();
-            assert_eq!(peer, (EntityId([0xab; 32]), place.to_owned()));
+        for address in ["node-1.example:7000", "localhost:1", "127.0.0.1:65535", "[::1]:7000"] {
+            let peer = parse_peer(&format!(" {id}@{address} ")).unwrap();
+            assert_eq!(peer, (EntityId([0xab; 32]), address.to_owned()));
         }
         for (text, what) in [
             ("node-1:7000".to_owned(), "no @"),

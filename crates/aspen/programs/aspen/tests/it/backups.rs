@@ -29,8 +29,8 @@ impl<'f> User<'f> {
     }
 
     fn s3_url(&self) -> String {
-        let door = self.node.log.lines().find_map(|line| line.split_once("listening: s3="));
-        format!("http://{}", door.unwrap().1.trim())
+        let endpoint = self.node.log.lines().find_map(|line| line.split_once("listening: s3="));
+        format!("http://{}", endpoint.unwrap().1.trim())
     }
 
     fn run(&self, script: &str) -> Ran {

@@ -57,7 +57,7 @@ pub(crate) fn join_with(
     let entity = node.field("entity_id");
     let expected = json!({ "node_id": id, "endpoint_id": entity, "is_leader": false,
                            "is_voter": false, "is_learner": true, "addrs": [node.field("udp")],
-                           "role": "learner", "lacks_room": false });
+                           "role": "learner", "is_disk_full": false });
     assert_eq!(learner, expected);
     (node, id)
 }
@@ -90,7 +90,7 @@ fn a_lone_node_says_how_it_is() {
     let own = json!({ "machine": machine, "name": machine, "node_id": 5, "endpoint_id": entity,
                       "role": "leader", "is_leader": true, "is_voter": true,
                       "is_learner": false, "addrs": [node.field("udp")], "top_level": top,
-                      "lacks_room": false });
+                      "is_disk_full": false });
     assert_eq!(
         status,
         json!({ "count": 1, "items": [own], "feature_level": top,
@@ -253,8 +253,8 @@ fn scenario_07_one_node_grows_to_three_and_survives_its_leader() {
         assert_eq!(asked("metrics", id).json()["node_id"], id);
         assert!(asked("snapshot", id).json()["snapshot_index"].is_u64());
     }
-    let stranger = asked("health", 9);
-    assert_eq!(stranger.refusal(), (3, "NOT_FOUND".into()));
+    let outsider = asked("health", 9);
+    assert_eq!(outsider.refusal(), (3, "NOT_FOUND".into()));
 
     let path = first.folder().to_owned();
     first.kill();

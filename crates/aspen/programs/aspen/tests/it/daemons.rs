@@ -20,7 +20,7 @@ use crate::three::formed;
 use crate::tokens::{guarded, issued, key_file};
 
 /// Time for anything to come about on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a command with a token that has these capabilities.
 fn run_with(
@@ -120,13 +120,13 @@ async fn work(client: Client, logs: ClusterLogs, mut stop: watch::Receiver<bool>
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        timeout(PATIENCE, set).await.expect("no key can be written");
+        timeout(WAIT_TIMEOUT, set).await.expect("no key can be written");
         count += 1;
     }
     count
 }
 
-/// The place of the node that runs the daemon, once it is another one than `before`.
+/// The index of the node that runs the daemon, once it is another one than `before`.
 async fn host(logs: &ClusterLogs, ids: &[NodeId], before: Option<usize>) -> usize {
     let found = async {
         loop {
@@ -140,7 +140,7 @@ async fn host(logs: &ClusterLogs, ids: &[NodeId], before: Option<usize>) -> usiz
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, found).await.expect("no node runs the daemon")
+    timeout(WAIT_TIMEOUT, found).await.expect("no node runs the daemon")
 }
 
 /// Has a node lead the cluster.
@@ -154,7 +154,7 @@ async fn lead(client: &Client, node: MemberId) {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, led).await.expect("the daemon's host does not lead");
+    timeout(WAIT_TIMEOUT, led).await.expect("the daemon's host does not lead");
 }
 
 /// Kills the node that leads the cluster and runs the daemon, so many times, while events and keys are written.
@@ -198,10 +198,10 @@ async fn kill_host_and_leader(kills: usize) {
         nodes[at] = Some(start(&folder, &(at + 1).to_string(), &[]));
     }
     stop.send_replace(true);
-    let count = timeout(PATIENCE, work).await.unwrap().unwrap();
+    let count = timeout(WAIT_TIMEOUT, work).await.unwrap().unwrap();
     let mut totals = logs.open("totals").await.unwrap().tail(Position::Start);
     for n in 0..count {
-        let total = timeout(PATIENCE, totals.next()).await.unwrap().unwrap().unwrap();
+        let total = timeout(WAIT_TIMEOUT, totals.next()).await.unwrap().unwrap().unwrap();
         assert_eq!(total.data, (n + 1).to_string(), "event {n} of {count}");
         let key: Key = format!("app/{n}").parse().unwrap();
         assert_eq!(client.get(key).await.unwrap().item.unwrap().value, n.to_string());

@@ -18,7 +18,7 @@ fn text(text: &str) -> String {
 
 /// The first answer of a call of the JSON gateway, with its HTTP status.
 fn post(node: &Node, token: &str, call: &str, body: &Value) -> (String, Value) {
-    let mut door = TcpStream::connect(node.field("etcd")).unwrap();
+    let mut stream = TcpStream::connect(node.field("etcd")).unwrap();
     let body = body.to_string();
     let token = match token {
         "" => String::new(),
@@ -28,8 +28,8 @@ fn post(node: &Node, token: &str, call: &str, body: &Value) -> (String, Value) {
     let head = format!(
         "POST /v3/{call} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{token}Content-Length: {len}\r\n\r\n"
     );
-    door.write_all((head + &body).as_bytes()).unwrap();
-    let mut lines = BufReader::new(door).lines().map(Result::unwrap);
+    stream.write_all((head + &body).as_bytes()).unwrap();
+    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
     let status = lines.next().unwrap().split(' ').nth(1).unwrap().to_owned();
     let answer = lines.find(|line| line.starts_with('{')).unwrap();
     (status, serde_json::from_str(&answer).unwrap())
@@ -115,7 +115,7 @@ fn a_token_allows_the_same_on_every_member_and_by_every_call() {
 }
 
 #[test]
-fn members_tell_clients_where_their_doors_are() {
+fn members_tell_clients_where_their_listeners_are() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &["--etcd-port", "0"]);
     let advertised = "https://node-2.example:2379";
@@ -172,12 +172,20 @@ fn a_web_page_reaches_no_call_whatever_it_pretends() {
     let advertised = "http://etcd.example:2379";
     let node = start(&folder, "1", &["--etcd-port", "0", "--etcd-advertise", advertised]);
     let status = |path: &str, headers: &str| {
-        let mut door = TcpStream::connect(node.field("etcd")).unwrap();
+        let mut stream = TcpStream::connect(node.field("etcd")).unwrap();
         let head = format!(
             "POST {path} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: 2\r\n\r\n{{}}"
         );
-        door.write_all(head.as_bytes()).unwrap();
-        BufReader::new(door).lines().next().unwrap().unwrap().split(' ').nth(1).unwrap().to_owned()
+        stream.write_all(head.as_bytes()).unwrap();
+        BufReader::new(stream)
+            .lines()
+            .next()
+            .unwrap()
+            .unwrap()
+            .split(' ')
+            .nth(1)
+            .unwrap()
+            .to_owned()
     };
     let grpc = "Content-Type: application/grpc\r\n";
     for path in ["/v3/maintenance/status", "/etcdserverpb.Maintenance/Status", "/health"] {

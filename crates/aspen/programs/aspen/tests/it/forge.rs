@@ -303,8 +303,8 @@ fn a_token_opens_its_repositories_and_no_others() {
     assert_eq!(can(APP, &writer), [true, true]);
     assert_eq!(can("team/app2", &writer), [false, false]);
     assert_eq!(can("team/app2", &of("repo-read:team/")), [true, false]);
-    for stranger in ["", "password", &of("full:"), &of("repo-admin:team"), &of("shell")] {
-        assert_eq!(can(APP, stranger), [false, false], "{stranger}");
+    for outsider in ["", "password", &of("full:"), &of("repo-admin:team"), &of("shell")] {
+        assert_eq!(can(APP, outsider), [false, false], "{outsider}");
     }
     let other = start(&folder, "other", &[]);
     assert_eq!(can(APP, &token(&other, "eve", &["admin"])), [false, false]);

@@ -104,7 +104,7 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
 
 #[test]
 #[ignore = "cargo xtask test full-disk"]
-fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
+fn pushes_leave_space_for_the_store_and_lose_nothing_on_a_full_disk() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
     let node = restart(&disk.0);
@@ -136,7 +136,7 @@ fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
 
 #[test]
 #[ignore = "cargo xtask test full-disk"]
-fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
+fn a_team_that_fills_its_quota_of_blobs_leaves_space_for_others() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
     disk.grow(240);
@@ -158,7 +158,7 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
         let objects = Objects::of(&node, APP, &token(&node, team, &["repo-write:"]));
         objects.batch("upload", &oid(b""), 1 << 30).1.to_string()
     };
-    // The disk's usage varies a little, so the share may have space for a piece again.
+    // The disk's usage varies a little, so the quota may have space for a piece again.
     let mut said = (2_000..2_010).map(|round| (put("shop", round), lfs("shop")).1);
     assert!(said.any(|said| said.contains("the team shop would exceed its quota")));
     assert_eq!(put("other", 1_000).code, 0);
@@ -167,7 +167,7 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
 
 #[test]
 #[ignore = "cargo xtask test full-disk"]
-fn restarts_take_no_room() {
+fn restarts_take_no_space() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
     let free_after_a_write = || {
@@ -182,7 +182,7 @@ fn restarts_take_no_room() {
 
 #[test]
 #[ignore = "cargo xtask test full-disk"]
-fn logs_use_the_share_of_their_team_and_give_it_back() {
+fn logs_use_the_quota_of_their_team_and_give_it_back() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
     disk.grow(240);
@@ -206,14 +206,14 @@ fn logs_use_the_share_of_their_team_and_give_it_back() {
     assert_eq!(run(&other, "log append c", &events).code, 0);
     assert_eq!(run(&other, "blob put - --name g", &noise(2, 3 << 20)).code, 0);
     assert_eq!(run(&shop, "log rm a --yes", b"").code, 0);
-    until("the share is free again", || {
+    until("the quota is free again", || {
         (run(&shop, "log append b", &events).code == 0).then_some(())
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test full-disk"]
-fn a_team_that_fills_its_share_of_the_store_leaves_room_for_others() {
+fn a_team_that_fills_its_quota_of_the_store_leaves_space_for_others() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
     disk.grow(240);

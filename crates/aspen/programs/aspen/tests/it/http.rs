@@ -16,9 +16,12 @@ fn request(path: &str) -> String {
 
 /// What a listener answers; nothing if it closes the connection.
 pub(crate) fn ask(addr: &str, path: &str) -> String {
-    let mut door = TcpStream::connect(addr).unwrap();
+    let mut stream = TcpStream::connect(addr).unwrap();
     let mut answer = String::new();
-    match door.write_all(request(path).as_bytes()).and_then(|()| door.read_to_string(&mut answer)) {
+    match stream
+        .write_all(request(path).as_bytes())
+        .and_then(|()| stream.read_to_string(&mut answer))
+    {
         Ok(_) => answer,
         Err(_) => String::new(),
     }

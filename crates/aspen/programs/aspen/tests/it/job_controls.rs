@@ -1,4 +1,4 @@
-//! What operators control about jobs: limits, pauses, the shares of teams, and the end of a token.
+//! What operators control about jobs: limits, pauses, the quotas of teams, and the end of a token.
 
 use aspen_jobs::limits::MAX_JOB_TYPES;
 use aspen_jobs::requests::SubmitJobs;
@@ -67,7 +67,7 @@ fn a_type_is_limited_paused_emptied_and_measured() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_team_at_its_share_is_refused_alone_with_its_schedules() {
+async fn a_team_at_its_quota_is_refused_alone_with_its_schedules() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &["--enable-token-auth"]);
     let cli = Cli::of(&node);

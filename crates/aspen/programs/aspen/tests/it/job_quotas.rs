@@ -9,7 +9,7 @@ use crate::jobs::{Worker, words};
 use crate::tokens::{issued, key_file};
 
 #[test]
-fn a_team_keeps_its_output_and_its_schedules_within_its_share() {
+fn a_team_keeps_its_output_and_its_schedules_within_its_quota() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &words("--enable-token-auth --job-storage-mib 1"));
     let cli = Cli::of(&node);

@@ -76,9 +76,9 @@ fn an_object_has_its_hash_and_belongs_to_one_repository() {
     let size = bytes.len() as u64;
 
     let forger = Objects::of(&node, "team/app", "nonsense");
-    for (stranger, status) in [(&reader, 403), (&visitor, 401), (&forger, 403)] {
-        assert_eq!(stranger.batch("upload", &id, size).0, status);
-        assert_eq!(stranger.ask("PUT", &id, b"x").0, status);
+    for (outsider, status) in [(&reader, 403), (&visitor, 401), (&forger, 403)] {
+        assert_eq!(outsider.batch("upload", &id, size).0, status);
+        assert_eq!(outsider.ask("PUT", &id, b"x").0, status);
     }
     assert_eq!(writer.batch("upload", "../../ref/x", 1).0, 400);
     assert_eq!(writer.batch("upload", &id, 1 << 40).1["error"]["code"], 422);

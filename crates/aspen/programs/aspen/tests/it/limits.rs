@@ -142,7 +142,7 @@ async fn more_clients_may_be_connected_than_are_served_at_once() {
     assert_eq!(counter_over(&clients[0], &node).await, 0);
 }
 
-/// Refusals for want of a place, asked by a client that has one.
+/// Refusals for lack of a slot, asked by a client that has one.
 async fn counter_over(client: &Client, node: &Node) -> u64 {
     let peer = ticket(node.folder()).peers()[0].clone();
     let text = client.send_to(&peer, GetMetrics {}).await.unwrap().text;
@@ -168,7 +168,7 @@ async fn a_client_waits_while_a_node_works_for_as_many_as_it_may() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     for round in 1.. {
         let slow = call(RequestFrame::of(&slow_request(&silent), RequestId::NONE, None));
-        // Until it has arrived, asked by the same client, which has the place.
+        // Until it has arrived, asked by the same client, which has the slot.
         while requests().await < round {}
         let refused = Cli::of(&node).json(&["--timeout", "300ms", "kv", "set", "k", "v"]);
         requests().await;

@@ -41,7 +41,7 @@ const ANY_TOKEN: [(&str, &str); 26] = [
 
 /// Requests that need no capability token.
 const OPEN: [(&str, &str); 9] = [
-    ("CheckToken", "it carries a token for secrets, and only the node's own doors may ask"),
+    ("CheckToken", "it carries a token for secrets, and only the node's own listeners may ask"),
     ("EnterCluster", "a new node has no token: the handler checks its invitation"),
     ("GetHealth", "load balancers have no token"),
     ("GetNodeInfo", "a leader asks a node that is to join"),

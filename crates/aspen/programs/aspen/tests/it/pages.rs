@@ -40,9 +40,9 @@ impl Browser {
         let password = BASE64.encode(format!("me:{token}").as_bytes());
         let header = format!("Authorization: Basic {password}\r\n");
         let header = if token.is_empty() { "" } else { &header };
-        let mut door = TcpStream::connect(addr).unwrap();
-        write!(door, "GET {path} HTTP/1.0\r\nHost: {addr}\r\n{header}\r\n").unwrap();
-        BufReader::new(door)
+        let mut stream = TcpStream::connect(addr).unwrap();
+        write!(stream, "GET {path} HTTP/1.0\r\nHost: {addr}\r\n{header}\r\n").unwrap();
+        BufReader::new(stream)
     }
 
     /// Every answer must forbid all scripts but the console's, and every page must have no other.
@@ -224,11 +224,15 @@ fn hostile_names_and_contents_are_shown_as_text() {
 
     let output = folder.path().join("written");
     let option = format!("--output={}", output.display());
-    for place in
+    for location in
         [&option, "--all", "main~1", "main:link", "main/../x", "main/a%00", "%ff", ":/First"]
     {
         for view in ["tree", "raw", "history", "commit"] {
-            assert_eq!(browser.get(&format!("{APP}/{view}/{place}")).status, 404, "{view}/{place}");
+            assert_eq!(
+                browser.get(&format!("{APP}/{view}/{location}")).status,
+                404,
+                "{view}/{location}"
+            );
         }
     }
     browser.shows(&format!("/history/main/{option}"), &["No commits"]);

@@ -103,7 +103,7 @@ fn a_plugin_on_a_follower_uses_services_and_hooks() {
 
 #[test]
 #[ignore = "cargo xtask test plugins"]
-fn the_documents_of_a_plugin_use_its_shares_at_every_member() {
+fn the_documents_of_a_plugin_use_its_quotas_at_every_member() {
     let folder = TempDir::new().unwrap();
     let nodes = formed(&folder);
     let cli = Cli::of(&nodes[0]);

@@ -1,4 +1,4 @@
-//! All TCP ports of a node under crowds: of strangers, and of clients with credentials.
+//! All TCP ports of a node under crowds: of outsiders, and of clients with credentials.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -87,7 +87,7 @@ fn requests_with_too_many_headers(count: u32) -> Vec<u8> {
 
 #[test]
 #[ignore = "cargo xtask test systems"]
-fn strangers_on_all_ports_hold_128_mib_at_most_and_keep_no_client_out() {
+fn outsiders_on_all_ports_hold_128_mib_at_most_and_keep_no_client_out() {
     allow_files(8_000);
     let folder = TempDir::new().unwrap();
     let (node, root) = start(&folder, &[]);
@@ -110,14 +110,14 @@ fn strangers_on_all_ports_hold_128_mib_at_most_and_keep_no_client_out() {
         assert!(answer.starts_with("HTTP/1.1 "), "{port}: {answer}");
     }
     assert_eq!(Cli::of(&node).run(&["--token", &root, "kv", "set", "a", "1"]).code, 0);
-    until("closed strangers", || {
+    until("closed outsiders", || {
         let metrics = ask(&node.field("http"), "/metrics");
         let mut evicted =
             metrics.lines().filter(|line| line.starts_with("net_listener_evicted_total"));
         evicted.any(|line| !line.ends_with(" 0")).then_some(())
     });
     let held = node.peak_memory_mib() - before;
-    assert!(held <= 128, "strangers held {held} MiB");
+    assert!(held <= 128, "outsiders held {held} MiB");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_port_keeps_ten_thousand_known_clients() {
 }
 
 #[test]
-fn a_token_gives_a_lasting_place_and_a_full_port_closes_its_idle_client() {
+fn a_token_gives_a_lasting_slot_and_a_full_port_closes_its_idle_client() {
     let folder = TempDir::new().unwrap();
     let (node, root) = start(&folder, &["--max-connections", "1"]);
     let vault = std::fs::read_to_string(node.folder().join("secrets-root-token")).unwrap();

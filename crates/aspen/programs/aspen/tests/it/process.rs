@@ -20,7 +20,7 @@ use crate::kill::kill;
 use crate::ran::isolated;
 
 /// Time for anything to come about on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running node; killed when dropped.
 pub(crate) struct Node {
@@ -234,7 +234,7 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(seen) = look() {
             return seen;
         }
-        assert!(begun.elapsed() < PATIENCE, "{what} did not come about");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "{what} did not come about");
         std::thread::sleep(pause);
         pause = (pause * 3 / 2).min(Duration::from_millis(200));
     }

@@ -181,12 +181,12 @@ fn the_last_member_continues_alone_and_grows_again() {
 #[test]
 fn a_folder_with_logs_of_an_older_version_is_refused_unchanged() {
     let folder = TempDir::new().unwrap();
-    let place = folder.path().join("logs/x");
-    std::fs::create_dir_all(&place).unwrap();
+    let location = folder.path().join("logs/x");
+    std::fs::create_dir_all(&location).unwrap();
     let id = "11".repeat(16);
     let settings = json!({ "replicas": 1 });
     let log = json!({ "format": 1, "id": id, "name": "x", "members": [1], "settings": settings });
-    std::fs::write(place.join("log.json"), log.to_string()).unwrap();
+    std::fs::write(location.join("log.json"), log.to_string()).unwrap();
     let (_, said) = Node::start(folder.path(), &[]).err().unwrap();
     assert!(said.contains("an older version wrote it"), "{said}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);

@@ -17,7 +17,7 @@ use crate::open_requests::declaring;
 use crate::process::Node;
 
 /// Without a token; with all rights for another prefix; and with each role.
-const CALLERS: [&str; 4] = ["stranger", "neighbour", "viewer", "developer"];
+const CALLERS: [&str; 4] = ["outsider", "neighbour", "viewer", "developer"];
 
 /// Pieces of requests: a name, a number or a tag, the name of a repository, a job's id, a key, nothing, and the
 /// source of a hook.

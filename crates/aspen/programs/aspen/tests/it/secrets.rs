@@ -46,8 +46,8 @@ fn scenario_10_secrets_have_versions() {
     assert_eq!(secret(&["rm", "app/db", "--yes"]).code, 0);
     assert_eq!(cli.json(&["secret", "get", "app/db"]).refusal(), (3, "NOT_FOUND".to_owned()));
     // A ticket alone opens nothing.
-    let stranger = Cli::with(&ticket(node.folder())).json(&["secret", "ls"]);
-    assert_eq!(stranger.refusal(), (5, "UNAUTHORIZED".to_owned()));
+    let outsider = Cli::with(&ticket(node.folder())).json(&["secret", "ls"]);
+    assert_eq!(outsider.refusal(), (5, "UNAUTHORIZED".to_owned()));
 }
 
 #[test]

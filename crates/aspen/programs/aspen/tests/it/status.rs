@@ -14,13 +14,13 @@ use crate::three::formed;
 /// What a node answers to a browser, with one more header.
 fn get(node: &Node, path: &str, header: &str) -> String {
     let addr = node.field("http");
-    let mut door = TcpStream::connect(&addr).unwrap();
+    let mut stream = TcpStream::connect(&addr).unwrap();
     let host =
         if header.starts_with("Host:") { String::new() } else { format!("Host: {addr}\r\n") };
     let request = format!("GET {path} HTTP/1.1\r\n{host}Connection: close\r\n{header}\r\n");
-    door.write_all(request.as_bytes()).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
     let mut answer = String::new();
-    door.read_to_string(&mut answer).unwrap();
+    stream.read_to_string(&mut answer).unwrap();
     answer
 }
 

@@ -89,9 +89,9 @@ fn a_token_reads_only_the_rows_that_its_systems_show_it() {
     for table in admin.tables().iter().filter(|table| !own.contains(table)) {
         assert_eq!(bob.run(&format!("sql table rows {table}")).code, 5, "{table}");
     }
-    let stranger = user("--capability full:");
+    let outsider = user("--capability full:");
     for line in ["sql table ls", "sql table rows repos", "sql table rows counters"] {
-        assert_eq!(stranger.run(line).refusal(), (5, "FORBIDDEN".into()), "{line}");
+        assert_eq!(outsider.run(line).refusal(), (5, "FORBIDDEN".into()), "{line}");
     }
 }
 

@@ -141,7 +141,7 @@ fn without_a_majority_callers_hear_at_once_who_is_silent() {
     let write = cli.json(&["--timeout", "1h", "kv", "set", "k", "v"]);
     assert_eq!(write.refusal(), (6, "NO_QUORUM".into()), "it was not proposed");
     let [alive, readable, writable] = states();
-    assert_eq!((alive.0, readable.0, writable.0), (true, false, false), "a restart mends nothing");
+    assert_eq!((alive.0, readable.0, writable.0), (true, false, false), "a restart fixes nothing");
     for body in [readable.1, writable.1] {
         assert!(body.contains("2 of 3 voters are offline"), "{body}");
         assert!(body.lines().count() == 2 && !body.contains("cluster remove"), "{body}");

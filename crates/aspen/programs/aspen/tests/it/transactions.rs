@@ -121,7 +121,7 @@ fn a_transaction_changes_several_keys_if_its_conditions_hold_and_says_what_it_di
 }
 
 #[test]
-fn a_transaction_that_is_none_is_refused_with_its_place() {
+fn a_transaction_that_is_none_is_refused_with_its_location() {
     let (_folder, _node, cli) = node();
     for (document, text) in [
         ("{", "line 1"),

@@ -102,7 +102,7 @@ fn members(addr: &PeerAddr) -> Bytes {
         is_learner: false,
         is_leader: true,
         top_level: None,
-        lacks_room: false,
+        is_disk_full: false,
     };
     let state = ClusterStateResult { nodes: vec![node], level: Level::FIRST };
     let since = Revision(0);

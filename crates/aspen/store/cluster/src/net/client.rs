@@ -365,7 +365,7 @@ impl RaftClient {
         // Where to go on; the receiver says it when it is offered the file.
         let mut reached = None;
         while reached.is_none_or(|at| at < file.len) {
-            let (request, patience) = match reached {
+            let (request, max_wait) = match reached {
                 None => {
                     let offer = RaftRequest::SnapshotOffer { id: file.id, len: file.len };
                     (offer, FIRST_PART_DEADLINE)
@@ -373,7 +373,7 @@ impl RaftClient {
                 Some(at) => (self.part_request(file, at).await?, deadline),
             };
             let sent_at = clock.now();
-            let answer = self.call(request, Class::Background, patience).await;
+            let answer = self.call(request, Class::Background, max_wait).await;
             match answer.and_then(offset_of) {
                 Ok(next) => {
                     if reached.replace(next).is_some() {

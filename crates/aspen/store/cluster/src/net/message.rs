@@ -503,8 +503,8 @@ mod tests {
         };
         // One read of the log, in few entries and in many.
         assert!(append(&[MAX_ENTRY_BYTES]).is_ok());
-        let share = MAX_ENTRIES_BYTES / MAX_APPEND_ENTRIES;
-        assert!(append(&[share; MAX_APPEND_ENTRIES]).is_ok());
+        let entry_bytes = MAX_ENTRIES_BYTES / MAX_APPEND_ENTRIES;
+        assert!(append(&[entry_bytes; MAX_APPEND_ENTRIES]).is_ok());
         let too_long = append(&[MAX_RAFT_MESSAGE_BYTES / 2; 2]);
         assert!(matches!(too_long, Err(DecodeError::BadLength { what: "raft message", .. })));
     }

@@ -157,20 +157,20 @@ mod tests {
     }
 
     #[test]
-    fn no_more_strangers_are_asked_about_than_there_is_room_for() {
+    fn no_more_outsiders_are_asked_about_than_there_is_space_for() {
         let stored = StoredMembership::new(None, voters(&[1, 2, 3]));
         let mut questions = SenderLookups::default();
-        let stranger = |n: usize| {
+        let outsider = |n: usize| {
             let mut id = [7; 32];
             id[..8].copy_from_slice(&(n as u64).to_le_bytes());
             EntityId(id)
         };
         for n in 0..MAX_SENDERS_IN_QUESTION {
-            assert_eq!(questions.standing(&stored, 9, stranger(n), at(0)), SenderVerdict::Unknown);
+            assert_eq!(questions.standing(&stored, 9, outsider(n), at(0)), SenderVerdict::Unknown);
         }
-        let next = stranger(MAX_SENDERS_IN_QUESTION);
+        let next = outsider(MAX_SENDERS_IN_QUESTION);
         assert_eq!(questions.standing(&stored, 9, next, at(0)), SenderVerdict::Refused);
-        questions.withdraw(stranger(0));
+        questions.withdraw(outsider(0));
         assert_eq!(questions.standing(&stored, 9, next, at(0)), SenderVerdict::Unknown);
     }
 

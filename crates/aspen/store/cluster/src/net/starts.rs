@@ -96,7 +96,7 @@ impl Start {
     }
 
     /// Where the process is, for people.
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn location(&self) -> String {
         self.addr.addrs.first().map_or_else(|| "an unknown address".into(), ToString::to_string)
     }
 }
@@ -294,8 +294,8 @@ impl RivalProcess {
 /// Why the process `refused` is not `node`, of which `known` is known; short enough for a reason of
 /// health.
 pub(crate) fn refusal(node: u64, greeting: Greeting, refused: &Start, known: &Start) -> String {
-    let there = known.place();
-    let here = refused.place();
+    let there = known.location();
+    let here = refused.location();
     match greeting {
         Greeting::Outdated => format!(
             "node {node} came back at {here} with an older data folder than it had at {there}, and is \

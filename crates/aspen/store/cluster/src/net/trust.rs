@@ -203,7 +203,7 @@ mod tests {
                 is_learner: false,
                 is_leader: false,
                 top_level: None,
-                lacks_room: false,
+                is_disk_full: false,
             };
             let state = |known: &Vec<u64>| {
                 let nodes = known.iter().map(node).collect();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn members_decide_about_a_stranger_and_are_asked_once() {
+    async fn members_decide_about_an_outsider_and_are_asked_once() {
         let (trust, witnesses, members) = among(Some(&[1, 2, 3, 4]));
         let asked = || witnesses.asked.load(Ordering::Relaxed);
         assert!(is_heard(&trust, &members, 4, entity(4)).await);

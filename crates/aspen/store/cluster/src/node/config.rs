@@ -153,7 +153,7 @@ pub struct ClusterConfig {
     pub disk: Arc<dyn Disk>,
     /// How the store and the files of teams divide that disk. Teams have quotas of the store if they have
     /// quotas on this disk.
-    pub room: DiskQuotas,
+    pub disk_quotas: DiskQuotas,
     /// Whether it is known to have run on this folder before, which is then not empty.
     pub has_run: bool,
     /// A backup that a new folder is filled from; the node is then a cluster of its own.
@@ -205,7 +205,7 @@ impl ClusterConfig {
             version: env!("CARGO_PKG_VERSION").into(),
             top_level: Level::TOP,
             disk,
-            room: DiskQuotas::default(),
+            disk_quotas: DiskQuotas::default(),
             has_run: false,
             backup: None,
             timing: Timing::default(),

@@ -165,8 +165,8 @@ impl ClusterNode {
     }
 
     /// How the store and the files of teams divide the data disk.
-    pub fn room(&self) -> &net_disk::DiskQuotas {
-        &self.0.consensus.config.room
+    pub fn disk_quotas(&self) -> &net_disk::DiskQuotas {
+        &self.0.consensus.config.disk_quotas
     }
 
     /// The replicated store, for services of this process.

@@ -26,7 +26,7 @@ impl ClusterNode {
         let mut report = QuotaReport { has_leader: self.is_leader(), ..QuotaReport::default() };
         let mut sources = Vec::new();
         // Without tokens there are no teams, so the store and the disk have no quotas.
-        if self.room().has_quotas() {
+        if self.disk_quotas().has_quotas() {
             let teams = self.team_usage().await;
             let disk = self.disk_rows(teams.as_deref().unwrap_or_default(), only.as_deref());
             sources.push(("disk", Some(self.member_id()), disk));
@@ -103,7 +103,7 @@ impl ClusterNode {
 
     /// Blobs store only the hash of their team, so the names in the store's `teams` fill in missing names.
     fn disk_rows(&self, teams: &[TeamUsage], only: Option<&str>) -> Rows {
-        let usage = self.room().usage();
+        let usage = self.disk_quotas().usage();
         let (mut files, free_bytes) =
             usage.map_err(|error| format!("cannot measure the disk: {}", error.kind()))?;
         if let Some(only) = only {

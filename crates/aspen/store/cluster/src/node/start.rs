@@ -94,13 +94,13 @@ fn has_promised(own: u64, folder: &Folder) -> bool {
 }
 
 /// Consensus on what the folder holds, which does not run yet, and the service by which members reach it.
-/// During `patience` the node grants no votes.
+/// During `vote_delay` the node grants no votes.
 async fn build(
     config: ClusterConfig,
     raft_config: Config,
     folder: Folder,
     transport: Arc<dyn Transport>,
-    patience: Option<Duration>,
+    vote_delay: Option<Duration>,
 ) -> Result<(Arc<Consensus>, RaftService), StartError> {
     let Folder { log, store, file, .. } = folder;
     let id = config.member_id.0;
@@ -132,7 +132,7 @@ async fn build(
     let has_members = store.progress().membership.nodes().next().is_some();
     let resumes_join =
         !has_members && log.vote().is_none() && file.inspect(|record| record.cluster != 0);
-    let needs_welcome = patience.is_some() || resumes_join;
+    let needs_welcome = vote_delay.is_some() || resumes_join;
     let greeter = Greeter::new(start, state.clone(), dialer.clone(), file, blocking, needs_welcome);
     let greeter = Arc::new(greeter);
     let raft = Raft::build(id, Arc::new(raft_config), dialer, log_store, state.clone());
@@ -147,7 +147,7 @@ async fn build(
         receiver: Arc::new(tokio::sync::Mutex::new(Receiver::new(snapshots))),
         top_level: config.top_level,
         blocking,
-        votes_from: started_at + patience.unwrap_or_default(),
+        votes_from: started_at + vote_delay.unwrap_or_default(),
         resumes_join,
         condition: Arc::default(),
         greeter: greeter.clone(),
@@ -234,8 +234,9 @@ impl ClusterNode {
         let raft_config = raft_config(&config)?;
         let folder = open_folder(&config)?;
         let reserve = folder.reserve.clone();
-        let patience = has_promised(config.member_id.0, &folder).then(|| config.timing.lease());
-        let (consensus, service) = build(config, raft_config, folder, transport, patience).await?;
+        let vote_delay = has_promised(config.member_id.0, &folder).then(|| config.timing.lease());
+        let (consensus, service) =
+            build(config, raft_config, folder, transport, vote_delay).await?;
         if let Err(error) = token_rule::ensure_obeyed(&consensus) {
             // It has sent nothing yet, so an unclean end loses nothing.
             let _ = consensus.raft.shutdown().await;
@@ -248,7 +249,7 @@ impl ClusterNode {
             receiver: parts.service.receiver.clone(),
             blocking: parts.service.blocking,
         };
-        parts.upkeep.start(patience, leftovers);
+        parts.upkeep.start(vote_delay, leftovers);
         Ok(Self(Arc::new(parts)))
     }
 }

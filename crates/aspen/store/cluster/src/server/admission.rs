@@ -32,7 +32,7 @@ pub(super) struct Admission {
 
 #[derive(Default)]
 struct Clients {
-    places: HashMap<EntityId, ClientLoad>,
+    client_loads: HashMap<EntityId, ClientLoad>,
     /// Bytes of all requests under way, including requests of members.
     bytes: usize,
     /// Requests that were refused, by [`Refusal`].
@@ -67,24 +67,24 @@ impl Clients {
         bytes: usize,
         &Admission { max_clients, max_requests, .. }: &Admission,
     ) -> Result<(), Refusal> {
-        let is_full = self.places.len() >= max_clients;
-        let place = self.places.get(&client).copied();
-        if place.is_none() && is_full {
+        let is_full = self.client_loads.len() >= max_clients;
+        let client_load = self.client_loads.get(&client).copied();
+        if client_load.is_none() && is_full {
             return Err(Refusal::Clients);
         }
-        let place = place.unwrap_or_default();
-        if place.requests >= max_requests {
+        let client_load = client_load.unwrap_or_default();
+        if client_load.requests >= max_requests {
             return Err(Refusal::Requests);
         }
-        if place.bytes + bytes > MAX_REQUEST_BYTES_PER_CLIENT
+        if client_load.bytes + bytes > MAX_REQUEST_BYTES_PER_CLIENT
             || self.bytes + bytes > MAX_REQUEST_BYTES
         {
             return Err(Refusal::Bytes);
         }
         self.bytes += bytes;
-        let place = self.places.entry(client).or_default();
-        place.requests += 1;
-        place.bytes += bytes;
+        let client_load = self.client_loads.entry(client).or_default();
+        client_load.requests += 1;
+        client_load.bytes += bytes;
         Ok(())
     }
 }
@@ -105,7 +105,7 @@ impl Admission {
     /// Clients that have a slot, and requests that were refused, by [`Refusal`].
     pub(super) fn counts(&self) -> (usize, [u64; 3]) {
         let clients = lock(&self.clients);
-        (clients.places.len(), clients.refused)
+        (clients.client_loads.len(), clients.refused)
     }
 
     /// Counts a request in.
@@ -127,15 +127,16 @@ impl Admission {
     pub(super) fn leave(&self, client: Option<EntityId>, bytes: usize) {
         let mut clients = lock(&self.clients);
         clients.bytes = clients.bytes.saturating_sub(bytes);
-        let Some(Entry::Occupied(mut place)) = client.map(|client| clients.places.entry(client))
+        let Some(Entry::Occupied(mut client_load)) =
+            client.map(|client| clients.client_loads.entry(client))
         else {
             return;
         };
-        if place.get().requests <= 1 {
-            place.remove();
+        if client_load.get().requests <= 1 {
+            client_load.remove();
         } else {
-            place.get_mut().requests -= 1;
-            place.get_mut().bytes -= bytes;
+            client_load.get_mut().requests -= 1;
+            client_load.get_mut().bytes -= bytes;
         }
     }
 
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_a_place_while_a_request_lasts() {
+    fn a_client_has_a_slot_while_a_request_lasts() {
         let admission = Admission::new(2);
         for n in [1, 1, 2] {
             admission.enter(client(n), 9).unwrap();
@@ -215,7 +216,7 @@ mod tests {
         assert_eq!(admission.enter(client(3), 9), Err(Refusal::Clients));
         admission.leave(Some(client(1)), 9);
         assert_eq!(admission.enter(client(3), 9), Ok(()));
-        assert_eq!(admission.enter(client(2), 9), Ok(()), "its place was kept");
+        assert_eq!(admission.enter(client(2), 9), Ok(()), "its slot was kept");
         assert_eq!(admission.enter(client(1), 9), Err(Refusal::Clients));
         assert_eq!(admission.counts().0, 2);
     }

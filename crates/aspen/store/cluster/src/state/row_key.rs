@@ -19,8 +19,8 @@ impl From<&[u8]> for RowKey {
     fn from(key: &[u8]) -> Self {
         let mut bytes = [0; INLINE_BYTES];
         match bytes.get_mut(..key.len()) {
-            Some(place) => {
-                place.copy_from_slice(key);
+            Some(position) => {
+                position.copy_from_slice(key);
                 Self::Short { len: key.len() as u8, bytes }
             }
             None => Self::Long(key.into()),

@@ -294,14 +294,14 @@ impl Store {
     /// Takes in what the present state makes of it.
     pub(super) fn note_strain(&self, current: &Current) {
         let tables = &current.state.tables;
-        let share = |part: usize, whole: usize| part.saturating_mul(1_000) / whole.max(1);
+        let fraction = |part: usize, whole: usize| part.saturating_mul(1_000) / whole.max(1);
         // What gathers during a checkpoint is written by the next one, during which as much again has to fit.
         // An eighth is for writes that are under way.
         let gathered = if tables.is_frozen() { tables.newest_bytes() } else { 0 };
         let written = tables.memory_bytes() - tables.newest_bytes();
-        let room = self.calm_bytes.saturating_sub(written).min(self.calm_bytes / 2);
-        let strain = share(gathered, room.saturating_sub(self.calm_bytes / 8))
-            .max(share(tables.unmerged_runs(), MAX_UNMERGED_RUNS));
+        let remaining = self.calm_bytes.saturating_sub(written).min(self.calm_bytes / 2);
+        let strain = fraction(gathered, remaining.saturating_sub(self.calm_bytes / 8))
+            .max(fraction(tables.unmerged_runs(), MAX_UNMERGED_RUNS));
         self.strain.store(u32::try_from(strain).unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 

@@ -88,7 +88,7 @@ async fn a_snapshot_file_stays_only_while_it_is_read() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_the_disk_has_no_room_for_is_not_begun() {
+async fn a_snapshot_that_the_disk_has_no_space_for_is_not_begun() {
     let disk = MemoryDisk::of_size(4 << 20);
     let (_, machine) = open(&disk, write_at_once(), Blocking::Inline);
     let entries = (1..=4).map(|index| large_entry(index, MAX_VALUE_BYTES)).collect();

@@ -125,7 +125,7 @@ async fn a_voters_copy_that_waits_for_a_welcome_is_refused_by_a_later_voter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn restarts_make_no_copy_newer_and_its_refusal_leaves_room_for_the_true_folder() {
+async fn restarts_make_no_copy_newer_and_its_refusal_leaves_space_for_the_true_folder() {
     let mut cluster = TestCluster::formed(3).await;
     settle().await;
     cluster.stop(3).await;

@@ -278,8 +278,8 @@ async fn a_change_of_the_voters_that_was_left_half_way_is_finished() {
             (voters(leads) == [1, 2, 4]).then_some(())
         })
         .await;
-        let patience = Duration::from_secs(if is_leader_lost { 10 } else { 40 });
-        assert!(begun.elapsed() < patience, "{:?}", begun.elapsed());
+        let max_wait = Duration::from_secs(if is_leader_lost { 10 } else { 40 });
+        assert!(begun.elapsed() < max_wait, "{:?}", begun.elapsed());
     }
 }
 

@@ -19,7 +19,7 @@ use crate::udp::start;
 
 const LEASE: LeaseId = LeaseId(7);
 /// Time after which a request counts as stuck.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Call = MaybeDone<BoxFuture<'static, ()>>;
 
@@ -45,7 +45,7 @@ fn calls(services: &Services) -> [Call; 5] {
 }
 
 #[tokio::test]
-async fn requests_from_the_mesh_finish_wherever_the_requests_of_doors_stand_still() {
+async fn requests_from_the_mesh_finish_wherever_the_requests_of_listeners_stand_still() {
     let running = start(1).await;
     running.node.init().await.unwrap();
     let services = server(&running.node).services(Origin::Process);
@@ -61,7 +61,7 @@ async fn requests_from_the_mesh_finish_wherever_the_requests_of_doors_stand_stil
                 unconstrained(call).now_or_never();
             }
         }
-        let of_mesh = tokio::time::timeout(PATIENCE, join_all(calls(&services)));
+        let of_mesh = tokio::time::timeout(WAIT_TIMEOUT, join_all(calls(&services)));
         of_mesh.await.expect("a request from the mesh waits for the pool");
     }
     spawn_blocking(move || drop(pool.block_on(join_all(of_listeners)))).await.unwrap();

@@ -36,7 +36,7 @@ async fn a_restarted_node_holds_what_it_held_and_leads_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_restarts_has_to_be_elected_anew() {
+async fn a_leader_that_restarts_has_to_be_elected_again() {
     for count in [1, 3] {
         let mut cluster = TestCluster::formed(count).await;
         put(&cluster.nodes[&1], "a", "1").await.unwrap();
@@ -293,7 +293,7 @@ async fn verdict(node: &ClusterNode, issuer: &EntityKeypair) -> Result<(), Error
 
 #[tokio::test(start_paused = true)]
 async fn a_member_without_a_quorum_accepts_the_keys_that_it_has_and_refuses_no_others() {
-    let [former, stranger] = [5, 6].map(|seed| EntityKeypair::from_seed([seed; 32]));
+    let [former, outsider] = [5, 6].map(|seed| EntityKeypair::from_seed([seed; 32]));
     let mut cluster = TestCluster::formed(2).await;
     let leader = cluster.leader().await;
     let row = key(&format!("_sys:token-key/{}", former.entity_id()));
@@ -307,10 +307,10 @@ async fn a_member_without_a_quorum_accepts_the_keys_that_it_has_and_refuses_no_o
     tokio::spawn(node.clone().follow_token_keys());
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(verdict(&node, &former).await, Ok(()));
-    assert_eq!(verdict(&node, &stranger).await, Err(ErrorCode::ServiceUnavailable));
+    assert_eq!(verdict(&node, &outsider).await, Err(ErrorCode::ServiceUnavailable));
     cluster.start(3 - leader).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
-    assert_eq!(verdict(&node, &stranger).await, Err(ErrorCode::Unauthorized));
+    assert_eq!(verdict(&node, &outsider).await, Err(ErrorCode::Unauthorized));
 }
 
 /// Settings of a node on the file system, in real time.

@@ -12,7 +12,7 @@ use crate::client::{keys, put};
 use crate::mesh::{TestCluster, addr, config, until};
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_who_holds_the_secret_leads_nobody() {
+async fn an_outsider_who_holds_the_secret_leads_nobody() {
     let cluster = TestCluster::formed(3).await;
     put(&cluster.nodes[&1], "ours", "v").await.unwrap();
     // Somewhere else node 9 leads a member that has the number and the identity of node 1.
@@ -31,7 +31,7 @@ async fn a_stranger_who_holds_the_secret_leads_nobody() {
     elsewhere.mesh.attach(1, &cluster.nodes[&1]);
     put(&elsewhere.nodes[&9], "theirs", "v").await.unwrap();
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert!(terms(&elsewhere, 9) > terms(&cluster, 1), "the stranger's term was not taken on");
+    assert!(terms(&elsewhere, 9) > terms(&cluster, 1), "the outsider's term was not taken on");
     put(&cluster.nodes[&1], "more", "v").await.unwrap();
     assert_eq!(keys(&cluster.nodes[&1], Consistency::Stale).await, ["more", "ours"]);
 }

@@ -26,13 +26,13 @@ pub(super) fn health(health: &HealthResult, machine: &str) -> Outcome {
         "membership_node_count": health.membership_node_count,
         "reasons": health.reasons.iter().map(reason_json).collect::<Vec<_>>(),
     });
-    let place = match (health.is_initialized, health.membership_node_count) {
+    let location = match (health.is_initialized, health.membership_node_count) {
         (false, _) => "waits to be added to a cluster".to_owned(),
         (true, 1) => "is a cluster of one node".to_owned(),
         (true, count) => format!("is in a cluster of {count} nodes"),
     };
     let uptime = health.uptime_seconds;
-    let mut text = format!("{machine} is {status}, {place}, and runs for {uptime} s");
+    let mut text = format!("{machine} is {status}, {location}, and runs for {uptime} s");
     for health_check in HealthCheck::ALL {
         let is_able = if health.can(*health_check) { "yes" } else { "no" };
         text.push_str(&format!("\n{}\t{is_able}", health_check.name()));

@@ -13,10 +13,10 @@ use net_commands::Printer;
 use serde_json::json;
 
 /// Time for members to take over the new secret, and how often they are asked.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Time for this machine's ticket file to follow.
-const TICKET_PATIENCE: Duration = Duration::from_secs(4);
+const TICKET_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The members that do not use the present secret.
 async fn lacking(
@@ -41,14 +41,14 @@ pub(super) async fn begin(client: &Client) -> Result<Outcome, Failure> {
     let is_guest = ticket.is_some_and(|ticket| ticket.is_guest());
     let mut state = client.send(ChangeMeshSecret {}).await?;
     let mut missing = lacking(client, &state).await?;
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while !missing.is_empty() && tokio::time::Instant::now() < end {
         tokio::time::sleep(INTERVAL).await;
         state = client.send(GetMeshSecret {}).await?;
         missing = lacking(client, &state).await?;
     }
     // The next command reads the ticket file again, which the node is about to write.
-    let is_renewed = is_guest || tokio::time::timeout(TICKET_PATIENCE, own.changed()).await.is_ok();
+    let is_renewed = is_guest || tokio::time::timeout(TICKET_TIMEOUT, own.changed()).await.is_ok();
     let mut note = if !missing.is_empty() {
         format!(
             "these members do not have the new secret yet: {}. Start them before you run this command with --finish",

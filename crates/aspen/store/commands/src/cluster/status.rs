@@ -39,20 +39,20 @@ pub(super) fn listed(
         is_voter: it.is_voter,
         is_learner: it.is_learner,
         top_level: it.top_level.map(|level| level.0),
-        lacks_room: it.lacks_room,
+        is_disk_full: it.is_disk_full,
     });
     let count = columns.listed.len() + if is_verbose { VERBOSE_COLUMNS } else { 0 };
     let text = Text::List(columns.layout().listing(count));
     let outcome = Outcome::list(&columns, &state.nodes, "").with("feature_level", state.level.0);
     let notes: Vec<_> =
-        held_back(state, machines).into_iter().chain(without_room(state, machines)).collect();
+        held_back(state, machines).into_iter().chain(full_disks(state, machines)).collect();
     let note = (!notes.is_empty()).then(|| notes.join("\n"));
     Outcome { text, note, ..outcome }
 }
 
 /// Which members' data disks are almost full.
-fn without_room(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
-    let nodes = state.nodes.iter().filter(|node| node.lacks_room);
+fn full_disks(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
+    let nodes = state.nodes.iter().filter(|node| node.is_disk_full);
     let names: Vec<_> = nodes.map(|node| member_name(node.node_id, machines)).collect();
     (!names.is_empty()).then(|| {
         format!(
@@ -112,7 +112,7 @@ mod tests {
             is_learner: !is_voter,
             is_leader,
             top_level: None,
-            lacks_room: false,
+            is_disk_full: false,
         }
     }
 
@@ -121,7 +121,7 @@ mod tests {
         let state = ClusterStateResult {
             nodes: vec![
                 node(1, true, true),
-                ClusterMember { lacks_room: true, ..node(2, false, false) },
+                ClusterMember { is_disk_full: true, ..node(2, false, false) },
             ],
             level: Level(1),
         };
@@ -132,10 +132,10 @@ mod tests {
         let expected = json!({ "count": 2, "items": [
             { "node_id": 1, "endpoint_id": one, "is_leader": true, "is_voter": true,
               "is_learner": false, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "lacks_room": false, "machine": "db-1", "name": "db-1", "role": "leader" },
+              "is_disk_full": false, "machine": "db-1", "name": "db-1", "role": "leader" },
             { "node_id": 2, "endpoint_id": two, "is_leader": false, "is_voter": false,
               "is_learner": true, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "lacks_room": true, "machine": null, "name": "node-2", "role": "learner" },
+              "is_disk_full": true, "machine": null, "name": "node-2", "role": "learner" },
         ], "feature_level": 1 });
         assert_eq!(outcome.json, expected);
         let lines = format!(

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_place() {
+    fn what_is_wrong_is_said_with_its_location() {
         for (text, expected) in [
             ("a=1\nb", "line 2: expected KEY=VALUE"),
             (r#"{"key":"a"}"#, "neither key and value nor items"),

@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_place() {
+    fn what_is_wrong_is_said_with_its_location() {
         let many = vec![r#"{"get":"k"}"#; 1_001].join(",");
         for (document, expected) in [
             ("", "EOF"),

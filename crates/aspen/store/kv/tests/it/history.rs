@@ -20,7 +20,7 @@ fn compact(store: &mut Store, revision: u64) -> Reply {
 }
 
 #[test]
-fn an_answer_has_room_for_a_page_and_all_changes_of_the_largest_entry() {
+fn an_answer_has_space_for_a_page_and_all_changes_of_the_largest_entry() {
     let mut store = Store::default();
     let living = |lifetime: Lifetime| {
         move |k: String| WriteOperation::Set {

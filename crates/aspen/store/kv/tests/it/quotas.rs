@@ -20,7 +20,7 @@ impl Store {
     }
 
     /// Whether a command fits into the quota.
-    fn has_room(&mut self, command: Command, id: Option<RequestId>) -> bool {
+    fn has_capacity(&mut self, command: Command, id: Option<RequestId>) -> bool {
         match self.apply_named(command, id) {
             Reply::Refused { error } => {
                 assert_eq!(error.code, ErrorCode::QuotaExceeded, "{error}");
@@ -33,7 +33,7 @@ impl Store {
     }
 
     fn stores(&mut self, name: &str, bytes: usize) -> bool {
-        self.has_room(put(name, vec![0; bytes], Lifetime::Forever {}), None)
+        self.has_capacity(put(name, vec![0; bytes], Lifetime::Forever {}), None)
     }
 
     /// Stores values until one is refused, and returns their number.
@@ -55,7 +55,7 @@ fn id(client: u8, counter: u64) -> Option<RequestId> {
 }
 
 #[test]
-fn a_full_team_leaves_room_for_other_teams_and_for_administrators() {
+fn a_full_team_leaves_space_for_other_teams_and_for_administrators() {
     let mut store = Store::default();
     assert_eq!(store.of("a").fill("a/", 256 * KIB), 31, "four fifths");
     assert_eq!(store.item("a/31"), None);
@@ -74,16 +74,16 @@ fn a_full_team_replaces_and_frees_its_rows() {
     assert!(store.stores("a/0", 256 * KIB) && !store.stores("a/0", 300 * KIB));
     assert!(store.stores("a/0", 256 * KIB + 100), "a small change of a row");
     let event = WriteOperation::set(key("event"), vec![0; 200]);
-    assert!(store.has_room(write(vec![delete("tiny/0"), event]), None));
+    assert!(store.has_capacity(write(vec![delete("tiny/0"), event]), None));
     assert!(!store.stores("new", 0));
     let new = WriteOperation::set(key("new"), "");
-    assert!(!store.has_room(write(vec![delete("absent"), new]), None));
-    assert!(store.has_room(write(vec![delete("a/1")]), None) && store.stores("new", 100 * KIB));
+    assert!(!store.has_capacity(write(vec![delete("absent"), new]), None));
+    assert!(store.has_capacity(write(vec![delete("a/1")]), None) && store.stores("new", 100 * KIB));
 
     // The disks have become smaller.
     store.quota.as_mut().unwrap().limit_bytes = 0;
     assert!(store.stores("a/2", 256 * KIB) && !store.stores("a/2", 256 * KIB + 1));
-    assert!(store.has_room(write(vec![delete("a/2")]), id(1, 1)));
+    assert!(store.has_capacity(write(vec![delete("a/2")]), id(1, 1)));
 }
 
 #[test]
@@ -105,12 +105,12 @@ fn a_row_counts_for_its_last_team_until_it_ends() {
 }
 
 #[test]
-fn recorded_replies_have_a_share_and_a_refusal_is_not_recorded() {
+fn recorded_replies_have_a_quota_and_a_refusal_is_not_recorded() {
     let mut store = Store::default();
     store.of("a").stores("large", 70 * KIB);
     let step = TransactionOperation::Read { key: key("large") };
     let read = || Command::Transact { request: Transact::always([step.clone()]) };
-    assert!((1..128).all(|counter| store.has_room(read(), id(1, counter))));
+    assert!((1..128).all(|counter| store.has_capacity(read(), id(1, counter))));
     let bytes = store.team_bytes();
     assert!(
         (2 << 20..3 << 20).contains(&bytes),
@@ -120,19 +120,19 @@ fn recorded_replies_have_a_share_and_a_refusal_is_not_recorded() {
     // The disks have become so small that even these are too many.
     store.quota =
         Some(TeamQuota { team: TeamName::new("a"), limit_bytes: 0, least_bytes: 1 << 20 });
-    assert!(!store.has_room(read(), id(2, 1)) && !store.stores("new", 0));
-    assert!(store.has_room(read(), id(1, 1)), "a repeated request gets its reply");
-    assert!(!store.has_room(write(vec![delete("absent")]), id(2, 2)));
+    assert!(!store.has_capacity(read(), id(2, 1)) && !store.stores("new", 0));
+    assert!(store.has_capacity(read(), id(1, 1)), "a repeated request gets its reply");
+    assert!(!store.has_capacity(write(vec![delete("absent")]), id(2, 2)));
     let frees = Transact::always([step.clone(), delete("large").into()]);
-    assert!(store.has_room(Command::Transact { request: frees }, id(2, 3)));
+    assert!(store.has_capacity(Command::Transact { request: frees }, id(2, 3)));
     assert!(store.team_bytes() < bytes - (69 << 10));
-    assert!(store.of("b").has_room(read(), id(3, 1)));
+    assert!(store.of("b").has_capacity(read(), id(3, 1)));
 
     store.now_ms += 2 * DEDUP_WINDOW_AGE.as_millis() as u64;
     store.quota = None;
     store.tick();
     assert_eq!(store.team_bytes(), 0);
-    assert!(store.of("a").has_room(read(), id(2, 1)));
+    assert!(store.of("a").has_capacity(read(), id(2, 1)));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_team_has_at_most_half_of_the_leases_of_teams() {
         store.tables.insert(TableId::Usage, &u64::to_be_bytes(owner), &sums).unwrap();
     }
     store.is_unchecked = true;
-    assert!(!store.has_room(grant(), None) && store.of("b").has_room(grant(), None));
+    assert!(!store.has_capacity(grant(), None) && store.of("b").has_capacity(grant(), None));
     let revoke = Command::LeaseRevoke { request: LeaseRevoke { lease_id: LeaseId(7) } };
-    assert!(store.of("a").has_room(revoke, None) && store.has_room(grant(), None));
+    assert!(store.of("a").has_capacity(revoke, None) && store.has_capacity(grant(), None));
 }

@@ -76,11 +76,11 @@ fn a_lease_without_keys_is_its_owners_alone() {
     assert_eq!(renew(&mut store, 4, others()), renewed);
     store.apply_within(grant(5), own());
     store.apply(grant(6));
-    for (id, stranger) in [(5, others()), (5, under(&["app/x/"])), (6, own()), (6, under(&[""]))] {
+    for (id, outsider) in [(5, others()), (5, under(&["app/x/"])), (6, own()), (6, under(&[""]))] {
         let attach = attach("other/x", id);
-        assert_eq!(refusal(store.apply_within(attach, stranger.clone())), ErrorCode::Forbidden);
-        assert_eq!(renew(&mut store, id, stranger.clone()), Renewal::OutOfReach {});
-        assert_eq!(refusal(store.apply_within(revoke(id), stranger)), ErrorCode::Forbidden);
+        assert_eq!(refusal(store.apply_within(attach, outsider.clone())), ErrorCode::Forbidden);
+        assert_eq!(renew(&mut store, id, outsider.clone()), Renewal::OutOfReach {});
+        assert_eq!(refusal(store.apply_within(revoke(id), outsider)), ErrorCode::Forbidden);
     }
     // Another token with the same rights, or with more.
     for owner in [own(), under(&["app/", "other/"]), None] {

@@ -18,7 +18,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const ATTEMPTS: u32 = 3;
 
 /// The time that a member has for an answer: an equal part of the client's deadline.
-fn patience(deadline: Duration) -> Duration {
+fn max_wait(deadline: Duration) -> Duration {
     (1..=ATTEMPTS)
         .map(|parts| deadline / parts)
         .find(|part| *part <= REQUEST_TIMEOUT)
@@ -47,10 +47,10 @@ impl Attempts {
 
     /// Notes that a member was unreachable. Returns whether another attempt may begin.
     pub fn retry(&mut self) -> bool {
-        let patience = patience(self.deadline);
-        self.waited += self.begun.elapsed().min(patience);
+        let max_wait = max_wait(self.deadline);
+        self.waited += self.begun.elapsed().min(max_wait);
         (self.begun, self.count) = (Instant::now(), self.count + 1);
-        self.count <= ATTEMPTS && self.waited + patience / 2 < self.deadline
+        self.count <= ATTEMPTS && self.waited + max_wait / 2 < self.deadline
     }
 }
 
@@ -93,7 +93,7 @@ impl ClusterBlobs {
     pub async fn open(client: &Client, rights: Rights) -> Result<Self, ApiError> {
         let access = Access::open(client, OpenBlobs { rights }, |opened| opened.ttl_ms).await?;
         let blobs = Blobs::through(client.node(), access.member())
-            .with_timeout(patience(client.deadline()));
+            .with_timeout(max_wait(client.deadline()));
         Ok(Self { blobs, access })
     }
 

@@ -51,7 +51,7 @@ async fn open(
     request: OpenBlobs,
 ) -> Result<Opened, ApiError> {
     let BlobService { site, clients } = &*service;
-    let is_full = |disk| site.room.for_files(disk).spare_bytes() < MAX_PIECE_BYTES as u64;
+    let is_full = |disk| site.disk_quotas.for_files(disk).spare_bytes() < MAX_PIECE_BYTES as u64;
     if site.blob_key.as_ref().is_some_and(BlobKey::is_pending)
         || request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full)
     {

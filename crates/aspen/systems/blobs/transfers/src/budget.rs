@@ -42,7 +42,7 @@ pub enum TransferError {
 pub struct Transfers {
     budget: u32,
     free: Arc<Semaphore>,
-    shares: Mutex<HashMap<Option<IpAddr>, Weak<AddressQuota>>>,
+    quotas: Mutex<HashMap<Option<IpAddr>, Weak<AddressQuota>>>,
     waiting: AtomicUsize,
 }
 
@@ -50,7 +50,7 @@ pub struct Transfers {
 struct AddressQuota {
     free: Arc<Semaphore>,
     /// Only its holder waits for the common memory, so addresses take turns.
-    turn: tokio::sync::Mutex<()>,
+    queue_lock: tokio::sync::Mutex<()>,
 }
 
 /// A client that wants to transfer an object.
@@ -81,24 +81,24 @@ impl Drop for Waiting<'_> {
 impl Transfers {
     /// Shares so much memory.
     pub fn new(budget_mib: u32) -> Self {
-        let (shares, waiting) = Default::default();
+        let (quotas, waiting) = Default::default();
         let free = Arc::new(Semaphore::new(budget_mib as usize));
-        Self { budget: budget_mib, free, shares, waiting }
+        Self { budget: budget_mib, free, quotas, waiting }
     }
 
-    fn share(&self, address: Option<IpAddr>) -> Arc<AddressQuota> {
-        let mut shares = lock(&self.shares);
-        if let Some(share) = shares.get(&address).and_then(Weak::upgrade) {
-            return share;
+    fn quota(&self, address: Option<IpAddr>) -> Arc<AddressQuota> {
+        let mut quotas = lock(&self.quotas);
+        if let Some(quota) = quotas.get(&address).and_then(Weak::upgrade) {
+            return quota;
         }
-        if shares.len() == shares.capacity() {
-            shares.retain(|_, share| share.strong_count() > 0);
+        if quotas.len() == quotas.capacity() {
+            quotas.retain(|_, quota| quota.strong_count() > 0);
         }
         // One address leaves a quarter to the others.
         let free = Arc::new(Semaphore::new(self.budget as usize / 4 * 3));
-        let share = Arc::new(AddressQuota { free, turn: tokio::sync::Mutex::default() });
-        shares.insert(address, Arc::downgrade(&share));
-        share
+        let quota = Arc::new(AddressQuota { free, queue_lock: tokio::sync::Mutex::default() });
+        quotas.insert(address, Arc::downgrade(&quota));
+        quota
     }
 }
 
@@ -120,17 +120,17 @@ impl Transfer {
 
     /// Waits for so much memory.
     pub async fn reserve(self, mib: u32) -> Result<Reservation, TransferError> {
-        let share = self.all.share(self.client.as_ref().map(Client::network));
+        let quota = self.all.quota(self.client.as_ref().map(Client::network));
         let acquire = async {
             self.all.waiting.fetch_add(1, Relaxed);
             let _waiting = Waiting(&self.all.waiting);
-            let own = share.free.clone().acquire_many_owned(mib).await.ok()?;
-            let _turn = share.turn.lock().await;
+            let own = quota.free.clone().acquire_many_owned(mib).await.ok()?;
+            let _guard = quota.queue_lock.lock().await;
             Some([own, self.all.free.clone().acquire_many_owned(mib).await.ok()?])
         };
         let permits = timeout(TRANSFER_TIMEOUT, acquire).await.ok().flatten();
         let permits = permits.ok_or(TransferError::Busy)?;
-        Ok(Reservation { transfer: self, delay: Duration::ZERO, _held: (share, permits) })
+        Ok(Reservation { transfer: self, delay: Duration::ZERO, _held: (quota, permits) })
     }
 }
 

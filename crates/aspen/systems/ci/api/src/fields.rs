@@ -18,7 +18,7 @@ use crate::{FileError, cut};
 #[derive(Clone)]
 pub(crate) struct Field<'f> {
     value: Option<&'f Value>,
-    place: String,
+    location: String,
     errors: &'f RefCell<Vec<FileError>>,
 }
 
@@ -31,15 +31,15 @@ pub(crate) fn is_name(text: &str) -> bool {
 
 impl<'f> Field<'f> {
     pub(crate) fn root(value: &'f Value, errors: &'f RefCell<Vec<FileError>>) -> Self {
-        Self { value: Some(value), place: String::new(), errors }
+        Self { value: Some(value), location: String::new(), errors }
     }
 
     pub(crate) fn report(&self, problem: impl Into<String>) {
         let mut errors = self.errors.borrow_mut();
         if errors.len() < MAX_PIPELINE_ERRORS {
-            let [place, problem] =
-                [self.place.clone(), problem.into()].map(|text| cut(text, MAX_RUN_NOTE_BYTES));
-            errors.push(FileError { place, problem });
+            let [location, problem] =
+                [self.location.clone(), problem.into()].map(|text| cut(text, MAX_RUN_NOTE_BYTES));
+            errors.push(FileError { location, problem });
         }
     }
 
@@ -49,9 +49,9 @@ impl<'f> Field<'f> {
 
     /// A field of this object.
     pub(crate) fn get(&self, name: &str) -> Self {
-        let dot = if self.place.is_empty() { "" } else { "." };
-        let place = format!("{}{dot}{}", self.place, name.escape_debug());
-        Self { value: self.value.and_then(|value| value.get(name)), place, errors: self.errors }
+        let dot = if self.location.is_empty() { "" } else { "." };
+        let location = format!("{}{dot}{}", self.location, name.escape_debug());
+        Self { value: self.value.and_then(|value| value.get(name)), location, errors: self.errors }
     }
 
     pub(crate) fn required(self) -> Self {
@@ -117,7 +117,7 @@ impl<'f> Field<'f> {
         }
         let item = |(index, value)| Self {
             value: Some(value),
-            place: format!("{}[{index}]", self.place),
+            location: format!("{}[{index}]", self.location),
             errors: self.errors,
         };
         all.iter().take(limit).enumerate().map(item).collect()

@@ -52,7 +52,7 @@ struct Stage<'f> {
 impl Pipeline {
     /// Reads a file. Returns its errors, at most 100, unless it is valid.
     pub fn parse(file: &[u8]) -> Result<Self, Vec<FileError>> {
-        let whole = |problem| vec![FileError { place: String::new(), problem }];
+        let whole = |problem| vec![FileError { location: String::new(), problem }];
         if file.len() > MAX_PIPELINE_BYTES {
             return Err(whole("the file has more than 1 MiB; move scripts into files".to_owned()));
         }

@@ -178,7 +178,7 @@ record! {
     /// An error in `.aspen/ci.json`. As text it is `PLACE: PROBLEM`.
     pub struct FileError {
         /// Where it is, such as `stages[0].jobs[1].name`; empty for the whole file.
-        pub place: String [MAX_RUN_NOTE_BYTES],
+        pub location: String [MAX_RUN_NOTE_BYTES],
         /// The mistake, and how to fix it.
         pub problem: String [MAX_RUN_NOTE_BYTES],
     }
@@ -186,10 +186,10 @@ record! {
 
 impl core::fmt::Display for FileError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        if self.place.is_empty() {
+        if self.location.is_empty() {
             f.write_str(&self.problem)
         } else {
-            write!(f, "{}: {}", self.place, self.problem)
+            write!(f, "{}: {}", self.location, self.problem)
         }
     }
 }

@@ -72,7 +72,7 @@ impl Pipelines {
     /// Stores the files of a run's commit as a tar archive.
     pub(crate) async fn store_source(&self, run: &RunSummary) -> ApiResult<(Archive, Hold)> {
         let git = self.forge.open(&run.repo).await?.git;
-        let _turn = self.archiving.acquire().await;
+        let _permit = self.archiving.acquire().await;
         let (sender, pieces) = mpsc::channel(4);
         let commit = run.commit.to_string();
         let send = async move {

@@ -52,7 +52,7 @@ impl Definition {
     /// Stands for a pipeline that the node cannot read.
     pub(crate) fn unreadable(error: &ApiError) -> Self {
         let problem = cut(format!("cannot read the file: {}", error.message), MAX_RUN_NOTE_BYTES);
-        let errors = vec![FileError { place: String::new(), problem }];
+        let errors = vec![FileError { location: String::new(), problem }];
         Self { title: String::new(), file: Bytes::new(), pipeline: Err(errors) }
     }
 }

@@ -46,7 +46,7 @@ pub(crate) enum DedupKey<'k> {
 }
 
 /// The scope that has reached its limit of runs, and its unfinished runs.
-fn full_place(
+fn full_limit(
     of_repo: usize,
     of_cluster: usize,
     is_protected: bool,
@@ -72,9 +72,9 @@ impl NewRun {
             return Some((RunStatus::Blocked, note));
         }
         let own = active.iter().filter(|other| other.repo == id.repo).count();
-        let (place, count) = full_place(own, active.len(), self.is_protected())?;
+        let (location, count) = full_limit(own, active.len(), self.is_protected())?;
         let note = format!(
-            "the {place} has {count} unfinished runs. Start workers or cancel runs, then: {rerun}"
+            "the {location} has {count} unfinished runs. Start workers or cancel runs, then: {rerun}"
         );
         Some((RunStatus::Failed, note))
     }
@@ -182,11 +182,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_runs_leave_room_for_protected_refs() {
-        assert_eq!(full_place(31, 399, false), None);
-        assert_eq!(full_place(32, 32, false), Some(("repository", 32)));
-        assert_eq!(full_place(0, 400, false), Some(("cluster", 400)));
-        assert_eq!(full_place(47, 499, true), None);
-        assert!(full_place(48, 48, true).is_some() && full_place(0, 500, true).is_some());
+    fn other_runs_leave_space_for_protected_refs() {
+        assert_eq!(full_limit(31, 399, false), None);
+        assert_eq!(full_limit(32, 32, false), Some(("repository", 32)));
+        assert_eq!(full_limit(0, 400, false), Some(("cluster", 400)));
+        assert_eq!(full_limit(47, 499, true), None);
+        assert!(full_limit(48, 48, true).is_some() && full_limit(0, 500, true).is_some());
     }
 }

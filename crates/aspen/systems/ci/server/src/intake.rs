@@ -124,7 +124,7 @@ impl Pipelines {
                 && changes_a_path((&self.forge, &git), event, triggers, is_patch).await?;
             Ok(is_wanted.then_some(definition))
         };
-        let _turn = self.handling.acquire().await;
+        let _permit = self.handling.acquire().await;
         let late = |_| unavailable("the leader's copy of the repository is not ready");
         timeout(EVENT_ATTEMPT_TIME, read).await.map_err(late)?
     }

@@ -202,15 +202,15 @@ fn services(status: &ClusterStatus) -> Section {
 }
 
 /// Things of which the caller may see `shown`; nothing if there are none.
-fn section(all: Option<Count>, shown: usize, table: Table, things: &str) -> Section {
+fn section(all: Option<Count>, shown: usize, table: Table, items: &str) -> Section {
     let all = all.filter(|all| all.count > 0)?;
     let has_more = all.has_more || all.count > shown as u64;
     match shown {
         // Only callers with an admin token see names.
-        0 => Some((Table::new(&[&format!("{} {things}", counted(all))]), None)),
+        0 => Some((Table::new(&[&format!("{} {items}", counted(all))]), None)),
         _ => Some((
             table,
-            has_more.then(|| format!("the first {shown} of {} {things}", counted(all))),
+            has_more.then(|| format!("the first {shown} of {} {items}", counted(all))),
         )),
     }
 }

@@ -42,22 +42,22 @@ def fill(cluster):
         cluster.run(*put[:4], "-K", "-", input="next\n".join(uploads))
 
 
-def get(door, path, cookie=""):
+def get(connection, path, cookie=""):
     start = time.monotonic()
-    door.request("GET", path, headers={"Cookie": cookie})
-    response = door.getresponse()
+    connection.request("GET", path, headers={"Cookie": cookie})
+    response = connection.getresponse()
     response.read()
     return response, 1_000 * (time.monotonic() - start)
 
 
 with Cluster() as cluster:
     fill(cluster)
-    door = http.client.HTTPSConnection("127.0.0.1", 7080 + (cluster.leader() + 1) % 3, context=ssl._create_unverified_context())
-    login, _ = get(door, "/" + cluster.cli("console").strip().split("/", 3)[3])
+    connection = http.client.HTTPSConnection("127.0.0.1", 7080 + (cluster.leader() + 1) % 3, context=ssl._create_unverified_context())
+    login, _ = get(connection, "/" + cluster.cli("console").strip().split("/", 3)[3])
     cookie = next(it for it in login.headers.get_all("Set-Cookie") if "session=" in it).split(";")[0]
     medians = []
     for path in PAGES:
-        responses, times = zip(*(get(door, path, cookie) for _ in range(9)))
+        responses, times = zip(*(get(connection, path, cookie) for _ in range(9)))
         print(f"{path:30} HTTP {responses[-1].status}   first {times[0]:7.1f} ms   median {statistics.median(times):7.1f} ms", flush=True)
         assert all(it.status == 200 for it in responses), f"the page {path[1:]} failed"
         medians.append(statistics.median(times))

@@ -41,7 +41,7 @@ class Case(unittest.TestCase):
     def tearDown(self):
         self.assertEqual(self.problems, [])
 
-    def stranger(self, member=1, **options):
+    def outsider(self, member=1, **options):
         """A page of a new browser profile. Its addresses may be paths."""
         context = browser().new_context(base_url=address(member), ignore_https_errors=True, **options)
         self.addCleanup(context.close)
@@ -55,7 +55,7 @@ class Case(unittest.TestCase):
 
     def open(self, path, login=None, member=1, **options):
         """A page for the administrator, or for the holder of a file from `cluster.login`."""
-        page = self.stranger(member, **options)
+        page = self.outsider(member, **options)
         link = self.cli(*(["--ticket", login] if login else []), "console", "--address", address(member))
         self.assertEqual(page.request.get(link.strip(), max_redirects=0).status, 303)
         page.context.clear_cookies(name="aspen-note")

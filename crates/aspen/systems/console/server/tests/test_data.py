@@ -149,7 +149,7 @@ class Secrets(Data):
             self.cli("secret", "put", f"{self.name}/{name}", "password=hunter2")
         token = self.cli("token", "create", self.name, "--capability=admin").strip()
         policy = f'path "secret/data/{self.name}/own" {{ capabilities = ["read"] }}'
-        self.assertTrue(self.stranger().request.put(f"/v1/sys/policy/{self.name}", data={"policy": policy}, headers={"X-Vault-Token": token}).ok)
+        self.assertTrue(self.outsider().request.put(f"/v1/sys/policy/{self.name}", data={"policy": policy}, headers={"X-Vault-Token": token}).ok)
         page = self.open(f"/secrets?path={self.name}/own", self.cluster.login(f"policy:{self.name}"))
         expect(page.locator("main button")).to_have_text(["Reveal"])
         press(page, "Reveal")

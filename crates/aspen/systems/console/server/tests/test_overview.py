@@ -27,7 +27,7 @@ class Overview(Case):
         self.assertNotIn("src=x", reader.content())
         self.assertEqual([page.goto(path).status for path in ("/tables/", "/?last=1y", "/nothing")], [200, 400, 404])
         expect(page.locator("h1")).to_have_text("Not found")
-        self.assertEqual(self.stranger().goto("/").status, 401)
+        self.assertEqual(self.outsider().goto("/").status, 401)
 
     def test_it_works_without_a_majority_and_a_restart_leaves_a_gap(self):
         page = self.open("/")

@@ -9,7 +9,7 @@ from nodes import eventually
 
 class Sessions(Case):
     def test_a_pasted_login_lasts_until_its_token_ends(self):
-        page, login = self.stranger(), self.cluster.login("job:")
+        page, login = self.outsider(), self.cluster.login("job:")
         self.assertEqual(page.goto("/tables?q=job").status, 401)
         self.judge(page, "login")
         for text, shown in ("wrong", "[role=alert]"), (login.read_text().strip(), "table"):
@@ -24,17 +24,17 @@ class Sessions(Case):
         login = self.cluster.login("log-full:")
         page, body = self.open("/logs", login), f"name={self.name}&event=late".encode()
         cookie = "; ".join("{name}={value}".format(**it) for it in page.context.cookies())
-        door = http.client.HTTPSConnection("127.0.0.1", 7081, context=ssl._create_unverified_context())
-        self.addCleanup(door.close)
-        door.request("POST", "/logs/append", headers={"Cookie": cookie, "Origin": address(1), "Content-Length": len(body)})
+        connection = http.client.HTTPSConnection("127.0.0.1", 7081, context=ssl._create_unverified_context())
+        self.addCleanup(connection.close)
+        connection.request("POST", "/logs/append", headers={"Cookie": cookie, "Origin": address(1), "Content-Length": len(body)})
         self.cli("token", "revoke", login.name, "--yes")
         eventually(lambda: page.reload().status == 401)
-        door.send(body)
-        self.assertEqual(door.getresponse().status, 401)
+        connection.send(body)
+        self.assertEqual(connection.getresponse().status, 401)
 
     def test_a_link_works_once(self):
         link = self.cli("console").strip()
-        self.assertEqual([self.stranger().request.get(link, max_redirects=0).status for _ in range(2)], [303, 401])
+        self.assertEqual([self.outsider().request.get(link, max_redirects=0).status for _ in range(2)], [303, 401])
 
     def test_a_cookie_counts_only_in_the_console_and_until_the_logout(self):
         page = self.open("/tables")

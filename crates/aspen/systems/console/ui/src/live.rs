@@ -32,9 +32,9 @@ impl Slot {
         let team = format!("{} {:?}", person.is_admin(), person.team());
         let mut streams = lock(&STREAMS);
         let own = streams.get(&team).copied().unwrap_or(0);
-        let has_room = own < MAX_TEAM_LIVE_PAGES
+        let has_capacity = own < MAX_TEAM_LIVE_PAGES
             && (person.is_admin() || streams.values().sum::<usize>() < MAX_LIVE_PAGES);
-        has_room.then(|| {
+        has_capacity.then(|| {
             streams.insert(team.clone(), own + 1);
             Self(team)
         })

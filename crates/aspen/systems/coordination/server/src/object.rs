@@ -59,7 +59,7 @@ pub(crate) struct Object<S, M: Machine> {
     /// Who pays for the last transaction.
     payer: Payer,
     /// The last refusal of a team's data.
-    full_share: Option<QuotaExceeded>,
+    full_quota: Option<QuotaExceeded>,
 }
 
 /// Where an answer comes from.
@@ -86,7 +86,7 @@ struct Outcome<M: Machine> {
 
 impl<M: Machine> Outcome<M> {
     /// Whether one transaction has space for a further operation.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.answers.len() < MAX_GROUPED_OPERATIONS
             && self.rows.len() < MAX_GROUPED_ROWS
             && self.new_bytes < MAX_GROUPED_BYTES
@@ -117,7 +117,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             looked_ms,
             has_more,
             payer: Payer::default(),
-            full_share: None,
+            full_quota: None,
         }
     }
 
@@ -278,7 +278,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             let done_before = outcome.answers.len();
             for (at, asked_for) in self.waiting.iter().enumerate() {
                 is_closed |= !is_done[at] && !self.payer.covers(asked_for);
-                if is_done[at] || is_closed || !outcome.has_room() {
+                if is_done[at] || is_closed || !outcome.has_capacity() {
                     continue;
                 }
                 let known = asked_for.id.map(asked);
@@ -301,12 +301,12 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             }
         }
         for (at, asked) in self.waiting.iter().enumerate() {
-            if !is_done[at] && asked.until_ms <= now_ms && !is_closed && outcome.has_room() {
+            if !is_done[at] && asked.until_ms <= now_ms && !is_closed && outcome.has_capacity() {
                 let answer = machine.refuse(&asked.operation, now_ms);
                 outcome.answers.push((at, answer, Source::Refused));
             }
         }
-        self.has_more = is_closed || !outcome.has_room();
+        self.has_more = is_closed || !outcome.has_capacity();
         outcome
     }
 
@@ -358,7 +358,8 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         let mut answers = answers.into_iter().peekable();
         let waiting = std::mem::take(&mut self.waiting);
         for (at, asked_for) in waiting.into_iter().enumerate() {
-            let Some((_, mut answer, source)) = answers.next_if(|(place, ..)| *place == at) else {
+            let Some((_, mut answer, source)) = answers.next_if(|(position, ..)| *position == at)
+            else {
                 self.waiting.push_back(asked_for);
                 continue;
             };

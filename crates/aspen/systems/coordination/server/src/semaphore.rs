@@ -54,7 +54,7 @@ impl Semaphore {
     }
 
     /// Whether a holder can have so many permits of the capacity now.
-    fn has_room(&self, holder: &str, (permits, capacity): (u64, u64), moment: Moment) -> bool {
+    fn has_capacity(&self, holder: &str, (permits, capacity): (u64, u64), moment: Moment) -> bool {
         let (own, others): (Vec<&Permits>, Vec<_>) =
             self.holders(moment.now_ms).partition(|permits| permits.holder == holder);
         let taken: u64 = others.iter().map(|permits| permits.count).sum();
@@ -96,7 +96,7 @@ impl Machine for Semaphore {
                 if is_held && self.capacity != *capacity {
                     return Some(self.result(false, now_ms));
                 }
-                if !self.has_room(holder, (*permits, *capacity), moment) {
+                if !self.has_capacity(holder, (*permits, *capacity), moment) {
                     return None;
                 }
                 self.capacity = *capacity;

@@ -159,11 +159,11 @@ impl Names {
     }
 
     fn edit(&mut self, name: &Domain, change: impl FnOnce(&mut Name)) {
-        let place = from_right(name.as_str());
-        let known = self.0.entry(place.clone()).or_default();
+        let location = from_right(name.as_str());
+        let known = self.0.entry(location.clone()).or_default();
         change(known);
         if known.is_empty() {
-            self.0.remove(&place);
+            self.0.remove(&location);
         }
     }
 
@@ -175,7 +175,7 @@ impl Names {
     }
 
     /// Finds a name, or the wildcard that stands for it. `None` if it is not for this server to answer.
-    fn place<'n, 'd>(&'n self, name: &'d str) -> Option<ServedName<'n, 'd>> {
+    fn location<'n, 'd>(&'n self, name: &'d str) -> Option<ServedName<'n, 'd>> {
         let key = from_right(name);
         // A name above this one is as long as its key, with which this key begins.
         let above = || successors(Some(&key[..]), |key| Some(key.rsplit_once('.')?.0));
@@ -234,30 +234,33 @@ impl Names {
         let mut name = name.clone();
         let mut records = Vec::new();
         for _ in 0..=MAX_DNS_ALIASES {
-            let Some(place) = self.place(name.as_str()) else {
+            let Some(location) = self.location(name.as_str()) else {
                 return Answer { records, end: End::Foreign(name) };
             };
-            if wanted == Wanted::Type(RecordType::Soa) && place.zone == name.as_str() {
-                return Answer { records, end: End::Zone(self.authority(place.zone)) };
+            if wanted == Wanted::Type(RecordType::Soa) && location.zone == name.as_str() {
+                return Answer { records, end: End::Zone(self.authority(location.zone)) };
             }
-            let set = |record_type| place.name.and_then(|found| found.sets.get(&record_type));
+            let set = |record_type| location.name.and_then(|found| found.sets.get(&record_type));
             // The data of a zone is no answer without the zone's serial number.
             let is_plain = |set: &&Arc<RecordSet>| set.data.record_type() != RecordType::Soa;
             let alias = set(RecordType::Cname);
             let set = match wanted {
                 Wanted::Type(record_type) => set(record_type),
-                Wanted::Any => place.name.and_then(|found| found.sets.values().find(is_plain)),
+                Wanted::Any => location.name.and_then(|found| found.sets.values().find(is_plain)),
                 Wanted::Other => None,
             };
             let wants_server = wanted == Wanted::Type(RecordType::Ns) && set.or(alias).is_none();
             let server = wants_server.then(|| self.name_server(name.as_str())).flatten();
             let Some(found) = set.or(alias).or(server.as_ref()) else {
-                let authority = self.authority(place.zone);
-                let end =
-                    if place.is_missing { End::NoName(authority) } else { End::NoData(authority) };
+                let authority = self.authority(location.zone);
+                let end = if location.is_missing {
+                    End::NoName(authority)
+                } else {
+                    End::NoData(authority)
+                };
                 return Answer { records, end };
             };
-            let ttl_seconds = found.ttl_seconds.unwrap_or(place.ttl_seconds);
+            let ttl_seconds = found.ttl_seconds.unwrap_or(location.ttl_seconds);
             records.push(Found { name, ttl_seconds, set: found.clone() });
             match &found.data {
                 RecordData::Cname(target) if set.is_none() => match target.parse() {

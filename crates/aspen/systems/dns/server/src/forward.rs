@@ -64,7 +64,7 @@ impl FromStr for Resolvers {
 /// Sends queries for foreign names to resolvers.
 pub(crate) struct Forwarder {
     resolvers: Resolvers,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 /// Whether an address is on this machine or in a private network.
@@ -81,7 +81,7 @@ pub(crate) fn is_private(ip: IpAddr) -> bool {
 
 impl Forwarder {
     pub(crate) fn new(resolvers: Resolvers) -> Self {
-        Self { resolvers, places: Semaphore::new(MAX_DNS_FORWARDED) }
+        Self { resolvers, permits: Semaphore::new(MAX_DNS_FORWARDED) }
     }
 
     /// Whether one of the resolvers has this address.
@@ -116,7 +116,7 @@ impl Forwarder {
         query: Query,
         transport: Transport,
     ) -> Option<Vec<u8>> {
-        let _place = self.places.try_acquire().ok()?;
+        let _permit = self.permits.try_acquire().ok()?;
         let id = OsRng.next_u32() as u16;
         let mut message = Message::new(id, MessageType::Query, OpCode::Query);
         message.metadata.recursion_desired = true;

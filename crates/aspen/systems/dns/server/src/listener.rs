@@ -51,9 +51,9 @@ impl Listener for DnsListener {
         tasks.spawn(async move { following.mirror.follow(&store).await });
         if let Some(udp) = udp {
             let readers = std::thread::available_parallelism().map_or(1, usize::from);
-            let places = Arc::new(Semaphore::new(MAX_DNS_WAITING));
+            let permits = Arc::new(Semaphore::new(MAX_DNS_WAITING));
             for _ in 0..readers.min(MAX_READERS) {
-                tasks.spawn(serve_udp(udp.clone(), responder.clone(), places.clone()));
+                tasks.spawn(serve_udp(udp.clone(), responder.clone(), permits.clone()));
             }
         }
         let mut connections = JoinSet::new();
@@ -75,7 +75,7 @@ impl Listener for DnsListener {
 }
 
 /// Answers packets. Never returns.
-async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semaphore>) {
+async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, permits: Arc<Semaphore>) {
     let mut batch = Batch::new();
     loop {
         if let Err(error) = batch.receive(&udp).await {
@@ -87,14 +87,14 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
                 Immediate::Answer(Some(answer)) => udp.send(&answer, client).await,
                 Immediate::Answer(None) => {}
                 Immediate::Later(question) => {
-                    let Ok(place) = places.clone().try_acquire_owned() else {
+                    let Ok(permit) = permits.clone().try_acquire_owned() else {
                         count(&responder.counts.dropped);
                         continue;
                     };
                     let udp = udp.clone();
                     let responder = responder.clone();
                     net_task::spawn(async move {
-                        let _place = place;
+                        let _permit = permit;
                         let answer = responder.answer(question, client.addr, Transport::Udp).await;
                         if let Some(answer) = answer {
                             udp.send(&answer, client).await;
@@ -109,11 +109,11 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
 /// Answers the queries of a connection, one after the other, until its client or the listener ends it.
 async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: Stop) {
     // DNS has no credentials, so each client stays an unauthenticated client.
-    let stranger = connection.client().clone();
-    let client = stranger.peer();
+    let unproven = connection.client().clone();
+    let client = unproven.peer();
     let mut connection = connection.stream;
     let mut buffer = vec![0; MAX_DNS_QUERY_BYTES];
-    while !stranger.is_spent() {
+    while !unproven.is_spent() {
         let len = tokio::select! {
             len = connection.read_u16() => len,
             () = stop.requested() => return,
@@ -129,7 +129,7 @@ async fn serve_tcp(connection: Connection, responder: Arc<Responder>, mut stop: 
         };
         let Some(answer) = answer else { return };
         let Ok(len) = u16::try_from(answer.len()) else { return };
-        stranger.charge(2 * answer.len());
+        unproven.charge(2 * answer.len());
         let packet = [&len.to_be_bytes(), &answer[..]].concat();
         if connection.write_all(&packet).await.is_err() || connection.flush().await.is_err() {
             return;

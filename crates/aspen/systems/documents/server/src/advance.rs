@@ -72,8 +72,9 @@ pub(crate) fn advance(
             format!("a document has at most {MAX_HEADS} concurrent changes. Any edit joins them");
         return Err(ApiError::new(ErrorCode::TooLarge, text));
     }
-    let room = (2 * row.about.bytes as usize + MAX_INLINE_SEGMENT_BYTES).min(MAX_DOCUMENT_BYTES);
-    let is_large = row.about.bytes as usize + segment.len() > room;
+    let remaining =
+        (2 * row.about.bytes as usize + MAX_INLINE_SEGMENT_BYTES).min(MAX_DOCUMENT_BYTES);
+    let is_large = row.about.bytes as usize + segment.len() > remaining;
     if before.is_empty() || is_large || row.next - row.first >= MAX_SEGMENTS {
         (segment, row.first, row.about.bytes) = (snapshot(doc)?, row.next, 0);
     }

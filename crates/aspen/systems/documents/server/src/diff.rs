@@ -129,11 +129,11 @@ fn gaps((a, b): &Hunk, matches: Matches) -> Vec<Hunk> {
 /// A longest common subsequence of the items that occur once on each side.
 fn anchors((old, new): (&[usize], &[usize])) -> Matches {
     let [in_old, in_new] = [old, new].map(|side| {
-        let mut places = HashMap::new();
-        for (place, item) in side.iter().enumerate() {
-            places.entry(item).and_modify(|it| *it = None).or_insert(Some(place));
+        let mut positions = HashMap::new();
+        for (position, item) in side.iter().enumerate() {
+            positions.entry(item).and_modify(|it| *it = None).or_insert(Some(position));
         }
-        places
+        positions
     });
     let mut tails = Matches::new();
     let mut previous = HashMap::new();

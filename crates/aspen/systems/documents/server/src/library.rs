@@ -149,11 +149,11 @@ impl Library {
         consistency: Consistency,
         read: impl FnOnce(&mut Loaded) -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let mut place = slot.loaded.lock().await;
-        let mut loaded = self.refresh(slot, place.take(), consistency).await?;
+        let mut cached = slot.loaded.lock().await;
+        let mut loaded = self.refresh(slot, cached.take(), consistency).await?;
         let team = loaded.row.team.clone();
         let (result, loaded) = self.compute(&team, move || Ok((read(&mut loaded), loaded))).await?;
-        *place = Some(loaded);
+        *cached = Some(loaded);
         result
     }
 
@@ -234,9 +234,9 @@ impl Library {
         }
         let mut slots = self.all_slots();
         slots.sort_by_cached_key(|slot| Some(slot.loaded.try_lock().ok()?.as_ref()?.used_at));
-        for mut place in slots.iter().filter_map(|slot| slot.loaded.try_lock().ok()) {
+        for mut cached in slots.iter().filter_map(|slot| slot.loaded.try_lock().ok()) {
             let is_full = self.memory.used() + ample > MAX_LOADED_MEMORY;
-            place.take_if(|loaded| is_full || loaded.row.team.as_deref() == charge.team());
+            cached.take_if(|loaded| is_full || loaded.row.team.as_deref() == charge.team());
             if charge.resize(ample).is_ok() {
                 break;
             }
@@ -251,9 +251,9 @@ impl Library {
     pub(crate) async fn unload_idle(self: Arc<Self>) {
         loop {
             sleep(DOCUMENT_IDLE_TIME / 4).await;
-            for mut place in self.all_slots().iter().filter_map(|slot| slot.loaded.try_lock().ok())
+            for mut cached in self.all_slots().iter().filter_map(|slot| slot.loaded.try_lock().ok())
             {
-                place.take_if(|loaded| loaded.used_at.elapsed() >= DOCUMENT_IDLE_TIME);
+                cached.take_if(|loaded| loaded.used_at.elapsed() >= DOCUMENT_IDLE_TIME);
             }
             forget_unused(&mut lock(&self.slots));
         }

@@ -203,10 +203,10 @@ async fn history(
 ) -> ApiResult<DocumentHistory> {
     let read = move |loaded: &mut Loaded| {
         let all = loaded.doc.get_changes_meta(&[]);
-        let place = |id: ChangeId| {
+        let position = |id: ChangeId| {
             all.iter().position(|it| it.hash.0 == id.0).ok_or_else(|| unknown_change(id))
         };
-        let end = request.before.map_or(Ok(all.len()), place)?;
+        let end = request.before.map_or(Ok(all.len()), position)?;
         let changes: Vec<_> = all[..end].iter().rev().take(MAX_LISTED).map(describe).collect();
         Ok(DocumentHistory {
             before: changes.last().filter(|_| end > MAX_LISTED).map(|it| it.id),
@@ -236,8 +236,8 @@ async fn remove(
     let name = &request.name;
     let slot = library.slot(&request.name)?;
     // Without the lock, busy editors would win each race for the row.
-    let mut place = slot.loaded.lock().await;
-    *place = None;
+    let mut position = slot.loaded.lock().await;
+    *position = None;
     let update = library.site.update(caller.request_id, |txn| async move {
         let row = txn.get(&DOCUMENTS, name).await?.ok_or_else(|| not_found(name))?;
         txn.delete(&DOCUMENTS, name);

@@ -41,7 +41,7 @@ pub(crate) fn validate(doc: &Automerge, new: &[Chunk], operations: u64) -> Resul
     }
     let mut last = HashMap::new();
     let mut needs = Vec::new();
-    for (place, change) in changes.iter().enumerate() {
+    for (position, change) in changes.iter().enumerate() {
         let actor = change.actor.to_bytes();
         let previous = last.insert(actor, change.max_op).unwrap_or(0);
         let Some(chunk) = new.get(&change.hash) else { continue };
@@ -56,7 +56,7 @@ pub(crate) fn validate(doc: &Automerge, new: &[Chunk], operations: u64) -> Resul
         references.insert(actor, previous);
         for (actor, counter) in references {
             let recent = actors.get(actor).filter(|(_, first)| counter >= *first);
-            needs.extend(recent.map(|&(actor, _)| Need { actor, counter, place }));
+            needs.extend(recent.map(|&(actor, _)| Need { actor, counter, position }));
         }
     }
     let authors: Vec<_> = changes.iter().map(|it| actors[it.actor.to_bytes()].0).collect();
@@ -67,7 +67,7 @@ pub(crate) fn validate(doc: &Automerge, new: &[Chunk], operations: u64) -> Resul
 struct Need {
     actor: usize,
     counter: u64,
-    place: usize,
+    position: usize,
 }
 
 fn check_needs(
@@ -75,25 +75,25 @@ fn check_needs(
     authors: &[usize],
     mut needs: Vec<Need>,
 ) -> Result<(), ApiError> {
-    let places: HashMap<_, _> = changes.iter().map(|it| it.hash).zip(0..).collect();
+    let positions: HashMap<_, _> = changes.iter().map(|it| it.hash).zip(0..).collect();
     let parents: Vec<Vec<usize>> = changes
         .iter()
-        .map(|it| it.deps.iter().filter_map(|hash| places.get(hash).copied()).collect())
+        .map(|it| it.deps.iter().filter_map(|hash| positions.get(hash).copied()).collect())
         .collect();
     needs.sort_unstable_by_key(|need| need.actor);
     for needs in needs.chunk_by(|a, b| a.actor / CLOCK_WIDTH == b.actor / CLOCK_WIDTH) {
         let mut clocks = vec![[0; CLOCK_WIDTH]; changes.len()];
-        for (place, parents) in parents.iter().enumerate() {
+        for (position, parents) in parents.iter().enumerate() {
             for &parent in parents {
                 let mut seen = clocks[parent];
                 if authors[parent] / CLOCK_WIDTH == needs[0].actor / CLOCK_WIDTH {
                     seen[authors[parent] % CLOCK_WIDTH] = changes[parent].max_op;
                 }
-                clocks[place].iter_mut().zip(seen).for_each(|(own, seen)| *own = seen.max(*own));
+                clocks[position].iter_mut().zip(seen).for_each(|(own, seen)| *own = seen.max(*own));
             }
         }
         require(
-            needs.iter().all(|it| clocks[it.place][it.actor % CLOCK_WIDTH] >= it.counter),
+            needs.iter().all(|it| clocks[it.position][it.actor % CLOCK_WIDTH] >= it.counter),
             "a change builds on an operation outside its dependencies",
         )?;
     }

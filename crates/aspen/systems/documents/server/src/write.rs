@@ -177,19 +177,19 @@ impl Library {
         self.store(request, row, segment, prepare).await
     }
 
-    /// Edits a document and stores the result. `place` is the locked content of the slot.
+    /// Edits a document and stores the result. `cached` is the locked content of the slot.
     pub(crate) async fn change(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
-        place: &mut Option<Box<Loaded>>,
+        cached: &mut Option<Box<Loaded>>,
         request: Option<RequestId>,
         edit: Edit,
     ) -> Result<Document, ApiError> {
-        let mut loaded = self.refresh(slot, place.take(), Linearizable).await?;
+        let mut loaded = self.refresh(slot, cached.take(), Linearizable).await?;
         let DocumentRow { team, first, next, .. } = loaded.row.clone();
         let work = move || Ok((advance(&mut loaded.doc, &mut loaded.row, edit)?, loaded));
         let (segment, mut loaded) = self.compute(&team, work).await?;
-        let Some(segment) = segment else { return Ok(place.insert(loaded).row.about.clone()) };
+        let Some(segment) = segment else { return Ok(cached.insert(loaded).row.about.clone()) };
         self.reserve(&mut loaded.charge, loaded.row.size.memory())?;
         loaded.row.about.updated_at_ms = self.site.member.wall().0;
         let about = self.store_loaded(request, &loaded, first, (next, segment)).await?;
@@ -198,7 +198,7 @@ impl Library {
             if (loaded.row.next - loaded.row.first).is_multiple_of(COMPACTION_SEGMENTS) {
                 self.compact_later(slot.clone());
             }
-            *place = Some(loaded);
+            *cached = Some(loaded);
         }
         Ok(about)
     }
@@ -217,15 +217,15 @@ impl Library {
             merges.len() == 1
         };
         if is_first {
-            let place = &mut *slot.loaded.lock().await;
+            let cached = &mut *slot.loaded.lock().await;
             let group = core::mem::take(&mut *lock(&slot.merges));
-            let result = self.change(slot, place, None, merge_all(&group)).await;
+            let result = self.change(slot, cached, None, merge_all(&group)).await;
             // One bad import must not fail the others.
             let is_mixed =
                 group.len() > 1 && result.as_ref().is_err_and(|error| !error.code.is_retryable());
             for merge in group {
                 let result = if is_mixed {
-                    self.change(slot, place, None, merge_all(core::slice::from_ref(&merge))).await
+                    self.change(slot, cached, None, merge_all(core::slice::from_ref(&merge))).await
                 } else {
                     result.clone()
                 };
@@ -251,14 +251,14 @@ impl Library {
         let mut charge = self.memory.empty(old.team.as_deref());
         self.reserve(&mut charge, old.size.memory())?;
         let bytes = self.compute(&old.team, move || snapshot(&copy)).await?;
-        let mut place = slot.loaded.lock().await;
-        let mut loaded = self.refresh(slot, place.take(), Linearizable).await?;
+        let mut cached = slot.loaded.lock().await;
+        let mut loaded = self.refresh(slot, cached.take(), Linearizable).await?;
         if loaded.row.first == old.first {
             loaded.row.first = old.next - 1;
             loaded.row.about.bytes = loaded.row.about.bytes - old.about.bytes + bytes.len() as u64;
             self.store_loaded(None, &loaded, old.first, (old.next - 1, bytes)).await?;
         }
-        *place = Some(loaded);
+        *cached = Some(loaded);
         Ok(())
     }
 }

@@ -92,7 +92,7 @@ pub(crate) async fn alarm(
         _ => return Err(Status::unimplemented("aspen cluster health")),
     }
     let state = session.ask(&GetClusterState {}).await?;
-    let full = state.nodes.iter().filter(|node| node.lacks_room);
+    let full = state.nodes.iter().filter(|node| node.is_disk_full);
     let alarms = full
         .map(|node| AlarmMember { member_id: node.node_id.0, alarm: AlarmType::NoSpace as i32 })
         .collect();

@@ -28,7 +28,11 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 /// The body of an answer.
 pub(crate) enum Body {
     /// A complete answer, with the memory permits that it holds.
-    Whole { data: Option<Bytes>, trailers: Option<HeaderMap>, _room: Option<OwnedSemaphorePermit> },
+    Whole {
+        data: Option<Bytes>,
+        trailers: Option<HeaderMap>,
+        _memory_permit: Option<OwnedSemaphorePermit>,
+    },
     /// Parts from a task. The task ends with the body.
     Stream { format: Format, parts: mpsc::Receiver<Result<Bytes, Status>>, task: JoinHandle<()> },
     /// A stream after its end.
@@ -146,33 +150,38 @@ fn response(kind: HeaderValue, body: Body) -> Response<Body> {
     response
 }
 
-/// An answer in one piece. `room` are the memory permits that it holds.
+/// An answer in one piece. `memory_permit` are the memory permits that it holds.
 pub(crate) fn whole(
     format: Format,
     answer: Result<Bytes, Status>,
-    room: Option<OwnedSemaphorePermit>,
+    memory_permit: Option<OwnedSemaphorePermit>,
 ) -> Response<Body> {
     match (format, answer) {
         (Format::Grpc, Ok(data)) => {
-            let body =
-                Body::Whole { data: Some(data), trailers: Some(trailers(None)), _room: room };
+            let body = Body::Whole {
+                data: Some(data),
+                trailers: Some(trailers(None)),
+                _memory_permit: memory_permit,
+            };
             response(GRPC, body)
         }
         (Format::Grpc, Err(status)) => {
-            let body = Body::Whole { data: None, trailers: None, _room: None };
+            let body = Body::Whole { data: None, trailers: None, _memory_permit: None };
             let mut response = response(GRPC, body);
             response.headers_mut().extend(trailers(Some(&status)));
             response
         }
-        (Format::Json, Ok(data)) => {
-            response(JSON, Body::Whole { data: Some(data), trailers: None, _room: room })
-        }
+        (Format::Json, Ok(data)) => response(
+            JSON,
+            Body::Whole { data: Some(data), trailers: None, _memory_permit: memory_permit },
+        ),
         (Format::Json, Err(status)) => {
             let message = &*status.message;
             let code = status.code as i32;
             let text = serde_json::to_vec(&Refusal { error: message, code, message });
             let data = text.ok().map(Bytes::from);
-            let mut response = response(JSON, Body::Whole { data, trailers: None, _room: None });
+            let mut response =
+                response(JSON, Body::Whole { data, trailers: None, _memory_permit: None });
             *response.status_mut() = http_status(&status);
             response
         }
@@ -184,7 +193,7 @@ pub(crate) fn page(status: StatusCode, text: impl Into<Bytes>) -> Response<Body>
     let data = Some(text.into());
     let is_json = data.as_ref().is_some_and(|text| text.starts_with(b"{"));
     let kind = if is_json { JSON } else { TEXT };
-    let mut response = response(kind, Body::Whole { data, trailers: None, _room: None });
+    let mut response = response(kind, Body::Whole { data, trailers: None, _memory_permit: None });
     *response.status_mut() = status;
     response
 }

@@ -43,7 +43,7 @@ pub(crate) struct Node {
     /// One permit for each KiB of large answers and of incomplete messages.
     pub(crate) memory: Arc<Semaphore>,
     /// Held by the one read that waits for memory.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) range_lock: tokio::sync::Mutex<()>,
     /// One permit for each answer that is sent page by page.
     pub(crate) long_answers: Arc<Semaphore>,
     stop: Stop,
@@ -58,7 +58,7 @@ pub(crate) struct Session {
     /// Whether a stream ends if there is no leader.
     pub(crate) needs_leader: bool,
     /// Memory permits for a large answer. They are free again after the answer is sent.
-    room: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
+    memory_permit: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
 }
 
 impl Node {
@@ -71,7 +71,7 @@ impl Node {
             term: Mutex::new(None),
             can_read: Mutex::new(None),
             memory: Arc::new(Semaphore::new(MAX_ETCD_MEMORY_KIB)),
-            turn: tokio::sync::Mutex::default(),
+            range_lock: tokio::sync::Mutex::default(),
             long_answers: Arc::new(Semaphore::new(MAX_ETCD_LONG_ANSWERS)),
             stop,
         }
@@ -158,7 +158,7 @@ impl Node {
 impl Session {
     pub(crate) fn new(node: Arc<Node>, token: Option<Bytes>, needs_leader: bool) -> Self {
         let token = token.filter(|_| node.tokens != TokenPolicy::Ignored);
-        Self { node, token, needs_leader, room: Arc::default() }
+        Self { node, token, needs_leader, memory_permit: Arc::default() }
     }
 
     /// Whether the caller has shown no token where the node requires tokens.
@@ -217,27 +217,29 @@ impl Session {
 
     /// Reserves memory for more bytes of the answer. The error says whether a retry can succeed.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), Status> {
-        let mut room = lock(&self.room);
-        if bytes < SMALL_ANSWER && room.is_none() {
+        let mut memory_permit = lock(&self.memory_permit);
+        if bytes < SMALL_ANSWER && memory_permit.is_none() {
             return Ok(());
         }
         let kib = bytes.div_ceil(1 << 10);
-        if kib + room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) > MAX_ETCD_MEMORY_KIB {
+        if kib + memory_permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+            > MAX_ETCD_MEMORY_KIB
+        {
             return Err(Status::ANSWER_TOO_LARGE);
         }
         let kib = u32::try_from(kib).unwrap_or(u32::MAX);
         let more = self.node.memory.clone().try_acquire_many_owned(kib);
         let more = more.map_err(|_| Status::TOO_MANY_REQUESTS)?;
-        match room.as_mut() {
-            Some(room) => room.merge(more),
-            None => *room = Some(more),
+        match memory_permit.as_mut() {
+            Some(memory_permit) => memory_permit.merge(more),
+            None => *memory_permit = Some(more),
         }
         Ok(())
     }
 
     /// The memory permits for the answer.
     pub(crate) fn take_permits(&self) -> Option<OwnedSemaphorePermit> {
-        lock(&self.room).take()
+        lock(&self.memory_permit).take()
     }
 }
 

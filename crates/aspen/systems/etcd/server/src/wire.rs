@@ -141,7 +141,7 @@ pub(crate) struct Messages<M> {
     /// Permits for each KiB of incomplete messages. Unauthenticated clients have none.
     memory: Option<Arc<Semaphore>>,
     /// Memory permits for an incomplete message.
-    room: Option<OwnedSemaphorePermit>,
+    memory_permit: Option<OwnedSemaphorePermit>,
     /// When the next message must be complete. Between two messages a client may be silent for long.
     due: Option<Instant>,
     of: PhantomData<fn() -> M>,
@@ -158,23 +158,23 @@ impl<M: Message> Messages<M> {
         let received = BytesMut::new();
         let is_end = false;
         let scan = Scan::default();
-        let room = None;
+        let memory_permit = None;
         let due = None;
         let of = PhantomData;
-        Self { body, format, check, received, is_end, scan, max, memory, room, due, of }
+        Self { body, format, check, received, is_end, scan, max, memory, memory_permit, due, of }
     }
 
     /// Reserves memory for an incomplete message. Most messages arrive in one piece and need no permits.
     fn hold(&mut self) -> Result<(), Status> {
         let Some(memory) = &self.memory else { return Ok(()) };
         let wanted = self.received.len().div_ceil(1 << 10);
-        let held = self.room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let held = self.memory_permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let Some(more) = wanted.checked_sub(held).filter(|more| *more > 0) else { return Ok(()) };
         let more = memory.clone().try_acquire_many_owned(more as u32);
         let more = more.map_err(|_| Status::TOO_MANY_REQUESTS)?;
-        match &mut self.room {
-            Some(room) => room.merge(more),
-            None => self.room = Some(more),
+        match &mut self.memory_permit {
+            Some(memory_permit) => memory_permit.merge(more),
+            None => self.memory_permit = Some(more),
         }
         Ok(())
     }
@@ -214,7 +214,7 @@ impl<M: Message> Messages<M> {
     pub(crate) async fn next(&mut self) -> Result<Option<M>, Status> {
         loop {
             if let Some(message) = self.split()? {
-                (self.room, self.due) = (None, None);
+                (self.memory_permit, self.due) = (None, None);
                 if self.received.is_empty() {
                     self.received = BytesMut::new();
                 }

@@ -53,7 +53,8 @@ impl Scratch {
         let scratch = Self::new(site)?;
         let mut answer = link.stream(question).await?;
         let mut file = tokio::fs::File::from_std(scratch.open()?);
-        let mut account = site.room.account(team::current().as_ref().map_or("", |it| it.as_str()));
+        let mut account =
+            site.disk_quotas.account(team::current().as_ref().map_or("", |it| it.as_str()));
         let mut bytes = 0;
         while let Some(chunk) = answer.next().await? {
             bytes += chunk.len() as u64;

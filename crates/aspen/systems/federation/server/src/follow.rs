@@ -137,14 +137,14 @@ impl Follower {
             items: of_kind(ItemKind::Keys),
         });
         let id = SourceId { name: &self.source.key, since: self.source.created.0 };
-        let things = items::follow(&self.site, &link, id, &self.progress);
+        let following_items = items::follow(&self.site, &link, id, &self.progress);
         // As a team, a source cannot fill the disks.
         let team = self
             .site
-            .room
+            .disk_quotas
             .has_quotas()
             .then(|| TeamName::new(&format!("cluster:{}", self.source.key)));
-        let copies = team::scope(team, Box::pin(async { tokio::try_join!(keys, things) }));
+        let copies = team::scope(team, Box::pin(async { tokio::try_join!(keys, following_items) }));
         tokio::try_join!(self.watch_permit(), copies, self.greet(&link, welcome), link.silence())
             .map(drop)
     }

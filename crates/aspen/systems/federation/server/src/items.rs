@@ -122,13 +122,13 @@ pub(crate) async fn follow(
             return Err(forbidden("the source answers about other things than it was asked for"));
         }
         let here = versions(site, &items, None).await?.revisions;
-        for (place, item) in items.iter().enumerate() {
-            let remote = known.revisions[place];
-            let local = here[place];
-            if attempts[place].as_ref().is_some_and(|last| !last.is_due(remote, local)) {
+        for (position, item) in items.iter().enumerate() {
+            let remote = known.revisions[position];
+            let local = here[position];
+            if attempts[position].as_ref().is_some_and(|last| !last.is_due(remote, local)) {
                 continue;
             }
-            if attempts[place].as_ref().is_none_or(|last| last.remote != remote) {
+            if attempts[position].as_ref().is_none_or(|last| last.remote != remote) {
                 progress.set_items(SourceState::CatchingUp);
             }
             let outcome = match (remote, local) {
@@ -138,7 +138,7 @@ pub(crate) async fn follow(
                 }
                 (None, None) => Ok(Vec::new()),
             };
-            attempts[place] =
+            attempts[position] =
                 Some(Attempt { remote, local, failed_at: outcome.is_err().then(Instant::now) });
             progress.set_outcome(item, outcome);
         }

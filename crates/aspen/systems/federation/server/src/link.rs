@@ -129,7 +129,7 @@ impl Link {
         let socket = Arc::new(bind(key, &invitation.contact)?);
         let members = &invitation.contact.members;
         let mut attempts = FuturesUnordered::new();
-        for (place, member) in (0..).zip(members) {
+        for (position, member) in (0..).zip(members) {
             let id = member.entity_id.node_id();
             let link = Self {
                 socket: socket.clone(),
@@ -138,7 +138,7 @@ impl Link {
                 peer: id,
             };
             attempts.push(async move {
-                sleep(DIAL_STAGGER * place).await;
+                sleep(DIAL_STAGGER * position).await;
                 timeout(DIAL_TIME, link.dial(member, own)).await.ok().flatten()
             });
         }

@@ -161,7 +161,7 @@ impl Mirror {
         Ok(all.collect())
     }
 
-    /// The keys for which local changes have begun or ended a conflict, or have made room for the source's
+    /// The keys for which local changes have begun or ended a conflict, or have made space for the source's
     /// value.
     pub(crate) async fn unsettled(&mut self, changes: Vec<Change>) -> Result<Vec<Key>> {
         self.own = self.own.split_off(&self.position.reviewed);

@@ -28,7 +28,7 @@ pub(crate) struct State {
     pub(crate) link: Weak<Link>,
     /// Absent if the share has none.
     keys: Option<SourceState>,
-    things: Option<SourceState>,
+    item_source: Option<SourceState>,
     error: Option<ApiError>,
     pub(crate) outcomes: BTreeMap<String, Outcome>,
     pub(crate) contact_ms: Option<u64>,
@@ -62,7 +62,7 @@ impl State {
         } else {
             SourceState::Connecting
         };
-        [self.keys, self.things, Some(link)]
+        [self.keys, self.item_source, Some(link)]
             .into_iter()
             .flatten()
             .max_by_key(|it| *it as u32)
@@ -78,7 +78,7 @@ impl Progress {
                 .iter()
                 .any(|it| it.kind == ItemKind::Keys)
                 .then_some(SourceState::Connecting),
-            things: items.iter().find_map(items::scope_of).map(|_| SourceState::Connecting),
+            item_source: items.iter().find_map(items::scope_of).map(|_| SourceState::Connecting),
             error: None,
             outcomes: BTreeMap::new(),
             contact_ms: None,
@@ -126,7 +126,7 @@ impl Progress {
     }
 
     pub(crate) fn set_items(&self, now: SourceState) {
-        self.advance(|state| state.things = Some(now));
+        self.advance(|state| state.item_source = Some(now));
     }
 
     pub(crate) fn set_outcome(&self, item: &Item, mut outcome: Outcome) {
@@ -139,7 +139,7 @@ impl Progress {
         let mut state = lock(&self.state);
         state.link = Weak::new();
         state.keys = state.keys.and(Some(SourceState::Connecting));
-        state.things = state.things.and(Some(SourceState::Connecting));
+        state.item_source = state.item_source.and(Some(SourceState::Connecting));
         state.failing_since.get_or_insert_with(Instant::now);
         state.error.replace(error).is_none()
     }

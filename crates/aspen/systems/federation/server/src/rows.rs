@@ -270,11 +270,13 @@ pub(crate) async fn origins<'s>(
             .iter()
             .enumerate()
             .filter(|(_, (key, revision))| revision.is_some() && covers(&prefixes, key));
-        let (places, keys): (Vec<_>, Vec<_>) =
-            inside.map(|(place, (key, _))| (place, key.clone())).unzip();
-        for (place, claim) in places.into_iter().zip(claims(store, &source.key, &keys, at).await?) {
-            if claim.map(|claim| claim.revision) == written[place].1 {
-                origins[place] = Some(source);
+        let (positions, keys): (Vec<_>, Vec<_>) =
+            inside.map(|(position, (key, _))| (position, key.clone())).unzip();
+        for (position, claim) in
+            positions.into_iter().zip(claims(store, &source.key, &keys, at).await?)
+        {
+            if claim.map(|claim| claim.revision) == written[position].1 {
+                origins[position] = Some(source);
             }
         }
     }

@@ -80,22 +80,22 @@ impl Federation {
         if letter.len() > MAX_QUESTION_BYTES {
             return Err(forbidden("the question is too long"));
         }
-        let turn = self.unchecked.acquire().await.map_err(unavailable)?;
+        let unchecked_permit = self.unchecked.acquire().await.map_err(unavailable)?;
         let key = self.key().await?;
         let mut transcript = Transcript::of(&letter);
         let work = async {
             let letter = Envelope::from_bytes(letter)?;
             verify(&letter.cluster, SESSION, &session.0, &letter.proof)?;
-            let (mut body, _place) = if let Question::Meet { cluster, pass } = &letter.question {
+            let (mut body, _permit) = if let Question::Meet { cluster, pass } = &letter.question {
                 verify(cluster, PASS, &key.entity_id().0, pass)?;
                 let (session, proof) = self.relays.meet(&self.site.mesh, *cluster, session)?;
-                drop(turn);
+                drop(unchecked_permit);
                 (body(&Meeting { contact: self.contact().await?, session, proof }), None)
             } else {
                 let share = self.admit(&letter).await?;
-                drop(turn);
-                let place = self.place(&letter).await?;
-                (self.answer(&letter, &share, session).await?, Some(place))
+                drop(unchecked_permit);
+                let permit = self.permit(&letter).await?;
+                (self.answer(&letter, &share, session).await?, Some(permit))
             };
             loop {
                 let mut chunk = Vec::new();
@@ -150,15 +150,15 @@ impl Federation {
     }
 
     /// Each follower has slots of its own. Calls have others than copies, so that neither waits for the other.
-    async fn place(&self, letter: &Envelope) -> Result<OwnedSemaphorePermit> {
+    async fn permit(&self, letter: &Envelope) -> Result<OwnedSemaphorePermit> {
         let is_call = matches!(letter.question, Question::Call { .. });
-        let places = {
-            let mut all = lock(&self.places);
-            all.retain(|_, places| Arc::strong_count(places) > 1);
+        let permits = {
+            let mut all = lock(&self.permits);
+            all.retain(|_, permits| Arc::strong_count(permits) > 1);
             let new = || Arc::new(Semaphore::new(if is_call { MAX_CALLS } else { MAX_QUESTIONS }));
             all.entry((letter.share.clone(), is_call)).or_insert_with(new).clone()
         };
-        places.acquire_owned().await.map_err(unavailable)
+        permits.acquire_owned().await.map_err(unavailable)
     }
 
     async fn answer(&self, letter: &Envelope, share: &ShareRow, session: EntityId) -> Result<Body> {

@@ -39,7 +39,7 @@ pub(crate) struct Federation {
     pub(crate) relays: Relays,
     pub(crate) unchecked: Semaphore,
     /// The slots of each share, for calls and for other questions.
-    pub(crate) places: Mutex<BTreeMap<(String, bool), Arc<Semaphore>>>,
+    pub(crate) permits: Mutex<BTreeMap<(String, bool), Arc<Semaphore>>>,
 }
 
 /// The federation as a part of a node.
@@ -55,14 +55,14 @@ pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
 
 impl Federation {
     pub(crate) fn new(site: &Site) -> Arc<Self> {
-        let (key, progress, relays, places) = Default::default();
+        let (key, progress, relays, permits) = Default::default();
         Arc::new(Self {
             site: site.clone(),
             key,
             progress,
             relays,
             unchecked: Semaphore::new(MAX_UNCHECKED),
-            places,
+            permits,
         })
     }
 

@@ -4,7 +4,7 @@ use core::fmt::Write;
 
 /// Whether a character is invisible, or changes the direction of the text around it ("Trojan Source").
 fn is_hidden(c: char) -> bool {
-    let turns = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}');
+    let reorders = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}');
     // Compilers accept these in names.
     let fills = matches!(c, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}');
     let has_no_width = matches!(c,
@@ -12,7 +12,7 @@ fn is_hidden(c: char) -> bool {
         | '\u{2060}'..='\u{206f}' | '\u{fe00}'..='\u{fe0d}' | '\u{feff}' | '\u{fff0}'..='\u{fffb}'
         | '\u{1bca0}'..='\u{1bca3}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
     );
-    turns || fills || has_no_width || c.is_control() && c != '\t'
+    reorders || fills || has_no_width || c.is_control() && c != '\t'
 }
 
 /// Whether a character can hide something in code. That includes the joiners and selectors that titles need

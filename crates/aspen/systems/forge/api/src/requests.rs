@@ -30,7 +30,7 @@ choice! {
             /// Markdown.
             text: String [MAX_COMMENT_BYTES],
             /// The line of the patch's head that it is about.
-            place: Option<FileLine>,
+            anchor: Option<FileLine>,
         } = 0,
         /// Closes it.
         Close {} = 1,

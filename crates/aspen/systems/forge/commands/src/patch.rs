@@ -97,7 +97,7 @@ Examples:
         #[command(flatten)]
         comment: CommentArguments,
         /// The line that the comment is about.
-        #[arg(long, value_name = "PATH:LINE", value_parser = parse_place, conflicts_with_all = ["edit", "remove"])]
+        #[arg(long, value_name = "PATH:LINE", value_parser = parse_anchor, conflicts_with_all = ["edit", "remove"])]
         line: Option<FileLine>,
     },
     /// Approve a patch. The next push to its branch ends the approval.
@@ -159,11 +159,11 @@ struct MergeArguments {
     delete_branch: bool,
 }
 
-fn parse_place(text: &str) -> Result<FileLine, &'static str> {
-    let place = text.rsplit_once(':').and_then(|(path, line)| {
+fn parse_anchor(text: &str) -> Result<FileLine, &'static str> {
+    let anchor = text.rsplit_once(':').and_then(|(path, line)| {
         Some(FileLine { path: path.to_owned(), line: line.parse().ok()?, commit: None })
     });
-    place.ok_or("write a file and a line, such as src/main.rs:42")
+    anchor.ok_or("write a file and a line, such as src/main.rs:42")
 }
 
 impl MergeArguments {

@@ -78,15 +78,15 @@ impl Edit {
         &mut self,
         editor: Editor<'_>,
         loaded: &mut Loaded,
-        place: u64,
+        position: u64,
         new: Option<&str>,
     ) -> ApiResult<()> {
         let kind = loaded.review.summary.kind().name();
         let number = loaded.review.summary.number;
-        let found = (1..).zip(loaded.review.comments()).find(|(own, _)| *own == place);
+        let found = (1..).zip(loaded.review.comments()).find(|(own, _)| *own == position);
         let (_, entry) = found.ok_or_else(|| {
             not_found(format!(
-                "{kind} {number} has no comment {place}; see \"aspen repo {kind} show {number}\""
+                "{kind} {number} has no comment {position}; see \"aspen repo {kind} show {number}\""
             ))
         })?;
         editor.ensure_may_change(&entry.author)?;
@@ -95,7 +95,9 @@ impl Edit {
         match new {
             Some(new) if new.trim().is_empty() => return Err(invalid("the comment is empty")),
             _ if text == new.unwrap_or_default() => return Ok(()),
-            _ if text.is_empty() => return Err(conflict(format!("comment {place} was removed"))),
+            _ if text.is_empty() => {
+                return Err(conflict(format!("comment {position} was removed")));
+            }
             Some(_) => {}
             None => loaded.review.summary.comment_count -= 1,
         }

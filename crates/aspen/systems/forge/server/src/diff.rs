@@ -52,7 +52,7 @@ pub struct FileDiff<'a> {
     /// The old and the new object.
     ids: [&'a str; 2],
     /// Where the output has its patch.
-    place: Range<usize>,
+    byte_range: Range<usize>,
 }
 
 /// Changed lines, and the lines around them.
@@ -128,15 +128,15 @@ impl Diff {
         texts.retain(|text| text.is_whole && text.is_mostly_text());
         let mut bytes = Vec::new();
         let mut done = 0;
-        let mut room = MAX_DIFF_BYTES.saturating_sub(self.bytes.len());
+        let mut remaining = MAX_DIFF_BYTES.saturating_sub(self.bytes.len());
         for file in self.files().iter().filter(|file| file.is_binary && file.is_whole) {
             let is_same =
                 |text: &&FileDiff<'_>| text.ids == file.ids && text.paths().eq(file.paths());
             let Some(text) = texts.iter().find(is_same) else { continue };
-            let Some(left) = room.checked_sub(text.place.len()) else { continue };
-            bytes.extend_from_slice(&self.bytes[done..file.place.start]);
-            bytes.extend_from_slice(&forced.bytes[text.place.clone()]);
-            (done, room) = (file.place.end, left);
+            let Some(left) = remaining.checked_sub(text.byte_range.len()) else { continue };
+            bytes.extend_from_slice(&self.bytes[done..file.byte_range.start]);
+            bytes.extend_from_slice(&forced.bytes[text.byte_range.clone()]);
+            (done, remaining) = (file.byte_range.end, left);
         }
         bytes.extend_from_slice(&self.bytes[done..]);
         Self { bytes, is_cut: self.is_cut }
@@ -155,12 +155,12 @@ impl Diff {
         let mut files: Vec<_> = std::iter::from_fn(|| listed(&mut rest)).collect();
         let Some(patch) = rest.strip_prefix(b"\0") else { return files };
         let is_start = |line: &&[u8]| line.starts_with(b"diff --git ");
-        let place = |line: Option<&&[u8]>| {
+        let byte_range = |line: Option<&&[u8]>| {
             line.map_or(self.bytes.len(), |line| line.as_ptr().addr() - self.bytes.as_ptr().addr())
         };
         let mut lines = fields(patch, b'\n').peekable();
         for file in &mut files {
-            let start = place(lines.peek());
+            let start = byte_range(lines.peek());
             // A file that becomes a link has two patches: its removal and the new link.
             for _ in 0..if file.status == b'T' { 2 } else { 1 } {
                 lines.next();
@@ -173,7 +173,7 @@ impl Diff {
                     file.push(line);
                 }
             }
-            file.place = start..place(lines.peek());
+            file.byte_range = start..byte_range(lines.peek());
             file.is_whole = lines.peek().is_some() || !self.is_cut;
         }
         files

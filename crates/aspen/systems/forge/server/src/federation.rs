@@ -29,7 +29,7 @@ use crate::limits::{
     MAX_EXPORT_HEADER_BYTES, MAX_PUSH_BYTES, MAX_REF_HOPS, MAX_REFS, MAX_SUMMARY_OBJECTS,
     RECENT_SUMMARY_COMMITS,
 };
-use crate::quarantine::room;
+use crate::quarantine::free_space;
 use crate::rows::{self, REFS, REPOS, SOURCE_REFS};
 use crate::{ApiResult, Forge, Git, file_error, invalid, on_disk, random, too_large};
 
@@ -148,7 +148,7 @@ impl Shareable for SharedRepos {
                 CopySummary::from_bytes(summary)
                     .map_err(|error| invalid(format!("invalid summary: {error}")))?
             };
-            let _turn = self.0.program.fetch_permit("other clusters").await?;
+            let _permit = self.0.program.fetch_permit("other clusters").await?;
             let edit = Edit::begin(&self.0, &repo_name(name)?, random()).await?;
             let git = edit.sync().await?;
             let header = header(&edit, &summary).await?;
@@ -216,7 +216,7 @@ async fn write_export(
     let input: String =
         wanted.chain(common.iter().flatten().map(|(oid, _)| format!("^{oid}\n"))).collect();
     let call = git.call(["pack-objects", "--revs", "--stdout", "--delta-base-offset", "--quiet"]);
-    let call = call.for_new_pack(room(path).map_err(file_error)?.min(MAX_PUSH_BYTES));
+    let call = call.for_new_pack(free_space(path).map_err(file_error)?.min(MAX_PUSH_BYTES));
     let written = call.input(input).output_file(header.write(path).await?).bytes().await;
     if path.metadata().map_err(file_error)?.len() >= MAX_PUSH_BYTES {
         return Err(too_large(

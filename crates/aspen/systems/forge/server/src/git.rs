@@ -53,7 +53,7 @@ pub struct GitCall {
     time: Duration,
     allowance: ProcessLimits,
     /// Whether the caller has a permit that covers it.
-    has_turn: bool,
+    has_permit: bool,
 }
 
 /// What a git command did.
@@ -82,7 +82,7 @@ impl Git {
             limit: MAX_GIT_OUTPUT_BYTES,
             time: GIT_COMMAND_TIME,
             allowance: ProcessLimits { memory: MAX_GIT_MEMORY_BYTES, file: None },
-            has_turn: false,
+            has_permit: false,
         }
     }
 
@@ -226,14 +226,14 @@ impl GitCall {
         let call = self.for_packs();
         Self {
             allowance: ProcessLimits { file: Some(bytes), ..call.allowance },
-            has_turn: true,
+            has_permit: true,
             ..call
         }
     }
 
     /// For a further check of a push, which has a permit.
     pub(crate) fn in_push(self) -> Self {
-        Self { has_turn: true, ..self.for_packs() }
+        Self { has_permit: true, ..self.for_packs() }
     }
 
     /// Starts the command. It takes no permit, and has no limit on its time.
@@ -267,8 +267,8 @@ impl GitCall {
     /// if too many others run.
     #[net_task::boxed]
     pub async fn run(mut self) -> ApiResult<GitOutput> {
-        let _turn =
-            if self.has_turn { None } else { Some(self.git.program.process_permit().await?) };
+        let _permit =
+            if self.has_permit { None } else { Some(self.git.program.process_permit().await?) };
         let mut process = self.spawn().await?;
         let stdout = process.child.stdout.take();
         let finished = async {
@@ -315,21 +315,21 @@ impl GitCall {
         self,
         user: &str,
     ) -> ApiResult<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
-        let turn = self.git.program.fetch_permit(user).await?;
-        self.stream_in(turn).await
+        let permit = self.git.program.fetch_permit(user).await?;
+        self.stream_in(permit).await
     }
 
     /// The same in a permit that the caller has.
     pub(crate) async fn stream_in(
         mut self,
-        turn: Permit,
+        permit: Permit,
     ) -> ApiResult<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
         let process = self.spawn().await?;
         let deadline = Instant::now() + GIT_PACK_TIME;
         self.git.program.suspects.add(&self.git.folder, Reason::WasServed);
         Ok(stream::try_unfold(
-            (process, self.git, turn),
-            move |(mut process, git, turn)| async move {
+            (process, self.git, permit),
+            move |(mut process, git, permit)| async move {
                 let mut piece = BytesMut::with_capacity(64 << 10);
                 if Instant::now() >= deadline {
                     return Err(io::ErrorKind::TimedOut.into());
@@ -337,7 +337,7 @@ impl GitCall {
                 if let Some(stdout) = &mut process.child.stdout
                     && timeout_at(deadline, stdout.read_buf(&mut piece)).await?? > 0
                 {
-                    return Ok(Some((piece.freeze(), (process, git, turn))));
+                    return Ok(Some((piece.freeze(), (process, git, permit))));
                 }
                 let (code, error) = timeout_at(deadline, process.finish()).await??;
                 git.note_exit(code);

@@ -91,8 +91,8 @@ fn respond(service: &str, kind: &str, body: Body) -> Response {
 }
 
 fn is_version_2(headers: &HeaderMap) -> bool {
-    let wishes = headers.get("git-protocol").and_then(|wishes| wishes.to_str().ok());
-    wishes.is_some_and(|wishes| wishes.split(':').any(|wish| wish == "version=2"))
+    let options = headers.get("git-protocol").and_then(|options| options.to_str().ok());
+    options.is_some_and(|options| options.split(':').any(|option| option == "version=2"))
 }
 
 /// `git upload-pack` in the cache of a repository, which is up to date.
@@ -178,10 +178,10 @@ async fn fetch(
 ) -> Reply {
     let (name, person) = admit(&forge, &path, &headers, FETCH).await?;
     ensure_type(&headers, FETCH)?;
-    let turn = forge.program.fetch_permit(person.share()).await?;
+    let permit = forge.program.fetch_permit(person.quota_name()).await?;
     let request = whole(&headers, body).await?;
     let output =
-        upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream_in(turn).await?;
+        upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream_in(permit).await?;
     Ok(respond(FETCH, "result", Body::from_stream(output)))
 }
 
@@ -194,7 +194,7 @@ async fn push(
 ) -> Reply {
     let (name, person) = admit(&forge, &path, &headers, PUSH).await?;
     ensure_type(&headers, PUSH)?;
-    let turn = forge.program.push_permit(person.share()).await?;
+    let permit = forge.program.push_permit(person.quota_name()).await?;
     let body = if headers.contains_key(header::CONTENT_ENCODING) {
         whole(&headers, body).await?.into()
     } else {
@@ -202,6 +202,6 @@ async fn push(
     };
     let body = body.into_data_stream().map_err(|_| invalid("the connection broke during the push"));
     let pages = Some(format!("{own}/repos/{name}"));
-    let report = receive::receive(forge, (name, person, pages), body, turn).await?;
+    let report = receive::receive(forge, (name, person, pages), body, permit).await?;
     Ok(respond(PUSH, "result", Body::from_stream(report)))
 }

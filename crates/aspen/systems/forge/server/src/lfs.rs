@@ -31,7 +31,7 @@ use crate::limits::{
     GIT_REQUEST_TIME, MAX_LFS_ADDRESS_BYTES, MAX_LFS_BATCH_BYTES, MAX_LFS_BATCH_OBJECTS,
     MAX_LFS_OBJECT_BYTES,
 };
-use crate::quotas::UploadShare;
+use crate::quotas::UploadQuota;
 use crate::{ApiResult, Forge, PasswordRefusal, Person, invalid, not_found, rows, too_large};
 
 const JSON: &str = "application/vnd.git-lfs+json";
@@ -155,7 +155,7 @@ async fn read_batch(headers: &HeaderMap, body: Body) -> ApiResult<Batch> {
 
 /// What a client does next with one object. `objects` is the URL that has them all.
 fn next_step(
-    (operation, share): (Operation, &UploadShare),
+    (operation, quota): (Operation, &UploadQuota),
     pointer: &Pointer,
     found: Option<Part>,
     objects: &str,
@@ -169,7 +169,7 @@ fn next_step(
         (Operation::Download, None) => Err(missing()),
         (Operation::Upload, Some(_)) => Ok(None),
         (Operation::Upload, None) => {
-            let fits = checked_size(pointer.size).and_then(|bytes| share.check(bytes));
+            let fits = checked_size(pointer.size).and_then(|bytes| quota.check(bytes));
             fits.map(|()| Some(json!({ "upload": link })))
         }
     };
@@ -207,11 +207,11 @@ async fn batch(
         return Err(invalid("the Host of the request is too long").into());
     }
     let url = format!("{own}/git/{name}.git/info/lfs/objects");
-    let share = UploadShare::of(&forge.site, person.team());
+    let quota = UploadQuota::of(&forge.site, person.team());
     let steps = objects
         .iter()
         .zip(found)
-        .map(|(one, found)| next_step((operation, &share), one, found, &url));
+        .map(|(one, found)| next_step((operation, &quota), one, found, &url));
     let answer = json!({ "transfer": "basic", "objects": steps.collect::<Vec<_>>() });
     Ok(([(header::CONTENT_TYPE, JSON)], answer.to_string()).into_response())
 }

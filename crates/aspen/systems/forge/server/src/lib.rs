@@ -111,7 +111,7 @@ impl Forge {
             cleared: tokio::sync::OnceCell::new(),
             locks: KeyedMutex::default(),
             creating: tokio::sync::Mutex::default(),
-            caches: quotas::Caches::new(site.room.clone()),
+            caches: quotas::Caches::new(site.disk_quotas.clone()),
             chores: maintenance::MaintenanceQueue::default(),
             grants: mesh::Grants::default(),
         })

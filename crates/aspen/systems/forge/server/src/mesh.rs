@@ -93,15 +93,15 @@ async fn session(
         .ok_or_else(|| ApiError::new(ErrorCode::Unauthorized, "ask for access first"))?;
     if !is_push {
         let call = forge.open(&repo).await?.git.upload_pack(&[]).input_stream(input);
-        return send(&mut output, call.stream(person.share()).await?.map_err(broken)).await;
+        return send(&mut output, call.stream(person.quota_name()).await?.map_err(broken)).await;
     }
     let refs = receive::advertise(&forge, &repo).await?;
     send(&mut output, stream::iter([Ok(refs.into())])).await?;
     // The client's hooks run now, perhaps for minutes, and need no permit.
     let Some(first) = input.try_next().await? else { return Ok(()) };
     let input = stream::iter([Ok(first)]).chain(input);
-    let turn = forge.program.push_permit(person.share()).await?;
-    send(&mut output, receive::receive(forge, (repo, person, None), input, turn).await?).await
+    let permit = forge.program.push_permit(person.quota_name()).await?;
+    send(&mut output, receive::receive(forge, (repo, person, None), input, permit).await?).await
 }
 
 async fn send(

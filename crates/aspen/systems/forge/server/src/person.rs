@@ -74,7 +74,7 @@ impl Person {
     }
 
     /// Whose quota of the node's permits the person uses.
-    pub(crate) fn share(&self) -> &str {
+    pub(crate) fn quota_name(&self) -> &str {
         self.holder().map_or("", Holder::person)
     }
 

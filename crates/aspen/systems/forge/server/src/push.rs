@@ -277,25 +277,25 @@ impl Push {
             adopt_default_branch(edit, &branches);
         }
         let mut numbers = edit.open_patches(&branches).await?.into_iter();
-        let mut has_room = true;
+        let mut has_capacity = true;
         for (name, command, tip) in changed {
             if let Some(branch) = name.branch() {
                 let patch = patch.filter(|patch| patch.branch == branch);
-                has_room &=
+                has_capacity &=
                     self.follow(edit, (numbers.next().flatten(), patch), &tip, &mut report).await?;
             }
             let is_tag = command.name.starts_with("refs/tags/");
             if tip.has_pipeline && is_tag && options.has_many_tags {
-                has_room = false;
+                has_capacity = false;
             } else if let Some(commit) =
                 tip.commit.filter(|_| tip.has_pipeline && (is_tag || name.branch().is_some()))
             {
                 let event =
                     edit.event(&self.actor, (Cause::Push, None), (name, command.old), commit);
-                has_room &= edit.tell(&event);
+                has_capacity &= edit.tell(&event);
             }
         }
-        if !has_room {
+        if !has_capacity {
             report.notes.push(format!(
                 "warning: not all refs of this push start pipelines: it has more than {TAGS_WITH_PIPELINES} tags, or \
                  many branches. Start one with \"aspen ci run\""

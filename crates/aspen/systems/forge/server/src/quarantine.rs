@@ -40,13 +40,13 @@ pub(crate) struct NewPack {
 }
 
 /// Bytes that the forge may write to the disk of a path. It leaves the store enough to accept writes.
-pub(crate) fn room(path: &Path) -> io::Result<u64> {
+pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
     Ok(DiskUsage::of(path)?.spare_bytes())
 }
 
 /// `StorageFull` unless the forge may write so many bytes.
 pub(crate) fn check_disk_space(path: &Path, bytes: u64) -> io::Result<()> {
-    if bytes <= room(path)? { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    if bytes <= free_space(path)? { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
 }
 
 fn blob_error(error: BlobsError) -> ApiError {
@@ -75,7 +75,7 @@ impl Quarantine {
         })
         .await?;
         let scratch =
-            Scratch::new(folder.path().to_owned(), &forge.site.room, cache.team.as_deref());
+            Scratch::new(folder.path().to_owned(), &forge.site.disk_quotas, cache.team.as_deref());
         let git = Git { quarantine: Some(scratch), ..cache.clone() };
         Ok(Self { folder, git })
     }
@@ -104,9 +104,10 @@ impl Quarantine {
     /// The same for a pack that starts at the position of an open file.
     pub(crate) async fn check_file(&self, file: File) -> ApiResult<()> {
         let seconds = file.metadata().map_err(file_error)?.len() / PACK_CHECK_BYTES_PER_SECOND;
-        let room = room(self.folder.path()).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
+        let free_space =
+            free_space(self.folder.path()).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
         let call =
-            self.git.call(["index-pack", "--stdin", "--fix-thin", STRICT]).for_new_pack(room);
+            self.git.call(["index-pack", "--stdin", "--fix-thin", STRICT]).for_new_pack(free_space);
         let call = call.input_file(file).within(PACK_CHECK_TIME + Duration::from_secs(seconds));
         call.bytes().await.map(drop).map_err(|error| match error.code {
             ErrorCode::InternalError => invalid(error.message),

@@ -62,14 +62,14 @@ fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
 
 /// The quota that the LFS objects of a caller count for. Git-lfs does not hear a refusal while it sends an
 /// object. It starts again with a batch, so the answer to the batch must tell that the quota is full.
-pub(crate) struct UploadShare {
+pub(crate) struct UploadQuota {
     account: Option<Account>,
     node: NodeId,
 }
 
-impl UploadShare {
+impl UploadQuota {
     pub(crate) fn of(site: &Site, team: Option<&str>) -> Self {
-        Self { account: team.map(|team| site.room.account(team)), node: site.mesh.node_id() }
+        Self { account: team.map(|team| site.disk_quotas.account(team)), node: site.mesh.node_id() }
     }
 
     /// `QUOTA_EXCEEDED` if the quota has no space for the largest piece of an object. The whole object need not
@@ -91,8 +91,9 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    pub(crate) fn new(path: PathBuf, room: &DiskQuotas, team: Option<&str>) -> Arc<Self> {
-        let account = team.filter(|_| room.has_quotas()).map(|team| room.account(team).into());
+    pub(crate) fn new(path: PathBuf, disk_quotas: &DiskQuotas, team: Option<&str>) -> Arc<Self> {
+        let account =
+            team.filter(|_| disk_quotas.has_quotas()).map(|team| disk_quotas.account(team).into());
         Arc::new(Self { path, account })
     }
 
@@ -126,17 +127,17 @@ fn folder_bytes(folder: &Path) -> u64 {
 
 /// The accounts of all caches, by their folders.
 pub(crate) struct Caches {
-    room: DiskQuotas,
+    disk_quotas: DiskQuotas,
     accounts: Mutex<HashMap<PathBuf, Account>>,
 }
 
 impl Caches {
-    pub(crate) fn new(room: DiskQuotas) -> Self {
-        Self { room, accounts: Mutex::default() }
+    pub(crate) fn new(disk_quotas: DiskQuotas) -> Self {
+        Self { disk_quotas, accounts: Mutex::default() }
     }
 
     fn with<T>(&self, cache: &Path, repo: &Repo, change: impl FnOnce(&mut Account) -> T) -> T {
-        let new = || self.room.account(&format!("caches of {}", group(&repo.name)));
+        let new = || self.disk_quotas.account(&format!("caches of {}", group(&repo.name)));
         change(lock(&self.accounts).entry(cache.to_owned()).or_insert_with(new))
     }
 

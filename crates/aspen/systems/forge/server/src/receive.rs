@@ -162,7 +162,7 @@ pub(crate) async fn receive(
     forge: Arc<Forge>,
     (repo, person, pages): (RepoName, Person, Option<String>),
     body: impl Stream<Item = ApiResult<Bytes>> + Unpin,
-    turn: Permit,
+    permit: Permit,
 ) -> ApiResult<impl Stream<Item = ApiResult<Bytes>> + Send + 'static> {
     let actor = person.actor()?;
     let is_admin = person.may(Role::Admin, &repo);
@@ -182,11 +182,11 @@ pub(crate) async fn receive(
     let late = |_| too_large("the push took more than an hour; push older commits first");
     let (head, spooled) = arrived.await.map_err(late)??;
     let names: Vec<_> = head.commands.iter().map(|command| command.name.clone()).collect();
-    let wishes = (head.has("report-status"), head.has("side-band-64k"));
+    let capabilities = (head.has("report-status"), head.has("side-band-64k"));
     let is_atomic = head.has("atomic");
     let Head { commands, options, .. } = head;
     let decided = net_task::spawn(async move {
-        let _turn = turn;
+        let _permit = permit;
         let report = match spooled {
             Ok((id, objects)) => {
                 let payer = team.as_deref().map(TeamName::new);
@@ -195,9 +195,9 @@ pub(crate) async fn receive(
             }
             Err(error) => Report::refusal(commands.len(), &error),
         };
-        encode(&report, &names, wishes)
+        encode(&report, &names, capabilities)
     });
-    Ok(keep_alive(decided, wishes.1))
+    Ok(keep_alive(decided, capabilities.1))
 }
 
 /// The report when it is ready. Until then, empty packets for a client with side bands.

@@ -138,7 +138,7 @@ impl Forge {
                 "the cluster has {MAX_REPOS} repositories; remove one first"
             )));
         }
-        if self.site.room.has_quotas() {
+        if self.site.disk_quotas.has_quotas() {
             crate::quotas::check_count(name, &all)?;
         }
         let repo = Repo {

@@ -148,8 +148,8 @@ impl Forge {
             }
             let mut pack = None;
             match &request.step {
-                Step::Comment { text, place } => {
-                    edit.comment(actor, &mut loaded, text, place.clone()).await?;
+                Step::Comment { text, anchor } => {
+                    edit.comment(actor, &mut loaded, text, anchor.clone()).await?;
                 }
                 Step::Close {} => edit.close(actor, &mut loaded)?,
                 Step::Reopen {} => edit.reopen(actor, &mut loaded).await?,

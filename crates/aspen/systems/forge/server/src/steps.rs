@@ -299,13 +299,13 @@ impl Edit {
         actor: &Actor,
         loaded: &mut Loaded,
         text: &str,
-        place: Option<FileLine>,
+        anchor: Option<FileLine>,
     ) -> ApiResult<()> {
         if text.trim().is_empty() {
             return Err(invalid("the comment is empty"));
         }
         self.forge.site.member.check_disk_space()?;
-        let line = match (place, &loaded.review.summary.patch) {
+        let line = match (anchor, &loaded.review.summary.patch) {
             (None, _) => None,
             (Some(_), None) => return Err(invalid("only patches have comments on lines")),
             (Some(FileLine { commit: Some(seen), .. }), Some(patch)) if seen != patch.head => {

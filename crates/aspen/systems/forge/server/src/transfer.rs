@@ -89,14 +89,14 @@ impl Forge {
 
     /// Sends a blob, with the permit of a fetch.
     pub(crate) async fn send_blob(&self, data: Part, person: &Person) -> ApiResult<Response> {
-        let turn = self.program.fetch_permit(person.share()).await?;
+        let permit = self.program.fetch_permit(person.quota_name()).await?;
         let mut rest = self.site.blobs.read_range(data, 0..data.bytes).boxed();
         // Until the first piece is sent, the client can still hear why there is none.
         let first = rest.next().await.transpose().map_err(|error| {
             unavailable(format!("cannot read the object: {error}. Start the members that are down"))
         })?;
         let pieces = stream::iter(first.map(Ok)).chain(rest).take_until(async move {
-            let _turn = turn;
+            let _permit = permit;
             sleep(GIT_PACK_TIME).await;
         });
         let head = [

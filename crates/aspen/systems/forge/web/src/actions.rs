@@ -173,12 +173,12 @@ impl Action {
             "close" => (Step::Close {}, "Closed."),
             "reopen" => (Step::Reopen {}, "Reopened."),
             "comment" => {
-                let mut place = None;
+                let mut anchor = None;
                 if let Some(path) = form.optional("path")? {
                     let commit = Some(self.shown_patch(number).await?.1.head);
-                    place = Some(FileLine { path, line: form.required("line")?, commit });
+                    anchor = Some(FileLine { path, line: form.required("line")?, commit });
                 }
-                (Step::Comment { text: form.lines("text")?, place }, "Your comment was added.")
+                (Step::Comment { text: form.lines("text")?, anchor }, "Your comment was added.")
             }
             "approve" => {
                 let (_, patch) = self.shown_patch(number).await?;

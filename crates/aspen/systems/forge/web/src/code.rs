@@ -183,9 +183,9 @@ impl Lines {
     }
 
     fn append(&mut self, piece: &str, class: Option<&'static str>) {
-        let room = MAX_SHOWN_LINE_BYTES.saturating_sub(self.bytes);
+        let remaining = MAX_SHOWN_LINE_BYTES.saturating_sub(self.bytes);
         self.bytes += piece.len();
-        let piece = &piece[..piece.floor_char_boundary(room)];
+        let piece = &piece[..piece.floor_char_boundary(remaining)];
         match class {
             _ if piece.is_empty() => {}
             Some(class) => {

@@ -69,9 +69,9 @@ async fn route(
     match page {
         [] if visit.is_pijul => visit.render(pages::pijul::channels).await,
         [] => pages::files::show(visit, &[]).await,
-        ["tree", place @ ..] => pages::files::show(visit, place).await,
-        ["raw", place @ ..] => pages::raw::file(visit, place).await,
-        ["history", place @ ..] => pages::history::list(visit, place).await,
+        ["tree", location @ ..] => pages::files::show(visit, location).await,
+        ["raw", location @ ..] => pages::raw::file(visit, location).await,
+        ["history", location @ ..] => pages::history::list(visit, location).await,
         ["commit", id] => pages::history::commit(visit, id).await,
         ["branches"] => pages::refs::branches(visit).await,
         ["tags"] => pages::refs::tags(visit).await,

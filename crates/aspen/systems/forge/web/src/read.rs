@@ -82,7 +82,7 @@ fn candidates(text: &[u8]) -> Vec<(usize, String)> {
 
 /// The location that the words of an address name. No words name the default branch: `None` if it does not
 /// exist.
-pub(crate) async fn place(open: &OpenRepo, words: &[&str]) -> ApiResult<Option<Location>> {
+pub(crate) async fn location(open: &OpenRepo, words: &[&str]) -> ApiResult<Option<Location>> {
     let branch = &open.repo.settings.default_branch;
     let (text, candidates) = match words {
         [] => (branch.as_str().into(), vec![(branch.as_str().len(), branch.to_ref().to_string())]),
@@ -94,15 +94,17 @@ pub(crate) async fn place(open: &OpenRepo, words: &[&str]) -> ApiResult<Option<L
     };
     let names: Vec<_> = candidates.iter().map(|(_, name)| format!("{name}^{{commit}}")).collect();
     let found = open.git.objects(&names).await?.into_iter().zip(candidates);
-    let place = found.into_iter().find_map(|(object, (end, _))| {
+    let location = found.into_iter().find_map(|(object, (end, _))| {
         let path = text.get(end + 1..).unwrap_or_default().to_vec();
         let revision = String::from_utf8_lossy(&text[..end]).into_owned();
         Some(Location { revision, commit: object?.0, path })
     });
-    match place {
+    match location {
         None if words.is_empty() => Ok(None),
         None => Err(not_found(format!("{} has no such branch, tag or commit", open.repo.name))),
-        Some(place) if place.path.is_empty() || is_plain_path(&place.path) => Ok(Some(place)),
+        Some(location) if location.path.is_empty() || is_plain_path(&location.path) => {
+            Ok(Some(location))
+        }
         Some(_) => Err(not_found("the path is not valid")),
     }
 }
@@ -191,14 +193,18 @@ pub(crate) async fn listing(git: &Git, id: Oid) -> ApiResult<Start> {
 }
 
 /// The tree entry at a location.
-pub(crate) async fn entry(git: &Git, place: &Location) -> ApiResult<Entry> {
-    if place.path.is_empty() {
-        return Ok(Entry { kind: Kind::Folder, id: place.commit, bytes: 0, name: Vec::new() });
+pub(crate) async fn entry(git: &Git, location: &Location) -> ApiResult<Entry> {
+    if location.path.is_empty() {
+        return Ok(Entry { kind: Kind::Folder, id: location.commit, bytes: 0, name: Vec::new() });
     }
-    let call = call(git, &["ls-tree", "-z", "-l", &place.commit.to_string()], &[&place.path]);
+    let call = call(git, &["ls-tree", "-z", "-l", &location.commit.to_string()], &[&location.path]);
     let found = entries(&start(call, 2 * MAX_PAGE_PATH_BYTES).await?.bytes).into_iter().next();
-    found.filter(|entry| entry.name == place.path).ok_or_else(|| {
-        not_found(format!("there is no file \"{}\" in {}", visible(&place.path), place.label()))
+    found.filter(|entry| entry.name == location.path).ok_or_else(|| {
+        not_found(format!(
+            "there is no file \"{}\" in {}",
+            visible(&location.path),
+            location.label()
+        ))
     })
 }
 

@@ -30,23 +30,23 @@ pub(crate) struct Pages {
 
 impl Pages {
     pub(crate) fn new(forge: Arc<Forge>) -> Self {
-        let turns = |count| Arc::new(Semaphore::new(count));
+        let permits = |count| Arc::new(Semaphore::new(count));
         Self {
             forge,
-            builders: turns(MAX_PAGES_AT_ONCE),
-            renderers: turns(MAX_PAGE_RENDERERS),
-            logs: turns(MAX_LIVE_LOGS),
-            artifacts: turns(MAX_ARTIFACT_DOWNLOADS),
+            builders: permits(MAX_PAGES_AT_ONCE),
+            renderers: permits(MAX_PAGE_RENDERERS),
+            logs: permits(MAX_LIVE_LOGS),
+            artifacts: permits(MAX_ARTIFACT_DOWNLOADS),
         }
     }
 
     /// The right to send a log. Others may keep theirs for long, so this does not wait.
-    pub(crate) fn log_turn(&self) -> ApiResult<OwnedSemaphorePermit> {
+    pub(crate) fn log_permit(&self) -> ApiResult<OwnedSemaphorePermit> {
         self.logs.clone().try_acquire_owned().map_err(|_| busy())
     }
 
     /// The same for an artifact.
-    pub(crate) fn artifact_turn(&self) -> ApiResult<OwnedSemaphorePermit> {
+    pub(crate) fn artifact_permit(&self) -> ApiResult<OwnedSemaphorePermit> {
         self.artifacts.clone().try_acquire_owned().map_err(|_| busy())
     }
 
@@ -55,10 +55,10 @@ impl Pages {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> ApiResult<T> {
-        let turn = turn(&self.renderers).await?;
+        let permit = permit(&self.renderers).await?;
         let done = net_task::spawn_blocking(move || {
             // The thread has the permit, since it continues if the browser leaves.
-            let _turn = turn;
+            let _permit = permit;
             work()
         });
         done.await
@@ -74,9 +74,9 @@ impl Pages {
     }
 }
 
-async fn turn(turns: &Arc<Semaphore>) -> ApiResult<OwnedSemaphorePermit> {
-    let turn = timeout(PAGE_QUEUE_TIME, turns.clone().acquire_owned()).await;
-    turn.ok().and_then(Result::ok).ok_or_else(busy)
+async fn permit(permits: &Arc<Semaphore>) -> ApiResult<OwnedSemaphorePermit> {
+    let permit = timeout(PAGE_QUEUE_TIME, permits.clone().acquire_owned()).await;
+    permit.ok().and_then(Result::ok).ok_or_else(busy)
 }
 
 fn busy() -> ApiError {
@@ -100,7 +100,7 @@ pub(crate) struct Visit {
     /// The node as the browser names it, such as `http://127.0.0.1:7080`.
     origin: String,
     pub(crate) now_ms: u64,
-    turn: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Visit {
@@ -126,7 +126,7 @@ impl Visit {
             console,
             origin,
             now_ms: pages.forge.site.member.wall().0,
-            turn: Some(turn(&pages.builders).await?),
+            permit: Some(permit(&pages.builders).await?),
             pages,
         })
     }
@@ -142,12 +142,12 @@ impl Visit {
     /// Brings the node's cache of the repository up to date. That can take minutes, so other pages get the
     /// permit.
     pub(crate) async fn open(&mut self) -> ApiResult<OpenRepo> {
-        self.turn = None;
+        self.permit = None;
         let open = self.pages.forge.open(&self.repo.name).await?;
         if open.repo.id != self.repo.id {
             return Err(not_found(format!("{} was just removed", self.repo.name)));
         }
-        (self.repo, self.turn) = (open.repo.clone(), Some(turn(&self.pages.builders).await?));
+        (self.repo, self.permit) = (open.repo.clone(), Some(permit(&self.pages.builders).await?));
         Ok(open)
     }
 

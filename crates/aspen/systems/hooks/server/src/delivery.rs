@@ -99,13 +99,13 @@ pub(crate) async fn run(
 }
 
 /// Runs a call once it has a permit. A slow call gives its permit away, so that it holds up no other key.
-async fn in_turn<T>(turns: &Semaphore, call: impl Future<Output = T>) -> T {
-    let turn = turns.acquire().await;
+async fn with_permit<T>(permits: &Semaphore, call: impl Future<Output = T>) -> T {
+    let permit = permits.acquire().await;
     let mut call = pin!(call);
     if let Ok(done) = tokio::time::timeout(SLOW_HOOK_CALL_TIME, &mut call).await {
         return done;
     }
-    drop(turn);
+    drop(permit);
     call.await
 }
 
@@ -129,7 +129,7 @@ async fn attempt(
         let call = async {
             tokio::time::timeout(MAX_HOOK_CALL_TIME, call(&hooks, &stored, id, task.data())).await
         };
-        in_turn(&quick, call)
+        with_permit(&quick, call)
             .await
             .unwrap_or_else(|_| Err(format!("no answer within {MAX_HOOK_CALL_TIME:?}").into()))
     };

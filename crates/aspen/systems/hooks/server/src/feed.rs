@@ -142,9 +142,9 @@ impl Feed {
     /// Stores how far a batch is submitted. A hook that is short of capacity loses its completed jobs, so their
     /// idempotency keys would not keep the next leader from submitting the events again.
     async fn save_submitted(&mut self, last: &Event) -> ApiResult<()> {
-        match (self.page, &self.cursor.place) {
+        match (self.page, &self.cursor.position) {
             (Some(page), _) => {
-                self.cursor.place = SourcePosition::History { revision: Some(page.after) }
+                self.cursor.position = SourcePosition::History { revision: Some(page.after) }
             }
             (None, SourcePosition::Log { .. }) => {}
             // The next leader finds other differences, or finds them in another order.
@@ -165,11 +165,11 @@ impl Feed {
         }
         if !self.is_gap_counted && is_compacted_after(store, page.last).await {
             self.note_gap(&format!(
-                "revisions after {} were compacted while the hook waited for room; any events in them are lost",
+                "revisions after {} were compacted while the hook waited for space; any events in them are lost",
                 page.last
             ));
             self.is_gap_counted = true;
-            self.cursor.place = SourcePosition::History { revision: Some(page.after) };
+            self.cursor.position = SourcePosition::History { revision: Some(page.after) };
             self.store().await?;
         }
         Ok(())
@@ -189,8 +189,8 @@ impl Feed {
     }
 
     /// Stores the cursor at a position. All events before the position were submitted.
-    pub(crate) async fn save(&mut self, place: SourcePosition) -> ApiResult<()> {
-        (self.cursor.place, self.cursor.submitted) = (place, None);
+    pub(crate) async fn save(&mut self, position: SourcePosition) -> ApiResult<()> {
+        (self.cursor.position, self.cursor.submitted) = (position, None);
         self.store().await
     }
 

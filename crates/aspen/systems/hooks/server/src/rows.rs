@@ -104,7 +104,7 @@ record! {
     /// How far a hook has come.
     pub struct Cursor {
         /// Where it continues.
-        pub place: SourcePosition,
+        pub position: SourcePosition,
         /// Events before that position.
         pub event_count: u64,
         /// Gaps before that position.
@@ -117,8 +117,8 @@ record! {
 }
 
 impl Cursor {
-    pub(crate) fn at(place: SourcePosition) -> Self {
-        Self { place, event_count: 0, gap_count: 0, last_gap: None, submitted: None }
+    pub(crate) fn at(position: SourcePosition) -> Self {
+        Self { position, event_count: 0, gap_count: 0, last_gap: None, submitted: None }
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
             retired,
         };
         assert_eq!(stored.to_bytes(), b"\x01h\x06manual\x00\x00\x01u\x01s\x07\x01x\x09"[..]);
-        let bytes = |place| Cursor { event_count: 5, ..Cursor::at(place) }.to_bytes();
+        let bytes = |position| Cursor { event_count: 5, ..Cursor::at(position) }.to_bytes();
         assert_eq!(
             bytes(SourcePosition::History { revision: Some(Revision(3)) }),
             [0, 1, 3, 5, 0, 0][..]

@@ -247,7 +247,7 @@ async fn hooks_on_jobs_do_not_start_each_other_without_end() {
 }
 
 #[tokio::test]
-async fn a_hook_has_room_in_a_full_cluster_and_waits_alone_at_its_share() {
+async fn a_hook_has_space_in_a_full_cluster_and_waits_alone_at_its_quota() {
     let node = Node::start().await;
     let _leader = node.lead();
     let submit = async |name: String, team| {

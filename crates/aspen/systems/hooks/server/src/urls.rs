@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hook_gets_a_burst_and_then_one_request_each_second_whatever_strangers_do() {
+    fn a_hook_gets_a_burst_and_then_one_request_each_second_whatever_outsiders_do() {
         let mut rates = Rates::default();
         let start = Instant::now();
         let mut admitted = |hook: &str, seconds| {

@@ -87,7 +87,7 @@ fn is_free(context: &Context, cluster: ClusterId, person: &str) -> bool {
 }
 
 /// The context for a login: the named one, else the person's context for this cluster, else a new one.
-fn place(
+fn location(
     named: Option<&str>,
     target: &Target,
     cluster: ClusterId,
@@ -132,7 +132,7 @@ pub(super) async fn login(
         .context
         .as_deref()
         .filter(|_| arguments.login.is_some()));
-    let context = place(named, target, ticket.cluster_id, &name)?;
+    let context = location(named, target, ticket.cluster_id, &name)?;
     if !arguments.yes && !is_free(&context, ticket.cluster_id, &name) {
         confirm(&format!(
             "The context {} has another person's login or another cluster. Replace it?",

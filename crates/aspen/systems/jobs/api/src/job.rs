@@ -243,8 +243,8 @@ impl Policy {
         let backoff = Backoff::new((Duration::from_millis(first), Duration::from_millis(longest)));
         let wait = backoff.after(failures.saturating_sub(1)).pause().as_millis() as u64;
         // Fibonacci hashing spreads consecutive seeds evenly.
-        let share = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
-        wait.saturating_add((wait / 4).saturating_mul(share) / 256)
+        let jitter = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+        wait.saturating_add((wait / 4).saturating_mul(jitter) / 256)
     }
 }
 

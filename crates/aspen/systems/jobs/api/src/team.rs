@@ -38,7 +38,7 @@ impl Team {
         caller.team.clone().map_or(Self::Administrators {}, |name| Self::Named { name })
     }
 
-    /// The name of its quota of the space for blobs. Administrators and hooks have no such share.
+    /// The name of its quota of the space for blobs. Administrators and hooks have no such quota.
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Named { name } => Some(name),

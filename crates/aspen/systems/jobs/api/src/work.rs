@@ -117,7 +117,7 @@ record! {
         pub team: Team,
         /// Whether other jobs wait for its end, because of its order key or a limit on running jobs. A worker
         /// that cannot stop such a job keeps it, also after its timeout.
-        pub keeps_place: bool,
+        pub keeps_slot: bool,
     }
 
     /// The answer to [`TakeJobs`].

@@ -182,9 +182,9 @@ async fn log(task: &Task, mut output: ChildStdout, mut mask: Mask, limit: u64) -
     let mut buffer = vec![0; 64 << 10];
     let mut bytes = 0;
     while let Ok(read @ 1..) = output.read(&mut buffer).await {
-        let room = limit.saturating_sub(bytes).min(read as u64);
+        let remaining = limit.saturating_sub(bytes).min(read as u64);
         bytes += read as u64;
-        for part in buffer[..room as usize].chunks(4 << 10) {
+        for part in buffer[..remaining as usize].chunks(4 << 10) {
             task.log(&mask.part(part));
             // Heartbeats and other jobs share the thread.
             tokio::task::yield_now().await;

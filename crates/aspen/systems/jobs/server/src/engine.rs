@@ -223,7 +223,7 @@ impl<'s> Term<'s> {
                 checked_ms = Some(self.job_table.now_ms);
                 let disk = DiskUsage::of(&self.site.folder);
                 let used = self.job_table.storage_used();
-                let of_disk = disk.ok().map(|disk| self.site.room.limit(disk, used as u64));
+                let of_disk = disk.ok().map(|disk| self.site.disk_quotas.limit(disk, used as u64));
                 self.job_table.limit_storage(storage, of_disk);
             }
             self.apply(&settled);
@@ -279,7 +279,7 @@ impl<'s> Term<'s> {
         keys.iter().filter_map(|key| HEADS.parse(key)).for_each(|line| job_table.want_line(&line));
         loader.refill(job_table, self.site.member.wall().0).await?;
         let settled: Vec<u64> = job_table.unsettled().take(SETTLED).collect();
-        keys.extend(settled.iter().flat_map(|number| rows::places(*number)));
+        keys.extend(settled.iter().flat_map(|number| rows::row_keys(*number)));
         job_table.draft.set_read(loader.values(&keys).await?);
         Ok(settled)
     }
@@ -295,8 +295,8 @@ impl<'s> Term<'s> {
             job_table.run_timers();
             workers.serve(job_table);
         }
-        *were_requests_left_out = !queued.is_empty() && !job_table.draft.has_room();
-        while job_table.draft.has_room()
+        *were_requests_left_out = !queued.is_empty() && !job_table.draft.has_capacity();
+        while job_table.draft.has_capacity()
             && let Some(command) = queued.pop_front()
         {
             (command.apply)(job_table, workers);

@@ -75,7 +75,7 @@ impl Default for Settings {
 pub fn part(site: &Site, settings: Settings) -> Result<Part, InvalidSetting> {
     let service = Arc::new(JobService::new(site.clone(), settings.keeps_logs_in_rows));
     let storage = (settings.job_storage_mib as usize) << 20;
-    site.room.ask_for(storage as u64);
+    site.disk_quotas.ask_for(storage as u64);
     let part = Part { services: vec![service.clone()], ..Part::default() }.tables(rows::TABLES);
     Ok(part.work(async move {
         let lead = async |_| {

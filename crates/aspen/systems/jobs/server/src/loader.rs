@@ -47,7 +47,7 @@ impl Loader<'_> {
     /// Loads the parked jobs that are needed next.
     pub(crate) async fn refill(&self, table: &mut JobTable, now_ms: u64) -> Result<(), ApiError> {
         for index in table.wanted_indexes(now_ms) {
-            if table.draft.has_room_to_load()
+            if table.draft.can_load()
                 && let Some(read) = table.refill_of(&index, now_ms)
             {
                 let found = self.entries(table, &read).await?;

@@ -71,12 +71,12 @@ impl JobService {
         if is_slow || self.keeps_logs_in_rows {
             return None;
         }
-        let places = at..at + bytes.len() as u64;
+        let offsets = at..at + bytes.len() as u64;
         let options = KeepOptions::named(LOG_BLOBS);
         let blobs =
             RowBlobs::in_node(self.site.store.clone(), &self.site.blobs).for_team(team.name());
         match timeout(UPLOAD_TIME, blobs.put(Cursor::new(bytes), &options)).await {
-            Ok(Ok((stored, hold))) => return Some((LogBlob { hash: stored.hash, places }, hold)),
+            Ok(Ok((stored, hold))) => return Some((LogBlob { hash: stored.hash, offsets }, hold)),
             Ok(Err(error)) => tracing::debug!(%error, "the output of a job is stored in rows"),
             Err(_) => {
                 tracing::info!("blobs are slow, so the output of jobs is stored in rows");

@@ -48,7 +48,7 @@ impl LogPiece {
 pub(crate) fn slice(text: &[LogPiece], from: u64, to: u64) -> Vec<LogPiece> {
     let mut at = 0;
     let part = |piece: &LogPiece| {
-        let [from, to] = [from, to].map(|place| place.saturating_sub(at).min(piece.len()));
+        let [from, to] = [from, to].map(|position| position.saturating_sub(at).min(piece.len()));
         at += piece.len();
         (from < to).then(|| piece.slice(from, to))
     };

@@ -42,7 +42,7 @@ pub(crate) async fn find_all(
     team: &Team,
     ids: &[&JobId],
 ) -> Result<Vec<Found>, ApiError> {
-    let keys: Vec<Key> = ids.iter().flat_map(|id| rows::places(id.number)).collect();
+    let keys: Vec<Key> = ids.iter().flat_map(|id| rows::row_keys(id.number)).collect();
     let read =
         BatchRead { keys: keys.clone(), consistency: Consistency::Linearizable, revision: None };
     let read = store.batch_read(read).await?;

@@ -123,8 +123,8 @@ record! {
         pub log_start: u64,
         /// When the attempt is over whatever its worker says: after its timeout or its cancellation.
         pub ends_ms: Option<u64>,
-        /// See [`Assignment::keeps_place`](aspen_jobs::work::Assignment::keeps_place).
-        pub keeps_place: bool,
+        /// See [`Assignment::keeps_slot`](aspen_jobs::work::Assignment::keeps_place).
+        pub keeps_slot: bool,
         /// The part of the job's `reserved_blob_bytes` that this attempt has reserved.
         pub reserved_blob_bytes: u64,
     }
@@ -244,7 +244,7 @@ pub(crate) const STAGES: [JobStatus; 4] =
     [JobStatus::Pending, JobStatus::Completed, JobStatus::Failed, JobStatus::Cancelled];
 
 /// The keys where a job can be.
-pub(crate) fn places(number: u64) -> [Key; 4] {
+pub(crate) fn row_keys(number: u64) -> [Key; 4] {
     STAGES.map(|status| key(jobs(status), &Hex(number)))
 }
 
@@ -366,7 +366,7 @@ impl Draft {
     }
 
     /// Whether the transaction has space for a further request.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.changed.len() < MAX_JOB_TURN_ROWS
             && self.new_bytes < MAX_JOB_TURN_BYTES
             && self.freed_bytes < MAX_JOB_TURN_FREED_BYTES
@@ -379,12 +379,12 @@ impl Draft {
     }
 
     /// Whether it has space to load a further job. Half of its rows are left for requests.
-    pub(crate) fn has_room_to_load(&self) -> bool {
+    pub(crate) fn can_load(&self) -> bool {
         self.changed.len() < MAX_JOB_TURN_ROWS / 2
     }
 
     /// Whether it has space to park a further job, after its requests.
-    pub(crate) fn has_room_to_park(&self) -> bool {
+    pub(crate) fn can_park(&self) -> bool {
         self.changed.len() < MAX_JOB_PARKING_ROWS && self.new_bytes < 2 * MAX_JOB_TURN_BYTES
     }
 

@@ -123,7 +123,7 @@ impl JobService {
             }
             match (job_table.ensure_answer(&own), effect) {
                 (Err(_), Effect::FreesQuota) => return change(job_table, &own),
-                (room, _) => room?,
+                (capacity_check, _) => capacity_check?,
             }
             let answer = change(job_table, &own)?;
             let bytes = job_table.draft.keep_answer(&key, &answer);
@@ -181,9 +181,9 @@ impl JobService {
     async fn submit(self: Arc<Self>, caller: Caller, submit: SubmitJobs) -> ApiResult<Submitted> {
         let jobs = submit.jobs;
         let (team, keys) = self.validate(&caller, &jobs).await?;
-        let room = self.site.member.check_disk_space();
+        let capacity_check = self.site.member.check_disk_space();
         self.once((&caller, team), Effect::UsesQuota, keys, |job_table, team| {
-            Ok(Submitted { jobs: room.and_then(|()| job_table.submit(team, jobs))? })
+            Ok(Submitted { jobs: capacity_check.and_then(|()| job_table.submit(team, jobs))? })
         })
         .await
     }
@@ -201,7 +201,7 @@ impl JobService {
     }
 
     async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelJob) -> ApiResult<Job> {
-        let reads = rows::places(cancel.id.number).into();
+        let reads = rows::row_keys(cancel.id.number).into();
         let apply = move |job_table: &mut JobTable, team: &Team| {
             job_table.ensure_owner(team, &cancel.id)?;
             job_table.cancel(&cancel.id, cancel.reason)
@@ -240,7 +240,7 @@ impl JobService {
     async fn retry(self: Arc<Self>, caller: Caller, RetryJob { id }: RetryJob) -> ApiResult<Job> {
         let team = Team::of(&caller);
         let after = reads::find(&self.site.store, &team, &id, 0, |_| true).await?.row.job.after;
-        let reads = after.iter().chain([&id]).flat_map(|id| rows::places(id.number)).collect();
+        let reads = after.iter().chain([&id]).flat_map(|id| rows::row_keys(id.number)).collect();
         self.once((&caller, team), Effect::UsesQuota, reads, move |job_table, team| {
             job_table.retry(team, &id)
         })
@@ -252,7 +252,7 @@ impl JobService {
         caller: Caller,
         RemoveJob { id }: RemoveJob,
     ) -> ApiResult<Done> {
-        let reads = rows::places(id.number).into();
+        let reads = rows::row_keys(id.number).into();
         let apply = move |job_table: &mut JobTable, team: &Team| {
             job_table.ensure_owner(team, &id)?;
             job_table.remove(&id, u64::MAX).map(|()| Done {})
@@ -329,10 +329,10 @@ impl JobService {
                 Ok(Bytes::new())
             }
         };
-        let assign = |AssignedJob { job, policy, team, keeps_place, has_data, has_file }| {
+        let assign = |AssignedJob { job, policy, team, keeps_slot, has_data, has_file }| {
             let data = next(has_data)?;
             let file = next(has_file)?;
-            Ok(Assignment { job, data, file, policy, team, keeps_place })
+            Ok(Assignment { job, data, file, policy, team, keeps_slot })
         };
         taken.into_iter().map(assign).collect()
     }

@@ -67,7 +67,7 @@ async fn trim(service: &JobService) -> Result<(), ApiError> {
         end = ids.get(PAGE).map_or(end, |id| end.min(id.number));
         for id in ids.into_iter().filter(|id| id.number < end) {
             let team = team.clone();
-            let reads = rows::places(id.number).into();
+            let reads = rows::row_keys(id.number).into();
             engine.send(admins(), reads, move |job_table, _| job_table.trim(&team, &id))?;
         }
         let finish = move |job_table: &mut crate::job_table::JobTable, _: &mut _| {
@@ -101,7 +101,7 @@ async fn sweep(
             // It fails if a user has retried or removed the job meanwhile.
             service.engine.send(
                 Team::Administrators {},
-                rows::places(job.id.number).into(),
+                rows::row_keys(job.id.number).into(),
                 move |job_table, _| {
                     let _ = job_table.remove(&job.id, old_ms);
                 },

@@ -25,7 +25,7 @@ type Sender<T> = oneshot::Sender<Result<T, ApiError>>;
 /// A request for jobs.
 struct TakeRequest {
     /// Its position among all that wait.
-    place: u64,
+    position: u64,
     count: usize,
     sender: Sender<Vec<AssignedJob>>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Workers {
     /// The positions and ids of the workers that wait for each type. The worker that has waited longest is
     /// first.
     waiting: BTreeMap<JobType, BTreeSet<(u64, u64)>>,
-    last_place: u64,
+    last_position: u64,
     /// Whether the cluster was restored and is not released yet. No worker gets a job then.
     pub(crate) is_quiet: bool,
     /// The answers of this transaction.
@@ -103,7 +103,7 @@ impl Workers {
         let taker = known.taker.take()?;
         for job_type in known.spec.types() {
             let Some(waiting) = self.waiting.get_mut(job_type) else { continue };
-            waiting.remove(&(taker.place, worker));
+            waiting.remove(&(taker.position, worker));
             if waiting.is_empty() {
                 self.waiting.remove(job_type);
             }
@@ -143,12 +143,12 @@ impl Workers {
         if !taken.is_empty() || take.wait_ms == 0 || count == 0 {
             return self.replies.push(reply(sender, Ok(taken)));
         }
-        self.last_place += 1;
+        self.last_position += 1;
         for job_type in spec.types() {
-            self.waiting.entry(job_type.clone()).or_default().insert((self.last_place, id));
+            self.waiting.entry(job_type.clone()).or_default().insert((self.last_position, id));
         }
         if let Some(known) = self.workers.get_mut(&id) {
-            known.taker = Some(TakeRequest { place: self.last_place, count, sender });
+            known.taker = Some(TakeRequest { position: self.last_position, count, sender });
         }
     }
 
@@ -191,7 +191,7 @@ impl Workers {
     /// Hands ready jobs to waiting workers, as far as the transaction has space, and tells workers what to
     /// stop.
     pub(crate) fn serve(&mut self, job_table: &mut JobTable) {
-        while job_table.draft.has_room()
+        while job_table.draft.has_capacity()
             && let Some(worker) = self.next_match(job_table)
             && let Some(taker) = self.stop_waiting(worker)
         {

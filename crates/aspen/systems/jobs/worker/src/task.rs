@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     clock: Clock,
     unsent: Mutex<Unsent>,
     has_news: Notify,
-    has_room: Notify,
+    has_capacity: Notify,
     /// The outcome, and where to say whether the cluster has accepted it.
     ending: Mutex<Option<oneshot::Sender<Ending>>>,
     slot: Weak<Option<OwnedSemaphorePermit>>,
@@ -170,20 +170,20 @@ impl Task {
         &self.assignment.team
     }
 
-    /// See [`Assignment::keeps_place`].
-    pub fn keeps_place(&self) -> bool {
-        self.assignment.keeps_place
+    /// See [`Assignment::keeps_slot`].
+    pub fn keeps_slot(&self) -> bool {
+        self.assignment.keeps_slot
     }
 
     /// Appends to the job's log, without waiting. Drops what is more than 1 MiB ahead of the cluster, and says
     /// so in the log.
     pub fn log(&self, bytes: &[u8]) {
         let mut unsent = lock(&self.shared.unsent);
-        let room = match unsent.dropped_bytes {
+        let remaining = match unsent.dropped_bytes {
             0 => MAX_UNSENT_LOG_BYTES.saturating_sub(unsent.log.len()),
             _ => 0,
         };
-        let (kept, dropped) = bytes.split_at(bytes.len().min(room));
+        let (kept, dropped) = bytes.split_at(bytes.len().min(remaining));
         unsent.log.extend_from_slice(kept);
         unsent.dropped_bytes += dropped.len() as u64;
         self.shared.has_news.notify_one();
@@ -192,7 +192,7 @@ impl Task {
     /// Waits until the log has space for 512 KiB, unless the cluster takes nothing for five seconds.
     pub async fn log_space(&self) {
         loop {
-            let sent = self.shared.has_room.notified();
+            let sent = self.shared.has_capacity.notified();
             let may_log =
                 |unsent: &Unsent| unsent.is_stuck || unsent.log.len() <= MAX_UNSENT_LOG_BYTES / 2;
             if may_log(&lock(&self.shared.unsent)) {
@@ -290,7 +290,7 @@ pub(crate) fn attend<L: Link>(
     let attempt = Attempt { id: assignment.job.id.clone(), number: assignment.job.attempts };
     let key = (attempt.id.number, attempt.number);
     let (ending, ended) = oneshot::channel();
-    let (interruption, unsent, has_news, has_room, reserved_bytes) = Default::default();
+    let (interruption, unsent, has_news, has_capacity, reserved_bytes) = Default::default();
     let ending = Mutex::new(Some(ending));
     let permit = Arc::new(slot);
     let slot = Arc::downgrade(&permit);
@@ -303,7 +303,7 @@ pub(crate) fn attend<L: Link>(
         clock,
         unsent,
         has_news,
-        has_room,
+        has_capacity,
         ending,
         slot,
     });
@@ -452,7 +452,7 @@ impl<L: Link> Reporter<L> {
             unsent.log.drain(..stored as usize);
             unsent.progress.take_if(|progress| Some(&*progress) == sent_progress.as_ref());
             unsent.is_stuck = false;
-            self.shared.has_room.notify_waiters();
+            self.shared.has_capacity.notify_waiters();
             // A log that grows slowly waits for the next report.
             if sent < MAX_JOB_LOG_PART_BYTES && !is_over {
                 return;

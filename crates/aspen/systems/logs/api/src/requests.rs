@@ -78,7 +78,7 @@ fn needs(wants: &[Intent]) -> Needs<'_> {
     Needs::Rights(wants.iter().filter_map(right).collect())
 }
 
-/// The right that a wish needs beside a valid token.
+/// The right that a request needs beside a valid token.
 fn right(want: &Intent) -> Option<Right<'_>> {
     let (role, scope, prefix) = match want {
         Intent::Read { prefix } => (Role::Read, Scope::Logs, prefix),

@@ -184,7 +184,7 @@ mod tests {
     fn log(name: &str, id: &str) -> Listed {
         let name = name.to_owned();
         let id = id.to_owned();
-        Listed { name, id, members: vec![1], epoch: [0; 3], manifest: None, wish: None }
+        Listed { name, id, members: vec![1], epoch: [0; 3], manifest: None, policy: None }
     }
 
     #[tokio::test]

@@ -21,18 +21,18 @@ const ALPHABET: &[u8; 32] = b"0123456789abcdfghijklmnpqrsvwxyz";
 fn to_base32(bytes: &[u8]) -> String {
     let byte = |at: usize| usize::from(bytes.get(at).copied().unwrap_or(0));
     let digit = |bit: usize| ((byte(bit / 8) | (byte(bit / 8 + 1) << 8)) >> (bit % 8)) & 31;
-    let places = (0..(bytes.len() * 8).div_ceil(5)).rev();
-    places.map(|place| char::from(ALPHABET[digit(place * 5)])).collect()
+    let positions = (0..(bytes.len() * 8).div_ceil(5)).rev();
+    positions.map(|position| char::from(ALPHABET[digit(position * 5)])).collect()
 }
 
 fn from_base32<const N: usize>(text: &str) -> Option<[u8; N]> {
     (text.len() == (N * 8).div_ceil(5)).then_some(())?;
     let mut bytes = [0; N];
-    for (place, letter) in text.bytes().rev().enumerate() {
-        let bits = ALPHABET.iter().position(|known| *known == letter)? << (place * 5 % 8);
-        bytes[place * 5 / 8] |= bits as u8;
+    for (position, letter) in text.bytes().rev().enumerate() {
+        let bits = ALPHABET.iter().position(|known| *known == letter)? << (position * 5 % 8);
+        bytes[position * 5 / 8] |= bits as u8;
         if bits > 255 {
-            *bytes.get_mut(place * 5 / 8 + 1)? |= (bits >> 8) as u8;
+            *bytes.get_mut(position * 5 / 8 + 1)? |= (bits >> 8) as u8;
         }
     }
     Some(bytes)

@@ -111,8 +111,8 @@ impl Caches {
         while !rest.is_empty() {
             // References make rows large, and the store limits the bytes that a transaction deletes.
             let mut references = 0;
-            let batch = rest.iter().take(NIX_BATCH_PATHS).take_while(|place| {
-                references += graph.nodes[**place].dependencies.len();
+            let batch = rest.iter().take(NIX_BATCH_PATHS).take_while(|position| {
+                references += graph.nodes[**position].dependencies.len();
                 references <= 2 * MAX_NIX_REFERENCES
             });
             let (batch, later) = rest.split_at(batch.count());
@@ -133,14 +133,15 @@ impl Caches {
         let _guard = self.locks.lock(name.to_owned()).await;
         let txn = self.site.transactor().begin();
         let mut cache = rows::cache(&txn, name).await?;
-        let batch = batch.iter().copied().filter(|place| !graph.nodes[*place].is_kept);
-        let batch: Vec<_> =
-            batch.map(|place| (place, (name.to_owned(), graph.nodes[place].hash))).collect();
+        let batch = batch.iter().copied().filter(|position| !graph.nodes[*position].is_kept);
+        let batch: Vec<_> = batch
+            .map(|position| (position, (name.to_owned(), graph.nodes[position].hash)))
+            .collect();
         txn.load(batch.iter().map(|(_, key)| USES.key(key)).collect::<Result<_, _>>()?).await?;
-        for (place, key) in batch {
-            let node = &graph.nodes[place];
+        for (position, key) in batch {
+            let node = &graph.nodes[position];
             if txn.written(&USES, &key) != Some(node.revision) {
-                graph.keep(place);
+                graph.keep(position);
             } else if !node.is_kept {
                 cache.about.paths = cache.about.paths.saturating_sub(1);
                 cache.about.bytes = cache.about.bytes.saturating_sub(node.bytes);

@@ -53,10 +53,10 @@ impl Graph {
                 used_at_ms: row.value.used_at_ms,
             }));
         }
-        let places: HashMap<_, usize> = nodes.iter().map(|node| node.hash).zip(0..).collect();
-        let place = |hash: PathHash| {
+        let positions: HashMap<_, usize> = nodes.iter().map(|node| node.hash).zip(0..).collect();
+        let position = |hash: PathHash| {
             let text = || format!("the Nix cache {cache} is damaged: it lacks a row of {hash}");
-            places
+            positions
                 .get(&hash)
                 .copied()
                 .ok_or_else(|| ApiError::new(ErrorCode::InternalError, text()))
@@ -64,11 +64,13 @@ impl Graph {
         let mut paths = PATHS.scan().under(&cache).at(at);
         while let Some(page) = paths.next_page(store).await? {
             for row in page.complete()? {
-                let node = &mut nodes[place(row.key.1)?];
+                let node = &mut nodes[position(row.key.1)?];
                 let info = row.value.info;
                 (node.number, node.bytes) = (row.value.number, info.nar_bytes);
-                node.dependencies =
-                    info.dependencies().map(|path| place(path.hash)).collect::<Result<_, _>>()?;
+                node.dependencies = info
+                    .dependencies()
+                    .map(|path| position(path.hash))
+                    .collect::<Result<_, _>>()?;
             }
         }
         Ok(Self { nodes })
@@ -78,10 +80,10 @@ impl Graph {
     pub(crate) fn keep(&mut self, root: usize) -> Vec<usize> {
         let mut added = Vec::new();
         let mut open = vec![root];
-        while let Some(place) = open.pop() {
-            if !std::mem::replace(&mut self.nodes[place].is_kept, true) {
-                added.push(place);
-                open.extend(&self.nodes[place].dependencies);
+        while let Some(position) = open.pop() {
+            if !std::mem::replace(&mut self.nodes[position].is_kept, true) {
+                added.push(position);
+                open.extend(&self.nodes[position].dependencies);
             }
         }
         added
@@ -90,15 +92,15 @@ impl Graph {
     /// Keeps pinned and recent paths, and then the most recently used paths that fit into the limits.
     pub(crate) fn keep_within(&mut self, settings: &NixSettings, now_ms: u64) {
         let mut order: Vec<_> = (0..self.nodes.len()).collect();
-        order.sort_by_key(|place| {
-            let node = &self.nodes[*place];
+        order.sort_by_key(|position| {
+            let node = &self.nodes[*position];
             Reverse((node.is_pinned, node.used_at_ms, node.number))
         });
         let exceeds = |value: u64, limit: u64| limit != 0 && value > limit;
         let mut bytes = 0;
         let mut skipped = 0;
-        for place in order {
-            let node = &self.nodes[place];
+        for position in order {
+            let node = &self.nodes[position];
             let age_ms = now_ms.saturating_sub(node.used_at_ms);
             let is_pinned = node.is_pinned;
             let must_stay = is_pinned || age_ms < settings.min_age_ms;
@@ -108,12 +110,12 @@ impl Graph {
             if !must_stay && (is_costly || is_large || exceeds(age_ms, settings.max_age_ms)) {
                 continue;
             }
-            let added = self.keep(place);
+            let added = self.keep(position);
             let more = self.bytes_of(&added);
             if !must_stay && exceeds(bytes + more, settings.max_bytes) {
-                for place in added {
-                    self.nodes[place].is_kept = false;
-                    skipped += self.nodes[place].dependencies.len();
+                for position in added {
+                    self.nodes[position].is_kept = false;
+                    skipped += self.nodes[position].dependencies.len();
                 }
             } else if is_pinned || !exceeds(more, settings.max_bytes) {
                 // A recent closure that can never fit leaves later, so it must not push out the others.
@@ -124,22 +126,22 @@ impl Graph {
 
     /// Keeps all but one path and the paths that need it.
     pub(crate) fn keep_all_but(&mut self, hash: PathHash) {
-        for place in self.garbage().into_iter().rev() {
-            let node = &self.nodes[place];
+        for position in self.garbage().into_iter().rev() {
+            let node = &self.nodes[position];
             let is_whole = node.dependencies.iter().all(|other| self.nodes[*other].is_kept);
-            self.nodes[place].is_kept = is_whole && node.hash != hash;
+            self.nodes[position].is_kept = is_whole && node.hash != hash;
         }
     }
 
     /// The paths that are not kept, each before its dependencies.
     pub(crate) fn garbage(&self) -> Vec<usize> {
-        let mut places: Vec<_> =
+        let mut positions: Vec<_> =
             (0..self.nodes.len()).filter(|at| !self.nodes[*at].is_kept).collect();
-        places.sort_by_key(|place| Reverse(self.nodes[*place].number));
-        places
+        positions.sort_by_key(|position| Reverse(self.nodes[*position].number));
+        positions
     }
 
-    pub(crate) fn bytes_of(&self, places: &[usize]) -> u64 {
-        places.iter().map(|place| self.nodes[*place].bytes).sum()
+    pub(crate) fn bytes_of(&self, positions: &[usize]) -> u64 {
+        positions.iter().map(|position| self.nodes[*position].bytes).sum()
     }
 }

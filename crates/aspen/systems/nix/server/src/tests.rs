@@ -127,7 +127,7 @@ async fn limits_remove_the_least_recently_used_paths_but_no_dependency() {
     for (min_age_ms, max_age_ms, max_bytes, removed) in cases {
         let (settings, mut graph) = cache.begin().await;
         graph.keep_within(&NixSettings { min_age_ms, max_age_ms, max_bytes, ..settings }, 100);
-        let found = graph.garbage().into_iter().map(|place| number(graph.nodes[place].hash));
+        let found = graph.garbage().into_iter().map(|position| number(graph.nodes[position].hash));
         assert_eq!(found.collect::<Vec<_>>(), removed);
     }
 }

@@ -428,12 +428,12 @@ impl Rights {
         let own = self.permissions.names();
         let permissions = asked.permissions.names().into_iter().filter(|name| !own.contains(name));
         let mut missing: Vec<_> = permissions.map(str::to_owned).collect();
-        for (things, own, asked) in [
+        for (items, own, asked) in [
             ("keys", &self.kv_prefixes, &asked.kv_prefixes),
             ("documents", &self.doc_prefixes, &asked.doc_prefixes),
         ] {
             let new = asked.iter().filter(|prefix| !own.iter().any(|own| prefix.starts_with(own)));
-            missing.extend(new.map(|prefix| format!("{things} under {prefix}")));
+            missing.extend(new.map(|prefix| format!("{items} under {prefix}")));
         }
         let services = asked.services.difference(&self.services);
         missing.extend(services.map(|service| format!("service {service}")));

@@ -107,8 +107,8 @@ mod tests {
         let mut more = manifest.clone();
         more.permissions.kv_write = true;
         assert_eq!(signature.check(&hash, &more), Err(BadSignature::Invalid));
-        let stranger = EntityKeypair::from_seed([8; 32]).entity_id().to_string();
-        let forged = Signature { author_pubkey: stranger, ..signature.clone() };
+        let outsider = EntityKeypair::from_seed([8; 32]).entity_id().to_string();
+        let forged = Signature { author_pubkey: outsider, ..signature.clone() };
         assert_eq!(forged.check(&hash, &manifest), Err(BadSignature::Invalid));
         let text = Signature { signature: "zz".into(), ..signature };
         assert_eq!(text.check(&hash, &manifest), Err(BadSignature::Invalid));

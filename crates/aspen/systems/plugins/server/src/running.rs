@@ -85,7 +85,7 @@ pub(crate) struct Running {
     module: Module,
     limits: Limits,
     idle: Mutex<Vec<Worker>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     background: Arc<Semaphore>,
     queued: AtomicUsize,
     faults: Mutex<Vec<Instant>>,
@@ -166,7 +166,7 @@ impl Running {
             module,
             limits,
             idle: Mutex::default(),
-            places: Arc::new(Semaphore::new(instances)),
+            permits: Arc::new(Semaphore::new(instances)),
             background: Arc::new(Semaphore::new(instances.saturating_sub(1).max(1))),
             queued: AtomicUsize::new(0),
             faults: Mutex::default(),
@@ -236,11 +236,11 @@ impl Running {
             Purpose::Request(_) => None,
             Purpose::Background => self.background.clone().acquire_owned().await.ok(),
         };
-        let place = self.place(purpose).await?;
+        let permit = self.permit(purpose).await?;
         let running = self.clone();
         let work = move || {
             let answer = running.work(export, &input, purpose);
-            drop((place, background));
+            drop((permit, background));
             answer
         };
         let ended = "the node stopped, or the host of the plugin has a defect";
@@ -250,8 +250,8 @@ impl Running {
 
     /// Slots for calls, one for each instance.
     #[cfg(test)]
-    pub(crate) fn places(&self) -> Arc<Semaphore> {
-        self.places.clone()
+    pub(crate) fn permits(&self) -> Arc<Semaphore> {
+        self.permits.clone()
     }
 
     /// Requests that wait for an instance.
@@ -261,9 +261,9 @@ impl Running {
     }
 
     /// Waits for an instance. Requests that find a full queue are refused; events and timers are few, and wait.
-    async fn place(&self, purpose: Purpose) -> Result<OwnedSemaphorePermit, CallError> {
-        if let Ok(place) = self.places.clone().try_acquire_owned() {
-            return Ok(place);
+    async fn permit(&self, purpose: Purpose) -> Result<OwnedSemaphorePermit, CallError> {
+        if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+            return Ok(permit);
         }
         let full = || {
             count(&self.context.counts.overloaded);
@@ -274,9 +274,9 @@ impl Running {
             Purpose::Request(_) => Some(Queued::join(&self.queued).ok_or_else(full)?),
             Purpose::Background => None,
         };
-        let place = self.places.clone().acquire_owned().await;
+        let permit = self.permits.clone().acquire_owned().await;
         drop(queued);
-        place.map_err(|_| CallError { code: "PLUGIN_NOT_READY", message: "it has ended".into() })
+        permit.map_err(|_| CallError { code: "PLUGIN_NOT_READY", message: "it has ended".into() })
     }
 
     fn work(&self, export: &str, input: &[u8], purpose: Purpose) -> Result<Bytes, CallError> {
@@ -388,7 +388,7 @@ impl Running {
     async fn shut_down(&self) {
         let all = self.plugin.installed.manifest.max_instances.unwrap_or(PLUGIN_INSTANCES);
         // The slots are never closed.
-        let _places = self.places.acquire_many(all).await;
+        let _permits = self.permits.acquire_many(all).await;
         let workers = std::mem::take(&mut *lock(&self.idle));
         if self.has_export("plugin_shutdown") {
             let shut_down = move || {

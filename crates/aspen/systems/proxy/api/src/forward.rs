@@ -100,8 +100,8 @@ impl Forwarder {
     where
         F: Future<Output = io::Result<()>> + Send + 'static,
     {
-        let places = Arc::new(Semaphore::new(MAX_TUNNELS));
-        while let Ok(place) = places.clone().acquire_owned().await {
+        let permits = Arc::new(Semaphore::new(MAX_TUNNELS));
+        while let Ok(permit) = permits.clone().acquire_owned().await {
             let connection = match listener.accept().await {
                 Ok((connection, _)) => connection,
                 Err(error) => {
@@ -115,7 +115,7 @@ impl Forwarder {
                 if let Err(error) = served.await {
                     tracing::warn!(%error, "a connection failed");
                 }
-                drop(place);
+                drop(permit);
             });
         }
     }

@@ -46,7 +46,7 @@ struct ProxyService {
 struct Proxy {
     /// `None` if the node connects to nothing.
     targets: Option<Targets>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     waiting: Mutex<HashMap<u64, Connection>>,
 }
 
@@ -54,14 +54,14 @@ struct Proxy {
 struct Connection {
     client: NodeId,
     socket: TcpStream,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 /// Connections for clients, as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<Part, InvalidSetting> {
     let targets = settings.proxy_allow;
-    let places = Arc::new(Semaphore::new(MAX_TUNNELS));
-    let proxy = Arc::new(Proxy { targets, places, waiting: Mutex::default() });
+    let permits = Arc::new(Semaphore::new(MAX_TUNNELS));
+    let proxy = Arc::new(Proxy { targets, permits, waiting: Mutex::default() });
     let service = ProxyService { mesh: site.mesh.clone(), proxy, served: Mutex::default() };
     Ok(Part::service(service))
 }
@@ -150,7 +150,7 @@ async fn open(
     };
     // Connect to the addresses that were checked: a name may resolve differently later.
     let addrs = proxy.resolve(&target).await?;
-    let place = proxy.places.clone().try_acquire_owned().map_err(|_| {
+    let permit = proxy.permits.clone().try_acquire_owned().map_err(|_| {
         let text = format!("this node carries {MAX_TUNNELS} connections already");
         ApiError::new(ErrorCode::ServiceUnavailable, text)
     })?;
@@ -161,7 +161,7 @@ async fn open(
     let socket =
         socket.map_err(|_| failed("timeout".into()))?.map_err(|e| failed(e.to_string()))?;
     let ticket = OsRng.next_u64();
-    proxy.waiting().insert(ticket, Connection { client: client.node_id(), socket, place });
+    proxy.waiting().insert(ticket, Connection { client: client.node_id(), socket, permit });
     let waiting = proxy.clone();
     net_task::spawn(async move {
         tokio::time::sleep(ACCEPT_TIMEOUT).await;
@@ -184,7 +184,7 @@ async fn work(
         let is_his = waiting.get(&ticket).is_some_and(|c| c.client == context.peer);
         is_his.then(|| waiting.remove(&ticket)).flatten()
     });
-    let Some(Connection { socket, place, .. }) = taken else {
+    let Some(Connection { socket, permit, .. }) = taken else {
         return Err(RpcFailure::new(
             net_node::Status::NOT_FOUND,
             "no_ticket",
@@ -194,6 +194,6 @@ async fn work(
     if let Err(error) = carry(socket, &mut sender, &mut stream).await {
         tracing::debug!(%error, "a connection of a client ended early");
     }
-    drop(place);
+    drop(permit);
     Ok(())
 }

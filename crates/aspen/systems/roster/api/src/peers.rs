@@ -30,7 +30,7 @@ pub(crate) struct Peers {
     /// How far `peers` follows the roster.
     pub(crate) cursor: RosterCursor,
     synced_at: Instant,
-    tend_at: Option<Instant>,
+    maintain_at: Option<Instant>,
 }
 
 impl Peers {
@@ -40,7 +40,7 @@ impl Peers {
             peers: BTreeMap::new(),
             cursor: RosterCursor::default(),
             synced_at: Instant::ZERO,
-            tend_at: None,
+            maintain_at: None,
         }
     }
 
@@ -53,7 +53,7 @@ impl Peers {
         if changes.is_reset {
             let end = cx.now() + NEW_ROSTER_GRACE;
             self.peers.values_mut().for_each(|peer| _ = peer.doubted_until.get_or_insert(end));
-            self.tend_at = Some(self.tend_at.map_or(end, |at| at.min(end)));
+            self.maintain_at = Some(self.maintain_at.map_or(end, |at| at.min(end)));
         }
         changes.departed.into_iter().for_each(|entity| self.remove(cx, entity));
         changes.entries.into_iter().for_each(|entry| self.set(cx, entry, changes.relay));
@@ -115,7 +115,7 @@ impl Protocol for Peers {
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        self.tend_at
+        self.maintain_at
     }
 
     fn on_timeout(&mut self, cx: &mut Cx<'_>) {
@@ -129,6 +129,6 @@ impl Protocol for Peers {
         over.collect::<Vec<_>>().into_iter().for_each(|entity| self.remove(cx, entity));
         self.peers.values().for_each(|peer| punch(cx, peer));
         let doubts = self.peers.values().filter_map(|peer| peer.doubted_until);
-        self.tend_at = doubts.chain([now + PUNCH_INTERVAL]).min();
+        self.maintain_at = doubts.chain([now + PUNCH_INTERVAL]).min();
     }
 }

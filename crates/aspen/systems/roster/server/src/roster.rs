@@ -61,7 +61,7 @@ impl Roster {
                 return Ok(false);
             }
             Some((change, _)) => drop(self.by_change.remove(change)),
-            None => self.check_room(new.team.as_deref())?,
+            None => self.check_capacity(new.team.as_deref())?,
         }
         self.last_change += 1;
         self.by_change.insert(self.last_change, entity);
@@ -69,9 +69,9 @@ impl Roster {
         Ok(true)
     }
 
-    fn check_room(&self, team: Option<&str>) -> Result<(), ApiError> {
+    fn check_capacity(&self, team: Option<&str>) -> Result<(), ApiError> {
         let own = team.map(|_| self.after(None).filter(|it| it.team.as_deref() == team).count());
-        if aspen_part::has_room(own, self.programs.len(), MAX_PROGRAMS) {
+        if aspen_part::has_capacity(own, self.programs.len(), MAX_PROGRAMS) {
             return Ok(());
         }
         let whose = team.map(|team| format!(" of the team {team}")).unwrap_or_default();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_team_leaves_room_for_others() {
+    fn a_team_leaves_space_for_others() {
         let mut roster = Roster::new(1, NodeId(1));
         let refused = (1..MAX_PROGRAMS).find_map(|n| roster.register(program(n, "serve:")).err());
         assert_eq!(refused.unwrap().code, ErrorCode::AtCapacity);

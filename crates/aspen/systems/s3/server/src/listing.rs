@@ -66,8 +66,8 @@ impl Catalog {
             |text: &str| key((LONGEST..text.len()).find_map(|end| text.get(..end)).unwrap_or(text));
         let mut rest = all().continuing(query.after.map(start).as_ref());
         loop {
-            let room = query.limit - page.rows.len() - page.shared.len();
-            let found = rest.limit(room + 1).page(&self.0).await.map_err(failed)?;
+            let remaining = query.limit - page.rows.len() - page.shared.len();
+            let found = rest.limit(remaining + 1).page(&self.0).await.map_err(failed)?;
             let next = found.next.clone();
             for row in found.complete().map_err(failed)? {
                 let shared = query.shared(name_of(&row.key));

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn no_body_of_a_stranger_is_read() {
+    fn no_body_of_an_outsider_is_read() {
         let check = |headers: &[(&'static str, &'static str)]| {
             let pair = |(name, value): &(&'static str, &'static str)| {
                 (HeaderName::from_static(name), HeaderValue::from_static(value))

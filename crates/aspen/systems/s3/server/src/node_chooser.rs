@@ -17,7 +17,7 @@ pub(crate) struct NodeChooser {
 
 impl NodeChooser {
     pub(crate) async fn new(own: Blobs) -> Self {
-        let chosen = Mutex::new((Instant::now(), own.with_room().await));
+        let chosen = Mutex::new((Instant::now(), own.with_free_space().await));
         Self { own, chosen }
     }
 
@@ -27,13 +27,13 @@ impl NodeChooser {
     }
 
     /// The blobs for storing.
-    pub(crate) async fn with_room(&self) -> Blobs {
+    pub(crate) async fn with_free_space(&self) -> Blobs {
         let chosen = || self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
         let (at, blobs) = chosen().clone();
         if at.elapsed() < DISK_CHECK_INTERVAL {
             return blobs;
         }
-        let blobs = self.own.with_room().await;
+        let blobs = self.own.with_free_space().await;
         *chosen() = (Instant::now(), blobs.clone());
         blobs
     }

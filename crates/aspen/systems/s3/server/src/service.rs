@@ -52,7 +52,7 @@ impl Objects {
 
     /// The blobs for storing, within the quota of the request's key.
     async fn storing<T: Sync>(&self, request: &Request<T>) -> Blobs {
-        self.gate.with_room().await.for_team(access::team(request))
+        self.gate.with_free_space().await.for_team(access::team(request))
     }
 }
 

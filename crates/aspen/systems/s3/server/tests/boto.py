@@ -270,16 +270,16 @@ def unsupported():
     assert "Errors" not in answer, answer
 
 
-def strangers():
+def outsiders():
     """An upload without a signature is refused before its bytes come."""
     address = urllib.parse.urlsplit(sys.argv[1])
-    with socket.create_connection((address.hostname, address.port), timeout=20) as stranger:
+    with socket.create_connection((address.hostname, address.port), timeout=20) as outsider:
         head = "POST /films HTTP/1.1\r\nHost: a\r\nContent-Length: 9999999\r\n"
         form = "Content-Type: multipart/form-data; boundary=b\r\n\r\n--b\r\n"
-        stranger.sendall((head + form).encode())
-        assert stranger.recv(12) == b"HTTP/1.1 501"
+        outsider.sendall((head + form).encode())
+        assert outsider.recv(12) == b"HTTP/1.1 501"
 
 
-for check in [buckets, objects, conditions, listing, multipart, links, rights, names, removal, checksums, unsupported, strangers]:
+for check in [buckets, objects, conditions, listing, multipart, links, rights, names, removal, checksums, unsupported, outsiders]:
     check()
     print(check.__name__)

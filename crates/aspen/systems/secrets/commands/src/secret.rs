@@ -60,7 +60,7 @@ Examples:
     )]
     Put {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         #[command(flatten)]
         fields: Fields,
     },
@@ -68,7 +68,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen secret patch app/db password=@password.txt")]
     Patch {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         #[command(flatten)]
         fields: Fields,
     },
@@ -83,7 +83,7 @@ Examples:
     )]
     Get {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         /// Print this version [default: the newest]
         #[arg(long)]
         version: Option<u64>,
@@ -108,7 +108,7 @@ Examples:
   aspen secret delete app/db --versions 1,2")]
     Delete {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         /// Versions [default: the newest]
         #[arg(long, value_delimiter = ',')]
         versions: Vec<u64>,
@@ -117,7 +117,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen secret undelete app/db --versions 1")]
     Undelete {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         /// Versions.
         #[arg(long, value_delimiter = ',', required = true)]
         versions: Vec<u64>,
@@ -126,7 +126,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen secret destroy app/db --versions 1")]
     Destroy {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         /// Versions.
         #[arg(long, value_delimiter = ',', required = true)]
         versions: Vec<u64>,
@@ -138,7 +138,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen secret rm app/db")]
     Rm {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
@@ -150,7 +150,7 @@ Examples:
   aspen secret metadata app/db --max-versions 3 --set owner=web --delete-after 720h")]
     Metadata {
         #[command(flatten)]
-        place: SecretPath,
+        secret_path: SecretPath,
         #[command(flatten)]
         changes: MetadataChanges,
     },
@@ -197,46 +197,50 @@ impl MetadataChanges {
 pub(super) async fn run(session: &Session, command: SecretCommand) -> Result<Outcome, Failure> {
     let secrets = Secrets::of(session)?;
     match command {
-        SecretCommand::Put { place, fields } => {
-            write(&secrets, Operation::Write, &place, &fields).await
+        SecretCommand::Put { secret_path, fields } => {
+            write(&secrets, Operation::Write, &secret_path, &fields).await
         }
-        SecretCommand::Patch { place, fields } => {
-            write(&secrets, Operation::Patch, &place, &fields).await
+        SecretCommand::Patch { secret_path, fields } => {
+            write(&secrets, Operation::Patch, &secret_path, &fields).await
         }
-        SecretCommand::Get { place, version, field } => {
-            let found = read(&secrets, &place.mount, &place.path, version).await?;
-            fields::print(&place.path, found, field.as_deref())
+        SecretCommand::Get { secret_path, version, field } => {
+            let found = read(&secrets, &secret_path.mount, &secret_path.path, version).await?;
+            fields::print(&secret_path.path, found, field.as_deref())
         }
         SecretCommand::Ls { folder, mount } => {
             let names = secrets.list(&under(&mount, "metadata", &folder)).await?;
             Ok(Outcome::plain_list("name", &names, "no secrets"))
         }
-        SecretCommand::Delete { place, versions } if versions.is_empty() => {
-            check_exists(&secrets, &place).await?;
-            secrets.call(Operation::Delete, &place.under("data"), json!({})).await?;
-            Ok(done(&place, "deleted"))
+        SecretCommand::Delete { secret_path, versions } if versions.is_empty() => {
+            check_exists(&secrets, &secret_path).await?;
+            secrets.call(Operation::Delete, &secret_path.under("data"), json!({})).await?;
+            Ok(done(&secret_path, "deleted"))
         }
-        SecretCommand::Delete { place, versions } => {
-            change(&secrets, &place, "delete", &versions, "deleted").await
+        SecretCommand::Delete { secret_path, versions } => {
+            change(&secrets, &secret_path, "delete", &versions, "deleted").await
         }
-        SecretCommand::Undelete { place, versions } => {
-            change(&secrets, &place, "undelete", &versions, "restored").await
+        SecretCommand::Undelete { secret_path, versions } => {
+            change(&secrets, &secret_path, "undelete", &versions, "restored").await
         }
-        SecretCommand::Destroy { place, versions, yes } => {
+        SecretCommand::Destroy { secret_path, versions, yes } => {
             if !yes {
-                confirm(&format!("Erase the versions {versions:?} of {}?", place.path))?;
+                confirm(&format!("Erase the versions {versions:?} of {}?", secret_path.path))?;
             }
-            Ok(change(&secrets, &place, "destroy", &versions, "erased").await?.with_note(COPIES))
+            Ok(change(&secrets, &secret_path, "destroy", &versions, "erased")
+                .await?
+                .with_note(COPIES))
         }
-        SecretCommand::Rm { place, yes } => {
-            check_exists(&secrets, &place).await?;
+        SecretCommand::Rm { secret_path, yes } => {
+            check_exists(&secrets, &secret_path).await?;
             if !yes {
-                confirm(&format!("Erase the secret {} with all its versions?", place.path))?;
+                confirm(&format!("Erase the secret {} with all its versions?", secret_path.path))?;
             }
-            secrets.call(Operation::Delete, &place.under("metadata"), json!({})).await?;
-            Ok(done(&place, "erased").with_note(COPIES))
+            secrets.call(Operation::Delete, &secret_path.under("metadata"), json!({})).await?;
+            Ok(done(&secret_path, "erased").with_note(COPIES))
         }
-        SecretCommand::Metadata { place, changes } => metadata(&secrets, &place, &changes).await,
+        SecretCommand::Metadata { secret_path, changes } => {
+            metadata(&secrets, &secret_path, &changes).await
+        }
     }
 }
 
@@ -244,23 +248,23 @@ pub(super) async fn run(session: &Session, command: SecretCommand) -> Result<Out
 const COPIES: &str = "later backups will not have the value. Earlier backups keep it encrypted, and so do old files \
                       in the data folders until the nodes replace them. If it has leaked, change it at its source";
 
-fn done(place: &SecretPath, what: &str) -> Outcome {
-    Outcome::new(json!({ "status": "success", "path": place.path }), what)
+fn done(secret_path: &SecretPath, what: &str) -> Outcome {
+    Outcome::new(json!({ "status": "success", "path": secret_path.path }), what)
 }
 
 async fn write(
     secrets: &Secrets<'_>,
     operation: Operation,
-    place: &SecretPath,
+    secret_path: &SecretPath,
     fields: &Fields,
 ) -> Result<Outcome, Failure> {
     let mut arguments = json!({ "data": fields::parse(&fields.fields)? });
     if let Some(version) = fields.if_version {
         arguments["options"] = json!({ "cas": version });
     }
-    let written = secrets.call(operation, &place.under("data"), arguments).await?;
+    let written = secrets.call(operation, &secret_path.under("data"), arguments).await?;
     let version = &written["version"];
-    let json = json!({ "status": "success", "path": place.path, "version": version });
+    let json = json!({ "status": "success", "path": secret_path.path, "version": version });
     Ok(Outcome::new(json, format!("version {version}")))
 }
 
@@ -299,10 +303,10 @@ fn refusal(answer: &SecretsResponse, path: &str) -> Failure {
 
 /// Fails if there is no such secret, which a change alone does not tell. A token that may not read metadata
 /// skips this check.
-async fn check_exists(secrets: &Secrets<'_>, place: &SecretPath) -> Result<(), Failure> {
-    let about = secrets.ask(Operation::Read, &place.under("metadata"), json!({})).await?;
+async fn check_exists(secrets: &Secrets<'_>, secret_path: &SecretPath) -> Result<(), Failure> {
+    let about = secrets.ask(Operation::Read, &secret_path.under("metadata"), json!({})).await?;
     if about.is_missing() {
-        Err(Failure::not_found(format!("there is no secret {}", place.path)))
+        Err(Failure::not_found(format!("there is no secret {}", secret_path.path)))
     } else {
         Ok(())
     }
@@ -310,27 +314,27 @@ async fn check_exists(secrets: &Secrets<'_>, place: &SecretPath) -> Result<(), F
 
 async fn change(
     secrets: &Secrets<'_>,
-    place: &SecretPath,
+    secret_path: &SecretPath,
     kind: &str,
     versions: &[u64],
     what: &str,
 ) -> Result<Outcome, Failure> {
-    check_exists(secrets, place).await?;
+    check_exists(secrets, secret_path).await?;
     let arguments = json!({ "versions": versions });
-    secrets.call(Operation::Write, &place.under(kind), arguments).await?;
-    Ok(done(place, what))
+    secrets.call(Operation::Write, &secret_path.under(kind), arguments).await?;
+    Ok(done(secret_path, what))
 }
 
 async fn metadata(
     secrets: &Secrets<'_>,
-    place: &SecretPath,
+    secret_path: &SecretPath,
     changes: &MetadataChanges,
 ) -> Result<Outcome, Failure> {
-    let path = place.under("metadata");
+    let path = secret_path.under("metadata");
     let changes = changes.arguments()?;
     if !changes.is_empty() {
         secrets.call(Operation::Patch, &path, changes.into()).await?;
-        return Ok(done(place, "changed"));
+        return Ok(done(secret_path, "changed"));
     }
     let about = secrets.call(Operation::Read, &path, json!({})).await?;
     let text = fields::metadata_text(&about);

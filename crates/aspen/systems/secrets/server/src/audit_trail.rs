@@ -99,12 +99,12 @@ impl AuditFields {
             (None, None, _) => "(other tokens)".to_owned(),
         };
         let path = &self.path[..self.path.floor_char_boundary(256)];
-        let is_aside = ["auth/", "sys/"]
+        let is_administrative = ["auth/", "sys/"]
             .iter()
             .any(|start| path.trim_start_matches('/').to_lowercase().starts_with(start));
         let failure = if status < 400 { String::new() } else { format!(": status {status}") };
         let user = self.user.as_ref().map(|user| format!(" as {user:?}")).unwrap_or_default();
-        let group = Group { name, reaches_secrets: status < 400 && !is_aside };
+        let group = Group { name, reaches_secrets: status < 400 && !is_administrative };
         accesses.count(
             group,
             by,

@@ -143,7 +143,7 @@ impl VolumeClient {
         if runs.iter().map(|run| run.end - run.start).sum::<u64>() <= MAX_INLINE_BYTES as u64 {
             return Ok((Source::Inline { bytes: data.pack(runs) }.unpack(runs), Hold::default()));
         }
-        let _turn = self.transfers.uploads.acquire().await;
+        let _permit = self.transfers.uploads.acquire().await;
         let bytes = &data.pack(runs);
         let options = &KeepOptions::named(BLOB_NAME);
         let put = |blobs| async move {
@@ -191,7 +191,7 @@ impl VolumeClient {
             Ok(bytes) => return Ok(bytes),
             Err(vacancy) => vacancy,
         };
-        let _turn = self.transfers.fetches.acquire().await;
+        let _permit = self.transfers.fetches.acquire().await;
         let fetch = |blobs: Blobs| async move {
             match blobs.piece(blob.hash, piece.hash).await {
                 Err(BlobError::NotFound(_) | BlobError::Malformed(_)) => Err(damaged(blob).into()),

@@ -96,7 +96,7 @@ impl MountedKeys {
         for handle in handles.into_iter().filter(|_| are_files_closed) {
             self.0.release(handle).await;
         }
-        drop(self.0.turn().await);
+        drop(self.0.lock_tree().await);
     }
 }
 
@@ -106,8 +106,8 @@ impl Keys {
     }
 
     /// Waits for other changes. The wait is limited, so that timeouts do not add up during an outage.
-    async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
-        let turn = tokio::time::timeout(self.store.client.deadline(), self.changing.lock());
-        turn.await.map_err(|_| Errno::EIO)
+    async fn lock_tree(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        let lock_tree = tokio::time::timeout(self.store.client.deadline(), self.changing.lock());
+        lock_tree.await.map_err(|_| Errno::EIO)
     }
 }

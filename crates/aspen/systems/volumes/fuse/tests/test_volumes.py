@@ -278,5 +278,5 @@ class Faults(VolumeCase):
             for call in (mount / "a").unlink, (mount / "b").mkdir, (mount / "c").touch, lambda: (mount / "a").write_text("x"):
                 self.fails("EACCES EROFS", call)
             self.assertTrue((mount / "a").read_bytes() == data)
-        stranger = self.cluster.login("volume-write:other")
-        self.cluster.run("aspen", "mount", self.source(), self.cluster.folder(), "--ticket", stranger, code=5)
+        outsider = self.cluster.login("volume-write:other")
+        self.cluster.run("aspen", "mount", self.source(), self.cluster.folder(), "--ticket", outsider, code=5)

@@ -66,7 +66,7 @@ impl Mount {
         }
     }
 
-    fn check_room(&self) -> Result<()> {
+    fn check_capacity(&self) -> Result<()> {
         let handles = lock(&self.handles);
         if handles.open.len().max(handles.busy.len()) < MAX_OPEN_FILES {
             Ok(())
@@ -110,7 +110,7 @@ impl Mount {
         inode: INodeNo,
         flags: OpenFlags,
     ) -> Result<OpenResponse> {
-        self.check_room()?;
+        self.check_capacity()?;
         if flags.acc_mode() != OpenAccMode::O_RDONLY {
             self.check_writable()?;
         }
@@ -133,7 +133,7 @@ impl Mount {
         new: NewInode,
         flags: OpenFlags,
     ) -> Result<(EntryResponse, OpenResponse)> {
-        self.check_room()?;
+        self.check_capacity()?;
         let node = loop {
             match self.add(Change::Create { entry: entry.clone(), new: new.clone() }).await {
                 Err(Errno::EEXIST) if flags.0 & libc::O_EXCL == 0 => {}

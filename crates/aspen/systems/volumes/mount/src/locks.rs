@@ -134,7 +134,7 @@ impl Mount {
 
     /// Tells the leader of released locks. After a failure the timer tries again.
     pub(crate) async fn sync_locks(&self, node: &Node) -> Result<()> {
-        let _turn = node.locking.lock().await;
+        let _guard = node.locking.lock().await;
         if node.state().locks.is_unsynced { self.send_locks(node, None).await } else { Ok(()) }
     }
 
@@ -148,7 +148,7 @@ impl Mount {
 
     async fn try_lock(&self, handle: &Handle, new: Held) -> Result<()> {
         let node = &handle.node;
-        let _turn = node.locking.lock().await;
+        let _guard = node.locking.lock().await;
         handle.check()?;
         if node.state().locks.table.conflict(&new).is_some() {
             return Err(Errno::EAGAIN);
@@ -197,7 +197,7 @@ impl Mount {
     /// A lock that is in the way, with its process; 0 on another machine.
     pub(crate) async fn find_conflict(&self, wanted: Held) -> Result<Option<(FileLock, u32)>> {
         let node = &self.handle(FileHandle(wanted.handle))?.node;
-        let _turn = node.locking.lock().await;
+        let _guard = node.locking.lock().await;
         if let Some(held) = node.state().locks.table.conflict(&wanted) {
             return Ok(Some((held.lock, held.pid)));
         }

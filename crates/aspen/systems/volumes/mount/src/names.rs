@@ -22,9 +22,9 @@ pub(crate) fn entry(folder: INodeNo, name: &OsStr) -> Result<Entry> {
 impl State {
     fn add_name(&mut self, entry: Entry) -> bool {
         self.names.retain(|(known, since)| *known != entry && since.elapsed() < NAME_TIME);
-        let has_room = self.names.len() < MAX_CACHED_NAMES;
-        self.names.extend(has_room.then(|| (entry, Instant::now())));
-        has_room
+        let has_capacity = self.names.len() < MAX_CACHED_NAMES;
+        self.names.extend(has_capacity.then(|| (entry, Instant::now())));
+        has_capacity
     }
 }
 

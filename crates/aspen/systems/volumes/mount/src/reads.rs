@@ -115,13 +115,13 @@ impl Mount {
         {
             let mut read_ahead = lock(&handle.read_ahead);
             if let Some(next) = read_ahead.after(&range)
-                && let Ok(place) = self.prefetches.clone().try_acquire_owned()
+                && let Ok(permit) = self.prefetches.clone().try_acquire_owned()
             {
                 read_ahead.fetched = next.end;
                 let mount = self.clone();
                 let node = handle.node.clone();
                 // The reader gets an error when it arrives there.
-                net_task::spawn(async move { drop((mount.fetch(&node, &next).await, place)) });
+                net_task::spawn(async move { drop((mount.fetch(&node, &next).await, permit)) });
             }
         }
         let extents = self.fetch(&handle.node, &range).await?;

@@ -49,7 +49,7 @@ impl Session {
 
 impl Mount {
     pub(crate) async fn renew(&self) -> Result<(), ApiError> {
-        let _turn = self.session.renewing.lock().await;
+        let _guard = self.session.renewing.lock().await;
         let mut machine = net_node::host_name();
         machine.truncate(machine.floor_char_boundary(MAX_MACHINE_NAME_BYTES));
         let open = self.busy_nodes().iter().map(|node| node.number).take(MAX_OPEN_FILES).collect();

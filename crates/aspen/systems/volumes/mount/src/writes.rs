@@ -163,7 +163,7 @@ impl Mount {
         if extent.range().end > MAX_FILE_BYTES {
             return Err(Errno::EFBIG);
         }
-        self.make_room(&handle.node).await?;
+        self.free_capacity(&handle.node).await?;
         let mut state = handle.node.state();
         let length = extent.length() as usize;
         if state.locks.losses != handle.lock_losses {
@@ -180,7 +180,7 @@ impl Mount {
         Ok(())
     }
 
-    async fn make_room(&self, node: &Node) -> Result<()> {
+    async fn free_capacity(&self, node: &Node) -> Result<()> {
         let is_full =
             || node.state().unsent.filling.as_ref().is_some_and(|it| it.bytes >= 2 * BATCH_BYTES);
         while is_full() && node.sending.try_lock().is_err() {
@@ -201,7 +201,7 @@ impl Mount {
     pub(crate) async fn append(&self, handle: FileHandle, bytes: Bytes) -> Result<()> {
         let handle = self.handle(handle)?;
         let asked = Instant::now();
-        let _turn = handle.node.sending.lock().await;
+        let _guard = handle.node.sending.lock().await;
         self.send_batch(&handle.node, asked).await?;
         let update = self.begin_update(&handle.node.state(), Attributes::default());
         handle.check()?;
@@ -225,7 +225,7 @@ impl Mount {
                 return Ok(());
             }
         }
-        let _turn = node.sending.lock().await;
+        let _guard = node.sending.lock().await;
         let update = self.begin_update(&node.state(), attributes);
         let edit = size.map(|size| Edit::Truncate { size });
         while self.send_update(update, edit.clone()).await?.size > size.unwrap_or(u64::MAX) {}
@@ -245,7 +245,7 @@ impl Mount {
             return Ok(());
         }
         let asked = Instant::now();
-        let _turn = node.sending.lock().await;
+        let _guard = node.sending.lock().await;
         self.send_batch(node, asked).await
     }
 

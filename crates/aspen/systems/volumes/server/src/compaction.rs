@@ -33,7 +33,7 @@ impl Transaction<'_> {
         }
         // Each volume waits for one slot at a time, so that it cannot take all. No inode has the number 0.
         let _guard = self.volumes.inode_locks.lock((self.request.volume.name.clone(), 0)).await;
-        let _place = self.volumes.compactions.acquire().await;
+        let _permit = self.volumes.compactions.acquire().await;
         let site = self.volumes.site.clone();
         let team = self.caller.team.clone();
         let rewritten = self.volumes.site.pool.spawn(async move {

@@ -86,7 +86,7 @@ fn stopped(_: tokio::task::JoinError) -> ApiError {
 }
 
 /// Runs work whose rows count for no team. A team with a full quota can so mount its volume and make space.
-async fn outside_share<T: Send + 'static>(
+async fn outside_quota<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
     net_task::spawn(work).await.map_err(stopped)?

@@ -18,7 +18,7 @@ use net_types::lock;
 
 use crate::limits::{MAX_LOCKING_MOUNTS, MAX_VOLUME_MOUNTS, SESSION_LIFE};
 use crate::rows::{Holder, Holders, LOCKS, Rows, SESSIONS, Session};
-use crate::{Volumes, outside_share};
+use crate::{Volumes, outside_quota};
 
 impl Volumes {
     /// Whether a mount has not renewed its session although it could.
@@ -101,7 +101,7 @@ pub(crate) async fn renew(
 ) -> Result<u64, ApiError> {
     let may_write = caller.may(Role::Write, Scope::Volumes, &request.volume.name);
     let most = if may_write { MAX_VOLUME_MOUNTS } else { MAX_VOLUME_MOUNTS / 2 };
-    outside_share(async move {
+    outside_quota(async move {
         volumes.transactor().run(|txn| volumes.renew(txn, most, &request)).await
     })
     .await

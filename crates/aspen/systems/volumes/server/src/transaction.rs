@@ -13,7 +13,7 @@ use net_types::lock;
 
 use crate::limits::USAGE_SHARDS;
 use crate::rows::{INODES, Rows, USAGE, XATTRS};
-use crate::{Volumes, outside_share};
+use crate::{Volumes, outside_quota};
 
 /// One attempt of a change.
 pub(crate) struct Transaction<'r> {
@@ -31,7 +31,7 @@ pub(crate) async fn change(
     request: ChangeVolume,
 ) -> Result<Changed, ApiError> {
     match request.change {
-        Change::Remove { .. } => outside_share(Box::pin(carry_out(volumes, caller, request))).await,
+        Change::Remove { .. } => outside_quota(Box::pin(carry_out(volumes, caller, request))).await,
         _ => Box::pin(carry_out(volumes, caller, request)).await,
     }
 }

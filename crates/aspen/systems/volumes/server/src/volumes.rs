@@ -10,7 +10,7 @@ use aspen_volumes::limits::MAX_LISTED_ENTRIES;
 use aspen_volumes::*;
 
 use crate::rows::{INODES, REMOVED, SESSIONS, USAGE, Usage, VOLUMES, VolumeRow};
-use crate::{READS, Volumes, outside_share};
+use crate::{READS, Volumes, outside_quota};
 
 fn unknown(name: &str) -> ApiError {
     let text = format!("there is no volume {name:?}. Create it with \"aspen volume create\"");
@@ -145,7 +145,7 @@ pub(crate) async fn remove(
         });
         update.await
     };
-    outside_share(remove).await
+    outside_quota(remove).await
 }
 
 pub(crate) async fn show(

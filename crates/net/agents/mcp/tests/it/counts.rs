@@ -16,10 +16,10 @@ async fn refused_requests_are_counted() {
         hosts: vec!["door.example".to_owned()],
         is_ready: None,
     };
-    let door = server.http(options).await.expect("a port is free");
-    let addr = door.url().replace("http://", "").replace("/mcp", "");
+    let listener = server.http(options).await.expect("a port is free");
+    let addr = listener.url().replace("http://", "").replace("/mcp", "");
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(door.serve(async move { drop(stopped.await) }));
+    let serving = tokio::spawn(listener.serve(async move { drop(stopped.await) }));
     for (host, status) in
         [("evil.example", "403"), ("door.example", "401"), ("Door.Example", "401")]
     {

@@ -58,7 +58,7 @@ fn faults_of_the_client_are_errors_and_those_of_a_tool_results() {
 }
 
 #[test]
-fn a_misfit_is_told_with_its_place() {
+fn a_misfit_is_told_with_its_location() {
     let mut client = Pipes::with_revision("2025-11-25", &[]);
     let answer = client.call("count", json!({ "amount": "7" }));
     assert_eq!(answer["result"]["content"][0]["text"], "`amount` is not of type \"integer\"");

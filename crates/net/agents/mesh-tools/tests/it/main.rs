@@ -137,7 +137,7 @@ async fn a_tool_that_stays_can_be_called_while_others_change() {
     let id = tools(&host, 1).await[0].id().clone();
     let both =
         LocalTools::new([double::tool(), described("New.")]).expect("every client takes them");
-    offered.replace(both).expect("there is room");
+    offered.replace(both).expect("there is space");
     while host.list(100).await.total < 2 {
         let events = call(&host, &id, json!({ "number": 21 })).await;
         assert_eq!(events.last(), Some(&ToolEvent::Result { data: json!({ "number": 42 }) }));
@@ -197,7 +197,7 @@ async fn a_node_that_never_tells_its_tools_delays_no_other() {
     });
     let _served = service.start().expect("it has no such service");
     let offers = CapabilitySet::builder().metadata("tools", "1").build().expect("it is short");
-    silent.declare("tools", offers).expect("there is room");
+    silent.declare("tools", offers).expect("there is space");
     while asked.load(Relaxed) == 0 {
         tokio::task::yield_now().await;
     }

@@ -102,8 +102,8 @@ fn another_seed_gives_another_session() {
 fn a_node_other_than_the_dialled_one_cannot_read_the_init() {
     let p = pair();
     let (_, init) = p.dial(b"hello");
-    let stranger = EntityKeypair::from_seed([9; 32]);
-    let read = Responder::read_init(&stranger, &p.secret, [5; 32], &init);
+    let outsider = EntityKeypair::from_seed([9; 32]);
+    let read = Responder::read_init(&outsider, &p.secret, [5; 32], &init);
     assert_eq!(read.err(), Some(NoiseError::Authentication));
 }
 

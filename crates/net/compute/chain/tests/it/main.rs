@@ -64,7 +64,7 @@ fn an_entity_that_says_two_things_is_found_out() {
 }
 
 #[test]
-fn a_stranger_puts_no_words_between_an_entitys_events() {
+fn an_outsider_puts_no_words_between_an_entitys_events() {
     let mut ledger = Ledger::default();
     let begun = Author::new(keys(1)).append(&texts(&["a"]), 0);
     take_all(&mut ledger, &begun);

@@ -76,7 +76,7 @@ impl<W: World> Host<W> {
     /// dropped.
     pub(super) async fn next_position(&mut self) -> u64 {
         let own = self.history.output_at;
-        match self.output.clone().filter(|_| !self.history.group.shares.is_empty()) {
+        match self.output.clone().filter(|_| !self.history.group.partitionings.is_empty()) {
             Some(log) => log.end().await.unwrap_or(own),
             None => own,
         }

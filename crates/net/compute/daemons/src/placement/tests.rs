@@ -126,12 +126,15 @@ fn each_objection_keeps_a_daemon_from_an_empty_node() {
 fn replicas_that_start_together_find_different_zones_and_nodes() {
     let Case { topology, reports, eligible } = Case::new();
     let survey = Survey::new(topology, reports);
-    let place = |name| {
+    let location = |name| {
         survey.candidates(&Subject { name, host: None, eligible: &eligible, holders: Vec::new() })
             [0]
     };
-    let places = ["g", "g/1", "g/2", "g/3"].map(place);
-    assert!(places[0] / 2 != places[1] / 2 && BTreeSet::from(places).len() == 4, "{places:?}");
+    let locations = ["g", "g/1", "g/2", "g/3"].map(location);
+    assert!(
+        locations[0] / 2 != locations[1] / 2 && BTreeSet::from(locations).len() == 4,
+        "{locations:?}"
+    );
 }
 
 #[test]

@@ -89,7 +89,7 @@ async fn a_fork_continues_at_its_event_and_proves_its_origin_without_its_parent(
         };
         assert_eq!(verdicts("grandchild", proofs.clone()).await, [(true, true), (false, true)]);
         proofs[1].point.read[0] += 1;
-        assert_eq!(verdicts("stranger", proofs).await, [(true, false), (false, false)]);
+        assert_eq!(verdicts("outsider", proofs).await, [(true, false), (false, false)]);
         drop(nodes);
         lock(&shared.nodes).clear();
     }

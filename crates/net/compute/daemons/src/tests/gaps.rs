@@ -74,7 +74,7 @@ async fn a_daemon_stops_when_handled_events_are_dropped_before_its_state_is_save
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_daemon_whose_share_is_full_can_be_stopped_and_loses_nothing() {
+async fn a_daemon_whose_quota_is_full_can_be_stopped_and_loses_nothing() {
     for seed in 0..10 {
         let (shared, mut nodes) = counter(seed).await;
         shared.is_full.store(true, Ordering::Relaxed);

@@ -15,12 +15,12 @@ macro_rules! pinned {
 fn messages_keep_their_form() {
     let settings = r#"{"program":"x","inputs":["a"],"output":"b","requires":null}"#;
     pinned! {
-        Order: &format!(r#"{{"daemon":"d","wish":{{"Create":{settings}}}}}"#);
-        Order: r#"{"daemon":"d","wish":"Start"}"#;
-        Order: r#"{"daemon":"d","wish":"Stop"}"#;
-        Order: r#"{"daemon":"d","wish":{"Update":{"program":"x"}}}"#;
-        Order: r#"{"daemon":"d","wish":{"Move":{"to":1}}}"#;
-        Order: r#"{"daemon":"d","wish":{"Scale":{"replicas":3,"standbys":null}}}"#;
+        Order: &format!(r#"{{"daemon":"d","kind":{{"Create":{settings}}}}}"#);
+        Order: r#"{"daemon":"d","kind":"Start"}"#;
+        Order: r#"{"daemon":"d","kind":"Stop"}"#;
+        Order: r#"{"daemon":"d","kind":{"Update":{"program":"x"}}}"#;
+        Order: r#"{"daemon":"d","kind":{"Move":{"to":1}}}"#;
+        Order: r#"{"daemon":"d","kind":{"Scale":{"replicas":3,"standbys":null}}}"#;
         Assignment: r#"{"phase":"running","reason":null}"#;
         Assign: r#"{"daemon":"d","gone":5,"is_standby":false,"known":{"phase":"running","reason":null}}"#;
         DaemonInfo: &format!(

@@ -170,7 +170,7 @@ impl SimWorld {
 }
 
 /// Time until a node that says nothing is noticed.
-const SILENCE: Duration = Duration::from_millis(1_500);
+const FAILURE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 impl SimWorld {
     fn led_now(&self, is_calm: bool) -> Vec<String> {
@@ -198,7 +198,7 @@ impl SimWorld {
     /// Waits until it is not heard any more, or has started again.
     async fn silence(&self, node: u64, hosts: &Arc<Hosts<Self>>) {
         while self.heard(node).is_some_and(|heard| Arc::ptr_eq(&heard, hosts)) {
-            tokio::time::sleep(SILENCE).await;
+            tokio::time::sleep(FAILURE_TIMEOUT).await;
         }
     }
 }
@@ -462,7 +462,7 @@ impl World for SimWorld {
     async fn save(&self, _: &str, _: &str, state: Bytes) -> Result<State, Fault> {
         self.reach().await?;
         if self.shared.is_full.load(Ordering::Relaxed) {
-            return Err(Fault::Full("the share is full".to_owned()));
+            return Err(Fault::Full("the quota is full".to_owned()));
         }
         if self.shared.below(2) == 0 {
             return Ok(State::Inline { bytes: state });

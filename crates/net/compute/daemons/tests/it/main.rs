@@ -56,8 +56,8 @@ impl Node {
         let config = MeshConfig::new(keys, MeshSecret::from_cookie("daemons"), bind);
         let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
         if let Some(Self { node: other, .. }) = other {
-            let place = PeerAddr::direct(other.entity_id(), other.local_addr());
-            node.connect(&place).await.unwrap();
+            let address = PeerAddr::direct(other.entity_id(), other.local_addr());
+            node.connect(&address).await.unwrap();
         }
         let folder = folder.join(seed.to_string());
         let storage = match other {
@@ -185,8 +185,8 @@ async fn daemons_stop_when_a_merge_gives_their_logs_names_to_other_logs() {
         laptop.append(&format!("in/{name}"), &["a"]).await;
         laptop.read(&format!("out/{name}"), 1).await;
     }
-    let place = PeerAddr::direct(server.node.entity_id(), server.node.local_addr());
-    laptop.node.connect(&place).await.unwrap();
+    let address = PeerAddr::direct(server.node.entity_id(), server.node.local_addr());
+    laptop.node.connect(&address).await.unwrap();
     laptop.storage.logs().merge(server.node.node_id(), false).await.unwrap();
 
     laptop.append("in/writes", &["b"]).await;

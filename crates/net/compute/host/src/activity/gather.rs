@@ -27,7 +27,7 @@ pub(crate) struct Gather {
     own: Recent<Activity>,
     daemons: Recent<Vec<DaemonRow>>,
     others: Mutex<BTreeMap<NodeId, Recent<Activity>>>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Gather {
@@ -38,7 +38,7 @@ impl Gather {
             own: Recent::default(),
             daemons: Recent::default(),
             others: Mutex::default(),
-            turns: Arc::new(Semaphore::new(MAX_ASKED_NODES)),
+            permits: Arc::new(Semaphore::new(MAX_ASKED_NODES)),
         }
     }
 
@@ -78,9 +78,9 @@ impl Gather {
             return self.inspect().await;
         }
         let mesh = self.mesh.clone();
-        let turns = self.turns.clone();
+        let permits = self.permits.clone();
         let seek = async move {
-            let _turn = turns.acquire().await;
+            let _permit = permits.acquire().await;
             let client = mesh.client(ACTIVITY).at(node).deadline(ANSWER_TIME);
             let answer = mesh.while_alive(node, client.call::<(), Activity>(OWN, &()));
             match timeout(ANSWER_TIME, answer).await {
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_leaves_out_what_it_has_no_room_for_and_says_so() {
+    fn an_answer_leaves_out_what_it_has_no_space_for_and_says_so() {
         let node = |daemons: usize| {
             let daemons = vec![DaemonRow::default(); daemons];
             NodeRow {

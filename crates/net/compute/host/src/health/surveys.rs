@@ -71,8 +71,8 @@ impl Run {
         self.result.borrow().as_ref().is_none_or(|(survey, ended)| {
             let units = if question.without.is_empty() { survey.units } else { 0 };
             // Repairs end faults without any sign.
-            let share = if survey.faults().is_empty() { 1 } else { 4 };
-            let time = REUSE_PER_UNIT * u32::try_from(units).unwrap_or(u32::MAX) / share;
+            let divisor = if survey.faults().is_empty() { 1 } else { 4 };
+            let time = REUSE_PER_UNIT * u32::try_from(units).unwrap_or(u32::MAX) / divisor;
             ended.elapsed() < if self.is_seen { time } else { time.max(UNSEEN_TIME) }
         })
     }

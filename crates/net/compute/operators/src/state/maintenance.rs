@@ -68,8 +68,8 @@ impl Admin {
 
     /// Refuses one maintenance too many.
     pub(super) fn check_maintenance_limit(&self, node: NodeId) -> Result<(), Refusal> {
-        let has_room = self.maintenances.len() < MAX_OUT_OF_SERVICE_NODES
+        let has_capacity = self.maintenances.len() < MAX_OUT_OF_SERVICE_NODES
             || self.maintenances.contains_key(&node);
-        has_room.then_some(()).ok_or(Refusal::Full("nodes in maintenance"))
+        has_capacity.then_some(()).ok_or(Refusal::Full("nodes in maintenance"))
     }
 }

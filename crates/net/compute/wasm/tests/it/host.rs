@@ -30,7 +30,7 @@ fn replies_arrive_with_their_tags() {
 }
 
 #[test]
-fn a_reply_is_read_once_and_only_as_far_as_there_is_room() {
+fn a_reply_is_read_once_and_only_as_far_as_there_is_space() {
     let imports = r#"(import "aspen" "join" (func $ask (param i32 i32) (result i32)))
         (import "aspen" "result_read" (func $read (param i32 i32) (result i32)))"#;
     let body = "(i32.store (i32.const 0) (call $ask (local.get $in) (local.get $len)))
@@ -47,10 +47,10 @@ const LOG: &str = r#"(import "aspen" "log" (func $log (param i32 i32 i32)))"#;
 fn the_reason_of_a_panic_is_in_the_error() {
     let (mut instance, node) =
         run(LOG, "(call $log (i32.const 1) (local.get $in) (local.get $len)) unreachable");
-    let error = instance.call("run", b"no room for event 7").unwrap_err();
+    let error = instance.call("run", b"no space for event 7").unwrap_err();
     assert!(matches!(&error, WasmError::Trap { export, .. } if export == "run"), "{error}");
-    assert!(error.to_string().contains("no room for event 7 (wasm"), "{error}");
-    assert_eq!(node.logs(), [(Level::Error, "no room for event 7".into())]);
+    assert!(error.to_string().contains("no space for event 7 (wasm"), "{error}");
+    assert_eq!(node.logs(), [(Level::Error, "no space for event 7".into())]);
     assert_eq!(instance.call("run", b""), Err(WasmError::Failed));
 }
 

@@ -71,15 +71,15 @@ fn bytes_fill_a_shard_as_events_do() {
     assert_eq!(ring.push(&half, Instant::ZERO), Ok(()));
     assert_eq!(ring.push(&half, Instant::ZERO), Ok(()));
     assert_eq!(ring.push(&[1], Instant::ZERO), Err(IngestError::Backpressure));
-    assert_eq!(ring.push(&[], Instant::ZERO), Ok(()), "an empty event needs no room");
+    assert_eq!(ring.push(&[], Instant::ZERO), Ok(()), "an empty event needs no space");
 }
 
 #[test]
 fn times_rise_strictly_also_when_the_clock_stands() {
     let mut ring = ring(BackpressureMode::DropNewest);
     offer(&mut ring, 0, 3);
-    ring.push(&[3], Instant::from_nanos(100)).expect("room");
-    ring.push(&[4], Instant::from_nanos(50)).expect("room");
+    ring.push(&[3], Instant::from_nanos(100)).expect("space");
+    ring.push(&[4], Instant::from_nanos(50)).expect("space");
     let Step::Store(events) = ring.step(Instant::FAR_FUTURE) else { panic!("events wait") };
     let batch = batch(events.into_batches(9).next().expect("events"));
     assert_eq!(batch.iter().map(|e| e.unix_nanos).collect::<Vec<_>>(), [1, 2, 3, 100, 101]);
@@ -133,7 +133,7 @@ fn a_batch_leaves_when_it_is_worth_it_or_due_or_wanted() {
     assert!(matches!(ring.step(start), Step::Wait));
     let push = |ring: &mut Ring| {
         let before = ring.waiting();
-        ring.push(&[0], start).expect("room");
+        ring.push(&[0], start).expect("space");
         ring.wakes(before, false)
     };
     assert!(push(&mut ring), "the first event starts the timer");

@@ -11,7 +11,7 @@ use crate::{Columns, Exit, Failure, Printer, columns};
 const POLICY: Columns<(String, Policy)> = columns!(|(prefix, it)| {
     prefix: prefix,
     erasure: if let Tier::Shards(code) = &it.tier { Some(code.to_string()) } else { None },
-    cold: if let Tier::Cold(place) = &it.tier { Some(&place.location) } else { None },
+    cold: if let Tier::Cold(cold_store) = &it.tier { Some(&cold_store.location) } else { None },
     after_ms: it.after_ms,
 });
 /// The age of a blob from which on a policy applies by default.
@@ -23,12 +23,12 @@ pub(super) async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let PolicyOptions { prefix, erasure, cold, credentials, after, remove } = options;
-    let place = |location| ColdLocation {
+    let cold_store = |location| ColdLocation {
         location,
         credentials: credentials.clone(),
         space: String::new(),
     };
-    let tier = erasure.map(Tier::Shards).or(cold.clone().map(place).map(Tier::Cold));
+    let tier = erasure.map(Tier::Shards).or(cold.clone().map(cold_store).map(Tier::Cold));
     if let Some(prefix) = prefix.as_ref().filter(|_| tier.is_some() || *remove) {
         let after_ms = u64::try_from(after.unwrap_or(AFTER).as_millis()).unwrap_or(u64::MAX);
         let policy = tier.map(|tier| Policy { tier, after_ms });

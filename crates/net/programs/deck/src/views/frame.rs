@@ -78,8 +78,8 @@ pub(super) fn header(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
         if at > 0 {
             x = put(buffer, area, (x, area.y), " · ", DIM);
         }
-        let room = usize::from(area.right().saturating_sub(x));
-        x = put(buffer, area, (x, area.y), &cut(text, room), theme.style(*tone));
+        let max_width = usize::from(area.right().saturating_sub(x));
+        x = put(buffer, area, (x, area.y), &cut(text, max_width), theme.style(*tone));
     }
 }
 
@@ -109,7 +109,7 @@ pub(super) fn tabs(model: &Model, area: Rect, buffer: &mut Buffer) {
 }
 
 /// Where the selected row is in its list, and how much the list lacks.
-fn place(model: &Model) -> String {
+fn location(model: &Model) -> String {
     if model.page.is_some() || model.has_help || model.shown.rows.is_empty() {
         return String::new();
     }
@@ -136,11 +136,11 @@ pub(super) fn footer(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
         _ => "",
     };
     let filter = clean(&model.list().filter);
-    let place = place(model);
-    let room = usize::from(area.width);
+    let location = location(model);
+    let max_width = usize::from(area.width);
     let keys = |long: &str, short: &str| {
-        let has_room = width(long) + width(&place) + 2 <= room;
-        (if has_room { long } else { short }.to_owned(), DIM)
+        let has_capacity = width(long) + width(&location) + 2 <= max_width;
+        (if has_capacity { long } else { short }.to_owned(), DIM)
     };
     let (text, style) = match () {
         () if model.has_help => keys("Any key closes this", "Any key"),
@@ -153,8 +153,8 @@ pub(super) fn footer(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
         }
         () => keys(&format!("Enter open  / filter  o order  {acts}? help"), "? help"),
     };
-    let text = cut(&text, room.saturating_sub(width(&place) + 2).max(1));
+    let text = cut(&text, max_width.saturating_sub(width(&location) + 2).max(1));
     put(buffer, area, (area.x, y), &text, style);
-    let x = area.right().saturating_sub(width(&place) as u16);
-    put(buffer, area, (x, y), &place, DIM);
+    let x = area.right().saturating_sub(width(&location) as u16);
+    put(buffer, area, (x, y), &location, DIM);
 }

@@ -13,7 +13,7 @@ use crate::{Model, View};
 const GAP: usize = 2;
 
 /// The widths of the cells; 0 for those that are left out.
-fn widths(columns: &[Column], rows: &[Row], room: usize) -> Vec<usize> {
+fn widths(columns: &[Column], rows: &[Row], max_width: usize) -> Vec<usize> {
     let widest =
         |at: usize| rows.iter().map(|row| width(&row.cells[at].text)).max().unwrap_or_default();
     let mut widths: Vec<usize> = (0..columns.len()).map(widest).collect();
@@ -31,12 +31,12 @@ fn widths(columns: &[Column], rows: &[Row], room: usize) -> Vec<usize> {
             cells.map(|(width, column)| if is_cut { column.least.min(*width) } else { *width });
         cells.map(|width| width + GAP).sum()
     };
-    while needed(&widths, true) > room {
+    while needed(&widths, true) > max_width {
         let shown = (0..columns.len()).filter(|at| widths[*at] > 0 && columns[*at].rank > 0);
         let Some(next) = shown.max_by_key(|at| columns[*at].rank) else { break };
         widths[next] = 0;
     }
-    let mut excess = needed(&widths, false).saturating_sub(room);
+    let mut excess = needed(&widths, false).saturating_sub(max_width);
     while excess > 0 {
         let texts = widths.iter_mut().zip(columns).filter(|(width, it)| **width > it.least);
         let Some((widest, _)) = texts.max_by_key(|(width, _)| **width) else { break };
@@ -114,17 +114,17 @@ fn select(area: Rect, y: u16, buffer: &mut Buffer) {
 fn failures(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffer) {
     put(buffer, area, (area.x + GAP as u16, area.y), "WHAT IS WRONG, AND WHAT TO TYPE", DIM);
     let list = model.list();
-    let room = usize::from(area.width).saturating_sub(GAP);
-    for (place, (at, row)) in model.shown.rows.iter().enumerate().skip(list.top).enumerate() {
-        let y = area.y.saturating_add(1).saturating_add(2 * place as u16);
+    let max_width = usize::from(area.width).saturating_sub(GAP);
+    for (position, (at, row)) in model.shown.rows.iter().enumerate().skip(list.top).enumerate() {
+        let y = area.y.saturating_add(1).saturating_add(2 * position as u16);
         if y >= area.bottom() {
             return;
         }
-        let subject = cut(&row.cells[0].text, room / 2);
+        let subject = cut(&row.cells[0].text, max_width / 2);
         let x = put(buffer, area, (area.x + GAP as u16, y), &subject, theme.style(row.tone));
-        let left = room.saturating_sub(width(&subject) + 1);
+        let left = max_width.saturating_sub(width(&subject) + 1);
         put(buffer, area, (x + 1, y), &cut(&row.cells[1].text, left), Style::new());
-        let command = cut(&row.cells[2].text, room.saturating_sub(GAP));
+        let command = cut(&row.cells[2].text, max_width.saturating_sub(GAP));
         put(buffer, area, (area.x + 2 * GAP as u16, y + 1), &command, Style::new());
         if at == list.at {
             select(area, y, buffer);

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Time for a screen to be as it should.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A window of tmux, with a server of its own that ends with it.
 pub(crate) struct Terminal(PathBuf);
@@ -52,7 +52,7 @@ impl Terminal {
             if texts.iter().all(|text| screen.contains(text)) {
                 return screen;
             }
-            assert!(begun.elapsed() < PATIENCE, "{texts:?} is not on the screen:\n{screen}");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "{texts:?} is not on the screen:\n{screen}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }

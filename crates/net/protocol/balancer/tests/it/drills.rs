@@ -21,8 +21,8 @@ fn a_provider_that_fails_quickly_attracts_no_calls() {
             service.set(3, Mood::Sick(SOON));
             service.run(SECOND * 5);
             let (_, load) = service.run(SECOND * 10);
-            let share = load.get(&NodeId(3)).copied().unwrap_or_default();
-            assert!(share <= 200, "{routing:?}: {share} of 10,000");
+            let fraction = load.get(&NodeId(3)).copied().unwrap_or_default();
+            assert!(fraction <= 200, "{routing:?}: {fraction} of 10,000");
         });
     }
 }
@@ -36,8 +36,8 @@ fn a_new_provider_gets_no_more_than_twice_its_share() {
             service.run(SECOND * 5);
             service.set(10, WELL);
             let (_, load) = service.run(SECOND * 10);
-            let share = load[&NodeId(10)];
-            assert!((500..=2_000).contains(&share), "{routing:?}: {share} of 10,000");
+            let fraction = load[&NodeId(10)];
+            assert!((500..=2_000).contains(&fraction), "{routing:?}: {fraction} of 10,000");
         });
     }
 }
@@ -54,8 +54,8 @@ fn a_provider_that_was_slow_or_silent_for_a_while_gets_its_share_again() {
             service.set(2, WELL);
             service.run(SECOND * 10);
             let (_, load) = service.run(SECOND * 10);
-            let share = load.get(&NodeId(2)).copied().unwrap_or_default();
-            assert!(share > 3_000, "{routing:?} {mood:?}: {share} of 10,000");
+            let fraction = load.get(&NodeId(2)).copied().unwrap_or_default();
+            assert!(fraction > 3_000, "{routing:?} {mood:?}: {fraction} of 10,000");
         }
     }
 }

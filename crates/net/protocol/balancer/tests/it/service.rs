@@ -8,7 +8,7 @@ use net_sim::SimRng;
 use net_types::{Instant, NodeId};
 
 /// Time that a call has.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a provider answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl Service {
             }
             self.last.1 += 1;
             let call = self.last.1;
-            let deadline = self.now + PATIENCE;
+            let deadline = self.now + WAIT_TIMEOUT;
             let attempts = Attempts::new(self.now, self.plan, deadline);
             self.calls.insert(call, Call { attempts, tried: Vec::new(), deadline });
             self.tally.calls += 1;

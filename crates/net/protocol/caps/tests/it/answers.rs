@@ -33,16 +33,16 @@ fn a_full_index_refuses_new_nodes_and_keeps_the_others() {
     let mut index = CapabilityIndex::default();
     let set = Arc::new(set(&["region:eu"]));
     assert!((0..MAX_INDEXED_NODES).all(|node| index.put(NodeId(node as u64), set.clone())));
-    let stranger = NodeId(u64::MAX);
-    assert!(!index.put(stranger, set.clone()));
+    let outsider = NodeId(u64::MAX);
+    assert!(!index.put(outsider, set.clone()));
     assert_eq!((index.refused(), index.len()), (1, MAX_INDEXED_NODES));
     assert!(index.put(NodeId(0), Arc::default()), "a node that is known");
     assert_eq!(index.count(&ask("region:eu")), MAX_INDEXED_NODES - 1);
-    assert!(index.remove(NodeId(1)) && index.put(stranger, set));
+    assert!(index.remove(NodeId(1)) && index.put(outsider, set));
 }
 
 #[test]
-fn large_sets_leave_room_for_small_ones() {
+fn large_sets_leave_space_for_small_ones() {
     const MAX_BYTES: usize = 16 << 20;
     let mut index = CapabilityIndex::new(MAX_BYTES);
     let large = |node: u64| {

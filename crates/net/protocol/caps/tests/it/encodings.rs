@@ -157,7 +157,7 @@ proptest! {
         tags in proptest::collection::vec("[a-z]{1,3}(\\.[a-z0-9]{1,2}){0,3}(:[ -~é]{1,9})?", 0..40),
         known in proptest::collection::vec("(hardware\\.gpu\\.[0-9]{1,3}\\.vram_gb|software\\.os)=[0-9a-f]{1,9}", 0..9),
         metadata in proptest::collection::btree_map("[a-z0-9]{1,4}(\\.[a-z0-9]{1,4})?", ".{0,9}", 0..9),
-        turn in any::<prop::sample::Index>(),
+        rotation in any::<prop::sample::Index>(),
     ) {
         let mut tags = [tags, known].concat();
         let build = |tags: &[String]| {
@@ -172,7 +172,7 @@ proptest! {
         prop_assert_eq!(&CapabilitySet::from_bytes(&bytes).unwrap(), &set);
         prop_assert_eq!(&CapabilitySet::from_json(&json).unwrap(), &set);
         if !tags.is_empty() {
-            let at = turn.index(tags.len());
+            let at = rotation.index(tags.len());
             tags.rotate_left(at);
         }
         prop_assert_eq!(build(&tags).to_bytes(), bytes);

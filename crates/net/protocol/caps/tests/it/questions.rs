@@ -109,7 +109,7 @@ fn texts_print_in_one_form_that_reads_the_same() {
 }
 
 #[test]
-fn errors_point_at_their_place() {
+fn errors_point_at_their_location() {
     for (text, at, message) in [
         ("", 0, "expected a key"),
         ("gpu and", 7, "expected a key"),

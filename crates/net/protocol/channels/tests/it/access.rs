@@ -165,7 +165,7 @@ fn a_peer_that_says_more_than_it_may_loses_its_session() {
 }
 
 #[test]
-fn tokens_of_strangers_take_no_checks_from_others_and_a_forged_one_ends_the_session() {
+fn tokens_of_outsiders_take_no_checks_from_others_and_a_forged_one_ends_the_session() {
     let mut net = star(1, LinkConfig::with_latency(Duration::from_millis(5)), 2);
     act(&mut net, P, |node, now| node.publisher(now, config("secret")));
     let good = token(1, Scope::SUBSCRIBE, None, 1_000);

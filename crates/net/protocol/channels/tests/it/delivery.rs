@@ -478,7 +478,7 @@ fn subscribers_that_never_read_cost_a_busy_node_few_of_its_turns() {
 }
 
 #[test]
-fn many_subscribers_that_miss_little_take_no_room_from_one_that_misses_much() {
+fn many_subscribers_that_miss_little_take_no_space_from_one_that_misses_much() {
     let mut net = star(8, link(), 3);
     let register = |net: &mut World<Node>, name: &str| {
         let config = ChannelConfig::new(name).unwrap();

@@ -93,8 +93,8 @@ impl Protocol for Liar {
     fn on_timeout(&mut self, cx: &mut Cx<'_>) {
         self.next_at = Some(cx.now() + PERIOD);
         for (i, lie) in (self.lies)(self, cx).into_iter().enumerate() {
-            for (place, (session, stream)) in self.links.iter().enumerate() {
-                if !self.is_split || i % self.links.len() == place {
+            for (position, (session, stream)) in self.links.iter().enumerate() {
+                if !self.is_split || i % self.links.len() == position {
                     // What does not fit is one lie less.
                     let _ = cx.send(*session, *stream, lie.clone());
                 }
@@ -187,8 +187,8 @@ fn a_neighbour_that_asks_for_nothing_gets_nothing() {
 fn two_of_five_neighbours_that_lie_do_not_move_a_node() {
     // Both name the same address, another one each second.
     let lies = |_: &Liar, cx: &mut Cx<'_>| {
-        let place = addr(500 + (cx.unix_us() / 1_000_000) as u16 % 2);
-        vec![Message::Seen(place).encode().into()]
+        let position = addr(500 + (cx.unix_us() / 1_000_000) as u16 % 2);
+        vec![Message::Seen(position).encode().into()]
     };
     let mut net: Net = World::new(1, LinkConfig::with_latency(secs(1) / 100));
     (0..4).for_each(|i| join(&mut net, i, &(0..i).collect::<Vec<_>>()));

@@ -32,7 +32,7 @@ fn a_node_that_is_not_allowed_costs_the_others_little_and_gets_no_answer() {
     let counters = net.host(HostId(0)).mesh.endpoint().counters();
     assert!((5..=60).contains(&counters.drops(DropReason::HandshakeRefused)));
     let others = net.host(HostId(0)).sent_to.get(&addr(3)).copied();
-    assert_eq!(others, None, "a stranger gets no answer");
+    assert_eq!(others, None, "an outsider gets no answer");
     assert!((0..3).all(|i| !net.host(HostId(i)).known().contains(&id(3))));
 }
 

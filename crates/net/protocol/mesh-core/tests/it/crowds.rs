@@ -24,7 +24,7 @@ fn id(i: u16) -> NodeId {
     keys(i).entity_id().node_id()
 }
 
-fn place(i: u16) -> SocketAddr {
+fn address(i: u16) -> SocketAddr {
     let [high, low] = i.to_be_bytes();
     SocketAddr::from(([10, 1, high, low], 4_000))
 }
@@ -38,7 +38,7 @@ fn member(now: Instant, i: u16) -> SimNode {
 fn crowd(net: &mut Net, count: u16) -> Vec<HostId> {
     let mut add = |i| {
         let actor = Actor::Node(Box::new(member(net.now(), i)));
-        net.add_host(place(i), actor)
+        net.add_host(address(i), actor)
     };
     (0..count).map(&mut add).collect()
 }
@@ -144,8 +144,8 @@ fn mostly_dead(i: u16) -> PeerAddr {
         SocketAddr::from(([10, 100 + at, high, low], 4_000))
     });
     PeerAddr {
-        addrs: dead.chain([place(i)]).collect(),
-        ..PeerAddr::direct(keys(i).entity_id(), place(i))
+        addrs: dead.chain([address(i)]).collect(),
+        ..PeerAddr::direct(keys(i).entity_id(), address(i))
     }
 }
 
@@ -162,7 +162,7 @@ fn dead_addresses_hold_up_no_dial() {
             (0..count).all(|i| {
                 let endpoint = &node(net, A).endpoint;
                 let way = endpoint.live_session(id(i)).and_then(|session| endpoint.way(session));
-                way.is_some_and(|way| way.addr == place(i))
+                way.is_some_and(|way| way.addr == address(i))
             })
         };
         net.run_until(limit, |net| is_met(net)).unwrap();
@@ -170,11 +170,11 @@ fn dead_addresses_hold_up_no_dial() {
 }
 
 #[test]
-fn a_cold_start_with_thousands_of_peers_leaves_room_in_a_home_router() {
+fn a_cold_start_with_thousands_of_peers_leaves_space_in_a_home_router() {
     const PEERS: u16 = 5_000;
     const ENTRY_LIFE: Duration = Duration::from_secs(120);
     let mut node = member(Instant::ZERO, PEERS);
-    let dialled = |i| PeerAddr::direct(keys(i).entity_id(), place(i));
+    let dialled = |i| PeerAddr::direct(keys(i).entity_id(), address(i));
     (0..PEERS).for_each(|i| node.endpoint.dial(Instant::ZERO, &dialled(i)).unwrap());
     // What the router remembers, and whom the node tried, in their order.
     let mut entries: BTreeMap<SocketAddr, Instant> = BTreeMap::new();
@@ -197,7 +197,7 @@ fn a_cold_start_with_thousands_of_peers_leaves_room_in_a_home_router() {
         now = node.endpoint.next_timeout().unwrap();
         net_sim::Host::handle_timeout(&mut node, now);
     }
-    assert!(tried.iter().copied().eq((0..PEERS).map(place)), "the oldest are not first");
+    assert!(tried.iter().copied().eq((0..PEERS).map(address)), "the oldest are not first");
     assert!(now < Instant::ZERO + secs(600));
     let given_up = |event: &&Event| matches!(event, Event::DialFailed { .. });
     assert!(node.events.iter().filter(given_up).count() > 4_000);
@@ -209,7 +209,7 @@ fn a_dial_that_waits_gives_way_to_one_that_need_not() {
     let last = DIALLED_ADDRS_BURST as u16;
     let mut node = member(Instant::ZERO, u16::MAX);
     let at = |i, addr| PeerAddr::direct(keys(i).entity_id(), addr);
-    (0..=last).for_each(|i| node.endpoint.dial(Instant::ZERO, &at(i, place(i))).unwrap());
+    (0..=last).for_each(|i| node.endpoint.dial(Instant::ZERO, &at(i, address(i))).unwrap());
     assert_eq!(node.endpoint.population().dials, usize::from(last));
     let here = SocketAddr::from(([127, 0, 0, 1], 1));
     node.endpoint.dial(Instant::ZERO, &at(last, here)).unwrap();
@@ -224,7 +224,7 @@ fn addresses_that_a_peer_names_without_end_hold_up_no_dial() {
     let session = node(&net, A).session_with(2).unwrap();
     let last = DIALLED_ADDRS_BURST as u16;
     act(&mut net, A, |n, now| {
-        let dialled = |i| PeerAddr::direct(keys(i).entity_id(), place(i));
+        let dialled = |i| PeerAddr::direct(keys(i).entity_id(), address(i));
         (0..last).for_each(|i| n.endpoint.dial(now, &dialled(i)).unwrap());
         n.endpoint.dial(now, &mostly_dead(last)).unwrap();
     });
@@ -251,7 +251,7 @@ fn a_peer_that_starts_again_is_found_while_others_wait_to_be_dialled() {
     });
     net.run_for(secs(130)).unwrap();
     act(&mut net, A, |n, now| {
-        let dialled = |i| PeerAddr::direct(keys(i).entity_id(), place(i));
+        let dialled = |i| PeerAddr::direct(keys(i).entity_id(), address(i));
         (0..1_000).for_each(|i| n.endpoint.dial(now, &dialled(i)).unwrap());
     });
     let before = node(&net, A).session_with(2).unwrap();

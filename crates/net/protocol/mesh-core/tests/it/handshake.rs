@@ -179,7 +179,7 @@ fn an_identity_has_two_unproved_sessions_at_most_and_the_newest_ones() {
 }
 
 #[test]
-fn strangers_and_wrong_addresses_get_no_answer_at_all() {
+fn outsiders_and_wrong_addresses_get_no_answer_at_all() {
     net_sim::seeds!(3, |seed| {
         let other_secret = || EndpointConfig::new(keys(1), MeshSecret::from_cookie("other"));
         for (config, target) in [

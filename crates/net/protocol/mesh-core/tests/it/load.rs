@@ -149,7 +149,7 @@ fn the_session_that_holds_the_most_is_closed_when_memory_runs_out() {
 }
 
 #[test]
-fn strangers_that_fill_the_memory_cost_no_known_peer_its_session() {
+fn outsiders_that_fill_the_memory_cost_no_known_peer_its_session() {
     let mut net = nodes(1, LinkConfig::with_latency(millis(5)), 1);
     let config = EndpointConfig { max_memory_bytes: 3 << 20, ..config(2) };
     add(&mut net, 2, |now| SimNode::with_config(now, 2, config));

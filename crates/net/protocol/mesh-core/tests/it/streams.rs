@@ -259,7 +259,7 @@ fn a_peer_may_open_so_many_streams_and_no_more() {
 }
 
 #[test]
-fn a_peer_without_room_for_a_stream_loses_the_one_idle_longest() {
+fn a_peer_without_space_for_a_stream_loses_the_one_idle_longest() {
     net_sim::seeds!(1, |seed| {
         let mut net = connected(seed, LinkConfig::with_latency(millis(1)));
         let m = message(seed, 10);
@@ -346,7 +346,7 @@ fn senseless_parameters_are_refused() {
 }
 
 #[test]
-fn a_full_queue_refuses_and_tells_when_there_is_room() {
+fn a_full_queue_refuses_and_tells_when_there_is_space() {
     net_sim::seeds!(3, |seed| {
         let mut net = connected(seed, slow_link(4 << 20));
         let stream = act(&mut net, A, |n, now| n.send_all(now, 2, ordered(1 << 20), &[]));
@@ -371,7 +371,7 @@ fn a_full_queue_refuses_and_tells_when_there_is_room() {
 }
 
 #[test]
-fn a_stream_refused_for_the_sessions_queue_hears_of_room_too() {
+fn a_stream_refused_for_the_sessions_queue_hears_of_space_too() {
     net_sim::seeds!(1, |seed| {
         let mut net = connected(seed, LinkConfig::with_latency(millis(1)));
         let big = message(seed, MAX_MESSAGE_BYTES);
@@ -416,9 +416,12 @@ fn streams_of_a_class_share_by_weight() {
         net.run_for(millis(500)).unwrap();
         let got = streams.map(|s| arrived(&net, s) as f64);
         assert!(got[0] > 0.0);
-        for (i, share) in [(1, 2.0), (2, 6.0)] {
+        for (i, fraction) in [(1, 2.0), (2, 6.0)] {
             let ratio = got[i] / got[0];
-            assert!((ratio / share - 1.0).abs() < 0.25, "{ratio} instead of {share}: {got:?}");
+            assert!(
+                (ratio / fraction - 1.0).abs() < 0.25,
+                "{ratio} instead of {fraction}: {got:?}"
+            );
         }
     });
 }

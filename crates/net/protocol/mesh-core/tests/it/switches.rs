@@ -65,10 +65,10 @@ fn transfers_survive_loss_copies_and_a_path_that_switches_all_the_time() {
         let back = messages(seed + 1, [30_000; 30]);
         act(&mut net, A, |n, now| n.send_all(now, 2, ordered(1 << 20), &ahead));
         act(&mut net, B, |n, now| n.send_all(now, 1, reliable(1 << 20), &back));
-        for turn in 0..20 {
+        for round in 0..20 {
             let pause = 50 + net.rng().below(900);
             net.run_for(millis(pause)).unwrap();
-            switch(&mut net, turn % 2 == 0, link);
+            switch(&mut net, round % 2 == 0, link);
         }
         run_until_received(&mut net, B, ahead.len(), secs(120));
         run_until_received(&mut net, A, back.len(), secs(120));

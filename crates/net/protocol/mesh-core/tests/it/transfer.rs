@@ -86,15 +86,15 @@ fn fill_the_receiver(seed: u64, link: LinkConfig, config: StreamConfig) {
             }
             net.run_for(millis(10)).unwrap();
         }
-        assert!(is_queued, "the queue never has room");
+        assert!(is_queued, "the queue never has space");
     }
     run_until_received(&mut net, B, sent.len(), secs(300));
     assert_same_messages(&sent, &node(&net, B).messages, false);
-    assert_eq!(node(&net, B).drops(DropReason::Reassembly), 0, "sent without room for it");
+    assert_eq!(node(&net, B).drops(DropReason::Reassembly), 0, "sent without space for it");
 }
 
 #[test]
-fn more_messages_than_the_receiver_has_room_for_all_arrive() {
+fn more_messages_than_the_receiver_has_space_for_all_arrive() {
     net_sim::seeds!(1, |seed| {
         for config in [reliable(MAX_STREAM_WINDOW_BYTES), ordered(1 << 20)] {
             fill_the_receiver(seed, LinkConfig::with_latency(millis(1)), config);
@@ -103,7 +103,7 @@ fn more_messages_than_the_receiver_has_room_for_all_arrive() {
 }
 
 #[test]
-fn more_messages_than_the_receiver_has_room_for_all_arrive_in_spite_of_loss() {
+fn more_messages_than_the_receiver_has_space_for_all_arrive_in_spite_of_loss() {
     net_sim::seeds!(1, |seed| {
         let link = LinkConfig { loss_ppm: 10_000, ..LinkConfig::with_latency(millis(1)) };
         fill_the_receiver(seed, link, reliable(4 << 20));

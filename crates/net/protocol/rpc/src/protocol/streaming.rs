@@ -47,7 +47,7 @@ enum Sent {
     /// They are few, and wait for those that follow.
     Kept,
     /// There is no credit for them now.
-    NoRoom,
+    NoSpace,
 }
 
 impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
@@ -170,7 +170,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             sent = self.send_frame(cx, id, unsent);
         }
         unsent.free_sent();
-        if sent? != Sent::NoRoom {
+        if sent? != Sent::NoSpace {
             return Poll::Ready(Ok(()));
         }
         let end = self.ends.get_mut(id);
@@ -212,18 +212,19 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         let sequence = end.sending.sent;
         let session = id.session;
         let stream = id.stream;
-        let room = if session == OWN_SESSION {
+        let send_window = if session == OWN_SESSION {
             self.own_space(id.other())
         } else {
             // A session may have closed since the last turn of the driver, which tells its calls.
             cx.stream_capacity(session, stream).ok_or(RpcError::Transport)?.packet_bytes
         };
-        let (count, chunks) = unsent.front(credit, room.saturating_sub(FRAME_OVERHEAD_BYTES));
+        let (count, chunks) =
+            unsent.front(credit, send_window.saturating_sub(FRAME_OVERHEAD_BYTES));
         let len = chunks.len();
-        if count == 0 || room == 0 {
-            return Ok(Sent::NoRoom);
+        if count == 0 || send_window == 0 {
+            return Ok(Sent::NoSpace);
         }
-        if unsent.has_more && unsent.len() == len && len < room / 8 * 7 {
+        if unsent.has_more && unsent.len() == len && len < send_window / 8 * 7 {
             return Ok(Sent::Kept);
         }
         if session == OWN_SESSION {
@@ -234,7 +235,7 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
             let write = |out: &mut Vec<u8>| writer.chunks(id.side, sequence, chunks, out);
             match cx.send_with(session, stream, FRAME_OVERHEAD_BYTES + len, write) {
                 Ok(()) => {}
-                Err(SendError::Backpressure) => return Ok(Sent::NoRoom),
+                Err(SendError::Backpressure) => return Ok(Sent::NoSpace),
                 Err(error) => return Err(not_sent(error)),
             }
         }
@@ -299,8 +300,8 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
         {
             other.sender.take().into_iter().for_each(Waker::wake);
         }
-        if let Some(room) = grant {
-            self.send_grant(cx, id, class, room);
+        if let Some(send_window) = grant {
+            self.send_grant(cx, id, class, send_window);
         }
         Some(chunks)
     }

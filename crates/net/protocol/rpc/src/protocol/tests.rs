@@ -528,6 +528,6 @@ fn a_million_steps_in_both_directions_of_a_call_lose_no_credit() {
     let end = |node: &mut Node, id| node.act(now, |rpc, _| rpc.ends.remove(id)).unwrap();
     let [caller, server] = [end(&mut caller, ids[0]), end(&mut server, ids[1])];
     let windows = [(&caller, &server), (&server, &caller)];
-    let windows = windows.map(|(from, to)| from.sending.room(&to.receiving));
+    let windows = windows.map(|(from, to)| from.sending.send_window(&to.receiving));
     assert_eq!(windows, [u64::from(CALL_WINDOW_CHUNKS), window.into()]);
 }

@@ -36,7 +36,7 @@ fn begin(services: &mut Services<u8>, call: u64) -> Result<(), Option<Status>> {
 }
 
 #[test]
-fn a_handler_runs_only_when_its_call_has_a_place() {
+fn a_handler_runs_only_when_its_call_has_a_slot() {
     let (mut services, name) = one();
     let limit = MAX_IN_FLIGHT_PER_CALLER as u64;
     // All of a batch are admitted before the first handler runs.
@@ -118,7 +118,7 @@ fn requests_are_admitted_in_order_of_the_checks() {
 }
 
 #[test]
-fn callers_that_take_all_places_leave_some_for_the_next() {
+fn callers_that_take_all_slots_leave_some_for_the_next() {
     let (mut services, name) = one();
     let mut taken = Vec::new();
     for session in 1..=60 {

@@ -14,7 +14,7 @@ const A: HostId = HostId(0);
 const B: HostId = HostId(1);
 
 /// Time for anything that lost packets may delay.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn session(net: &World<Node>, id: HostId) -> Option<SessionId> {
     net.host(id).mesh.endpoint().live_session(node_id(2 - id.0 as u8))
@@ -32,7 +32,7 @@ fn converse(messages: usize, lost: &[u64]) -> u64 {
     net.network().lose(lost.iter().copied());
     add_nodes(&mut net, 2);
     act(&mut net, A, |n, now| n.mesh.endpoint_mut().dial(now, &peer(2)).unwrap());
-    net.run_until(PATIENCE, |net| session(net, A).is_some()).unwrap();
+    net.run_until(WAIT_TIMEOUT, |net| session(net, A).is_some()).unwrap();
 
     let of = session(&net, A).unwrap();
     let sent: Vec<Bytes> = (0..messages).map(|i| Bytes::from(vec![i as u8; 1_000])).collect();
@@ -56,7 +56,7 @@ fn converse(messages: usize, lost: &[u64]) -> u64 {
         let ends = events(net, A, whole).map_or(0, |events| events.len());
         ends == 2 && result.is_some() && net.host(B).record().messages.contains_key(&cut)
     };
-    net.run_until(PATIENCE, is_done).unwrap();
+    net.run_until(WAIT_TIMEOUT, is_done).unwrap();
     assert_eq!(result.unwrap().unwrap().body, body);
     assert_eq!(net.host(B).record().messages[&whole], sent);
 
@@ -65,13 +65,13 @@ fn converse(messages: usize, lost: &[u64]) -> u64 {
     });
     let reset = StreamEvent::Reset { reason: ResetReason::Closed, by_peer: true };
     let is_reset = |net: &mut World<Node>| events(net, B, cut).unwrap().last() == Some(&reset);
-    net.run_until(PATIENCE, is_reset).unwrap();
+    net.run_until(WAIT_TIMEOUT, is_reset).unwrap();
 
     act(&mut net, A, |n, now| {
         n.mesh.endpoint_mut().close_session(now, of, CloseReason::Disconnected);
     });
     // A close message is not repeated: without it the silence tells.
-    net.run_until(SESSION_TIMEOUT + PATIENCE, |net| session(net, B).is_none()).unwrap();
+    net.run_until(SESSION_TIMEOUT + WAIT_TIMEOUT, |net| session(net, B).is_none()).unwrap();
     let packets = net.network().counters().sent;
     net.run_for(SESSION_TIMEOUT).unwrap();
     check_end(&net);

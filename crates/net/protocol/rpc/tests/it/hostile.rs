@@ -18,7 +18,7 @@ const HONEST: HostId = HostId(1);
 const HOSTILE: HostId = HostId(2);
 
 /// Turns of an attack, each a round trip long.
-const TURNS: u8 = 200;
+const ROUNDS: u8 = 200;
 const ROUND_TRIP: Duration = Duration::from_millis(2);
 
 fn session(node: &Node) -> Option<SessionId> {
@@ -46,19 +46,19 @@ fn attack(mut each: impl FnMut(&mut World<Node>, u8)) -> World<Node> {
     dial(&mut net, HONEST);
     dial(&mut net, HOSTILE);
     net.run_for(Duration::from_secs(1)).unwrap();
-    for turn in 0..TURNS {
+    for round in 0..ROUNDS {
         if session(net.host(HOSTILE)).is_none() {
             dial(&mut net, HOSTILE);
         } else {
-            each(&mut net, turn);
+            each(&mut net, round);
         }
-        let body = Bytes::from(vec![turn; 100]);
+        let body = Bytes::from(vec![round; 100]);
         let reply = act(&mut net, HONEST, |n, now| n.call(now, node_id(1), &body).unwrap());
         net.run_for(ROUND_TRIP).unwrap();
-        assert_eq!(reply.try_recv().expect("an answer in time").unwrap().body, body, "{turn}");
+        assert_eq!(reply.try_recv().expect("an answer in time").unwrap().body, body, "{round}");
         let (held, replies) = net.host(VICTIM).held_bytes();
-        assert!(held <= MEMORY_BYTES, "{held} bytes in turn {turn}");
-        assert!(replies < 2 * REFUSE_CALLS_ABOVE_REPLY_BYTES, "{replies} bytes in turn {turn}");
+        assert!(held <= MEMORY_BYTES, "{held} bytes in turn {round}");
+        assert!(replies < 2 * REFUSE_CALLS_ABOVE_REPLY_BYTES, "{replies} bytes in turn {round}");
         net.host(VICTIM).mesh.check_invariants();
     }
     net
@@ -128,10 +128,10 @@ fn dials_without_end_leave_a_few_sessions() {
 
 #[test]
 fn a_peer_that_moves_without_end_gets_few_challenges() {
-    let net = attack(|net, turn| {
-        net.rebind(HOSTILE, ([10, 1, 0, turn], 1).into());
+    let net = attack(|net, round| {
+        net.rebind(HOSTILE, ([10, 1, 0, round], 1).into());
         act(net, HOSTILE, |n, now| open(n, now, 1 << 16, &Bytes::from_static(b"hello")));
     });
     let out = net.host(VICTIM).mesh.endpoint().counters().packets_out;
-    assert!(out < 3 * u64::from(TURNS), "{out} packets");
+    assert!(out < 3 * u64::from(ROUNDS), "{out} packets");
 }

@@ -43,11 +43,11 @@ fn unordered_streams_deliver_at_once_and_ordered_ones_wait() {
 #[test]
 fn duplicates_and_far_packets_are_not_used() {
     let mut s = stream(StreamMode::RELIABLE);
-    assert_eq!(s.accept(0, 1), Accepted::Yes { order: Order::InTurn });
+    assert_eq!(s.accept(0, 1), Accepted::Yes { order: Order::Expected });
     assert_eq!(s.accept(0, 1), Accepted::Duplicate);
     assert_eq!(s.accept(2, 1), Accepted::Yes { order: Order::OpensGap });
     assert_eq!(s.accept(2, 1), Accepted::Duplicate);
-    assert_eq!(s.accept(3, 1), Accepted::Yes { order: Order::InTurn });
+    assert_eq!(s.accept(3, 1), Accepted::Yes { order: Order::Expected });
     assert_eq!(s.accept(1 + MAX_REORDER_PACKETS, 1), Accepted::Beyond);
     assert_eq!(s.gaps(0), Some((1..4, vec![Gap { start: 1, length: 1 }])));
 }
@@ -61,11 +61,11 @@ fn a_sender_that_ignores_the_window_is_refused_until_the_application_reads() {
     }
     assert_eq!(sequence, 7);
     s.consume(70_000);
-    assert_eq!(s.accept(sequence, 10_000), Accepted::Yes { order: Order::InTurn });
+    assert_eq!(s.accept(sequence, 10_000), Accepted::Yes { order: Order::Expected });
 }
 
 #[test]
-fn a_grant_is_urgent_when_the_sender_has_no_room_for_a_packet_or_much_is_released() {
+fn a_grant_is_urgent_when_the_sender_has_no_space_for_a_packet_or_much_is_released() {
     let mut s = RecvStream::new(StreamMode::RELIABLE, 100_000);
     s.accept(0, 30_000);
     assert!(!s.is_grant_urgent());
@@ -191,7 +191,7 @@ fn part(sequence: u64, frag_index: u16, payload: &[u8]) -> Arrival<'_> {
 }
 
 #[test]
-fn a_message_that_began_needs_no_more_room_and_a_late_duplicate_none() {
+fn a_message_that_began_needs_no_more_space_and_a_late_duplicate_none() {
     let mut s = stream(StreamMode::RELIABLE);
     let payload = event(&[1; 100]);
     let first = part(1, 1, &payload);

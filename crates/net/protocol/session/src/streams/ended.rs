@@ -56,7 +56,7 @@ impl EndedStreams {
 
     /// Remembers the id of a stream of the peer's; false if the table is full.
     pub(super) fn see(&mut self, id: StreamId) -> bool {
-        !is_dynamic(id) || self.seen.insert(id.0 >> 1) != Inserted::NoRoom
+        !is_dynamic(id) || self.seen.insert(id.0 >> 1) != Inserted::NoSpace
     }
 
     /// Whether the peer ever opened a stream with this id.

@@ -91,7 +91,7 @@ fn a_class_gives_way_only_to_one_that_can_send() {
 }
 
 #[test]
-fn messages_begin_when_the_peer_has_room_for_them() {
+fn messages_begin_when_the_peer_has_space_for_them() {
     let mut streams = Streams::new(true);
     let message = Bytes::from(vec![0; MAX_MESSAGE_BYTES]);
     for _ in 0..6 {
@@ -128,7 +128,7 @@ fn messages_begin_when_the_peer_has_room_for_them() {
 }
 
 #[test]
-fn room_for_one_message_wakes_one_stream() {
+fn space_for_one_message_wakes_one_stream() {
     let mut streams = Streams::new(true);
     let message = Bytes::from(vec![0; MAX_MESSAGE_BYTES]);
     for _ in 0..200 {
@@ -148,7 +148,7 @@ fn room_for_one_message_wakes_one_stream() {
 }
 
 #[test]
-fn a_stream_is_told_of_room_although_the_reader_of_another_one_rests() {
+fn a_stream_is_told_of_space_although_the_reader_of_another_one_rests() {
     let mut streams = Streams::new(true);
     let open = |streams: &mut Streams, window_bytes| {
         streams.open(StreamConfig { window_bytes, ..StreamConfig::default() }).unwrap()

@@ -142,7 +142,7 @@ fn window_probes_of_a_paused_reader_become_rare() {
 }
 
 #[test]
-fn a_full_queue_refuses_and_says_when_there_is_room() {
+fn a_full_queue_refuses_and_says_when_there_is_space() {
     let mut pair = Pair::connected(1, Link::GOOD);
     pair[B].is_reading = false;
     let id = pair.open(A, StreamConfig { window_bytes: WINDOW, ..StreamConfig::default() });
@@ -156,7 +156,7 @@ fn a_full_queue_refuses_and_says_when_there_is_room() {
     assert!(!is_told(&pair));
     pair[B].is_reading = true;
     pair.read(B);
-    pair.run_until("there is room", is_told);
+    pair.run_until("there is space", is_told);
     assert_eq!(pair.send(A, id, &many[..1]), 1);
     pair.run_until_received(B, id, taken + 1);
 }

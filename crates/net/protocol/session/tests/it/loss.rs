@@ -6,11 +6,11 @@ use net_wire::{Flags, Header, Subprotocol};
 use crate::pair::{A, B, Link, Pair, Side, is_data, messages, millis, of_stream, secs};
 
 /// Drops the data packets in these positions, counted from 0.
-fn drop_data(side: &mut Side, places: &'static [usize]) {
-    let mut place = 0;
+fn drop_data(side: &mut Side, positions: &'static [usize]) {
+    let mut position = 0;
     side.filter = Box::new(move |header| {
-        place += usize::from(is_data(header));
-        is_data(header) && places.contains(&(place - 1))
+        position += usize::from(is_data(header));
+        is_data(header) && positions.contains(&(position - 1))
     });
 }
 

@@ -118,13 +118,13 @@ fn pretend(node: &MeshNode) -> [net_node::Served; 2] {
 
 #[tokio::test]
 async fn a_node_that_no_aggregator_names_neither_has_groups_nor_works_for_one_nor_sums_up() {
-    let [first, operator, stranger] = &[1, 2, 3].map(node);
-    let place = PeerAddr::direct(first.entity_id(), first.local_addr());
-    for other in [operator, stranger] {
-        other.connect(&place).await.unwrap();
+    let [first, operator, outsider] = &[1, 2, 3].map(node);
+    let address = PeerAddr::direct(first.entity_id(), first.local_addr());
+    for other in [operator, outsider] {
+        other.connect(&address).await.unwrap();
     }
     let _served = Registry::serve(first, &settings(&[operator.entity_id()], "all")).unwrap();
-    let _pretended = pretend(stranger);
+    let _pretended = pretend(outsider);
     until("both are found", async || first.providers("aggregator-control.start").len() == 2).await;
     let client = operator.client("aggregator").at(first.node_id());
     let listing = client.call::<(), Listing>("groups", &()).await.unwrap();
@@ -162,8 +162,8 @@ fn the_program_says_where_it_listens_and_what_is_wrong_with_its_settings() {
     let mut daemon = start(&file("good"));
     let mut line = String::new();
     BufReader::new(daemon.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    let (id, place) = line.trim().split_once('@').unwrap();
-    assert!(id.parse::<EntityId>().is_ok() && place.starts_with("127.0.0.1:"), "{line}");
+    let (id, address) = line.trim().split_once('@').unwrap();
+    assert!(id.parse::<EntityId>().is_ok() && address.starts_with("127.0.0.1:"), "{line}");
     daemon.kill().unwrap();
     daemon.wait().unwrap();
     write("bad", "nowhere");

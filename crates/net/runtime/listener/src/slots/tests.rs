@@ -26,20 +26,20 @@ impl Program {
 
     /// A connection that has sent something.
     fn unauthenticated_client(&self, listener: &Arc<Quota>, host: u8) -> SlotGuard {
-        let place = self.silent(listener, host);
-        self.slots.request_memory(&place.0);
-        place
+        let slot = self.silent(listener, host);
+        self.slots.request_memory(&slot.0);
+        slot
     }
 
     fn known(&self, listener: &Arc<Quota>) -> SlotGuard {
-        let place = self.unauthenticated_client(listener, 1);
-        place.0.prove();
-        place
+        let slot = self.unauthenticated_client(listener, 1);
+        slot.0.prove();
+        slot
     }
 }
 
 fn count(slots: &[SlotGuard], stage: Stage) -> usize {
-    slots.iter().filter(|place| place.0.stage() == stage).count()
+    slots.iter().filter(|slot| slot.0.stage() == stage).count()
 }
 
 #[test]
@@ -64,13 +64,13 @@ fn an_honest_burst_waits_and_loses_no_connection() {
     assert_eq!(count(&burst, Stage::Unauthenticated), MAX_ACTIVE_UNAUTHENTICATED);
     while count(&burst, Stage::Unauthenticated) > 0 {
         program.slots.next_round();
-        burst.iter().for_each(|place| place.0.prove());
+        burst.iter().for_each(|slot| slot.0.prove());
     }
     assert_eq!(count(&burst, Stage::Known), 10_000);
 }
 
 #[test]
-fn strangers_that_stall_give_way_at_once_to_another_address_and_after_the_grace_to_their_own() {
+fn outsiders_that_stall_give_way_at_once_to_another_address_and_after_the_grace_to_their_own() {
     let program = Program::new(20_000);
     let listener = program.listener("a", 10);
     let stalled: Vec<_> =
@@ -85,7 +85,7 @@ fn strangers_that_stall_give_way_at_once_to_another_address_and_after_the_grace_
 }
 
 #[test]
-fn a_greedy_stranger_is_closed_first_and_its_memory_counts_until_it_has_left() {
+fn a_greedy_outsider_is_closed_first_and_its_memory_counts_until_it_has_left() {
     let program = Program::new(100);
     let listener = program.listener("a", 10);
     let honest = program.unauthenticated_client(&listener, 1);
@@ -105,7 +105,7 @@ fn a_greedy_stranger_is_closed_first_and_its_memory_counts_until_it_has_left() {
 }
 
 #[test]
-fn a_full_door_closes_its_longest_idle_client_and_never_a_busy_one() {
+fn a_full_listener_closes_its_longest_idle_client_and_never_a_busy_one() {
     let program = Program::new(100);
     let listener = program.listener("a", 2);
     let other_listener = program.listener("b", 2);
@@ -121,7 +121,7 @@ fn a_full_door_closes_its_longest_idle_client_and_never_a_busy_one() {
 }
 
 #[test]
-fn busy_clients_of_one_address_give_way_to_another_address_and_another_door() {
+fn busy_clients_of_one_address_give_way_to_another_address_and_another_listener() {
     let program = Program::new(100);
     let first = program.listener("a", 1_000);
     let second = program.listener("b", 1_000);
@@ -148,7 +148,7 @@ fn a_lone_client_goes_first_beside_floods_that_have_grown_or_come_from_many_addr
                 .collect()
         };
         let earlier = flood();
-        earlier.iter().for_each(|place| place.0.charge(charge));
+        earlier.iter().for_each(|slot| slot.0.charge(charge));
         let lone = program.unauthenticated_client(&listener, 1);
         let _later = flood();
         (0..rounds).for_each(|_| program.slots.next_round());
@@ -162,7 +162,7 @@ fn one_address_holds_half_of_the_large_bodies() {
     let listener = program.listener("a", 1_000);
     let large = hyper::HeaderMap::from_iter([(hyper::header::CONTENT_LENGTH, 1_000_000.into())]);
     let clients: Vec<_> = (0..MAX_LARGE_BODIES).map(|_| program.known(&listener)).collect();
-    let permits: Vec<_> = clients.iter().flat_map(|place| place.0.admit_body(&large)).collect();
+    let permits: Vec<_> = clients.iter().flat_map(|slot| slot.0.admit_body(&large)).collect();
     assert_eq!(permits.len(), MAX_LARGE_BODIES / 2);
     let last = &clients[MAX_LARGE_BODIES - 1];
     let other = program.unauthenticated_client(&listener, 2);
@@ -175,7 +175,7 @@ fn one_address_holds_half_of_the_large_bodies() {
 }
 
 #[test]
-fn known_clients_of_all_doors_leave_descriptors_for_new_clients() {
+fn known_clients_of_all_listeners_leave_descriptors_for_new_clients() {
     let program = Program::new(100);
     let first = program.listener("a", 1_000);
     let second = program.listener("b", 1_000);

@@ -41,19 +41,19 @@ impl Listener for Echo {
 
 /// An open echo listener.
 pub(crate) struct Opened {
-    pub(crate) doors: Listeners,
+    pub(crate) listeners: Listeners,
     pub(crate) addr: SocketAddr,
     metrics: Box<dyn Collector>,
 }
 
 /// Opens it on a free port of loopback.
 pub(crate) async fn open(limits: ListenerLimits, tls: Option<Arc<dyn Encrypt>>) -> Opened {
-    let mut doors = Listeners::new();
+    let mut listeners = Listeners::new();
     let config =
         ListenerConfig { limits, tls, ..ListenerConfig::new("127.0.0.1:0".parse().unwrap()) };
-    let addr = doors.open(Echo, config).await.unwrap();
-    let metrics = doors.collector();
-    Opened { doors, addr, metrics }
+    let addr = listeners.open(Echo, config).await.unwrap();
+    let metrics = listeners.collector();
+    Opened { listeners, addr, metrics }
 }
 
 impl Opened {

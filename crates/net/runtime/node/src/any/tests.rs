@@ -20,7 +20,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Time between two calls.
 const PACE: Duration = Duration::from_millis(10);
 /// Time that each has.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A call as [`MeshNode::call_any`] makes it, with one attempt at a time.
 struct Call {
@@ -100,7 +100,7 @@ impl Node {
         });
         while let Some(at) = self.next_call.filter(|at| *at <= now) {
             self.next_call = Some(at + PACE);
-            let attempts = Attempts::new(now, Plan::default(), now + PATIENCE);
+            let attempts = Attempts::new(now, Plan::default(), now + WAIT_TIMEOUT);
             let tried = Vec::new();
             let running = None;
             let last = None;
@@ -120,7 +120,7 @@ impl Node {
         loop {
             if let Some((pick, result)) = call.running.take() {
                 let Some(mut receiver) = result.or_else(|| self.send(now, pick.provider)) else {
-                    call.running = (now < call.began + PATIENCE).then_some((pick, None));
+                    call.running = (now < call.began + WAIT_TIMEOUT).then_some((pick, None));
                     return call.running.is_none().then_some(Err(RpcError::Timeout));
                 };
                 let Ok(result) = receiver.try_recv() else {
@@ -128,7 +128,7 @@ impl Node {
                     return None;
                 };
                 let provider = pick.provider;
-                let deadline = call.began + PATIENCE;
+                let deadline = call.began + WAIT_TIMEOUT;
                 let Err(error) = result else {
                     self.pool.end(now, pick, Outcome::Answered, deadline);
                     return Some(Ok(provider));
@@ -163,7 +163,7 @@ impl Node {
         let (tell, result) = oneshot::channel();
         let name = who();
         let body = Bytes::new();
-        let options = CallOptions::with_deadline(PATIENCE);
+        let options = CallOptions::with_deadline(WAIT_TIMEOUT);
         let request = Outgoing::new(&name, &body, &options).unwrap();
         self.core.rpc(now, |rpc, cx| {
             let call = rpc.call(cx, to, &request, ResultSender(tell)).unwrap();

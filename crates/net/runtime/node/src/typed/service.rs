@@ -82,7 +82,7 @@ fn answer<T: Serialize>(
 }
 
 /// Has a long request decoded by a task of its own: the turn in which it came is that of all packets.
-async fn leave_turn(body: &Bytes) {
+async fn yield_if_large(body: &Bytes) {
     if body.len() > MAX_DECODED_AT_ONCE_BYTES {
         tokio::task::yield_now().await;
     }
@@ -171,7 +171,7 @@ impl Service {
                 let handler = handler.clone();
                 HandlerFuture::later(async move {
                     let working = async move {
-                        leave_turn(&body).await;
+                        yield_if_large(&body).await;
                         let request = decode_request(codec, &body)?;
                         drop(body);
                         let (context, _guard) = CallContext::new(context);
@@ -242,7 +242,7 @@ impl Service {
                 let end = end_of(&shared, &context, &watched).ok_or_else(RpcFailure::stopping);
                 HandlerFuture::later(async move {
                     let working = async {
-                        leave_turn(&body).await;
+                        yield_if_large(&body).await;
                         let (context, _guard) = CallContext::new(context);
                         begin(context, body, end?)?.await
                     };

@@ -49,7 +49,7 @@ impl End {
     }
 
     fn poll_send(&self, cx: &mut Context<'_>, unsent: &mut Unsent) -> Poll<Result<(), RpcError>> {
-        let sent = in_turn(cx, |cx| {
+        let sent = cooperatively(cx, |cx| {
             self.act(|rpc, mesh| rpc.poll_send(mesh, self.id, unsent, cx.waker()))
         });
         self.count(true, unsent.take_sent());
@@ -83,7 +83,10 @@ impl End {
 }
 
 /// Polls what may be ready again and again, until the task must yield.
-fn in_turn<T>(cx: &mut Context<'_>, poll: impl FnOnce(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
+fn cooperatively<T>(
+    cx: &mut Context<'_>,
+    poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+) -> Poll<T> {
     let turn = ready!(poll_proceed(cx));
     let polled = poll(cx);
     if polled.is_ready() {
@@ -130,7 +133,7 @@ impl<T: Serialize> RpcSender<T> {
                 unsent.has_more = end.is_none();
                 let mut is_late = false;
                 while unsent.has_more && !unsent.is_full() {
-                    let next = in_turn(cx, |cx| items.as_mut().poll_next(cx));
+                    let next = cooperatively(cx, |cx| items.as_mut().poll_next(cx));
                     end = match next
                         .map(|next| next.map(|item| self.end.encode(&item, &mut unsent)))
                     {
@@ -254,7 +257,7 @@ impl<T: DeserializeOwned> RpcStream<T> {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, RpcError>>> {
-        in_turn(cx, |cx| self.poll_call(cx))
+        cooperatively(cx, |cx| self.poll_call(cx))
     }
 
     /// The next value, wherever the call is by then.

@@ -221,8 +221,8 @@ async fn a_socket_of_both_families_shows_ipv4_addresses_as_others_do() {
     let one = node(2, "mesh");
     let other = node(3, "mesh");
     both.connect(&addr_of(&one)).await.unwrap();
-    let place = SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()));
-    let peer = other.connect(&PeerAddr::direct(both.entity_id(), place)).await.unwrap();
+    let address = SocketAddr::from(([127, 0, 0, 1], both.local_addr().port()));
+    let peer = other.connect(&PeerAddr::direct(both.entity_id(), address)).await.unwrap();
     let name = ServiceName::new("none").unwrap();
     let answer = other.call(peer, &name, Bytes::new(), CallOptions::default()).await;
     assert!(answer.is_err());

@@ -164,12 +164,12 @@ async fn a_call_has_all_of_its_time_after_a_turn_that_was_held_up() {
 #[tokio::test]
 async fn a_wrong_secret_and_a_wrong_identity_get_no_session() {
     let a = node(1, "mesh");
-    let stranger = node(3, "other");
+    let outsider = node(3, "other");
     let b = node(2, "mesh");
     let mut wrong = addr_of(&b);
-    wrong.entity_id = stranger.entity_id();
+    wrong.entity_id = outsider.entity_id();
     let to = addr_of(&b);
-    let dials = tokio::join!(stranger.connect(&to), a.connect(&wrong));
+    let dials = tokio::join!(outsider.connect(&to), a.connect(&wrong));
     let timeout = || Err(ConnectError::Dial(DialError::Timeout));
     assert_eq!(dials, (timeout(), timeout()));
     assert!(a.connect(&addr_of(&b)).await.is_ok());

@@ -233,12 +233,12 @@ fn membership(authority: &EntityKeypair, group: Group, subject: &MeshNode) -> To
 
 #[tokio::test]
 async fn only_admitted_nodes_and_members_of_admitted_groups_may_call() {
-    let [server, named, member, stranger] = mesh::<4>().await;
+    let [server, named, member, outsider] = mesh::<4>().await;
     let authority = keys(99);
     let group = Group::new(authority.entity_id(), "ops");
     let callers = Callers::only([named.node_id()], [group]);
     let _served = serve(&server, "who", callers);
-    for node in [&named, &member, &stranger] {
+    for node in [&named, &member, &outsider] {
         until("it is found", || node.providers("who").len() == 1).await;
     }
     let options = AnyOptions::default();
@@ -249,12 +249,12 @@ async fn only_admitted_nodes_and_members_of_admitted_groups_may_call() {
     member.join_group(group, chain(&member));
     assert!(answers(&member, 3, &options).await.is_ok());
     // One that shows what another one got, and one that does not ask what the server said of itself.
-    stranger.join_group(group, chain(&member));
+    outsider.join_group(group, chain(&member));
     let who = name("who");
     let nothing = Bytes::new();
     for result in [
-        answers(&stranger, 1, &options).await.unwrap_err(),
-        stranger.call(server.node_id(), &who, nothing, CallOptions::default()).await.unwrap_err(),
+        answers(&outsider, 1, &options).await.unwrap_err(),
+        outsider.call(server.node_id(), &who, nothing, CallOptions::default()).await.unwrap_err(),
     ] {
         assert_eq!(status(&result), Some(Status::CAPABILITY_DENIED), "{result:?}");
     }

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use crate::pair::{addr_of, metrics, node, pair};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Serialize, Deserialize)]
 struct Hello {
@@ -212,16 +212,17 @@ async fn scenario_17_callers_and_handlers_see_each_ending_of_each_shape_through_
             let client = caller.client("rest").at(peer);
             let client = match ending {
                 Deadline => client.deadline(Duration::from_millis(100)),
-                Dropped | SessionLost | Failed => client.deadline(PATIENCE * 2),
+                Dropped | SessionLost | Failed => client.deadline(WAIT_TIMEOUT * 2),
             };
             let running = tokio::spawn(call(client, shape));
-            let started = tokio::time::timeout(PATIENCE, started.recv()).await.unwrap().unwrap();
+            let started =
+                tokio::time::timeout(WAIT_TIMEOUT, started.recv()).await.unwrap().unwrap();
             match ending {
                 Dropped => running.abort(),
                 SessionLost => caller.disconnect(peer),
                 Deadline | Failed => {}
             }
-            let over = tokio::time::timeout(PATIENCE, started.cancelled()).await;
+            let over = tokio::time::timeout(WAIT_TIMEOUT, started.cancelled()).await;
             assert!(over.is_ok(), "the handler of {shape:?} does not see {ending:?}");
             let outcome = running.await.map(|outcome| outcome.unwrap_err());
             match (ending, outcome) {
@@ -254,9 +255,9 @@ async fn a_call_that_is_given_up_ends_the_calls_that_its_handler_made() {
         let _outer = b.service("outer").unary("pass_on", pass_on).start().unwrap();
         let outer = a.client("outer").at(b.node_id());
         let running = tokio::spawn(async move { outer.call::<(), ()>("pass_on", &()).await });
-        let inner = tokio::time::timeout(PATIENCE, started.recv()).await.unwrap().unwrap();
+        let inner = tokio::time::timeout(WAIT_TIMEOUT, started.recv()).await.unwrap().unwrap();
         running.abort();
-        let over = tokio::time::timeout(PATIENCE, inner.cancelled()).await;
+        let over = tokio::time::timeout(WAIT_TIMEOUT, inner.cancelled()).await;
         assert!(over.is_ok(), "the handler of {shape:?} runs on");
     }
 }
@@ -285,10 +286,10 @@ async fn a_nested_call_has_the_time_and_the_trace_of_the_outer_one() {
         .unwrap();
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let trace = TraceContext::parse(parent).unwrap();
-    let outer = a.client("outer").at(b.node_id()).deadline(PATIENCE).trace(&trace);
+    let outer = a.client("outer").at(b.node_id()).deadline(WAIT_TIMEOUT).trace(&trace);
     let (left, passed) =
         outer.call::<(), (Option<u64>, Option<String>)>("left", &()).await.unwrap();
-    assert!(left.is_some_and(|ms| ms <= PATIENCE.as_millis() as u64), "{left:?}");
+    assert!(left.is_some_and(|ms| ms <= WAIT_TIMEOUT.as_millis() as u64), "{left:?}");
     assert_eq!(passed.as_deref(), Some(parent));
 }
 
@@ -377,12 +378,12 @@ async fn what_comes_before_a_value_that_is_too_long_arrives() {
 async fn who_has_nothing_to_send_now_hears_that_the_call_is_over() {
     let (a, b) = pair().await;
     let (_served, mut started) = rest(&b, true);
-    let client = a.client("rest").at(b.node_id()).deadline(PATIENCE * 2);
+    let client = a.client("rest").at(b.node_id()).deadline(WAIT_TIMEOUT * 2);
     let (mut requests, mut responses) = client.duplex::<(), ()>("duplex").await.unwrap();
     let both = async {
         tokio::join!(requests.send_all(stream::pending()), responses.next(), started.recv())
     };
-    let (sent, answer, _) = tokio::time::timeout(PATIENCE, both).await.unwrap();
+    let (sent, answer, _) = tokio::time::timeout(WAIT_TIMEOUT, both).await.unwrap();
     assert_eq!(sent, answer.unwrap());
 }
 
@@ -423,7 +424,7 @@ async fn observers_and_metrics_tell_of_calls_by_service() {
     use_all(&a.client("greeter").at(b.node_id())).await;
     let mut events = Vec::new();
     for _ in 0..5 {
-        events.push(tokio::time::timeout(PATIENCE, told.recv()).await.unwrap().unwrap());
+        events.push(tokio::time::timeout(WAIT_TIMEOUT, told.recv()).await.unwrap().unwrap());
     }
     let names: Vec<&str> = events.iter().map(|event| event.service.as_str()).collect();
     let methods = ["hello", "count", "range", "sum", "echo"];
@@ -502,6 +503,6 @@ async fn a_service_on_another_runtime_answers_there_and_ends_with_its_callers() 
         answer = client.call::<_, ()>("wait", &()) => panic!("{answer:?}"),
         ended = handlers.recv() => ended.unwrap(),
     };
-    tokio::time::timeout(PATIENCE, ended).await.unwrap().unwrap_err();
+    tokio::time::timeout(WAIT_TIMEOUT, ended).await.unwrap().unwrap_err();
     pool.shutdown_background();
 }

@@ -13,16 +13,16 @@ use crate::router::{Router, natpmp, pcp};
 const PORT: u16 = 4_646;
 
 /// Asks a router, and then a gateway that is not there.
-fn ask(router: &Router, patience_ms: u64) -> Gateways {
+fn ask(router: &Router, timeout_ms: u64) -> Gateways {
     let search = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1);
     let network = Network { own: Ipv4Addr::LOCALHOST, router: Some(router.at), search };
-    let max_wait = Duration::from_millis(patience_ms);
+    let max_wait = Duration::from_millis(timeout_ms);
     Gateways { network, port: NonZeroU16::new(PORT).unwrap(), max_wait }
 }
 
-fn ask_igd(igd: &Igd, patience_ms: u64) -> Gateways {
+fn ask_igd(igd: &Igd, timeout_ms: u64) -> Gateways {
     let network = Network { own: *igd.search.ip(), router: None, search: igd.search };
-    let max_wait = Duration::from_millis(patience_ms);
+    let max_wait = Duration::from_millis(timeout_ms);
     Gateways { network, port: NonZeroU16::new(PORT).unwrap(), max_wait }
 }
 

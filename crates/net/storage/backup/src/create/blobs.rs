@@ -22,7 +22,7 @@ impl Reading<'_> {
             self.advance(piece.bytes);
             return Ok(Vec::new());
         }
-        let _turn = self.pieces.acquire().await;
+        let _permit = self.pieces.acquire().await;
         // The archive may have a blob that the mesh has lost.
         let stored =
             if known.is_some() { self.writer.index.find(&piece.hash).await? } else { None };

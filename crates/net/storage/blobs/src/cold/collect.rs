@@ -59,10 +59,14 @@ impl Upload {
 impl Peers {
     /// Marks and deletes the unused uploads of a location. While a node is silent, it only removes marks, and
     /// fails.
-    pub(crate) async fn collect_cold(&self, place: &ColdLocation, now_ms: u64) -> BlobResult<()> {
-        let server = self.server(place).await?;
+    pub(crate) async fn collect_cold(
+        &self,
+        cold_store: &ColdLocation,
+        now_ms: u64,
+    ) -> BlobResult<()> {
+        let server = self.server(cold_store).await?;
         let mut doubt = None;
-        for page in Upload::all(server.list(&place.space).await?).chunks(PAGE) {
+        for page in Upload::all(server.list(&cold_store.space).await?).chunks(PAGE) {
             let (used, silence) = self.used_folders(page).await;
             doubt = doubt.or(silence);
             for upload in page {

@@ -48,10 +48,12 @@ impl Task for ColdTierTask {
         let peers = self.peers.clone();
         let policies = self.peers.store.policies();
         let mut fault = None;
-        for place in policies.live_cold_locations() {
-            fault = fault.or(match peers.probe(place).await {
+        for cold_store in policies.live_cold_locations() {
+            fault = fault.or(match peers.probe(cold_store).await {
                 Ok(true) => None,
-                Ok(false) => Some(format!("{} lacks the folder {}", place.location, place.space)),
+                Ok(false) => {
+                    Some(format!("{} lacks the folder {}", cold_store.location, cold_store.space))
+                }
                 Err(error) => Some(error.to_string()),
             });
         }
@@ -77,7 +79,7 @@ impl Task for ColdTierTask {
 /// The location of a blob now, and whether its time has come.
 fn location_of(policies: &Policies, record: &Record) -> Option<(ColdLocation, bool)> {
     match policies.of(record)? {
-        (Tier::Cold(place), due_ms) => Some((place, due_ms <= unix_ms())),
+        (Tier::Cold(cold_store), due_ms) => Some((cold_store, due_ms <= unix_ms())),
         (Tier::Shards(_), _) => None,
     }
 }
@@ -91,9 +93,9 @@ impl ColdTierTask {
 
     async fn collect(&mut self, policies: &Policies) {
         let mut has_failed = false;
-        for place in policies.cold_locations() {
-            if let Err(error) = self.peers.collect_cold(place, unix_ms()).await {
-                tracing::warn!(target: "net::blobs", location = place.location, %error, "unused cold blobs stay");
+        for cold_store in policies.cold_locations() {
+            if let Err(error) = self.peers.collect_cold(cold_store, unix_ms()).await {
+                tracing::warn!(target: "net::blobs", location = cold_store.location, %error, "unused cold blobs stay");
                 has_failed = true;
             }
         }
@@ -132,34 +134,37 @@ impl ColdTierTask {
 impl Peers {
     async fn settle_tier(&self, policies: &Policies, record: Record) -> BlobResult<()> {
         let subject = format!("blob {}", record.hash);
-        let place = location_of(policies, &record);
-        let (what, reason, place) = match (&record.cold, place) {
-            (None, Some((place, true))) => ("store blob cold", "a policy asks for it", Some(place)),
+        let cold_store = location_of(policies, &record);
+        let (what, reason, cold_store) = match (&record.cold, cold_store) {
+            (None, Some((cold_store, true))) => {
+                ("store blob cold", "a policy asks for it", Some(cold_store))
+            }
             (None, _) => return Ok(()),
-            (Some(cold), Some((place, _))) if cold.place == place => return Ok(()),
+            (Some(cold), Some((cold_store, _))) if cold.cold_store == cold_store => return Ok(()),
             // Only the credentials have changed.
-            (Some(cold), Some((place, _)))
-                if (&cold.place.location, &cold.place.space) == (&place.location, &place.space) =>
+            (Some(cold), Some((cold_store, _)))
+                if (&cold.cold_store.location, &cold.cold_store.space)
+                    == (&cold_store.location, &cold_store.space) =>
             {
-                let cold = Cold { place, ..cold.clone() };
+                let cold = Cold { cold_store, ..cold.clone() };
                 return self.store.run(move |store| store.set_cold(&record, cold)).await;
             }
             (Some(cold), _) => {
                 // No policy may name this server any more, and a fetch takes a minute to give up.
-                self.probe(&cold.place).await?;
+                self.probe(&cold.cold_store).await?;
                 ("fetch cold blob", "no policy keeps it there", None)
             }
         };
-        let others = match &place {
-            Some(place) => match self.uploads_of(record.hash, place).await? {
+        let others = match &cold_store {
+            Some(cold_store) => match self.uploads_of(record.hash, cold_store).await? {
                 (uploads, is_first) if is_first || !uploads.is_empty() => uploads,
                 _ => return Ok(()),
             },
             None => Vec::new(),
         };
         let Some(begun) = self.reconciler.begin(what, &subject, reason) else { return Ok(()) };
-        let done = match place {
-            Some(place) => self.cool(record, place, others).await,
+        let done = match cold_store {
+            Some(cold_store) => self.cool(record, cold_store, others).await,
             None => self.complete(&Record { cold: None, team: None, ..record }, &0.into()).await,
         };
         begun.end(done.as_ref().copied().map_err(ToString::to_string));
@@ -170,7 +175,7 @@ impl Peers {
     async fn uploads_of(
         &self,
         blob: BlobHash,
-        place: &ColdLocation,
+        cold_store: &ColdLocation,
     ) -> BlobResult<(Vec<Cold>, bool)> {
         let known: NodeResults<Vec<Option<Record>>> = self.ask_present("known", &vec![blob]).await;
         let known =
@@ -179,8 +184,10 @@ impl Peers {
             known.filter(|(_, it)| it.is_copy() && it.shard.is_none()).collect();
         let mut nodes: Vec<NodeId> = holders.keys().copied().collect();
         sort_by_rank(&mut nodes, &blob.0);
-        let uploads =
-            holders.into_values().filter_map(|it| it.cold).filter(|it| it.place == *place);
+        let uploads = holders
+            .into_values()
+            .filter_map(|it| it.cold)
+            .filter(|it| it.cold_store == *cold_store);
         Ok((uploads.collect(), nodes.first() == Some(&self.own())))
     }
 
@@ -188,12 +195,12 @@ impl Peers {
     async fn cool(
         &self,
         record: Record,
-        place: ColdLocation,
+        cold_store: ColdLocation,
         mut uploads: Vec<Cold>,
     ) -> BlobResult<()> {
         let cold = match uploads.pop() {
             Some(cold) if self.is_on_server(&record, &cold).await? => cold,
-            _ => self.upload(&record, Cold::new(place)).await?,
+            _ => self.upload(&record, Cold::new(cold_store)).await?,
         };
         self.store.run(move |store| store.set_cold(&record, cold)).await?;
         self.store.moves.has_remnants.store(true, Ordering::Relaxed);
@@ -202,7 +209,7 @@ impl Peers {
 
     /// Writes each piece, and reads it back.
     async fn upload(&self, record: &Record, cold: Cold) -> BlobResult<Cold> {
-        let server = self.server(&cold.place).await?;
+        let server = self.server(&cold.cold_store).await?;
         let blob = record.hash;
         let own = record.clone();
         let pieces = self.store.run(move |store| store.data_pieces(&own)).await?;

@@ -129,7 +129,7 @@ impl Segments {
     /// its number and its bytes. The segment stays while it has live bodies that cannot be read.
     pub(crate) fn encrypt_next(&self, from: u64) -> io::Result<Option<(u64, u64)>> {
         let Some(Encryption { plain, .. }) = &self.encryption else { return Ok(None) };
-        let _turn = lock_for_disk(&self.maintaining);
+        let _guard = lock_for_disk(&self.maintaining);
         let next = lock(plain).range(from..).next().map(|(number, bytes)| (*number, *bytes));
         next.map(|next| self.compact_one(next.0).map(|()| next)).transpose()
     }

@@ -72,8 +72,8 @@ impl Segments {
             self.is_due.store(true, Ordering::Relaxed);
         }
         let mut writer = lock_for_disk(&self.writer);
-        let has_room = self.disk.usage()?.spare_bytes() > self.reserve_bytes();
-        if self.is_damaged() || writer.fills.is_empty() || !has_room {
+        let has_capacity = self.disk.usage()?.spare_bytes() > self.reserve_bytes();
+        if self.is_damaged() || writer.fills.is_empty() || !has_capacity {
             return Ok(());
         }
         if writer.is_quiet() && self.index.recent_changes() > 0 {

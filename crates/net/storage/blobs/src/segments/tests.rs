@@ -34,7 +34,7 @@ fn open_at(disk: &(impl Disk + Clone), first_number: u64) -> io::Result<Segments
 
 fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {
     use net_wire::schema::Wire;
-    map.set(&name(number), &PieceMeta { stored_ns: number, share: None }.to_bytes(), body)
+    map.set(&name(number), &PieceMeta { stored_ns: number, quota_id: None }.to_bytes(), body)
 }
 
 /// All that the map has. Checks its sums too.
@@ -158,11 +158,11 @@ fn a_repaired_frame_survives_a_rebuild() {
         set(&map, 0, b"").and_then(|()| set(&map, 1, b"body")).and_then(|()| map.sync()).unwrap();
         let model = contents(&map);
         let file = disk.list().unwrap().remove(0);
-        let places = || [0, 1].map(|number| map.get(&name(number)).unwrap().unwrap().offset);
-        assert_eq!(places(), [0, 65]);
+        let locations = || [0, 1].map(|number| map.get(&name(number)).unwrap().unwrap().offset);
+        assert_eq!(locations(), [0, 65]);
         disk.damage(&file, |bytes| bytes[at] ^= 1);
         (0..3).for_each(|number| map.repair_frame(&name(number)).unwrap());
-        assert_eq!([places()[0] == 0, places()[1] == 65], [at >= 65, at < 65]);
+        assert_eq!([locations()[0] == 0, locations()[1] == 65], [at >= 65, at < 65]);
         map.index.damaged(&"a test");
         map.maintain(CompactionLevel::Light).unwrap();
         assert_eq!(contents(&map), model, "{at}");
@@ -233,7 +233,7 @@ fn nothing_is_written_after_a_failed_sync() {
 }
 
 #[test]
-fn a_full_disk_loses_nothing_and_deletions_make_room() {
+fn a_full_disk_loses_nothing_and_deletions_make_space() {
     let disk = MemoryDisk::of_size(40_000);
     let map = open(&disk).unwrap();
     set(&map, 0, b"").and_then(|()| map.rest()).unwrap();

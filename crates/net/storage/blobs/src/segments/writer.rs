@@ -162,7 +162,7 @@ impl Segments {
         let open =
             lock_for_disk(&self.writer).open.as_ref().map(|open| (open.number, open.changed));
         let wanted = open.unwrap_or_default();
-        let _turn = lock_for_disk(&self.syncing);
+        let _guard = lock_for_disk(&self.syncing);
         let writer = lock_for_disk(&self.writer);
         writer.ensure_sound()?;
         let Some(open) = writer.unsynced().filter(|open| (open.number, open.synced) < wanted)

@@ -30,12 +30,12 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
     let large = noise(1, 3 * MIB);
     let small = noise(2, 99_000);
     let blobs = [rig.put(0, "old/a", 0, &large).await, rig.put(0, "old/b", 0, &small).await];
-    let place = ColdLocation {
+    let cold_store = ColdLocation {
         location: server.path().display().to_string(),
         credentials: None,
         space: String::new(),
     };
-    let policy = Some(Policy { tier: Tier::Cold(place), after_ms: 0 });
+    let policy = Some(Policy { tier: Tier::Cold(cold_store), after_ms: 0 });
     rig.blobs(1).set_policy("old/", policy.clone()).await.unwrap();
     pass(&rig, 0..3).await;
     let uploaded = files(server.path());
@@ -45,10 +45,10 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
     let on_disk =
         |rig: &Rig| (1..4).map(|at| rig.peers(at).store.usage().unwrap().piece_bytes).sum::<u64>();
     assert!(rig.holders(blobs[0]).await == [1, 2, 3] && on_disk(&rig) < 1_000, "{}", on_disk(&rig));
-    let place = rig.peers(1).store.policies().cold_locations().next().unwrap().clone();
+    let cold_store = rig.peers(1).store.policies().cold_locations().next().unwrap().clone();
     let start_ms = unix_ms();
     let collect = async |hours: u64| {
-        rig.peers(1).collect_cold(&place, start_ms + hours * 3_600_000).await.unwrap();
+        rig.peers(1).collect_cold(&cold_store, start_ms + hours * 3_600_000).await.unwrap();
         files(server.path()).len()
     };
     // The mark of a node that was cut off.

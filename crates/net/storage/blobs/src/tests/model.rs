@@ -68,14 +68,14 @@ impl Model {
         model
     }
 
-    fn place(&self, at: usize) -> PathBuf {
+    fn data_dir(&self, at: usize) -> PathBuf {
         self.folder.path().join(at.to_string())
     }
 
     fn open(&mut self, at: usize) {
         self.stores[at] = None;
         self.stores[at] = Some(
-            Store::open(NodeId(at as u64), &self.place(at), &crate::StorageOptions::default())
+            Store::open(NodeId(at as u64), &self.data_dir(at), &crate::StorageOptions::default())
                 .unwrap(),
         );
     }
@@ -157,7 +157,7 @@ impl Model {
     fn lose(&mut self) {
         let at = self.random.below(STORES);
         self.stores[at] = None;
-        std::fs::remove_dir_all(self.place(at)).unwrap();
+        std::fs::remove_dir_all(self.data_dir(at)).unwrap();
         self.open(at);
         let mut repaired = Vec::new();
         for (blob, holders) in &mut self.confirmed {

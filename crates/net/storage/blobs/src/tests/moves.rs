@@ -35,7 +35,7 @@ async fn each_zone_has_a_copy_also_after_a_zone_was_away() {
     rig.settle().await;
     assert_eq!((rig.holders(blobs[0]).await.len(), missing(&rig).await), (3, Some(0)));
     // One node returns with its copies, and the other one with an empty disk.
-    std::fs::remove_dir_all(rig.place(5)).unwrap();
+    std::fs::remove_dir_all(rig.data_dir(5)).unwrap();
     rig.start(4, 'c').await;
     rig.start(5, 'c').await;
     rig.settle().await;
@@ -147,14 +147,14 @@ async fn a_mesh_counts_a_node_that_is_gone_until_it_is_forgotten() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scenario_24_a_node_that_is_short_of_room_lets_others_store_new_blobs() {
+async fn scenario_24_a_node_that_is_short_of_space_lets_others_store_new_blobs() {
     let mut rig = Rig::new();
     rig.capacity_bytes = Some(10 * MIB as u64);
     rig.add("a").await;
     rig.put(0, "n", 0, &noise(0, 9 * MIB)).await;
     let put = async |rig: &Rig| {
         let input = Cursor::new(noise(1, 3 * MIB));
-        rig.blobs(0).with_room().await.put(input, &KeepOptions::named("n")).await
+        rig.blobs(0).with_free_space().await.put(input, &KeepOptions::named("n")).await
     };
     assert!(put(&rig).await.is_err(), "a node stores no more than it may");
     rig.capacity_bytes = Some(1_000 * MIB as u64);

@@ -76,7 +76,7 @@ impl Rig {
         let members = (!self.is_mesh).then_some(members);
         let capacity_bytes = self.capacity_bytes;
         let options = StorageOptions { members, capacity_bytes, ..StorageOptions::default() };
-        let storage = BlobStorage::start_with(&node, &self.place(at), options).await.unwrap();
+        let storage = BlobStorage::start_with(&node, &self.data_dir(at), options).await.unwrap();
         lock(&storage.tasks).clear();
         for other in self.members.iter().flatten() {
             node.connect(&PeerAddr::direct(other.node.entity_id(), other.node.local_addr()))
@@ -118,7 +118,7 @@ impl Rig {
         self.members.iter().flatten().for_each(|it| lock(&it.storage.peers.known).clear());
     }
 
-    pub(super) fn place(&self, at: usize) -> std::path::PathBuf {
+    pub(super) fn data_dir(&self, at: usize) -> std::path::PathBuf {
         self.folder.path().join(at.to_string())
     }
 

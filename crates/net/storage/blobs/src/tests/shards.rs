@@ -98,7 +98,7 @@ async fn lost_shards_return_and_a_blob_follows_its_policy() {
     };
     check(&mut rig, coded("2+1", 3)).await;
     rig.stop(1).await;
-    std::fs::remove_dir_all(rig.place(1)).unwrap();
+    std::fs::remove_dir_all(rig.data_dir(1)).unwrap();
     rig.start(1, 'a').await;
     check(&mut rig, coded("2+1", 3)).await;
     rig.add("a").await;

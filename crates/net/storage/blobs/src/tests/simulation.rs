@@ -33,10 +33,10 @@ impl World {
     /// Nodes share machines in pairs, and have disks of two sizes.
     fn join(&mut self) {
         let id = self.next_node;
-        let room_bytes = (1 + self.below(2)) * 100 * GIB;
+        let capacity_bytes = (1 + self.below(2)) * 100 * GIB;
         let location =
             Location { zone: Some((id % ZONES).to_string()), machine: Some((id / 6).to_string()) };
-        let load = Some(Load { used_bytes: 0, free_bytes: room_bytes, room_bytes });
+        let load = Some(Load { used_bytes: 0, free_bytes: capacity_bytes, capacity_bytes });
         self.topology
             .nodes
             .insert(NodeId(id), Candidate { location, standing: Standing::Steady, load });
@@ -91,7 +91,7 @@ impl World {
 
     fn survey(&mut self) {
         for load in self.topology.nodes.values_mut().filter_map(|node| node.load.as_mut()) {
-            (load.used_bytes, load.free_bytes) = (0, load.room_bytes);
+            (load.used_bytes, load.free_bytes) = (0, load.capacity_bytes);
         }
         for (record, holders) in &self.blobs {
             for holder in holders {
@@ -147,7 +147,7 @@ impl World {
             let loads = self.topology.nodes.iter().filter(|(id, _)| id.0 % ZONES == zone);
             let fills = loads
                 .flat_map(|(_, node)| node.load)
-                .map(|it| it.used_bytes * 1_000 / it.room_bytes);
+                .map(|it| it.used_bytes * 1_000 / it.capacity_bytes);
             let least = fills.clone().min().unwrap();
             let most = fills.max().unwrap();
             assert!(most * 100 <= least * 125, "disks are filled to {least} and {most} per mille");

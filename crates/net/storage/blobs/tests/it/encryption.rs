@@ -54,9 +54,9 @@ async fn usage_when(blobs: &Blobs, node: &MeshNode, is_reached: impl Fn(&Usage) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_folder_becomes_encrypted_and_then_needs_its_key() {
-    let place = TempDir::new().unwrap();
-    let folder = place.path().join("blobs");
-    let file = place.path().join("keys/key");
+    let data_dir = TempDir::new().unwrap();
+    let folder = data_dir.path().join("blobs");
+    let file = data_dir.path().join("keys/key");
     let old = noise(1, 50_000);
     let new = noise(3, 50_000);
     let named = KeepOptions::named("a");
@@ -78,7 +78,7 @@ async fn a_plain_folder_becomes_encrypted_and_then_needs_its_key() {
         let refusal = start(&node(1), &folder, key).await.err().unwrap().to_string();
         assert!(refusal.contains(expected), "{refusal}");
     }
-    let missing = place.path().join("missing");
+    let missing = data_dir.path().join("missing");
     assert!(BlobKey::from_file(&missing, &folder).is_err() && !missing.exists());
 
     let key = BlobKey::from_file(&file, &folder).unwrap();
@@ -92,8 +92,8 @@ async fn a_plain_folder_becomes_encrypted_and_then_needs_its_key() {
 
 #[test]
 fn a_damaged_or_exposed_key_file_is_refused() {
-    let place = TempDir::new().unwrap();
-    let file = place.path().join("key");
+    let data_dir = TempDir::new().unwrap();
+    let file = data_dir.path().join("key");
     let digits = "5a".repeat(32);
     for (text, mode, is_ok) in [
         (&digits[..], 0o600, true),
@@ -103,16 +103,16 @@ fn a_damaged_or_exposed_key_file_is_refused() {
     ] {
         std::fs::write(&file, text).unwrap();
         std::fs::set_permissions(&file, PermissionsExt::from_mode(mode)).unwrap();
-        assert_eq!(BlobKey::from_file(&file, place.path()).is_ok(), is_ok, "{text} {mode:o}");
+        assert_eq!(BlobKey::from_file(&file, data_dir.path()).is_ok(), is_ok, "{text} {mode:o}");
         assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scrub_repairs_an_encrypted_piece_from_a_node_with_another_key() {
-    let place = TempDir::new().unwrap();
+    let data_dir = TempDir::new().unwrap();
     let nodes = [node(1), node(2)];
-    let folders = ["1", "2"].map(|name| place.path().join(name));
+    let folders = ["1", "2"].map(|name| data_dir.path().join(name));
     nodes[0].connect(&PeerAddr::direct(nodes[1].entity_id(), nodes[1].local_addr())).await.unwrap();
     let first = start(&nodes[0], &folders[0], Some(BlobKey::new(&[1; 32]))).await.unwrap();
     let _second = start(&nodes[1], &folders[1], Some(BlobKey::new(&[2; 32]))).await.unwrap();

@@ -96,17 +96,17 @@ async fn scenario_25_a_folder_is_replaced_only_if_told_and_links_do_not_leave_it
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_earlier_call_left_is_neither_followed_nor_kept() {
     let mesh = Mesh::start(1).await;
-    let place = |name: &str| mesh.folder.path().join(name);
-    let here = place("here");
-    let there = place("there");
-    let outside = place("outside");
+    let data_dir = |name: &str| mesh.folder.path().join(name);
+    let here = data_dir("here");
+    let there = data_dir("there");
+    let outside = data_dir("outside");
     fs::create_dir_all(here.join("logs")).unwrap();
     fs::write(here.join("app.log"), "new").unwrap();
     fs::write(here.join("logs/1"), "1").unwrap();
     let sent = mesh.blobs(0).put_folder(&here, None).await.unwrap();
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("file"), "mine").unwrap();
-    let left = place(&format!(".there.{}.partial", &sent.hash.to_string()[..16]));
+    let left = data_dir(&format!(".there.{}.partial", &sent.hash.to_string()[..16]));
     fs::create_dir_all(left.join("old/deep")).unwrap();
     symlink(outside.join("file"), left.join("app.log")).unwrap();
     symlink(&outside, left.join("logs")).unwrap();

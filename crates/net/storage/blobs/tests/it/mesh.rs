@@ -27,7 +27,7 @@ impl Mesh {
         mesh
     }
 
-    pub(crate) fn place(&self, at: usize) -> PathBuf {
+    pub(crate) fn data_dir(&self, at: usize) -> PathBuf {
         self.folder.path().join(at.to_string())
     }
 
@@ -38,10 +38,10 @@ impl Mesh {
         let config = MeshConfig::new(EntityKeypair::from_seed([at as u8 + 1; 32]), secret, bind);
         let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
         for other in self.members.iter().flatten() {
-            let place = PeerAddr::direct(other.node.entity_id(), other.node.local_addr());
-            node.connect(&place).await.unwrap();
+            let data_dir = PeerAddr::direct(other.node.entity_id(), other.node.local_addr());
+            node.connect(&data_dir).await.unwrap();
         }
-        let storage = BlobStorage::start(&node, &self.place(at)).await.unwrap();
+        let storage = BlobStorage::start(&node, &self.data_dir(at)).await.unwrap();
         self.members[at] = Some(Member { node, storage });
     }
 
@@ -69,9 +69,9 @@ pub(crate) fn noise(seed: u64, len: usize) -> Vec<u8> {
 }
 
 /// Changes a bit of these bytes on a node's disk.
-pub(crate) fn damage(place: &std::path::Path, bytes: &[u8]) {
+pub(crate) fn damage(data_dir: &std::path::Path, bytes: &[u8]) {
     use std::os::unix::fs::FileExt;
-    let files = std::fs::read_dir(place).unwrap().map(|file| file.unwrap().path());
+    let files = std::fs::read_dir(data_dir).unwrap().map(|file| file.unwrap().path());
     let find = |path: PathBuf| {
         let at = std::fs::read(&path).ok()?.windows(bytes.len()).position(|part| part == bytes)?;
         Some((path, at as u64))

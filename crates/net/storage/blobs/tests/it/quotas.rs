@@ -15,7 +15,7 @@ use crate::mesh::noise;
 /// A blob of this size is one piece, and counts 8 KiB more at most.
 const PIECE: usize = 200_000;
 /// The capacity of a node, in pieces. Teams get 22.5 of them.
-const ROOM: usize = 25;
+const CAPACITY: usize = 25;
 
 fn keys(seed: u8) -> EntityKeypair {
     EntityKeypair::from_seed([seed; 32])
@@ -43,7 +43,7 @@ async fn member(node: &MeshNode, folder: &TempDir, count: u8) -> BlobStorage {
         admission: Arc::new(access),
         members: Some(Arc::new(move || (1..=count).map(id).collect())),
         teams: Some(Arc::new(move |node| (!is_member(node)).then(|| "a".to_owned()))),
-        capacity_bytes: Some((ROOM * PIECE) as u64),
+        capacity_bytes: Some((CAPACITY * PIECE) as u64),
         ..StorageOptions::default()
     };
     let folder = folder.path().join(node.node_id().to_string());
@@ -53,10 +53,10 @@ async fn member(node: &MeshNode, folder: &TempDir, count: u8) -> BlobStorage {
 /// Sends pieces until the quota is full, and keeps none. Returns those that the node has stored.
 async fn fill(blobs: &Blobs, seed: u64) -> Vec<Part> {
     let send = |at| blobs.send(Cursor::new(noise(seed * 100 + 2 * at as u64, PIECE)));
-    join_all((0..ROOM).map(send)).await;
+    join_all((0..CAPACITY).map(send)).await;
     // A piece may count twice while it is written, so the rest goes one by one.
     let mut sent = Vec::new();
-    for at in 0..ROOM {
+    for at in 0..CAPACITY {
         match send(at).await {
             Ok(part) => sent.push(part),
             Err(error) => assert!(matches!(error, BlobError::QuotaExceeded(_)), "{error}"),
@@ -66,13 +66,13 @@ async fn fill(blobs: &Blobs, seed: u64) -> Vec<Part> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_others() {
+async fn a_team_gets_most_of_the_space_until_a_collection_and_leaves_some_to_others() {
     let folder = TempDir::new().unwrap();
     let first = node(1, &[]).await;
     let storage = member(&first, &folder, 1).await;
     let client = Blobs::through(&node(10, &[&first]).await, id(1));
     assert_eq!(fill(&client, 1).await.len(), 17);
-    assert!(storage.blobs().usage().await.unwrap()[&id(1)].as_ref().unwrap().has_full_share);
+    assert!(storage.blobs().usage().await.unwrap()[&id(1)].as_ref().unwrap().has_full_quota);
 
     // Neither a restart, nor a new identity, nor the name of another team gives more. The node restarts in
     // a copy of its folder, since its old tasks may still hold the lock.
@@ -104,7 +104,7 @@ async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_othe
 
     storage.blobs().collect(Duration::ZERO, false).await.unwrap();
     // Younger pieces would be left, and must not wait for a day because the first collection made some space.
-    assert!(storage.blobs().usage().await.unwrap()[&id(1)].as_ref().unwrap().has_full_share);
+    assert!(storage.blobs().usage().await.unwrap()[&id(1)].as_ref().unwrap().has_full_quota);
     assert!(!fill(&client, 3).await.is_empty());
 }
 
@@ -125,7 +125,7 @@ async fn copies_count_so_that_a_team_gains_nothing_by_using_several_nodes() {
             copies += stored.map_or(0, |stored| stored.nodes.len() - 1);
         }
     }
-    assert!(copies > 0, "a full share has room for some copies");
+    assert!(copies > 0, "a full quota has space for some copies");
     for (seed, member) in [301, 303].into_iter().zip(&members) {
         let other = member.blobs().for_team(Some("b"));
         other.send(Cursor::new(noise(seed, PIECE))).await.unwrap();
@@ -133,7 +133,7 @@ async fn copies_count_so_that_a_team_gains_nothing_by_using_several_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_team_that_stores_for_others_keeps_a_part_of_its_share_for_each() {
+async fn a_team_that_stores_for_others_keeps_a_part_of_its_quota_for_each() {
     let folder = TempDir::new().unwrap();
     let first = node(1, &[]).await;
     let _storage = member(&first, &folder, 1).await;
@@ -145,7 +145,7 @@ async fn a_team_that_stores_for_others_keeps_a_part_of_its_share_for_each() {
     for name in 3..6 {
         all += fill(&worker.for_team(Some(&name.to_string())), name).await.len();
     }
-    assert!(all <= 17, "further names give no more than the share: {all}");
+    assert!(all <= 17, "further names give no more than the quota: {all}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,8 +30,8 @@ async fn a_scrub_repairs_each_node_from_the_pieces_that_others_still_have() {
     let mut mesh = Mesh::start(2).await;
     let bytes = noise(1, 6_000_000);
     let blob = put(&mesh, &bytes, 2).await;
-    damage(&mesh.place(0), &bytes[..64]);
-    damage(&mesh.place(1), &bytes[bytes.len() - 64..]);
+    damage(&mesh.data_dir(0), &bytes[..64]);
+    damage(&mesh.data_dir(1), &bytes[bytes.len() - 64..]);
     for Usage { scrub, damaged_blobs, .. } in scrub(mesh.blobs(0)).await {
         assert_eq!((scrub.items, scrub.damaged, scrub.repaired, damaged_blobs), (1, 1, 1, 0));
         assert!(scrub.ended_ms.is_some());
@@ -52,7 +52,7 @@ async fn a_damaged_copy_does_not_count_until_the_blob_is_stored_again() {
         let info = blobs.info(blob).await.unwrap().unwrap();
         (info.nodes.len(), info.damaged.len())
     };
-    [&read, &unread].into_iter().for_each(|bytes| damage(&mesh.place(0), bytes));
+    [&read, &unread].into_iter().for_each(|bytes| damage(&mesh.data_dir(0), bytes));
     assert!(blobs.get(hashes[0], &mut Vec::new()).await.is_err());
     assert_eq!([copies(hashes[0]).await, copies(hashes[1]).await], [(0, 1), (1, 0)]);
     let usage = scrub(blobs).await[0];
@@ -73,9 +73,9 @@ async fn a_node_that_starts_with_a_lost_piece_notices_it_without_a_read() {
     let blob = put(&mesh, &bytes, 1).await;
     // The new node gets a copy of the folder, since the old tasks may still hold the lock.
     let mut copy = std::process::Command::new("cp");
-    assert!(copy.arg("-a").args([mesh.place(0), mesh.place(1)]).status().unwrap().success());
+    assert!(copy.arg("-a").args([mesh.data_dir(0), mesh.data_dir(1)]).status().unwrap().success());
     mesh.stop(0).await;
-    damage(&mesh.place(1), &bytes[..64]);
+    damage(&mesh.data_dir(1), &bytes[..64]);
     mesh.members.push(None);
     mesh.start_member(1).await;
     while mesh.blobs(1).info(blob).await.unwrap().unwrap().damaged.is_empty() {

@@ -54,7 +54,7 @@ async fn damaged_pieces_never_reach_a_reader() {
     let options = KeepOptions { replicas: 2, ..KeepOptions::named("a") };
     let stored = mesh.blobs(0).put(Cursor::new(bytes.clone()), &options).await.unwrap();
     for at in [0, 3_000_000, 5_999_000] {
-        damage(&mesh.place(0), &bytes[at..at + 32]);
+        damage(&mesh.data_dir(0), &bytes[at..at + 32]);
     }
     // Through the damaged node, and through a node without the blob.
     assert!(read(mesh.blobs(0), stored.hash).await == bytes);

@@ -37,8 +37,8 @@ async fn join(seed: u8, other: Option<&MeshNode>) -> MeshNode {
     let config = MeshConfig::new(keys, MeshSecret::from_cookie("folds"), bind);
     let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
     if let Some(other) = other {
-        let place = PeerAddr::direct(other.entity_id(), other.local_addr());
-        node.connect(&place).await.unwrap();
+        let position = PeerAddr::direct(other.entity_id(), other.local_addr());
+        node.connect(&position).await.unwrap();
     }
     node
 }

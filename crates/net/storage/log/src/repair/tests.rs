@@ -105,10 +105,10 @@ fn entries_of_other_replicas_fill_holes_and_wrong_ones_are_refused() {
     let whole = files(&*disk);
     let known = known(&whole);
     // Three replicas, each damaged in two places, none of which all have.
-    let damage = |place: usize| {
+    let damage = |position: usize| {
         let mut files = whole.clone();
         for at in [0, 1] {
-            files[at].1[200 + place * 400..600 + place * 400].fill(0xee);
+            files[at].1[200 + position * 400..600 + position * 400].fill(0xee);
         }
         disk_of(&files)
     };

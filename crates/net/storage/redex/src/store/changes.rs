@@ -18,7 +18,7 @@ use crate::{LogsError, Manifest, admin};
 enum Old {
     Nothing,
     /// A folder without a manifest that can be read, or with events of a log that other nodes kept.
-    Aside(Arc<LocalLog>),
+    Damaged(Arc<LocalLog>),
     /// A folder without events, which names who kept the log.
     Moved(Arc<LocalLog>),
     /// A replica that was taken for one that has lost events, while the log was being created.
@@ -33,7 +33,7 @@ impl Store {
         why: QuarantineReason,
         fault: &str,
     ) -> Result<(), LogsError> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let Some(held) = id_bytes(&manifest.id).and_then(|id| self.get(&id)) else { return Ok(()) };
         if let LocalLog::Running(handle) = &*held {
             handle.stop().await;
@@ -51,7 +51,7 @@ impl Store {
 
     /// Has a replica of a log. One that is there already stays as it is.
     pub(crate) async fn hold(&self, hold: HostReplica) -> Result<(), LogsError> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let HostReplica { manifest, is_late } = hold;
         let id = id_bytes(&manifest.id)
             .ok_or_else(|| LogsError::Settings("invalid id of a log".to_owned()))?;
@@ -60,7 +60,7 @@ impl Store {
         match self.old(&id, &manifest, is_late)? {
             None => return Ok(()),
             Some(Old::Nothing) => {}
-            Some(Old::Aside(held)) => {
+            Some(Old::Damaged(held)) => {
                 self.files
                     .move_to_quarantine(held.dir(), QuarantineReason::Damaged)
                     .map_err(fail)?;
@@ -97,7 +97,7 @@ impl Store {
                 LocalLog::Moved(known, _) if epoch(known) < epoch(manifest) => {
                     // After a crash the events may still be there.
                     let has_events = held.dir().join("events").exists();
-                    Some(if has_events { Old::Aside(held) } else { Old::Moved(held) })
+                    Some(if has_events { Old::Damaged(held) } else { Old::Moved(held) })
                 }
                 LocalLog::Moved(..) => {
                     return Err(LogsError::NotFound { name: manifest.name.clone() });
@@ -124,18 +124,18 @@ impl Store {
         let all = table.logs.len();
         let growth = if is_late { Growth::Copy } else { Growth::New };
         drop(table);
-        quota::check_new((&self.shared.room, self.own), manifest, growth, (own, all))?;
+        quota::check_new((&self.shared.disk_quotas, self.own), manifest, growth, (own, all))?;
         if let Some(held) = unreadable {
             // Another replica knows what the log is.
             lock(&self.table).logs.retain(|_, other| !Arc::ptr_eq(other, &held));
-            return Ok(Some(Old::Aside(held)));
+            return Ok(Some(Old::Damaged(held)));
         }
         Ok(Some(Old::Nothing))
     }
 
     /// Removes a log with its events.
     pub(crate) async fn remove(&self, id: &str) -> Result<(), LogsError> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let Some(id) = id_bytes(id) else { return Ok(()) };
         if let Some(held) = self.get(&id) {
             let checked = admin::check_removal(&held.manifest(), &lock(&self.shared.names));
@@ -161,7 +161,7 @@ impl Store {
 
     /// Removes the events of a log that other nodes keep now.
     pub(super) async fn leave(&self, id: &LogId) -> Result<(), LogsError> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let Some(held) = self.get(id) else { return Ok(()) };
         let LocalLog::Running(handle) = &*held else { return Ok(()) };
         handle.stop().await;

@@ -78,7 +78,7 @@ pub(crate) struct Disk {
     /// The head of the last entry.
     pub(crate) tip: Head,
     pub(crate) recent: Recent,
-    pub(crate) share: ReplicaQuota,
+    pub(crate) quota: ReplicaQuota,
     pub(crate) failure: Option<String>,
     /// Whether something was written that no sync was asked for.
     is_unsynced: bool,
@@ -94,7 +94,7 @@ impl Disk {
         manifest: Arc<Manifest>,
         news: UnboundedSender<ReplicaInput>,
         until: Until,
-        share: ReplicaQuota,
+        quota: ReplicaQuota,
     ) -> Result<Self, LogsError> {
         let end = log.last().map_or(0, |id| id.index + 1);
         let tip = head_before(&log, end)?.unwrap_or_default();
@@ -104,7 +104,7 @@ impl Disk {
             until,
             tip,
             recent: Recent::default(),
-            share,
+            quota,
             failure: None,
             is_unsynced: false,
             manifest,
@@ -233,7 +233,7 @@ impl net_replica::Store for Disk {
         let done = Done::News(self.news.clone(), ReplicaInput::Stored(last));
         self.is_unsynced = self.until == Until::Written;
         let result = noted.and_then(|()| Ok(self.log.append_until(entries, self.until, done)?));
-        self.share.count_growth(&self.log);
+        self.quota.count_growth(&self.log);
         self.check(result);
     }
 
@@ -250,7 +250,7 @@ impl net_replica::Store for Disk {
     fn purge(&mut self, index: u64) {
         let term = self.log.term(index);
         let purged = term.map_or(Ok(()), |term| self.log.purge(EntryId { term, index }));
-        self.share.count(&self.log);
+        self.quota.count(&self.log);
         self.check(purged.map_err(|error: LogError| error.into()));
     }
 
@@ -259,7 +259,7 @@ impl net_replica::Store for Disk {
             return self.check(Err(LogsError::Storage("the leader sent no checksum".to_owned())));
         };
         let result = self.log.purge_with(to, hash).map_err(Into::into);
-        self.share.count(&self.log);
+        self.quota.count(&self.log);
         self.check(result);
     }
 

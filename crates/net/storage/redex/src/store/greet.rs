@@ -176,7 +176,7 @@ impl Store {
 
     /// Has all replicas catch up before they vote again, because a peer remembers more than the folder holds.
     async fn fall_behind(&self, peer: NodeId, memory: Mark) -> LogsResult<()> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let starts = &self.shared.peers.starts;
         if lock(&self.claim).is_none() {
             return Err(LogsError::Stopping);

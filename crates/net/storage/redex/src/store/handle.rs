@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     /// Whether the disk is almost full. Writes that free space still succeed then.
     pub(crate) is_full: Arc<AtomicBool>,
     /// Counts the files of logs for their teams.
-    pub(crate) room: DiskQuotas,
+    pub(crate) disk_quotas: DiskQuotas,
     /// The list of names that the node follows.
     pub(crate) names: Arc<Mutex<Names>>,
     /// See [`crate::StorageOptions::entry_check`].
@@ -161,9 +161,9 @@ impl ReplicaHandle {
         let until = if manifest.settings.sync_ms == 0 { Until::Durable } else { Until::Written };
         let (news, heard) = mpsc::unbounded_channel();
         let manifest = Arc::new(manifest);
-        let share = ReplicaQuota::new(&shared.room, own, &manifest, &log);
+        let quota = ReplicaQuota::new(&shared.disk_quotas, own, &manifest, &log);
         let disk =
-            Disk::new(log.clone(), dir.clone(), manifest.clone(), news.clone(), until, share);
+            Disk::new(log.clone(), dir.clone(), manifest.clone(), news.clone(), until, quota);
         let disk = disk.map_err(OpenError::Failed)?;
         shared.peers.keep(manifest.members());
         let is_first = manifest.members.first() == Some(&own.0);

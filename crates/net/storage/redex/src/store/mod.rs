@@ -135,7 +135,7 @@ impl Store {
             pool: WriterPool::start(WRITERS).map_err(|error| fail(&error))?,
             peers: Arc::new(Peers::new(node.clone(), Runs::open(folder))),
             is_full: Arc::default(),
-            room: options.room.clone(),
+            disk_quotas: options.disk_quotas.clone(),
             names: names.clone(),
             entry_check: options.entry_check.clone(),
             leading: watch::Sender::new(0),
@@ -431,7 +431,7 @@ impl Store {
     /// Hands over what this node leads and closes all logs.
     pub(crate) async fn stop(&self) {
         // What is being started is stopped too.
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let logs = std::mem::take(&mut lock(&self.table).logs);
         let stop = async |held: Arc<LocalLog>| {
             if let LocalLog::Running(handle) = &*held {

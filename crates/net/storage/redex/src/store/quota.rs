@@ -36,12 +36,12 @@ fn owner(log: &Manifest) -> Option<String> {
 
 /// Fails unless a team has space for one more replica, if the node has `all` replicas, and the team has `own`.
 pub(super) fn check_new(
-    (room, node): (&DiskQuotas, NodeId),
+    (disk_quotas, node): (&DiskQuotas, NodeId),
     log: &Manifest,
     growth: Growth,
     (own, all): (usize, usize),
 ) -> Result<(), LogsError> {
-    let Some(team) = log.team.as_ref().filter(|_| room.has_quotas()) else { return Ok(()) };
+    let Some(team) = log.team.as_ref().filter(|_| disk_quotas.has_quotas()) else { return Ok(()) };
     let most = MAX_LOGS as u64;
     let free = (most - most / TEAM_RESERVE_PARTS).saturating_sub(all as u64);
     let limit = growth.rule().limit(own as u64, free);
@@ -52,7 +52,7 @@ pub(super) fn check_new(
             QuotaExceeded::count(who, &resource, own, limit, "Remove logs with `log rm`").into()
         );
     }
-    let available = room.account(team).check(LOG_SEGMENT_BYTES, growth);
+    let available = disk_quotas.account(team).check(LOG_SEGMENT_BYTES, growth);
     available.map(drop).map_err(|over| over.explain(team, node, ADVICE).into())
 }
 
@@ -72,17 +72,17 @@ pub(crate) struct ReplicaQuota {
 
 impl ReplicaQuota {
     pub(super) fn new(
-        room: &DiskQuotas,
+        disk_quotas: &DiskQuotas,
         node: NodeId,
         manifest: &Manifest,
         log: &Log<Done>,
     ) -> Self {
-        let account = owner(manifest).map(|team| room.account(&team));
+        let account = owner(manifest).map(|team| disk_quotas.account(&team));
         let part = manifest.team.is_none().then(|| manifest.name.clone());
-        let mut share = Self { account, node, part, granted: 0, segments: 0, pending: Vec::new() };
-        share.count(log);
-        share.pending.clear();
-        share
+        let mut quota = Self { account, node, part, granted: 0, segments: 0, pending: Vec::new() };
+        quota.count(log);
+        quota.pending.clear();
+        quota
     }
 
     /// Fails if entries with these payloads begin to fill a segment, and the quota has no space for them.

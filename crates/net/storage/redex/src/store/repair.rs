@@ -229,7 +229,7 @@ impl Store {
         let missing = |found: &[LogEntry]| found.is_empty().then_some(index..index + 1);
         let found = self.gather(&handle.manifest(), attempt, missing).await;
         if !found.entries.is_empty() {
-            let _turn = self.changing.lock().await;
+            let _guard = self.changing.lock().await;
             if self.is_current(held) {
                 handle.stop_for_repair().await;
                 self.list_damaged(held, fault);
@@ -304,7 +304,7 @@ impl Store {
         held: &Arc<LocalLog>,
         found: Option<(Hole, Vec<LogEntry>)>,
     ) -> Option<Need> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         if !self.is_current(held) {
             return None;
         }
@@ -363,7 +363,7 @@ impl Store {
         let id = id_bytes(&log_id).ok_or_else(missing)?;
         let held = self.get(&id).ok_or_else(missing)?;
         let folder = held.dir().join("events");
-        let _turn = READERS.acquire().await.map_err(|_| LogsError::Stopping)?;
+        let _permit = READERS.acquire().await.map_err(|_| LogsError::Stopping)?;
         let own = self.own;
         run_blocking(move || {
             let leader = held.inspect(own).0.leader;

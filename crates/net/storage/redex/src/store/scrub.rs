@@ -141,7 +141,7 @@ impl Store {
 
     /// Opens a replica again, which restores flipped bits. That needs no other replica.
     async fn fix_flipped(&self, held: &Arc<LocalLog>) {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         if let LocalLog::Running(handle) = &**held
             && self.is_current(held)
             && held.is_damaged()

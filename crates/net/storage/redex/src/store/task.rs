@@ -174,7 +174,7 @@ impl Task {
         }
         match news {
             ReplicaInput::Stored(id) => {
-                self.disk.share.note_written(id.index);
+                self.disk.quota.note_written(id.index);
                 self.replica.stored(id, &self.disk);
             }
             ReplicaInput::Vote(vote) => self.replica.vote_stored(now, vote, &mut self.disk),
@@ -201,7 +201,7 @@ impl Task {
             Input::Message(..) if self.disk.failure.is_some() => {}
             Input::Message(from, mut message) => {
                 if let Message::Append { entries, checksum, .. } = &mut message
-                    && !self.has_room_for(entries)
+                    && !self.has_space_for(entries)
                 {
                     // The member stays behind until there is free space again.
                     entries.clear();
@@ -254,10 +254,10 @@ impl Task {
     }
 
     /// Whether this replica may store entries of its leader.
-    fn has_room_for(&mut self, entries: &[LogEntry]) -> bool {
+    fn has_space_for(&mut self, entries: &[LogEntry]) -> bool {
         if !entries.is_empty() {
             let bytes = entries.iter().map(|entry| entry.payload.len());
-            let checked = self.disk.share.check(&self.disk.log, bytes, Growth::Copy);
+            let checked = self.disk.quota.check(&self.disk.log, bytes, Growth::Copy);
             let fault = |why| (Clock::now(), format!("this replica stays behind: {why}"));
             self.quota_fault = checked.err().map(fault);
         }
@@ -372,7 +372,7 @@ impl Task {
         }
         let head = self.disk.next_head(*id, events.len() as u64);
         let payload = head.encode(events);
-        if let Err(error) = self.disk.share.check(&self.disk.log, once(payload.len()), Growth::New)
+        if let Err(error) = self.disk.quota.check(&self.disk.log, once(payload.len()), Growth::New)
         {
             return Err(Box::new((reply, error)));
         }
@@ -443,8 +443,8 @@ impl Task {
             self.replica.resign(now);
         }
         // Votes may have begun a segment, and entries that were cut off are never reported as written.
-        self.disk.share.count_growth(&self.disk.log);
-        self.disk.share.note_written(u64::MAX);
+        self.disk.quota.count_growth(&self.disk.log);
+        self.disk.quota.note_written(u64::MAX);
         // A leader sends refused entries again, unless it has dropped them meanwhile.
         self.quota_fault.take_if(|(at, _)| now.duration_since(*at) > RETENTION_INTERVAL);
         self.note_known();

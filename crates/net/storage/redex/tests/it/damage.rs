@@ -19,11 +19,11 @@ fn first_segment(folder: &Path) -> PathBuf {
 }
 
 /// Changes bytes of the first segment of the log `x`, at a fraction of its records.
-fn damage(folder: &Path, share: f64, change: impl FnOnce(&mut [u8])) {
+fn damage(folder: &Path, fraction: f64, change: impl FnOnce(&mut [u8])) {
     let segment = first_segment(folder);
     let mut bytes = fs::read(&segment).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-    let from = (end as f64 * share) as usize;
+    let from = (end as f64 * fraction) as usize;
     change(&mut bytes[from..]);
     // In place: a node that runs must not find the file cut.
     let file = fs::File::options().write(true).open(segment).unwrap();

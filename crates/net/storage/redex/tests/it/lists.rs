@@ -26,7 +26,7 @@ async fn list_id(mesh: &Mesh, at: usize) -> Option<String> {
 
 async fn connect(mesh: &Mesh, ones: &[usize], others: &[usize]) {
     for (one, other) in ones.iter().flat_map(|one| others.iter().map(move |other| (one, other))) {
-        mesh.member(*one).node.connect(&mesh.place(*other)).await.unwrap();
+        mesh.member(*one).node.connect(&mesh.address(*other)).await.unwrap();
     }
 }
 
@@ -194,8 +194,14 @@ async fn a_log_begins_although_its_creator_has_failed() {
     let mut manifest = mesh.logs(0).status("x").await.unwrap().log.manifest;
     (manifest.name, manifest.id) = ("y".to_owned(), "11".repeat(16));
     let Manifest { name, id, members, .. } = manifest.clone();
-    let listed =
-        Listed { name, id, members, epoch: [0; 3], manifest: Some(Box::new(manifest)), wish: None };
+    let listed = Listed {
+        name,
+        id,
+        members,
+        epoch: [0; 3],
+        manifest: Some(Box::new(manifest)),
+        policy: None,
+    };
     let list = mesh.log(0, "sys/names").await;
     list.append(serde_json::to_vec(&NameChange::Created(listed)).unwrap()).await.unwrap();
     until("the replica", async || mesh.folder(0).join("logs/y").exists()).await;

@@ -73,11 +73,11 @@ impl Mesh {
 
     /// Starts a node that knows only these others, and begins no list.
     pub(crate) async fn start_near(&mut self, at: usize, others: &[usize]) {
-        let others = others.iter().map(|other| self.place(*other)).collect();
+        let others = others.iter().map(|other| self.address(*other)).collect();
         self.start_with(at, others, false).await;
     }
 
-    pub(crate) fn place(&self, at: usize) -> PeerAddr {
+    pub(crate) fn address(&self, at: usize) -> PeerAddr {
         let node = &self.member(at).node;
         PeerAddr::direct(node.entity_id(), node.local_addr())
     }

@@ -10,11 +10,11 @@ use crate::mesh::{Mesh, read, until};
 const ALL: u64 = 1 << 60;
 
 /// Starts a member again with disk quotas.
-async fn with_shares(mesh: &mut Mesh, at: usize) -> DiskQuotas {
+async fn with_quotas(mesh: &mut Mesh, at: usize) -> DiskQuotas {
     mesh.stop(at).await;
-    mesh.options.room = DiskQuotas::with_quotas(mesh.folder(at));
+    mesh.options.disk_quotas = DiskQuotas::with_quotas(mesh.folder(at));
     mesh.start_member(at).await;
-    std::mem::take(&mut mesh.options.room)
+    std::mem::take(&mut mesh.options.disk_quotas)
 }
 
 /// Needs a segment of its own.
@@ -23,40 +23,40 @@ fn large_event() -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_share_refuses_events_and_logs_of_its_team_alone() {
+async fn a_full_quota_refuses_events_and_logs_of_its_team_alone() {
     let mut mesh = Mesh::start(1).await;
-    let room = with_shares(&mut mesh, 0).await;
+    let disk_quotas = with_quotas(&mut mesh, 0).await;
     let create =
         async |team, name| mesh.logs(0).for_team(team).create(name, Settings::replicas(1)).await;
     let own = create(Some("a"), "own").await.unwrap();
     let team = TeamId::of("a");
     own.append(large_event()).await.unwrap();
-    assert!(room.used(team) > 5 << 20, "{}", room.used(team));
+    assert!(disk_quotas.used(team) > 5 << 20, "{}", disk_quotas.used(team));
 
-    room.count(team, 0, ALL);
+    disk_quotas.count(team, 0, ALL);
     assert!(matches!(own.append(large_event()).await, Err(LogsError::QuotaExceeded(_))));
     assert!(matches!(create(Some("a"), "more").await, Err(LogsError::QuotaExceeded(_))));
     assert_eq!(read(&own, Position::Start).await.len(), 1);
     for (team, name) in [(Some("b"), "other"), (None, "of-no-team")] {
         create(team, name).await.unwrap().append(large_event()).await.unwrap();
     }
-    assert!(room.used(TeamId::of("logs of administrators")) > 5 << 20);
+    assert!(disk_quotas.used(TeamId::of("logs of administrators")) > 5 << 20);
 
     // A restart begins a segment, as a vote or a trim can. The team must not fill it.
     mesh.stop(0).await;
-    mesh.options.room = room.clone();
+    mesh.options.disk_quotas = disk_quotas.clone();
     mesh.start_member(0).await;
     let own = mesh.log(0, "own").await;
     assert!(matches!(own.append("small").await, Err(LogsError::QuotaExceeded(_))));
 
-    room.count(team, ALL, 0);
+    disk_quotas.count(team, ALL, 0);
     assert_eq!(own.append(large_event()).await, Ok(1));
     mesh.logs(0).remove("own").await.unwrap();
-    until("the room of a removed log returns", async || room.used(team) == 0).await;
+    until("the space of a removed log returns", async || disk_quotas.used(team) == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_with_a_full_share_stays_behind_says_so_and_catches_up() {
+async fn a_follower_with_a_full_quota_stays_behind_says_so_and_catches_up() {
     let mut mesh = Mesh::start(3).await;
     let logs = mesh.logs(0).for_team(Some("a"));
     logs.create("x", Settings::replicas(3)).await.unwrap();
@@ -65,17 +65,17 @@ async fn a_follower_with_a_full_share_stays_behind_says_so_and_catches_up() {
     mesh.stop(2).await;
     let log = mesh.log(0, "x").await;
     log.append(large_event()).await.unwrap();
-    mesh.options.room = DiskQuotas::with_quotas(mesh.folder(2));
-    let room = mesh.options.room.clone();
+    mesh.options.disk_quotas = DiskQuotas::with_quotas(mesh.folder(2));
+    let disk_quotas = mesh.options.disk_quotas.clone();
     let team = TeamId::of("a");
-    room.count(team, 0, ALL);
+    disk_quotas.count(team, 0, ALL);
     mesh.start_member(2).await;
     until("the fault", async || mesh.has_fault(2, "this replica stays behind")).await;
     let status = log.status().await.unwrap();
     assert!(status.replicas.iter().any(|replica| replica.role == "quota full"), "{status:?}");
     assert_eq!(read(&mesh.log(2, "x").await, Position::Start).await.len(), 1);
 
-    room.count(team, ALL, 0);
+    disk_quotas.count(team, ALL, 0);
     let has_all =
         async || log.status().await.is_ok_and(|it| it.replicas.iter().all(|it| it.next == 1));
     until("the replica has caught up", has_all).await;

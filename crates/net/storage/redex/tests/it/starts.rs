@@ -101,7 +101,7 @@ async fn a_backup_from_before_a_log_had_grown_does_not_continue_alone() {
     mesh.start_alone(0).await;
     mesh.log(0, "x").await.append("other").await.unwrap();
     for at in 1..3 {
-        mesh.member(0).node.connect(&mesh.place(at)).await.unwrap();
+        mesh.member(0).node.connect(&mesh.address(at)).await.unwrap();
     }
     until("the warning", async || mesh.has_fault(0, "diverged/x-")).await;
     mesh.wait_for_replicas(1, "x", 3).await;
@@ -126,10 +126,10 @@ async fn replicas_that_differ_in_the_same_term_find_out() {
     }
     let members = [0, 1, 2].map(|at| mesh.id(at));
     for (at, copy) in [(0, 7), (1, 7), (2, 8)] {
-        let place = mesh.folder(at).join("logs/x");
-        fs::create_dir_all(&place).unwrap();
-        copy_folder(&mesh.folder(copy), &place);
-        let manifest = place.join("log.json");
+        let address = mesh.folder(at).join("logs/x");
+        fs::create_dir_all(&address).unwrap();
+        copy_folder(&mesh.folder(copy), &address);
+        let manifest = address.join("log.json");
         let mut log: Value = serde_json::from_slice(&fs::read(&manifest).unwrap()).unwrap();
         (log["members"], log["settings"]["replicas"]) = (members.to_vec().into(), 3.into());
         fs::write(manifest, log.to_string()).unwrap();
@@ -180,10 +180,10 @@ async fn the_only_replica_of_a_log_that_syncs_later_continues_after_a_crash() {
 async fn a_folder_of_an_older_version_is_refused_before_any_file_changes() {
     let mesh = Mesh::start(1).await;
     let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("logs/x");
-    fs::create_dir_all(&place).unwrap();
+    let address = folder.path().join("logs/x");
+    fs::create_dir_all(&address).unwrap();
     let manifest = Manifest { format: 1, id: "11".repeat(16), ..Manifest::default() };
-    fs::write(place.join("log.json"), serde_json::to_vec(&manifest).unwrap()).unwrap();
+    fs::write(address.join("log.json"), serde_json::to_vec(&manifest).unwrap()).unwrap();
     let refused = Storage::start(&mesh.member(0).node, folder.path()).await.err().unwrap();
     assert!(refused.to_string().contains("an older version"), "{refused}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);

@@ -12,14 +12,14 @@ use crate::mesh::{Mesh, read, texts};
 const NODES: usize = 5;
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// Time that a writer has for an event.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Events that were acknowledged, by the ids of their logs.
 type Written = BTreeMap<String, Vec<String>>;
 
 /// Appends an event to a log of a name, which is created if there is none.
 async fn write(mesh: &Mesh, at: usize, name: &str, event: String, written: &mut Written) {
-    let logs = mesh.member(at).storage.logs().clone().with_timeout(PATIENCE);
+    let logs = mesh.member(at).storage.logs().clone().with_timeout(WAIT_TIMEOUT);
     let appended = async {
         let log: Log = logs.open_or_create(name, Settings::default()).await.ok()?;
         log.append(event.clone()).await.ok()?;

@@ -23,19 +23,19 @@ pub(crate) struct DevCluster {
     nodes: Vec<NodeProcess>,
     client: Client,
     ticket: ClusterTicket,
-    place: Option<TicketSlot>,
+    slot: Option<TicketSlot>,
     flags: Vec<String>,
     // Last, so that the data goes after the processes.
     folder: TempDir,
 }
 
 impl DevCluster {
-    /// Starts `count` nodes, makes them the voters of one cluster and leaves its ticket in `place`, if
+    /// Starts `count` nodes, makes them the voters of one cluster and leaves its ticket in `slot`, if
     /// there is one.
     pub(crate) async fn start(
         count: u8,
         flags: Vec<String>,
-        place: Option<TicketSlot>,
+        slot: Option<TicketSlot>,
     ) -> Result<Self, DevError> {
         let folder = tempfile::Builder::new()
             .prefix("aspen-dev-")
@@ -53,7 +53,7 @@ impl DevCluster {
             .ok_or_else(|| first.failed("wrote no usable ticket"))?;
         let client = Client::connect(&ticket, ClientOptions::default())?;
         let nodes = vec![first];
-        let mut cluster = Self { nodes, client, ticket, place, flags, folder };
+        let mut cluster = Self { nodes, client, ticket, slot, flags, folder };
         for _ in 1..count {
             cluster.add_learner().await?;
         }
@@ -100,12 +100,12 @@ impl DevCluster {
         let parsed: Result<ClusterTicket, _> = result.ticket.expose().parse();
         self.ticket =
             parsed.map_err(|error| DevError::Check(format!("unreadable ticket: {error}")))?;
-        if let Some(place) = &mut self.place {
-            let what = format!("cannot write {}", place.path().display());
-            place.publish(result.ticket.expose()).map_err(DevError::io(what))?;
+        if let Some(slot) = &mut self.slot {
+            let what = format!("cannot write {}", slot.path().display());
+            slot.publish(result.ticket.expose()).map_err(DevError::io(what))?;
             if let Some(token) = self.nodes.first().and_then(NodeProcess::root_token) {
                 let what = "cannot write the root token of secrets";
-                place.publish_token(&token).map_err(DevError::io(what))?;
+                slot.publish_token(&token).map_err(DevError::io(what))?;
             }
         }
         self.client = self.new_client()?;
@@ -158,8 +158,8 @@ impl DevCluster {
     }
 
     /// The location of the ticket.
-    pub(crate) fn place(&self) -> Option<&TicketSlot> {
-        self.place.as_ref()
+    pub(crate) fn slot(&self) -> Option<&TicketSlot> {
+        self.slot.as_ref()
     }
 
     /// Node `number`, from 1.

@@ -139,7 +139,7 @@ pub(crate) enum DevError {
     /// A file or process cannot be used.
     #[error("{what}: {source}")]
     Io { what: String, source: std::io::Error },
-    /// The place for the ticket is another cluster's.
+    /// The slot for the ticket is another cluster's.
     #[error(
         "a development cluster of yours runs already{}; its ticket is {}. Stop it with Ctrl-C, or \
          start this one beside it with --ticket-file FILE",
@@ -194,8 +194,8 @@ pub(crate) async fn run(arguments: DevArguments) -> ExitCode {
         if arguments.tour && arguments.nodes < TOUR_NODES {
             return Err(DevError::TooFewNodes);
         }
-        let place = arguments.ticket_slot()?;
-        let start = DevCluster::start(arguments.nodes, arguments.node_flags(), place);
+        let slot = arguments.ticket_slot()?;
+        let start = DevCluster::start(arguments.nodes, arguments.node_flags(), slot);
         let started = tokio::select! {
             started = start => Some(started?),
             () = stop.comes() => None,
@@ -252,8 +252,8 @@ async fn show(cluster: &mut DevCluster, is_terminal: bool) -> Infallible {
         cluster.len(),
         cluster.folder().display()
     ));
-    if let Some(place) = cluster.place() {
-        hints::say(place);
+    if let Some(slot) = cluster.slot() {
+        hints::say(slot);
     }
     match cluster.console_link().await {
         Ok(link) => out::line(format!("Open the console: {link}")),

@@ -14,10 +14,10 @@ use aspen_secrets::ROOT_TOKEN_FILE;
 
 use super::DevError;
 
-/// Tells who holds the place; beside the ticket.
+/// Tells who holds the slot; beside the ticket.
 const OWNER_FILE: &str = "pid";
 
-/// A place for a ticket, held until it is dropped.
+/// A slot for a ticket, held until it is dropped.
 pub(crate) struct TicketSlot {
     path: PathBuf,
     is_found_by_clients: bool,
@@ -27,7 +27,7 @@ pub(crate) struct TicketSlot {
 }
 
 impl TicketSlot {
-    /// The place where clients of this user look; refused while another cluster has it.
+    /// The slot where clients of this user look; refused while another cluster has it.
     pub(crate) fn well_known() -> Result<Self, DevError> {
         Self::claim(dev_ticket_path())
     }
@@ -115,7 +115,7 @@ mod tests {
         let mut first = TicketSlot::claim(path.clone()).unwrap();
         first.publish("one").unwrap();
         let Err(DevError::Running { process, .. }) = TicketSlot::claim(path.clone()) else {
-            panic!("two clusters have one place");
+            panic!("two clusters have one slot");
         };
         assert_eq!(process, std::process::id().to_string());
         assert_eq!(fs::read_to_string(&path).unwrap(), "one\n", "it is not disturbed");

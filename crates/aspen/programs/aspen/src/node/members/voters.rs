@@ -23,17 +23,18 @@ const INTERVAL: Duration = Duration::from_secs(2);
 struct Seat {
     id: MemberId,
     /// Its zone and its machine; `None` while the mesh does not list it.
-    place: Option<[Option<String>; 2]>,
+    failure_domain: Option<[Option<String>; 2]>,
     is_movable: bool,
 }
 
 impl Seat {
     /// How many of the `others` are in its zone, and how many on its machine.
     fn crowd(&self, others: &[Self]) -> [usize; 2] {
-        let shares = |other: &Self, level: usize| match (&self.place, &other.place) {
-            (Some(own), Some(other)) => own[level] == other[level],
-            _ => false,
-        };
+        let shares =
+            |other: &Self, level: usize| match (&self.failure_domain, &other.failure_domain) {
+                (Some(own), Some(other)) => own[level] == other[level],
+                _ => false,
+            };
         [0, 1].map(|level| others.iter().filter(|it| it.id != self.id && shares(it, level)).count())
     }
 }
@@ -54,7 +55,7 @@ fn choose(voters: &[Seat], learners: &[Seat]) -> Option<Vec<MemberId>> {
         return Some(ids(&all));
     }
     // A voter that is away may return to its zone.
-    voters.iter().all(|seat| seat.place.is_some()).then_some(())?;
+    voters.iter().all(|seat| seat.failure_domain.is_some()).then_some(())?;
     let old = voters.iter().filter(|seat| seat.is_movable).max_by_key(|seat| seat.crowd(voters))?;
     let mut others: Vec<_> = voters.iter().filter(|seat| seat.id != old.id).cloned().collect();
     // Four voters survive one failure, as three do, and wait for one more disk.
@@ -140,11 +141,13 @@ impl Member {
         }
         let conditions = self.reconciler.conditions();
         for member in members {
-            let place = site.mesh.location_of(node_id(&member)).map(|it| [it.zone, it.machine]);
+            let failure_domain =
+                site.mesh.location_of(node_id(&member)).map(|it| [it.zone, it.machine]);
             let is_movable =
                 invited.contains(&member.addr.entity_id.to_string()) && !member.is_leader;
-            let is_there = place.is_some() && !conditions.is_in_maintenance(node_id(&member));
-            let seat = Seat { id: member.node_id, place, is_movable };
+            let is_there =
+                failure_domain.is_some() && !conditions.is_in_maintenance(node_id(&member));
+            let seat = Seat { id: member.node_id, failure_domain, is_movable };
             if member.is_voter {
                 voters.push(seat);
             } else if is_movable && is_there {
@@ -163,9 +166,9 @@ mod tests {
     fn zones(voters: &str, learners: &str) -> Option<String> {
         let letters: Vec<char> = voters.chars().chain(learners.chars()).collect();
         let seat = |(id, letter): (usize, &char)| {
-            let place = [Some(letter.to_lowercase().to_string()), Some(id.to_string())];
-            let place = (*letter != '?').then_some(place);
-            Seat { id: MemberId(id as u64), place, is_movable: letter.is_lowercase() }
+            let failure_domain = [Some(letter.to_lowercase().to_string()), Some(id.to_string())];
+            let failure_domain = (*letter != '?').then_some(failure_domain);
+            Seat { id: MemberId(id as u64), failure_domain, is_movable: letter.is_lowercase() }
         };
         let seats: Vec<Seat> = letters.iter().enumerate().map(seat).collect();
         let (voters, learners) = seats.split_at(voters.len());

@@ -130,7 +130,7 @@ pub(super) async fn start_node(
         history: settings.history,
         backup,
         authorizer: settings.tokens.authorizer(),
-        room: match settings.tokens.policy() {
+        disk_quotas: match settings.tokens.policy() {
             TokenPolicy::Ignored => DiskQuotas::default(),
             TokenPolicy::Optional | TokenPolicy::Required => {
                 DiskQuotas::with_quotas(settings.data_dir.clone())

@@ -108,8 +108,8 @@ pub(super) fn introduce_peers(settings: &Settings, mesh: &MeshNode) {
     let own = mesh.entity_id();
     let from_ticket = settings.ticket.iter().flat_map(|ticket| ticket.peers());
     from_ticket.filter(|peer| peer.entity_id != own).for_each(|peer| mesh.add_peer(peer.clone()));
-    for (entity, place) in settings.peers.iter().filter(|(entity, _)| *entity != own) {
-        mesh.add_peer_at(*entity, place.clone());
+    for (entity, address) in settings.peers.iter().filter(|(entity, _)| *entity != own) {
+        mesh.add_peer_at(*entity, address.clone());
     }
 }
 

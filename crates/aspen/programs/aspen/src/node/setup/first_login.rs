@@ -26,7 +26,7 @@ const ADMIN: &str = "admin";
 /// Life of its token, and of the token with which `init` asks, in seconds.
 const LIVES: (u64, u64) = (365 * 86_400, 600);
 /// Time for the node to store a new secret.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn file_error(source: std::io::Error) -> IdentityError {
     IdentityError::File { name: FILE, source }
@@ -62,7 +62,7 @@ async fn connect(
             }
         }
     };
-    let ticket = tokio::time::timeout(PATIENCE, find).await;
+    let ticket = tokio::time::timeout(START_TIMEOUT, find).await;
     let ticket = ticket.map_err(|_| failed("the node does not store its mesh secret"))??;
     let key = Identity::key(folder)?;
     let now = net_clock::now().seconds();

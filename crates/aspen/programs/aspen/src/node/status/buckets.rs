@@ -42,10 +42,10 @@ impl Buckets {
         }
     }
 
-    /// The time in milliseconds that a share of all stays within, taken to be spread evenly within a bucket.
+    /// The time in milliseconds that a fraction of all stays within, taken to be spread evenly within a bucket.
     /// Beyond the last bound it is that bound; `None` without any time.
-    pub(super) fn quantile_ms(&self, share: f64) -> Option<f64> {
-        let rank = self.count() as f64 * share;
+    pub(super) fn quantile_ms(&self, fraction: f64) -> Option<f64> {
+        let rank = self.count() as f64 * fraction;
         let mut from_us = 0;
         let mut below = 0;
         for (bound, count) in self.0.iter().filter(|_| rank > 0.0) {

@@ -26,7 +26,7 @@ const SAVE: Duration = Duration::from_secs(120);
 /// After so long without a sample, the process was stopped.
 const PAUSE: Duration = Duration::from_secs(30);
 /// Queues are counted for at most one part in so many of the time.
-const COUNTING_SHARE: u32 = 200;
+const COUNTING_DIVISOR: u32 = 200;
 
 /// Turns samples into points.
 struct Recorder {
@@ -135,7 +135,7 @@ impl Queues {
                     .map(|it| it.status.ready + it.status.delayed + it.status.in_flight)
                     .sum()
             });
-            let not_before = Some(begun + begun.elapsed() * COUNTING_SHARE);
+            let not_before = Some(begun + begun.elapsed() * COUNTING_DIVISOR);
             *self = Self { items, applied: sample.applied, not_before };
         }
         self.items

@@ -24,7 +24,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
 use super::history::{FILE, Stored, record};
-use super::poll::{FRESH, PATIENCE};
+use super::poll::{FRESH, POLL_TIMEOUT};
 use super::{ClusterAccess, StatusService, shown};
 
 /// Time for which a look is shown while the next one runs.
@@ -59,7 +59,8 @@ fn drawn_members(reach: &ClusterAccess) -> Vec<ClusterMember> {
 }
 
 async fn backups(reach: ClusterAccess) -> Option<Backups> {
-    let listed = tokio::time::timeout(PATIENCE, reach.own.call(None, ListBackupSchedules {})).await;
+    let listed =
+        tokio::time::timeout(POLL_TIMEOUT, reach.own.call(None, ListBackupSchedules {})).await;
     let schedules = listed.ok()?.ok()?.schedules.into_iter().map(|it| BackupStatus {
         location: it.location,
         cron: it.cron,
@@ -154,11 +155,11 @@ impl ConsoleService {
     async fn overview(self: Arc<Self>, request: GetOverview) -> Result<Overview, ApiError> {
         let mut next = self.last.subscribe();
         if self.younger_than(FRESH).is_none() {
-            if let Ok(turn) = self.looking.clone().try_lock_owned() {
+            if let Ok(guard) = self.looking.clone().try_lock_owned() {
                 let service = self.clone();
                 self.site.pool.spawn(async move {
                     service.look().await;
-                    drop(turn);
+                    drop(guard);
                 });
             }
             let wait = WAITS[usize::from(self.younger_than(USABLE).is_none())];

@@ -33,7 +33,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// Time between two samples, if there is no earlier one.
 const BETWEEN: Duration = Duration::from_millis(300);
 /// Time for a member to answer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of members that are asked; a page with more helps no one.
 const MAX_ASKED: usize = 100;
 
@@ -112,7 +112,8 @@ impl Cluster {
         last.earlier.heard.extend(answers.iter().map(|(id, answer)| (*id, answer.sample.at)));
         let facts = self.reach.facts(members).await;
         let work =
-            tokio::time::timeout(PATIENCE, work(&self.reach.own, self.reach.node.wall().0)).await;
+            tokio::time::timeout(POLL_TIMEOUT, work(&self.reach.own, self.reach.node.wall().0))
+                .await;
         let look = Observation { facts: &facts, answers: &answers, earlier: &last.earlier };
         let status = ClusterStatus { work: work.ok().and_then(Result::ok), ..look.report() };
         let report = Arc::new((status, verdict));
@@ -133,7 +134,7 @@ impl ClusterAccess {
         for member in members.iter().take(MAX_ASKED).cloned() {
             let reach = self.clone();
             asked.spawn(async move {
-                let answer = tokio::time::timeout(PATIENCE, reach.ask_member(&member)).await;
+                let answer = tokio::time::timeout(POLL_TIMEOUT, reach.ask_member(&member)).await;
                 Some((member.node_id, answer.ok()?.ok()?))
             });
         }
@@ -157,7 +158,7 @@ impl ClusterAccess {
         let failed = |text: String| ApiError::new(ErrorCode::ServiceUnavailable, text);
         let service = ServiceName::new(CLIENT).map_err(|error| failed(error.to_string()))?;
         let frame = RequestFrame::of(&request, RequestId::NONE, None);
-        let options = CallOptions { deadline: PATIENCE, ..CallOptions::default() };
+        let options = CallOptions { deadline: POLL_TIMEOUT, ..CallOptions::default() };
         let peer = member.addr.entity_id.node_id();
         let reply =
             self.mesh.while_alive(peer, self.mesh.call(peer, &service, frame, options)).await;

@@ -150,8 +150,8 @@ impl Observation<'_> {
         let ip = |member: &ClusterMember| member.addr.addrs.first().map(SocketAddr::ip);
         let own = self.facts.members.iter().find(|member| member.node_id == self.facts.seen_by);
         let is_here = own.is_some_and(|own| ip(own) == ip(member));
-        let place = page.strip_prefix("http://").or_else(|| page.strip_prefix("https://"))?;
-        let host: SocketAddr = place.strip_suffix('/')?.parse().ok()?;
+        let address = page.strip_prefix("http://").or_else(|| page.strip_prefix("https://"))?;
+        let host: SocketAddr = address.strip_suffix('/')?.parse().ok()?;
         (is_here || !host.ip().is_loopback()).then_some(page)
     }
 
@@ -273,7 +273,7 @@ mod tests {
             is_learner: id >= 4,
             is_leader: false,
             top_level: None,
-            lacks_room: false,
+            is_disk_full: false,
         }
     }
 

@@ -83,7 +83,7 @@ impl Member {
             is_learner: false,
             is_leader: *id == 1,
             top_level: None,
-            lacks_room: false,
+            is_disk_full: false,
         };
         let state =
             ClusterStateResult { nodes: ids.iter().map(node).collect(), level: Level::FIRST };

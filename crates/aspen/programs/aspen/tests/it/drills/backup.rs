@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 use super::cluster::Shells;
 use super::harness::Drill;
 
@@ -14,7 +14,7 @@ fn destroy_and_restore(drill: &Drill, archive: &str) {
     drill.while_writing(|| {
         counts = drill.for_each(|writer| writer.acknowledged().len());
         // Hooks and daemons have then answered these rounds.
-        assert!(drill.losses(PATIENCE).is_empty());
+        assert!(drill.losses(WAIT_TIMEOUT).is_empty());
         backup = drill.cluster.admin(&format!("backup create {archive}"));
     });
     assert_eq!(backup["status"], "stored");

@@ -163,10 +163,10 @@ impl Cluster {
     }
 
     /// The addresses of a running node. Successive turns get different nodes, as from a load balancer.
-    pub(super) fn addresses(&self, turn: usize) -> Option<Addresses> {
+    pub(super) fn addresses(&self, rotation: usize) -> Option<Addresses> {
         let running = self.running();
         let open: Vec<_> = running.values().filter(|running| running.takes_clients).collect();
-        let node = &open[turn.checked_rem(open.len())?].node;
+        let node = &open[rotation.checked_rem(open.len())?].node;
         let listeners =
             node.log.lines().filter_map(|line| line.split_once("listening: ")?.1.split_once('='));
         let mut all: Addresses =

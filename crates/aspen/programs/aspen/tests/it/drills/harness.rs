@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::cluster::{Cluster, Shells};
 use super::probe::{Call, Probe};
-use super::{PATIENCE, PAUSE, retry, within};
+use super::{PAUSE, WAIT_TIMEOUT, retry, within};
 use crate::cli::program;
 use crate::plugins::module;
 use crate::ran::Ran;
@@ -77,7 +77,7 @@ pub(super) struct Drill {
     pub(super) cluster: Cluster,
     pub(super) writers: Vec<Writer>,
     /// Drills take turns, since each keeps a small machine busy.
-    _turn: MutexGuard<'static, ()>,
+    _guard: MutexGuard<'static, ()>,
 }
 
 /// Ends the writers, also when the drill fails.
@@ -97,8 +97,8 @@ impl Drill {
 
     /// The same for a cluster that `form` starts with the flags of the probes.
     pub(super) fn start_on(folder: &TempDir, form: impl FnOnce(Vec<String>) -> Cluster) -> Self {
-        static TURN: Mutex<()> = Mutex::new(());
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        static EXCLUSIVE: Mutex<()> = Mutex::new(());
+        let guard = EXCLUSIVE.lock().unwrap_or_else(PoisonError::into_inner);
         let probes = Probe::chosen();
         let flags = probes.iter().flat_map(|probe| probe.flags.clone()).collect();
         let cluster = form(flags);
@@ -113,7 +113,7 @@ impl Drill {
             Writer { probe, token, folder, started, acknowledged, last_error }
         };
         let writers = probes.into_iter().map(writer).collect();
-        let drill = Self { cluster, writers, _turn: turn };
+        let drill = Self { cluster, writers, _guard: guard };
         drill.for_each(|writer| drill.prepare(writer));
         drill
     }
@@ -141,9 +141,9 @@ impl Drill {
 
     /// Starts a function of a probe. A round is checked at another node than it was written at.
     pub(super) fn call(&self, writer: &Writer, function: &str, token: &str, round: &Round) -> Call {
-        let turn = round.number + usize::from(function == "check");
+        let rotation = round.number + usize::from(function == "check");
         let mut variables =
-            retry("a running node", || self.cluster.addresses(turn).ok_or_else(String::new));
+            retry("a running node", || self.cluster.addresses(rotation).ok_or_else(String::new));
         let path = std::env::var("PATH").unwrap();
         let own = [
             ("PATH", format!("{}:{path}", program().parent().unwrap().display())),
@@ -154,9 +154,9 @@ impl Drill {
         let own = own.into_iter().filter(|(_, value)| !value.is_empty());
         variables.extend(own.map(|(name, value)| (name.to_owned(), value)));
         // A waiting call must end because the node ends it.
-        let limit = if function == "follow" { PATIENCE * 10 } else { PATIENCE / 2 };
-        let place = (writer.folder.as_path(), self.cluster.shells.clients.as_str());
-        writer.probe.call(function, place, variables, limit.as_secs())
+        let limit = if function == "follow" { WAIT_TIMEOUT * 10 } else { WAIT_TIMEOUT / 2 };
+        let location = (writer.folder.as_path(), self.cluster.shells.clients.as_str());
+        writer.probe.call(function, location, variables, limit.as_secs())
     }
 
     /// Tries a new round once.
@@ -218,9 +218,9 @@ impl Drill {
         });
     }
 
-    /// Looks for a round. An answer counts at once; only "cannot tell" is asked again, for up to `patience`.
-    fn find(&self, writer: &Writer, round: &Round, patience: Duration) -> Result<(), String> {
-        within(patience, || {
+    /// Looks for a round. An answer counts at once; only "cannot tell" is asked again, for up to `max_wait`.
+    fn find(&self, writer: &Writer, round: &Round, max_wait: Duration) -> Result<(), String> {
+        within(max_wait, || {
             let ran = self.call(writer, "check", &writer.token, round).finish();
             let lines = ran.text().lines().filter(|line| line.contains(&sample(round.number)));
             match (ran.code, lines.count()) {
@@ -235,12 +235,12 @@ impl Drill {
     }
 
     /// The first acknowledged round of each probe that is missing, wrong or there twice.
-    pub(super) fn losses(&self, patience: Duration) -> Vec<Loss> {
+    pub(super) fn losses(&self, max_wait: Duration) -> Vec<Loss> {
         let first_loss = |writer: &Writer| {
             let mut rounds =
                 writer.acknowledged().into_iter().filter(|_| writer.probe.has("check"));
             rounds.find_map(|round| {
-                let why = self.find(writer, &round, patience).err()?;
+                let why = self.find(writer, &round, max_wait).err()?;
                 Some(Loss { probe: writer.probe.name.clone(), round: round.number, why })
             })
         };
@@ -251,7 +251,7 @@ impl Drill {
     pub(super) fn check(&self) {
         self.cluster.assert_no_node_has_ended();
         let text = |loss: Loss| format!("{}, round {}: {}\n", loss.probe, loss.round, loss.why);
-        let losses: String = self.losses(PATIENCE).into_iter().map(text).collect();
+        let losses: String = self.losses(WAIT_TIMEOUT).into_iter().map(text).collect();
         assert!(losses.is_empty(), "acknowledged data was not found:\n{losses}");
         self.cluster.admin("cluster health");
         for writer in &self.writers {

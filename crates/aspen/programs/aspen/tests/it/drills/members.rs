@@ -4,7 +4,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 use super::cluster::{NODES, Shells};
 use super::harness::Drill;
 use crate::ran::Ran;
@@ -12,7 +12,7 @@ use crate::ran::Ran;
 impl Drill {
     /// Fails unless the probes find all their rounds, nothing is listed as lost, and health has a status.
     fn agrees(&self, status: &str) {
-        let losses = self.losses(PATIENCE);
+        let losses = self.losses(WAIT_TIMEOUT);
         assert!(losses.is_empty(), "{losses:?}");
         self.cluster.wait_for_health(status);
         self.cluster.admin("cluster lost");
@@ -74,7 +74,7 @@ fn a_majority_is_lost_and_the_last_member_recovers() {
     cluster.restart(3);
     drill.write_all();
     // One node has too few shards, and health must know exactly that.
-    let losses = drill.losses(PATIENCE / 8);
+    let losses = drill.losses(WAIT_TIMEOUT / 8);
     assert!(losses.iter().all(|loss| loss.probe == "blobs-shards"), "{losses:?}");
     cluster.wait_for_health("unhealthy");
     let lost = cluster.run(&["--json", "cluster", "lost"]).document()["items"].take();

@@ -17,20 +17,20 @@ mod revocation;
 use std::time::{Duration, Instant};
 
 /// Time for anything to come about while all probes keep a slow machine busy.
-const PATIENCE: Duration = Duration::from_secs(240);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Time between two attempts, which leaves the processors to the nodes.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Repeats an attempt until it succeeds. Returns its last error once `patience` is over.
+/// Repeats an attempt until it succeeds. Returns its last error once `max_wait` is over.
 fn within<T>(
-    patience: Duration,
+    max_wait: Duration,
     mut attempt: impl FnMut() -> Result<T, String>,
 ) -> Result<T, String> {
     let begun = Instant::now();
     loop {
         let outcome = attempt();
-        if outcome.is_ok() || begun.elapsed() >= patience {
+        if outcome.is_ok() || begun.elapsed() >= max_wait {
             return outcome;
         }
         std::thread::sleep(PAUSE);
@@ -39,5 +39,5 @@ fn within<T>(
 
 /// Repeats an attempt until it succeeds, or fails the drill with its last error.
 fn retry<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
-    within(PATIENCE, attempt).unwrap_or_else(|why| panic!("gave up waiting for {what}: {why}"))
+    within(WAIT_TIMEOUT, attempt).unwrap_or_else(|why| panic!("gave up waiting for {what}: {why}"))
 }

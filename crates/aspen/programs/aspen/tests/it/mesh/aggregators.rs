@@ -15,7 +15,7 @@ fn program() -> PathBuf {
     program
 }
 
-/// An aggregator, and the place that it prints.
+/// An aggregator, and the address that it prints.
 fn start(
     program: &Path,
     folder: &Path,
@@ -26,14 +26,14 @@ fn start(
     let settings = format!(
         "key_file = '{name}.key'\nsecret_file = 'secret'\nlisten = '127.0.0.1:0'\njoin = ['{}']\n\
          operators = {operators}\n[templates.all]\ninterval_s = 1\n",
-        join.place
+        join.address
     );
     std::fs::write(folder.join(name), settings).unwrap();
     let mut command = Command::new(program);
     command.args(["--config", name, "--print-bootstrap"]).current_dir(folder);
     let mut child = Killed(command.stdout(Stdio::piped()).spawn().unwrap());
-    let place = BufReader::new(child.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-    (child, place)
+    let address = BufReader::new(child.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    (child, address)
 }
 
 #[test]
@@ -50,10 +50,10 @@ fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
     let running = Running::start(folder, "first", None);
     let [(_one, one), (_two, two)] =
         ["one", "two"].map(|name| start(&program, folder, name, &running, &operators));
-    let at = |place: &str, line: &str| {
+    let at = |address: &str, line: &str| {
         let ran = run(
             folder,
-            &format!("--node {place} mesh aggregator {line}").split(' ').collect::<Vec<_>>(),
+            &format!("--node {address} mesh aggregator {line}").split(' ').collect::<Vec<_>>(),
         );
         (
             ran.status.code().unwrap(),

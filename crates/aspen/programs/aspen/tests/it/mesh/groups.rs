@@ -111,7 +111,7 @@ fn a_group_changes_only_as_a_whole() {
     until(folder, &["--node", "0", "log", "show", "small"], |log| log["next"] == 4);
     done(folder, "daemon scale w 1");
     refused(folder, "daemon rm w/1 --yes", "daemon rm w");
-    // The shares name places in the old input.
+    // The partitionings name offsets in the old input.
     done(folder, "log rm images --yes");
     done(folder, "log append images 1 2");
     until(folder, &["--node", "0", "daemon", "show", "w"], |daemon| {

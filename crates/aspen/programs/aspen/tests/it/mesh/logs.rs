@@ -24,7 +24,7 @@ fn start(folder: &Path, at: usize, others: &[Option<Running>]) -> Running {
     let name = at.to_string();
     let mut args =
         vec!["--identity", &name, "mesh", "start", "--listen", "127.0.0.1:0", "--no-lan"];
-    args.extend(others.iter().flatten().flat_map(|other| ["--join", other.place.as_str()]));
+    args.extend(others.iter().flatten().flat_map(|other| ["--join", other.address.as_str()]));
     Running::spawn(&mut command(folder, &args))
 }
 

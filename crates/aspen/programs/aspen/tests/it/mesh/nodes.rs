@@ -28,7 +28,7 @@ fn nodes_find_each_other_and_are_measured_also_through_a_third() {
     let via =
         ["--node", "first", "mesh", "ping", &third.node, "--via", &second.node, "--count", "2"];
     assert_eq!(answer(folder, &via)["received"], 2);
-    wait_until_healthy(folder, &["--node", &second.place]);
+    wait_until_healthy(folder, &["--node", &second.address]);
     let bench =
         answer(folder, &["--node", "first", "mesh", "bench", &third.node, "--time", "50ms"]);
     assert!(bench["calls_per_s"].as_u64().unwrap() > 0);
@@ -98,14 +98,14 @@ fn an_identity_is_shown_and_is_removed_unless_a_node_runs_as_it() {
 fn a_node_serves_what_it_counts_on_loopback_unless_told_otherwise() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    let start = |identity: &str, place: &str| {
+    let start = |identity: &str, address: &str| {
         let start = ["--identity", identity, "mesh", "start", "--listen", "127.0.0.1:0"];
-        Running::spawn(&mut command(folder, &[&start[..], &["--metrics", place]].concat()))
+        Running::spawn(&mut command(folder, &[&start[..], &["--metrics", address]].concat()))
     };
-    for (identity, place, ip) in
+    for (identity, address, ip) in
         [("first", "0", "127.0.0.1"), ("second", "127.0.0.2:0", "127.0.0.2")]
     {
-        let node = start(identity, place);
+        let node = start(identity, address);
         let url = node.metrics.as_ref().unwrap();
         assert!(url.starts_with(&format!("http://{ip}:")), "{url}");
         let answer = get(url, "/metrics");
@@ -154,12 +154,12 @@ fn a_node_that_reaches_none_that_it_joins_is_not_well_and_counts_no_one_who_asks
     };
     fs::write(folder.join("other"), "another secret").unwrap();
     let mut start = vec!["--secret-file", &other_secret[1], "--identity", "second"];
-    start.extend(["mesh", "start", "--listen", "127.0.0.1:0", "--join", &first.place]);
+    start.extend(["mesh", "start", "--listen", "127.0.0.1:0", "--join", &first.address]);
     let _second = Running::spawn(&mut command(folder, &start));
     let health = ask(&["--node", "second", "mesh", "health"]);
     assert_eq!(health.status.code(), Some(1));
     let health: serde_json::Value = serde_json::from_slice(&health.stdout).unwrap();
-    assert!(health["faults"].to_string().contains(&first.place), "{health}");
+    assert!(health["faults"].to_string().contains(&first.address), "{health}");
     assert_eq!(health["nodes"].as_array().unwrap().len(), 1);
     wait_until_healthy(folder, &["--node", "first"]);
 }
@@ -170,7 +170,10 @@ fn a_secret_is_made_by_a_node_alone_and_told_when_others_can_read_it() {
     let nodes = folder.path().join("nodes");
     let other = folder.path().join("other");
     let node = Running::start(&nodes, "default", None);
-    assert_eq!(run(&other, &["--node", &node.place, "mesh", "peer", "ls"]).status.code(), Some(3));
+    assert_eq!(
+        run(&other, &["--node", &node.address, "mesh", "peer", "ls"]).status.code(),
+        Some(3)
+    );
     assert!(!other.join("secret").exists());
     let warning = || {
         let output = crate::mesh::program::text_command(&nodes)

@@ -14,7 +14,7 @@ fn start(folder: &Path, number: usize, others: &[Option<Running>]) -> Running {
     let name = number.to_string();
     let mut args = vec!["--identity", &name, "mesh", "start", "--listen", "127.0.0.1:0"];
     args.extend(["--no-lan", "--replace-after", "1s"]);
-    args.extend(others.iter().flatten().flat_map(|other| ["--join", other.place.as_str()]));
+    args.extend(others.iter().flatten().flat_map(|other| ["--join", other.address.as_str()]));
     Running::spawn(&mut command(folder, &args))
 }
 
@@ -298,7 +298,7 @@ fn scenario_28_a_maintenance_says_what_cannot_leave_and_only_what_is_known() {
 }
 
 #[test]
-fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
+fn an_outsider_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let _nodes = nodes(folder, 2);

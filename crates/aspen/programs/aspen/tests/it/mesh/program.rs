@@ -14,21 +14,18 @@ use crate::kill::kill;
 pub(crate) fn command(folder: &Path, args: &[&str]) -> Command {
     let is_first = args.contains(&"1") && args.contains(&"start");
     let older = std::env::var_os("NET_MESH_OLDER").filter(|_| is_first);
-    let Some(older) = older else {
-        let mut command = text_command(folder);
-        command.arg("--json").args(args);
-        return command;
-    };
-    // That version was a program of its own, which said `node start`.
-    let mut command = Command::new(older);
-    let args = args.iter().map(|word| if *word == "mesh" { "node" } else { word });
-    command.arg("--config-dir").arg(folder).arg("--json").args(args);
+    let mut command =
+        older.map_or_else(|| text_command(folder), |it| in_mesh(Command::new(it), folder));
+    command.arg("--json").args(args);
     command
 }
 
 /// The program, with the mesh of `folder` as its context.
 pub(crate) fn text_command(folder: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_aspen"));
+    in_mesh(Command::new(env!("CARGO_BIN_EXE_aspen")), folder)
+}
+
+fn in_mesh(mut command: Command, folder: &Path) -> Command {
     command.env("XDG_CONFIG_HOME", folder).env("ASPEN_CONTEXT", "mesh").env_remove("ASPEN_TICKET");
     command.arg("--config-dir").arg(folder);
     command
@@ -122,7 +119,7 @@ pub(crate) struct Running {
     /// Its node id.
     pub(crate) node: String,
     /// How others name it.
-    pub(crate) place: String,
+    pub(crate) address: String,
     /// Where its metrics are.
     pub(crate) metrics: Option<String>,
 }
@@ -140,7 +137,7 @@ impl Running {
         join: Option<&Running>,
     ) -> Self {
         let mut args = vec!["--identity", identity, "mesh", "start", "--listen", listen];
-        args.extend(join.iter().flat_map(|other| ["--join", other.place.as_str()]));
+        args.extend(join.iter().flat_map(|other| ["--join", other.address.as_str()]));
         Self::spawn(&mut command(folder, &args))
     }
 
@@ -172,8 +169,8 @@ impl Running {
         // Older versions write such keys with hyphens.
         let found = |key: &str| started[key].as_str().or(started[key.replace('_', "-")].as_str());
         let text = |key: &str| found(key).unwrap().to_owned();
-        let place = format!("{}@{}", text("identity"), text("listens_on"));
+        let address = format!("{}@{}", text("identity"), text("listens_on"));
         let metrics = started["metrics"].as_str().map(str::to_owned);
-        Self { child: Killed(child), _stdout: stdout, node: text("node"), place, metrics }
+        Self { child: Killed(child), _stdout: stdout, node: text("node"), address, metrics }
     }
 }

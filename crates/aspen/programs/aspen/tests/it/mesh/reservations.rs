@@ -45,7 +45,7 @@ fn both_sides_of_a_partition_hold_until_they_meet() {
     let holders = std::cell::RefCell::new([hold(folder, "a", "one"), hold(folder, "b", "two")]);
     until(folder, &list, |_| folder.join("one").exists() && folder.join("two").exists());
     let bridge = runtime.block_on(join(folder, &a));
-    let (id, addr) = b.place.split_once('@').unwrap();
+    let (id, addr) = b.address.split_once('@').unwrap();
     let other = net_node::PeerAddr::direct(id.parse().unwrap(), addr.parse().unwrap());
     runtime.block_on(bridge.connect(&other)).unwrap();
     until(folder, &list, |_| {

@@ -21,7 +21,7 @@ pub(crate) async fn join_as(folder: &Path, other: &Running, seed: u8) -> MeshNod
     let identity = EntityKeypair::from_seed([seed; 32]);
     let config = MeshConfig::new(identity, secret, ([127, 0, 0, 1], 0).into());
     let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
-    let (id, addr) = other.place.split_once('@').unwrap();
+    let (id, addr) = other.address.split_once('@').unwrap();
     let peer = net_node::PeerAddr::direct(id.parse().unwrap(), addr.parse().unwrap());
     node.connect(&peer).await.unwrap();
     node

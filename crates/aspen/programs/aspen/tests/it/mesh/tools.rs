@@ -66,7 +66,7 @@ async fn mesh_for(folder: &Path, callers: Callers) -> (Running, MeshNode, Offere
     let identity = EntityKeypair::from_seed([1; 32]);
     let config = MeshConfig::new(identity, secret, ([127, 0, 0, 1], 0).into());
     let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
-    let (first, addr) = running.place.split_once('@').unwrap();
+    let (first, addr) = running.address.split_once('@').unwrap();
     let first = PeerAddr::direct(first.parse().unwrap(), addr.parse().unwrap());
     node.connect(&first).await.unwrap();
     let offered = offer_tools(&node, LocalTools::new([greet::tool()]).unwrap(), callers).unwrap();
@@ -236,15 +236,15 @@ async fn a_tool_that_changes_is_refused_until_it_is_approved_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_http_door_is_ready_while_the_node_that_it_asks_is_there() {
+async fn the_http_listener_is_ready_while_the_node_that_it_asks_is_there() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let node = Running::start(folder, "default", None);
-    let door =
+    let listener =
         command(folder, &["mesh", "mcp", "--http", "0"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut door = Killed(door);
+    let mut listener = Killed(listener);
     let mut line = String::new();
-    BufReader::new(door.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    BufReader::new(listener.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let started: Value = serde_json::from_str(&line).unwrap();
     let url = started["url"].as_str().unwrap().to_owned();
     let until_ready_is = |status: &str| {

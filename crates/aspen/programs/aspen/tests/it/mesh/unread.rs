@@ -52,8 +52,8 @@ async fn no_byte_of_a_call_is_in_the_memory_or_the_log_of_its_relay() {
     let relay = Running::start_logged(folder.path(), "relay", &log);
     let secret = std::fs::read_to_string(folder.path().join("secret")).unwrap();
     let secret = MeshSecret::from_cookie(secret.trim());
-    let (entity, place) = relay.place.split_once('@').unwrap();
-    let relay_addr = PeerAddr::direct(entity.parse().unwrap(), place.parse().unwrap());
+    let (entity, address) = relay.address.split_once('@').unwrap();
+    let relay_addr = PeerAddr::direct(entity.parse().unwrap(), address.parse().unwrap());
     let caller = node(1, &secret);
     let callee = node(2, &secret);
     for end in [&caller, &callee] {

@@ -59,7 +59,7 @@ fn cluster() -> (Machine, String) {
 }
 
 #[test]
-fn each_role_opens_its_doors_until_its_name_is_removed() {
+fn each_role_opens_its_listeners_until_its_name_is_removed() {
     let (node, admin) = cluster();
     let listeners = Listeners(&node);
     let all = "browse clone push etcd-get etcd-put vault";

@@ -44,7 +44,7 @@ pub(crate) struct Greeter {
     /// A process that was refused as a duplicate of this one, and when that was last heard.
     rival: Mutex<Option<(Start, Instant)>>,
     /// A report of the last node that took this one for a member, and is none here.
-    stranger: Mutex<Option<(String, Instant)>>,
+    outsider: Mutex<Option<(String, Instant)>>,
     /// Callers that wait for a greeting, and whether their welcome counts.
     callers: Mutex<BTreeMap<u64, (EntityId, bool)>>,
     /// For the last membership that is durable in the file.
@@ -72,9 +72,9 @@ impl Greeter {
         if !needs_welcome {
             gate.open();
         }
-        let (rival, stranger, callers) = Default::default();
+        let (rival, outsider, callers) = Default::default();
         let receipt = Mutex::new(file.inspect(Receipt::of));
-        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers, receipt }
+        Self { own, state, dialer, file, blocking, gate, starts, rival, outsider, callers, receipt }
     }
 
     fn local(&self) -> u64 {
@@ -296,7 +296,7 @@ impl Greeter {
         {
             refusals.push(refusal(self.local(), Greeting::Copied, rival, &self.own));
         }
-        if let Some((report, at)) = &*lock(&self.stranger)
+        if let Some((report, at)) = &*lock(&self.outsider)
             && now.since(*at) < 2 * GREETING_INTERVAL
         {
             refusals.push(report.clone());
@@ -307,7 +307,7 @@ impl Greeter {
     /// Has the health of this node show `report`, as long as the calls of an unknown node go on.
     pub(in crate::net) fn note_unknown_caller(&self, report: String) {
         let now = self.dialer.peers.clock.now();
-        let before = lock(&self.stranger).replace((report.clone(), now));
+        let before = lock(&self.outsider).replace((report.clone(), now));
         if before.is_none_or(|(_, at)| now.since(at) >= 2 * GREETING_INTERVAL) {
             tracing::warn!("{report}");
         }

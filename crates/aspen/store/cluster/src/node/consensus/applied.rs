@@ -100,12 +100,12 @@ impl AppliedState {
 
     /// How much history is kept at present: superseded versions are the first that is given up for space.
     pub(crate) fn history(&self) -> HistoryPolicy {
-        let room = if self.is_low.load(Ordering::Relaxed) {
+        let free_space = if self.is_low.load(Ordering::Relaxed) {
             0
         } else {
             self.available_bytes.load(Ordering::Relaxed) / HISTORY_DISK_PARTS
         };
-        let bytes = self.history.bytes.min(room.max(LOW_DISK_HISTORY_BYTES));
+        let bytes = self.history.bytes.min(free_space.max(LOW_DISK_HISTORY_BYTES));
         HistoryPolicy { bytes, ..self.history }
     }
 

@@ -36,12 +36,12 @@ impl CheckpointPolicy {
 /// The next index after `applied` at which it is the member's turn for a checkpoint, half of `period`
 /// later at the least. Members apply the same entries at the same time: without turns all of them
 /// would write at once, and no majority would be left that is quick.
-fn next_turn(applied: u64, period: u64, member: u64) -> u64 {
+fn next_due_index(applied: u64, period: u64, member: u64) -> u64 {
     // Multiples of the golden ratio spread over the period, however many there are (Knuth, TAOCP 3,
     // section 6.4).
-    let share = u128::from(member.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let jitter = u128::from(member.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let period = u128::from(period.max(1));
-    let phase = (share * period) >> 64;
+    let phase = (jitter * period) >> 64;
     let earliest = u128::from(applied) + period / 2;
     let wait = (phase + period - earliest % period) % period;
     u64::try_from(earliest + wait).unwrap_or(u64::MAX)
@@ -63,7 +63,7 @@ pub(crate) struct CheckpointTrigger {
 impl CheckpointTrigger {
     /// For `member`, whose state's file holds all entries before `durable_next`.
     pub(crate) fn new(policy: CheckpointPolicy, member: u64, durable_next: u64) -> Self {
-        let due_at = AtomicU64::new(next_turn(durable_next, policy.entries, member));
+        let due_at = AtomicU64::new(next_due_index(durable_next, policy.entries, member));
         let was_large = AtomicBool::new(false);
         let is_dirty = AtomicBool::new(true);
         Self { policy, member, due_at, was_large, is_dirty, due: Notify::new() }
@@ -98,7 +98,7 @@ impl CheckpointTrigger {
 
     /// Begins a checkpoint of the state as of entry `applied`.
     pub(crate) fn begin(&self, applied: u64) {
-        let next = next_turn(applied, self.policy.entries, self.member);
+        let next = next_due_index(applied, self.policy.entries, self.member);
         self.due_at.store(next, Ordering::Relaxed);
     }
 }
@@ -129,22 +129,22 @@ mod tests {
         let policy = CheckpointPolicy { entries: 100, ..CheckpointPolicy::default() };
         let trigger = CheckpointTrigger::new(policy, 1, 0);
         let is_announced = || trigger.due().now_or_never().is_some();
-        let turn = next_turn(0, 100, 1);
-        trigger.note(turn - 1, 0);
+        let due_index = next_due_index(0, 100, 1);
+        trigger.note(due_index - 1, 0);
         assert!(!is_announced());
-        trigger.note(turn, 0);
+        trigger.note(due_index, 0);
         assert!(is_announced());
-        trigger.note(turn + 1, 0);
+        trigger.note(due_index + 1, 0);
         assert!(!is_announced());
-        trigger.begin(turn + 1);
-        trigger.note(turn + 2, 0);
+        trigger.begin(due_index + 1);
+        trigger.note(due_index + 2, 0);
         assert!(!is_announced(), "not its turn again");
         for (bytes, expected) in [(policy.memory_bytes, true), (policy.memory_bytes, false)] {
-            trigger.note(turn + 3, bytes);
+            trigger.note(due_index + 3, bytes);
             assert_eq!(is_announced(), expected);
         }
-        trigger.note(turn + 4, 0);
-        trigger.note(turn + 5, policy.memory_bytes);
+        trigger.note(due_index + 4, 0);
+        trigger.note(due_index + 5, policy.memory_bytes);
         assert!(is_announced(), "memory was freed meanwhile");
         assert!(trigger.take_dirty());
         assert!(!trigger.take_dirty());
@@ -154,12 +154,12 @@ mod tests {
     fn members_take_turns_far_from_each_other() {
         const PERIOD: u64 = 50_000;
         for count in 3..=7 {
-            let mut turns: Vec<u64> =
-                (1..=count).map(|n| next_turn(0, PERIOD, n) % PERIOD).collect();
-            turns.sort_unstable();
-            turns.push(turns[0] + PERIOD);
-            let nearest = turns.windows(2).map(|pair| pair[1] - pair[0]).min();
-            assert!(nearest >= Some(PERIOD / (2 * count)), "{count} members: {turns:?}");
+            let mut due_indexes: Vec<u64> =
+                (1..=count).map(|n| next_due_index(0, PERIOD, n) % PERIOD).collect();
+            due_indexes.sort_unstable();
+            due_indexes.push(due_indexes[0] + PERIOD);
+            let nearest = due_indexes.windows(2).map(|pair| pair[1] - pair[0]).min();
+            assert!(nearest >= Some(PERIOD / (2 * count)), "{count} members: {due_indexes:?}");
         }
     }
 
@@ -167,12 +167,12 @@ mod tests {
     fn turns_come_once_a_period_and_not_too_soon() {
         for member in [1, 2, 3, u64::MAX] {
             for applied in [0, 1, 49_999, 123_456] {
-                let turn = next_turn(applied, 50_000, member);
-                assert!((applied + 25_000..applied + 75_000).contains(&turn));
-                assert_eq!(next_turn(turn, 50_000, member), turn + 50_000);
+                let due_index = next_due_index(applied, 50_000, member);
+                assert!((applied + 25_000..applied + 75_000).contains(&due_index));
+                assert_eq!(next_due_index(due_index, 50_000, member), due_index + 50_000);
             }
         }
-        assert_eq!(next_turn(7, 0, 3), 7);
-        assert_eq!(next_turn(u64::MAX, u64::MAX, u64::MAX), u64::MAX);
+        assert_eq!(next_due_index(7, 0, 3), 7);
+        assert_eq!(next_due_index(u64::MAX, u64::MAX, u64::MAX), u64::MAX);
     }
 }

@@ -150,7 +150,7 @@ impl Consensus {
         let Some(answered) = metrics.heartbeat.as_ref().and_then(|all| all.get(&follower)) else {
             return true;
         };
-        follower == self.own().0 || answered.is_some_and(|at| at.elapsed() < self.patience())
+        follower == self.own().0 || answered.is_some_and(|at| at.elapsed() < self.max_wait())
     }
 
     /// Looks at the members.
@@ -203,7 +203,7 @@ impl Consensus {
     }
 
     /// For how long a node that does not answer counts as alive: a leader's lease.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn max_wait(&self) -> Duration {
         self.config.timing.lease()
     }
 
@@ -216,12 +216,12 @@ impl Consensus {
             Some(leader) if leader == own => {
                 let is_alone = metrics.membership_config.voter_ids().eq([own]);
                 let answered = metrics.last_quorum_acked;
-                let is_near = answered.is_some_and(|at| at.elapsed() < self.patience());
+                let is_near = answered.is_some_and(|at| at.elapsed() < self.max_wait());
                 Leadership::Own { is_answered: is_alone || is_near }
             }
             Some(leader) => {
                 let signs = &self.peers.leader;
-                let is_heard = signs.are_newer_than(self.patience(), self.config.clock.now());
+                let is_heard = signs.are_newer_than(self.max_wait(), self.config.clock.now());
                 Leadership::Other { leader, is_heard }
             }
         }

@@ -57,7 +57,7 @@ impl ProbeResults {
         own: (EntityId, Revision),
     ) {
         let count = answers.len();
-        let mut strangers = 0;
+        let mut outsiders = 0;
         let mut silent = BTreeMap::new();
         for (id, answer) in answers {
             match answer {
@@ -67,7 +67,7 @@ impl ProbeResults {
                 Some(Ok(told)) => self.learn(told),
                 // A member needs no token.
                 Some(Err(error)) => {
-                    strangers += usize::from(error.code == ErrorCode::Unauthorized);
+                    outsiders += usize::from(error.code == ErrorCode::Unauthorized);
                 }
             }
         }
@@ -76,7 +76,7 @@ impl ProbeResults {
         let is_left_out = |told: &MembersResult| {
             told.since >= since && !told.state.nodes.iter().any(|node| node.addr.entity_id == own)
         };
-        self.is_removed = 2 * strangers > count || self.told.as_ref().is_some_and(is_left_out);
+        self.is_removed = 2 * outsiders > count || self.told.as_ref().is_some_and(is_left_out);
     }
 
     /// Keeps the newest answer; among equal answers, it prefers an answer that names a leader.
@@ -101,8 +101,8 @@ fn is_stuck(members: &Membership, silent: &BTreeMap<u64, Instant>) -> bool {
 fn describe(members: &Membership, silent: &BTreeMap<u64, Instant>, now: Instant) -> String {
     let each = silent.iter().map(|(id, since)| {
         let addrs = members.get_node(id).map(|member| &member.0.addrs[..]).unwrap_or_default();
-        let place = addrs.first().map(|addr| format!(" at {addr}")).unwrap_or_default();
-        format!("node {id}{place} for {} s", now.since(*since).as_secs())
+        let address = addrs.first().map(|addr| format!(" at {addr}")).unwrap_or_default();
+        format!("node {id}{address} for {} s", now.since(*since).as_secs())
     });
     each.collect::<Vec<_>>().join(", ")
 }
@@ -168,12 +168,12 @@ impl VoterProbe {
         for (silent, _) in answers.iter().filter(|(_, answer)| answer.is_none()) {
             let Some(known) = voters.get(silent) else { continue };
             let told = answers.iter().filter_map(|(_, answer)| answer.as_ref()?.as_ref().ok());
-            let mut places = told.flat_map(|told| &told.state.nodes).map(|node| &node.addr);
-            let moved = |place: &&PeerAddr| {
-                place.entity_id == known.entity_id && place.addrs != known.addrs
+            let mut addresses = told.flat_map(|told| &told.state.nodes).map(|node| &node.addr);
+            let moved = |address: &&PeerAddr| {
+                address.entity_id == known.entity_id && address.addrs != known.addrs
             };
-            if let Some(place) = places.find(moved) {
-                self.addresses.note(place);
+            if let Some(address) = addresses.find(moved) {
+                self.addresses.note(address);
             }
             self.addresses.search(known);
         }
@@ -332,7 +332,7 @@ mod tests {
             is_learner: false,
             is_leader: leader == Some(*n),
             top_level: None,
-            lacks_room: false,
+            is_disk_full: false,
         };
         let state =
             ClusterStateResult { nodes: nodes.iter().map(node).collect(), level: Level::FIRST };
@@ -382,9 +382,9 @@ mod tests {
         assert!(is_removed(tell(&[2, 4], 8, Some(4))));
         assert!(is_removed(tell(&[2, 3], 7, None)), "an older answer changes nothing");
         assert!(!is_removed(tell(&[1, 2, 4], 9, None)), "it was added again");
-        let stranger = || Some(Err(ApiError::new(ErrorCode::Unauthorized, "a token is required")));
-        let strange = vec![(2, stranger()), (3, None), (4, stranger())];
-        assert!(is_removed(strange), "most voters take it for a stranger");
+        let outsider = || Some(Err(ApiError::new(ErrorCode::Unauthorized, "a token is required")));
+        let strange = vec![(2, outsider()), (3, None), (4, outsider())];
+        assert!(is_removed(strange), "most voters take it for an outsider");
     }
 
     #[test]

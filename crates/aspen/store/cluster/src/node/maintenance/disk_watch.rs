@@ -99,12 +99,12 @@ impl Maintenance {
     async fn row_limit(&self, usage: DiskUsage) -> RowLimit {
         let Consensus { config, store, .. } = &*self.consensus;
         let last = self.condition.row_limits.get().own;
-        if !config.room.has_quotas() {
+        if !config.disk_quotas.has_quotas() {
             return last;
         }
         let Ok(view) = store.view() else { return last };
         let stored = config.blocking.run(move || view.view().team_bytes().ok()).await;
-        stored.ok().flatten().map_or(last, |stored| config.room.row_limit(usage, stored))
+        stored.ok().flatten().map_or(last, |stored| config.disk_quotas.row_limit(usage, stored))
     }
 
     /// Frees what nothing reads any more, and makes what is missing of the reserve, unless the log needs the
@@ -162,8 +162,8 @@ impl Maintenance {
     }
 }
 
-fn report(room: DiskSpace) {
-    match room {
+fn report(disk_quotas: DiskSpace) {
+    match disk_quotas {
         DiskSpace::Ample => tracing::info!("the data disk has space again; writes are accepted"),
         DiskSpace::Scarce => tracing::error!(
             "the data disk is almost full: writes that add data are refused until there is space; \
@@ -174,7 +174,7 @@ fn report(room: DiskSpace) {
         ),
         DiskSpace::Full => tracing::error!(
             "the data disk is full and its reserve is used up: this node stores nothing until there is \
-             room; remove other files or make it larger"
+             space; remove other files or make it larger"
         ),
     }
 }
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_is_full_when_those_with_room_are_none() {
+    fn a_majority_is_full_when_those_with_space_are_none() {
         let is_full = |members: &Membership, known: &[(u64, bool)]| {
             is_majority_full(members, |id| {
                 known.iter().find(|(known, _)| *known == id).map(|(_, has_space)| *has_space)

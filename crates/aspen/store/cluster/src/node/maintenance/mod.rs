@@ -74,8 +74,12 @@ pub(super) struct Maintenance {
 
 impl Maintenance {
     /// Starts every task that runs in the background until the node stops. The node does not stand for election
-    /// during `patience`, nor until it is welcome.
-    pub(super) fn start(self: &Arc<Self>, patience: Option<Duration>, leftovers: SnapshotCleanup) {
+    /// during `vote_delay`, nor until it is welcome.
+    pub(super) fn start(
+        self: &Arc<Self>,
+        vote_delay: Option<Duration>,
+        leftovers: SnapshotCleanup,
+    ) {
         let comparison = Comparison {
             consensus: self.consensus.clone(),
             condition: self.condition.clone(),
@@ -95,18 +99,18 @@ impl Maintenance {
         tasks.spawn(self.clone().greet());
         tasks.spawn(self.clone().watch_followers());
         tasks.spawn(self.clone().send_watchers_away());
-        tasks.spawn(self.clone().stand_after(patience));
+        tasks.spawn(self.clone().stand_after(vote_delay));
         tasks.spawn(self.replica.reader.voter_probe.clone().run());
         tasks.spawn(comparison.run());
         tasks.spawn(leftovers.remove());
     }
 
-    /// Lets the node stand for election once `patience` is over, the others have welcomed it, and its log lists
-    /// it.
-    async fn stand_after(self: Arc<Self>, patience: Option<Duration>) {
+    /// Lets the node stand for election once `vote_delay` is over, the others have welcomed it, and its log
+    /// lists it.
+    async fn stand_after(self: Arc<Self>, vote_delay: Option<Duration>) {
         // Standing for election would break the same promise as voting for another.
-        if let Some(patience) = patience {
-            tokio::time::sleep(patience).await;
+        if let Some(vote_delay) = vote_delay {
+            tokio::time::sleep(vote_delay).await;
         }
         self.consensus.greeter.gate.opened().await;
         // Consensus knows only numbers. In an old entry, the only voter may be an earlier node with this
@@ -231,19 +235,19 @@ impl Maintenance {
         let mut interval = tokio::time::interval(POLL_INTERVAL.min(self.policy().age));
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut dirty_since = None;
-        let mut is_turn = false;
+        let mut is_scheduled = false;
         let mut was_asked = false;
         let mut log_bytes_at = self.consensus.log.counters().bytes;
         loop {
             let is_tick = tokio::select! {
                 biased;
                 () = self.consensus.applied.checkpoint.due() => {
-                    is_turn = true;
+                    is_scheduled = true;
                     false
                 }
                 _ = interval.tick() => true,
                 // Consensus does not begin one while it ends the last, and does not say so.
-                () = tokio::time::sleep(RETRY), if is_turn || was_asked => false,
+                () = tokio::time::sleep(RETRY), if is_scheduled || was_asked => false,
             };
             let policy = self.policy();
             if self.drop_old_log().await.is_err() {
@@ -268,7 +272,7 @@ impl Maintenance {
             };
             // The log holds everything until there is space.
             let may_begin = store.has_space() && !store.awaits_compaction();
-            let is_due = std::mem::take(&mut is_turn) || policy.is_due(&backlog);
+            let is_due = std::mem::take(&mut is_scheduled) || policy.is_due(&backlog);
             if may_begin && is_due {
                 dirty_since = None;
                 log_bytes_at = log_bytes;

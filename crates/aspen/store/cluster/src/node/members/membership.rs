@@ -324,7 +324,7 @@ mod tests {
                 is_learner: false,
                 is_leader: false,
                 top_level: None,
-                lacks_room: false,
+                is_disk_full: false,
             };
             let nodes = nodes.iter().map(node).collect();
             Some(Ok(ClusterStateResult { nodes, level: Level::FIRST }))

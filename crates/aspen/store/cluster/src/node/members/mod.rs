@@ -123,7 +123,7 @@ impl Members {
                 is_learner: !voters.contains(id),
                 is_leader: leader == Some(MemberId(*id)),
                 top_level: self.top_level_of(*id),
-                lacks_room: self.consensus.peers.has_space(*id) == Some(false),
+                is_disk_full: self.consensus.peers.has_space(*id) == Some(false),
             };
             members.nodes().map(member).collect()
         });

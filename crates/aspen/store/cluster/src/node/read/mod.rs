@@ -43,7 +43,7 @@ pub(super) struct Reader {
     pub(super) reads: AtomicU64,
     pub(super) held_scans: HeldScans,
     /// Turns for reads that take long or read the disk, on the runtime of consensus.
-    turns: Semaphore,
+    permits: Semaphore,
     /// The same for other runtimes. A task keeps its permit until it runs again, which a busy pool delays.
     pool_permits: Semaphore,
 }
@@ -56,7 +56,7 @@ impl Reader {
             barrier: Barrier::default(),
             reads: AtomicU64::new(0),
             held_scans: HeldScans::default(),
-            turns: Semaphore::new(MAX_READS_APART),
+            permits: Semaphore::new(MAX_READS_APART),
             pool_permits: Semaphore::new(MAX_READS_APART),
         }
     }
@@ -132,9 +132,12 @@ impl Reader {
         let answer = match quick {
             Some(answer) => answer,
             None => {
-                let turns =
-                    if runs_on(&self.consensus.runtime) { &self.turns } else { &self.pool_permits };
-                let _turn = turns.acquire().await.map_err(|_| stopped())?;
+                let permits = if runs_on(&self.consensus.runtime) {
+                    &self.permits
+                } else {
+                    &self.pool_permits
+                };
+                let _permit = permits.acquire().await.map_err(|_| stopped())?;
                 let query = query.clone();
                 let answer = move || query.answer(&view.view().at_clock(clock_ms));
                 let blocking = self.consensus.config.blocking;

@@ -337,10 +337,10 @@ mod tests {
             (Observed { followers: vec![(3, 1_001, true)], ..good() }, Degraded, None, Some("beh")),
             (Observed { followers: vec![(3, 0, false)], ..good() }, Degraded, None, Some("answer")),
             (
-                Observed { unwritten: Some("no room".into()), ..good() },
+                Observed { unwritten: Some("no space".into()), ..good() },
                 Degraded,
                 None,
-                Some("written here: no room"),
+                Some("written here: no space"),
             ),
             (
                 Observed { refusals: vec!["a copy".into()], ..good() },

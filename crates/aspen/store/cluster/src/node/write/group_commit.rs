@@ -23,14 +23,14 @@ const SMALL_BYTES: usize = 4 << 10;
 /// second for them, and a sync is short beside that.
 const GROUP_BYTES: usize = 2 << 20;
 
-type Turn = oneshot::Sender<SlotPermit>;
+type Waiter = oneshot::Sender<SlotPermit>;
 
 #[derive(Default)]
 struct State {
     slots_taken: usize,
-    small: VecDeque<Turn>,
+    small: VecDeque<Waiter>,
     /// With the bytes of each.
-    large: VecDeque<(usize, Turn)>,
+    large: VecDeque<(usize, Waiter)>,
 }
 
 impl State {
@@ -41,15 +41,15 @@ impl State {
     }
 
     /// The writes that form the next group.
-    fn next_group(&mut self) -> Vec<Turn> {
+    fn next_group(&mut self) -> Vec<Waiter> {
         let small = self.small.len().min(GROUP_LIMIT);
         let mut group: Vec<_> = self.small.drain(..small).collect();
         let mut group_bytes = 0;
         while group_bytes < GROUP_BYTES
-            && let Some((bytes, turn)) = self.large.pop_front()
+            && let Some((bytes, permit)) = self.large.pop_front()
         {
             group_bytes += bytes;
-            group.push(turn);
+            group.push(permit);
         }
         group
     }
@@ -69,7 +69,7 @@ struct Slot(GroupCommit);
 impl GroupCommit {
     /// Waits for a slot. Small proposals pass in the order in which they came, and so do large ones.
     pub(super) async fn enter(&self, bytes: usize) -> SlotPermit {
-        let turn = {
+        let permit = {
             let mut state = lock(&self.0);
             if state.slots_taken < SLOTS {
                 state.slots_taken += 1;
@@ -86,7 +86,7 @@ impl GroupCommit {
             }
             rx
         };
-        turn.await.expect("a sender is dropped only by being used")
+        permit.await.expect("a sender is dropped only by being used")
     }
 }
 
@@ -102,9 +102,9 @@ impl Drop for Slot {
             group
         };
         let slot = Arc::new(Slot(self.0.clone()));
-        for turn in group {
+        for permit in group {
             // A proposal that was given up drops its quota of the slot here.
-            let _ = turn.send(SlotPermit { _slot: slot.clone() });
+            let _ = permit.send(SlotPermit { _slot: slot.clone() });
         }
     }
 }
@@ -120,10 +120,10 @@ mod tests {
         let gate = GroupCommit::default();
         let mut slots: Vec<_> = (0..SLOTS).map(|_| gate.enter(9).now_or_never().unwrap()).collect();
         let mut waiting: Vec<_> = (0..5).map(|_| Box::pin(gate.enter(9))).collect();
-        assert!(waiting.iter_mut().all(|turn| turn.now_or_never().is_none()));
+        assert!(waiting.iter_mut().all(|permit| permit.now_or_never().is_none()));
         drop(slots.pop());
         let group: Vec<_> =
-            waiting.iter_mut().map(|turn| turn.now_or_never().expect("released")).collect();
+            waiting.iter_mut().map(|permit| permit.now_or_never().expect("released")).collect();
         let mut next = Box::pin(gate.enter(9));
         assert!((&mut next).now_or_never().is_none(), "the group takes one slot, whole");
         drop(group);
@@ -136,11 +136,11 @@ mod tests {
         let mut slots: Vec<_> = (0..SLOTS).map(|_| gate.enter(9).now_or_never().unwrap()).collect();
         let mut large: Vec<_> = (0..9).map(|_| Box::pin(gate.enter(GROUP_BYTES / 2))).collect();
         let mut small = Box::pin(gate.enter(SMALL_BYTES));
-        assert!(large.iter_mut().all(|turn| turn.now_or_never().is_none()));
+        assert!(large.iter_mut().all(|permit| permit.now_or_never().is_none()));
         assert!((&mut small).now_or_never().is_none());
         drop(slots.pop());
         assert!((&mut small).now_or_never().is_some());
-        let passed: Vec<_> = large.iter_mut().filter_map(|turn| turn.now_or_never()).collect();
+        let passed: Vec<_> = large.iter_mut().filter_map(|permit| permit.now_or_never()).collect();
         assert_eq!(passed.len(), 2, "the others wait for the next group");
     }
 

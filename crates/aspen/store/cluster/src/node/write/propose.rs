@@ -128,13 +128,13 @@ impl Proposer {
     ) -> Result<Reply, ApiError> {
         ensure_level(&command, self.consensus.applied.level())?;
         // The disk of a follower decides nothing: the leader may have space.
-        let room = self.condition.disk_space.get().ensure_for(&command);
-        room.or_else(|full| self.consensus.ensure_leader().and(Err(full)))?;
+        let capacity_check = self.condition.disk_space.get().ensure_for(&command);
+        capacity_check.or_else(|full| self.consensus.ensure_leader().and(Err(full)))?;
         if let Some(reply) = self.known_answer(request_id).await {
             return of_applied(Some(reply));
         }
         self.proposals.fetch_add(1, Ordering::Relaxed);
-        let team = team.filter(|_| self.consensus.config.room.has_quotas());
+        let team = team.filter(|_| self.consensus.config.disk_quotas.has_quotas());
         let quota = team.map(|team| {
             let RowLimit { all_bytes, least_bytes } = self.condition.row_limits.get().quorum;
             TeamQuota { team, limit_bytes: all_bytes, least_bytes }

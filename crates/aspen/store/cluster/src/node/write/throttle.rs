@@ -80,9 +80,9 @@ mod tests {
     impl Disk {
         /// As the state has it.
         fn strain(&self) -> u32 {
-            let room = (128.0 * MIB - self.frozen).min(64.0 * MIB) - 16.0 * MIB;
+            let remaining = (128.0 * MIB - self.frozen).min(64.0 * MIB) - 16.0 * MIB;
             let gathered = if self.frozen > 0.0 { self.gathered } else { 0.0 };
-            ((gathered / room * 1_000.0) as u32).max(self.runs * 1_000 / 32)
+            ((gathered / remaining * 1_000.0) as u32).max(self.runs * 1_000 / 32)
         }
 
         fn is_full(&self) -> bool {
@@ -144,8 +144,8 @@ mod tests {
                 }
                 assert!(!disk.is_full(), "{mib_per_second} MiB/s: all writers would wait");
             }
-            let share = written as f64 / 600.0 * 8.0 / pace;
-            assert!(share > 0.9, "{mib_per_second} MiB/s: {share} of what the disk takes");
+            let fraction = written as f64 / 600.0 * 8.0 / pace;
+            assert!(fraction > 0.9, "{mib_per_second} MiB/s: {fraction} of what the disk takes");
             assert!(slowest < 2 * LONGEST_WAIT, "{mib_per_second} MiB/s: {slowest:?}");
         }
     }

@@ -1,5 +1,5 @@
 //! Clients: each does one operation after another on a few shared keys, asks any node, and repeats
-//! a request under its id until it is answered or its patience ends.
+//! a request under its id until it is answered or it times out.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::client::{key, set, swap};
 
 /// Keys that all clients share; few, so that operations meet.
 const SHARED_KEYS: [&str; 4] = ["w", "x", "y", "z"];
-/// Patience for one answer, and for one operation.
+/// Timeouts for one answer, and for one operation.
 const ATTEMPT_DEADLINE: Duration = Duration::from_millis(1_500);
 const REQUEST_DEADLINE: Duration = Duration::from_secs(6);
 
@@ -128,7 +128,7 @@ impl Client {
         outcome.is_some()
     }
 
-    /// Performs `action` until it is answered or patience ends.
+    /// Performs `action` until it is answered or it times out.
     pub(crate) async fn perform(&mut self, name: &str, action: Action) -> Option<Outcome> {
         let mut id = match action {
             Action::Read => RequestId::NONE,
@@ -156,7 +156,7 @@ impl Client {
                 }
                 Err(failure) => {
                     is_open |= failure.is_open();
-                    self.turn_elsewhere(&failure).await;
+                    self.switch_node(&failure).await;
                 }
             }
         }
@@ -177,7 +177,7 @@ impl Client {
     }
 
     /// Sends a request until it is answered with a reply or, about what it names, with an error; or
-    /// until patience ends.
+    /// until it times out.
     pub(crate) async fn request<R: Request>(
         &mut self,
         request: R,
@@ -201,7 +201,7 @@ impl Client {
                 }
                 Err(failure) => {
                     is_open |= failure.is_open();
-                    self.turn_elsewhere(&failure).await;
+                    self.switch_node(&failure).await;
                 }
             }
         }
@@ -213,7 +213,7 @@ impl Client {
     }
 
     /// Waits a little and chooses whom to ask next.
-    async fn turn_elsewhere(&mut self, failure: &Failure) {
+    async fn switch_node(&mut self, failure: &Failure) {
         self.target = match failure {
             Failure::Error(ApiError {
                 code: ErrorCode::NotLeader,

@@ -23,16 +23,16 @@ fn damage(disk: &dyn Disk) {
     let folder = disk.folder("state").unwrap();
     let names = folder.list().unwrap();
     let files = names.iter().filter(|name| name.ends_with(".sst"));
-    let places = files.filter_map(|name| {
+    let positions = files.filter_map(|name| {
         let file = folder.open(name).unwrap();
         let mut bytes = vec![0; file.len().unwrap() as usize];
         file.read_at(&mut bytes, 0).unwrap();
         let at = bytes.windows(VALUE.len()).position(|part| part == VALUE.as_bytes())?;
         Some((file, at as u64))
     });
-    let places: Vec<_> = places.collect();
-    assert!(!places.is_empty(), "the state holds it");
-    for (file, at) in places {
+    let positions: Vec<_> = positions.collect();
+    assert!(!positions.is_empty(), "the state holds it");
+    for (file, at) in positions {
         file.write_at(b"A", at).unwrap();
         file.sync_data().unwrap();
     }
@@ -101,7 +101,7 @@ fn a_leader_with_a_damaged_state_hands_over_and_says_so() {
 }
 
 #[test]
-fn a_damaged_leader_and_one_without_room_let_the_third_lead() {
+fn a_damaged_leader_and_one_without_space_let_the_third_lead() {
     net_sim::seeds!(1, |seed| {
         in_world(
             seed,
@@ -121,7 +121,7 @@ fn a_damaged_leader_and_one_without_room_let_the_third_lead() {
                 assert_eq!(next, sound, "after the damaged one");
                 let_lead(world, full).await;
                 let next = until(|| world.leader().filter(|n| *n != full)).await;
-                assert_eq!(next, sound, "after the one without room");
+                assert_eq!(next, sound, "after the one without space");
             },
         );
     });

@@ -140,7 +140,7 @@ async fn write_until_full(world: &World, value_bytes: usize) -> u32 {
 }
 
 #[test]
-fn disks_full_of_data_have_room_again_once_half_of_it_is_deleted() {
+fn disks_full_of_data_have_space_again_once_half_of_it_is_deleted() {
     net_sim::seeds!(1, |seed| {
         in_world(
             seed,
@@ -172,7 +172,7 @@ fn disks_full_of_data_have_room_again_once_half_of_it_is_deleted() {
 }
 
 #[test]
-fn a_leader_without_room_lets_another_lead_and_writes_go_on() {
+fn a_leader_without_space_lets_another_lead_and_writes_go_on() {
     net_sim::seeds!(3, |seed| {
         in_world(
             seed,

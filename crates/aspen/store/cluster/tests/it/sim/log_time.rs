@@ -106,7 +106,7 @@ fn twenty_leaders_that_crash_lengthen_a_life_by_less_than_an_election() {
 }
 
 #[test]
-fn leaders_that_restarted_learn_the_time_from_whoever_heard_the_last_one() {
+fn leaders_that_restarted_learn_the_time_from_any_node_that_heard_the_last_one() {
     net_sim::seeds!(3, |seed| {
         assert_in_time(lateness(seed, 10, async |world| lose(world, 2).await));
     });

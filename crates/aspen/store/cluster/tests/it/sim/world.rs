@@ -194,10 +194,10 @@ impl World {
         self.stop(n).await;
         self.start(n).await?;
         let node = self.node(n).ok_or("it was started")?;
-        let patience = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(20);
         // Simulated clocks are off by seconds, and a restart does not change that.
         while !node.health().reasons.iter().all(|reason| reason.text.starts_with("the clock of ")) {
-            if Instant::now() > patience {
+            if Instant::now() > deadline {
                 return Err(format!("node {n} does not become healthy: {:?}", node.health()));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -301,7 +301,7 @@ impl World {
 
     /// Waits until all members show the same entry, and compares what they hold then.
     pub(crate) async fn converge(&self) -> Result<(), String> {
-        let patience = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let members = self.members();
             let views: Result<Vec<_>, _> = members
@@ -325,7 +325,7 @@ impl World {
                     ))
                 };
             }
-            if Instant::now() > patience {
+            if Instant::now() > deadline {
                 return Err(format!("members {members:?} do not converge: {applied:?}"));
             }
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -17,7 +17,7 @@ fn with_job(job: &Value) -> Value {
 }
 
 #[test]
-fn every_error_is_reported_with_its_place() {
+fn every_error_is_reported_with_its_location() {
     let found = errors(&json!({
         "colour": 1,
         "triggers": { "patches": "yes", "only_paths": ["../x", "*.{a,b}"] },
@@ -33,21 +33,22 @@ fn every_error_is_reported_with_its_place() {
             { "jobs": [7] },
         ],
     }));
-    let places: Vec<&str> = found.iter().map(|error| error.split(": ").next().unwrap()).collect();
+    let locations: Vec<&str> =
+        found.iter().map(|error| error.split(": ").next().unwrap()).collect();
     let expected = "colour triggers.patches triggers.only_paths[0] triggers.only_paths[1] env.1A env.B timeout_secs \
         stages[0].jobs[0].command stages[0].jobs[1].name stages[0].jobs[1] stages[0].jobs[1].working_dir \
         stages[0].jobs[2].type stages[1].name stages[1].jobs stages[2].name stages[2].jobs[0] \
         stages[0].depends_on[0] stages[0].jobs[0].artifact_from stages[0].jobs[2].depends_on[0]";
-    assert_eq!(places.join(" "), expected, "{found:#?}");
+    assert_eq!(locations.join(" "), expected, "{found:#?}");
 }
 
 #[test]
 fn a_nix_build_has_a_cache_the_network_and_no_command() {
     let found =
         errors(&with_job(&json!({ "name": "a", "nix": {}, "script": "x", "network": false })));
-    let places: Vec<_> = found.iter().map(|error| error.split(": ").next().unwrap()).collect();
+    let locations: Vec<_> = found.iter().map(|error| error.split(": ").next().unwrap()).collect();
     assert_eq!(
-        places,
+        locations,
         ["script", "network", "nix.cache"].map(|at| format!("stages[0].jobs[0].{at}"))
     );
 }

@@ -28,7 +28,7 @@ fn requests_are_pinned() {
         finished_ms: Some(8),
         artifact: Some(Archive { blob: BlobHash([1; 32]), bytes: 9 }),
     };
-    let errors = vec![FileError { place: "p".to_owned(), problem: "q".to_owned() }];
+    let errors = vec![FileError { location: "p".to_owned(), problem: "q".to_owned() }];
     let empty = Run { summary: summary(), errors: Vec::new(), jobs: Vec::new() };
     let list = ListRuns {
         repo: repo(),

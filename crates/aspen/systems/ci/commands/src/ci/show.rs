@@ -51,7 +51,10 @@ const ARTIFACT: Columns<RunJob> = columns!(|it| {
 });
 
 pub(super) fn errors_json(errors: &[FileError]) -> Value {
-    errors.iter().map(|error| json!({ "place": error.place, "problem": error.problem })).collect()
+    errors
+        .iter()
+        .map(|error| json!({ "location": error.location, "problem": error.problem }))
+        .collect()
 }
 
 fn took(started_ms: Option<u64>, finished_ms: Option<u64>) -> Option<u64> {

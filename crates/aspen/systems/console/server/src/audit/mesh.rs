@@ -61,7 +61,7 @@ impl MeshAudit {
     ) -> Result<watch::Receiver<AuditCache>, ApiError> {
         visit.person.require(&Needs::Admin("read the audit"))?;
         self.viewed.notify_one();
-        if let Ok(turn) = self.following.clone().try_lock_owned() {
+        if let Ok(guard) = self.following.clone().try_lock_owned() {
             let told = visit.ask(GetMembers { asker: None }).await?;
             let names =
                 told.state.nodes.iter().map(|it| {
@@ -72,7 +72,7 @@ impl MeshAudit {
             let names = Names(names.collect());
             visit.site.pool.spawn(async move {
                 audit.follow_while_viewed(&site, &names).await;
-                drop(turn);
+                drop(guard);
             });
         }
         let mut copied = self.copied.subscribe();

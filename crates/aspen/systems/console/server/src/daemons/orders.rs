@@ -17,12 +17,12 @@ fn under(title: String, name: &str) -> Page {
 
 pub(super) async fn nodes(visit: Visit) -> PageResult {
     let name = name_of(&visit.query)?;
-    let place = daemons(&visit, &name)?.why(&name).await.map_err(failed)?;
+    let location = daemons(&visit, &name)?.why(&name).await.map_err(failed)?;
     let members = Members::of(&visit).await?;
-    let rows = html! { @for it in &place.nodes { tr {
+    let rows = html! { @for it in &location.nodes { tr {
         td { b { (members.names([it.node])) } }
         td {
-            @if place.host == Some(it.node) { span.badge.good { "runs here" } }
+            @if location.host == Some(it.node) { span.badge.good { "runs here" } }
             @else if !it.has_answered { span.bad { "does not answer" } }
             @else if it.is_closed { span.warn { "out of service" } }
             @else if !it.is_able { span.warn { "lacks the program or the requirement" } }
@@ -33,7 +33,7 @@ pub(super) async fn nodes(visit: Visit) -> PageResult {
         @if it.has_answered { td.number { (it.daemons) } td.number { (it.cpu_percent.round()) " %" } } @else { td colspan="2" {} }
     } } };
     under(format!("Move {name}"), &name).command(["daemon", "why", &name]).show(html! {
-        p.soft { "The best node comes first. Outlook: " (members.rename(&place.outlook)) "." }
+        p.soft { "The best node comes first. Outlook: " (members.rename(&location.outlook)) "." }
         (table(&["Node", "Choice", "Zone", " Other daemons", " CPU"], rows))
     })
 }

@@ -85,7 +85,7 @@ pub(super) async fn receive(
     Extension(client): Extension<Client>,
     body: Body,
 ) -> PageResult {
-    let blobs = blobs(&visit, Rights::Write)?.with_room().await;
+    let blobs = blobs(&visit, Rights::Write)?.with_free_space().await;
     let name: String = visit
         .query
         .optional("name")?

@@ -15,9 +15,9 @@ const STAR: &str = "M0-8 2.2-2.9 7.6-2.5 3.5 1.2 4.7 6.5 0 3.7-4.7 6.5-3.5 1.2-7
 
 type Placed<'m> = (&'m ChartedMember<'m>, (f64, f64));
 
-fn place(at: usize, count: usize) -> (f64, f64) {
-    let turn = at as f64 - if count.is_multiple_of(2) { 0.5 } else { 0.0 };
-    let (x, y) = (TAU * turn / count as f64).sin_cos();
+fn position(at: usize, count: usize) -> (f64, f64) {
+    let step = at as f64 - if count.is_multiple_of(2) { 0.5 } else { 0.0 };
+    let (x, y) = (TAU * step / count as f64).sin_cos();
     let (height, shift) = match count {
         1 => (0.0, -10.0),
         3 => (88.0, 22.0),
@@ -37,16 +37,16 @@ fn short(name: &str, most: usize) -> String {
     }
 }
 
-/// The line between two members and its label, which is at `share` of the way.
-fn edge((one, from): &Placed<'_>, (other, to): &Placed<'_>, share: f64) -> (Markup, Markup) {
+/// The line between two members and its label, which is at `fraction` of the way.
+fn edge((one, from): &Placed<'_>, (other, to): &Placed<'_>, fraction: f64) -> (Markup, Markup) {
     let times = [(one.report, other.report), (other.report, one.report)].into_iter().filter_map(
         |(own, peer)| {
             own.round_trips.iter().find(|trip| trip.to == peer.member).map(|trip| trip.time_us)
         },
     );
     let time = times.min().filter(|_| one.status.is_up && other.status.is_up);
-    let x = from.0 + (to.0 - from.0) * share;
-    let y = from.1 + (to.1 - from.1) * share;
+    let x = from.0 + (to.0 - from.0) * fraction;
+    let y = from.1 + (to.1 - from.1) * fraction;
     let label = html! { @if let Some(us) = time { g.trip transform=(format!("translate({x:.0} {y:.0})")) {
         rect x="-28" y="-9" width="56" height="18" rx="9" {}
         text y="4" { (milliseconds(us as f64 / 1e3)) }
@@ -76,14 +76,15 @@ fn node((ChartedMember { status, report, colour }, (x, y)): &Placed<'_>) -> Mark
 pub(super) fn map(members: &[ChartedMember<'_>], all: usize) -> Markup {
     let count = members.len();
     let placed: Vec<Placed<'_>> =
-        members.iter().enumerate().map(|(at, it)| (it, place(at, count))).collect();
+        members.iter().enumerate().map(|(at, it)| (it, position(at, count))).collect();
     let hub = members.iter().position(|it| it.status.role == "leader").unwrap_or(0);
     let pairs = (0..count).flat_map(|one| (0..one).map(move |other| (one, other)));
     let pairs = pairs.filter(|(one, other)| count <= FULLY_LINKED || *one == hub || *other == hub);
     // The diagonals of a square cross in their middles.
-    let share = |apart| if (count, apart) == (4, 2) { 0.3 } else { 0.5 };
-    let edges: Vec<_> =
-        pairs.map(|(one, other)| edge(&placed[one], &placed[other], share(one - other))).collect();
+    let fraction = |apart| if (count, apart) == (4, 2) { 0.3 } else { 0.5 };
+    let edges: Vec<_> = pairs
+        .map(|(one, other)| edge(&placed[one], &placed[other], fraction(one - other)))
+        .collect();
     let zones = placed.chunk_by(|one, other| one.0.report.zone == other.0.report.zone);
     html! { figure.box.map {
         svg viewBox="0 0 460 264" role="group" aria-label="Members, zones and round trips" {

@@ -61,7 +61,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 
 impl Dequeue {
     /// How long to wait for an item.
-    fn patience(&self) -> WaitOptions {
+    fn wait_options(&self) -> WaitOptions {
         match self.wait {
             Some(Duration::MAX) => WaitOptions { wait: None },
             None if !self.forever => WaitOptions { wait: Some(Duration::ZERO) },
@@ -104,7 +104,7 @@ impl Dequeue {
         // The end of the request takes this consumer off the queue's list. Items that have come are not lost.
         tokio::select! {
             biased;
-            taken = self.patience().repeat(|items: &Vec<_>| !items.is_empty(), ask) => taken.map(Ok),
+            taken = self.wait_options().repeat(|items: &Vec<_>| !items.is_empty(), ask) => taken.map(Ok),
             code = signals.next_code() => Ok(Err(code)),
         }
     }

@@ -68,7 +68,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             }
             Payer::OfData(team) => {
                 let until_ms = self.executor.member.log_time().plus_ms(REFUSE_MS);
-                self.full_share = Some(QuotaExceeded { team, until_ms, error });
+                self.full_quota = Some(QuotaExceeded { team, until_ms, error });
                 self.refuse_over_quota();
             }
         }
@@ -76,13 +76,13 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
 
     /// Fails the operations that add data of a team which was just refused.
     pub(super) fn refuse_over_quota(&mut self) {
-        let Some(full) = self.full_share.take() else { return };
+        let Some(full) = self.full_quota.take() else { return };
         if self.executor.member.log_time() < full.until_ms {
             let is_refused = |asked: &PendingOperation<M>| {
                 asked.team == full.team && M::adds_data(&asked.operation)
             };
             self.fail_if(&full.error, is_refused);
-            self.full_share = Some(full);
+            self.full_quota = Some(full);
         }
     }
 

@@ -115,7 +115,7 @@ impl Queue {
     }
 
     /// Whether the changes of one operation have space for `rows` more.
-    pub(super) fn has_room(&self, rows: usize) -> bool {
+    pub(super) fn has_capacity(&self, rows: usize) -> bool {
         let freed: usize = self.changes.iter().map(|row| row.freed_bytes).sum();
         self.changes.len() + rows <= MAX_ROWS && freed < MAX_FREED
     }
@@ -123,7 +123,7 @@ impl Queue {
     /// Deletes rows of at most `count` items that are gone.
     pub(super) fn clean(&mut self, count: usize) -> u64 {
         for cleaned in 0..count as u64 {
-            if !self.has_room(2) {
+            if !self.has_capacity(2) {
                 return cleaned;
             }
             let Some((id, payload_bytes)) = self.unclean.pop_front() else { return cleaned };
@@ -310,7 +310,7 @@ impl Queue {
 
     pub(super) fn move_dead(&mut self, is_removal: bool, now_ms: LogTime) -> QueueReply {
         let mut count = 0;
-        while self.has_room(2)
+        while self.has_capacity(2)
             && let Some(id) = self.items.dead().first().copied()
         {
             if is_removal {

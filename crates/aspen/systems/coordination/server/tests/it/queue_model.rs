@@ -67,7 +67,7 @@ enum ItemStage {
 
 #[derive(Clone, Debug)]
 struct Known {
-    place: ItemStage,
+    stage: ItemStage,
     group: u8,
     attempts: u32,
     enqueued: u64,
@@ -85,7 +85,7 @@ struct Model {
 impl Known {
     fn give_back(&mut self, now: u64) {
         let is_dead = self.expires <= now || self.attempts >= MAX_ATTEMPTS;
-        self.place = if is_dead { ItemStage::Dead } else { ItemStage::Ready };
+        self.stage = if is_dead { ItemStage::Dead } else { ItemStage::Ready };
     }
 }
 
@@ -94,14 +94,14 @@ impl Model {
         self.now += ms;
         let now = self.now;
         for item in self.items.values_mut() {
-            match item.place {
+            match item.stage {
                 ItemStage::InFlight(_, deadline) if deadline <= now => item.give_back(deadline),
-                ItemStage::Delayed(until) if until <= now => item.place = ItemStage::Ready,
+                ItemStage::Delayed(until) if until <= now => item.stage = ItemStage::Ready,
                 _ => {}
             }
         }
         let is_in_queue =
-            |item: &Known| matches!(item.place, ItemStage::Ready | ItemStage::Delayed(_));
+            |item: &Known| matches!(item.stage, ItemStage::Ready | ItemStage::Delayed(_));
         self.items.retain(|_, item| !is_in_queue(item) || item.expires > now);
     }
 
@@ -109,19 +109,19 @@ impl Model {
     fn next(&self) -> Option<u64> {
         let is_next = |id: u64, item: &Known| {
             let mut group = self.items.iter().filter(|(_, other)| {
-                item.group != 0 && other.group == item.group && other.place != ItemStage::Dead
+                item.group != 0 && other.group == item.group && other.stage != ItemStage::Dead
             });
             let stands_back = group.any(|(other, known)| {
-                *other < id || matches!(known.place, ItemStage::InFlight(..))
+                *other < id || matches!(known.stage, ItemStage::InFlight(..))
             });
-            item.place == ItemStage::Ready && !stands_back
+            item.stage == ItemStage::Ready && !stands_back
         };
         self.items.iter().find(|(id, item)| is_next(**id, item)).map(|(id, _)| *id)
     }
 
     fn held(&mut self, taken: &Delivered) -> Option<&mut Known> {
         let item = self.items.get_mut(&taken.item.item_id)?;
-        matches!(&item.place, ItemStage::InFlight(receipt, _) if *receipt == taken.receipt)
+        matches!(&item.stage, ItemStage::InFlight(receipt, _) if *receipt == taken.receipt)
             .then_some(item)
     }
 
@@ -131,7 +131,7 @@ impl Model {
             let id = taken.item.item_id;
             let deadline = self.now + VISIBILITY_MS;
             let item = self.items.get_mut(&id).unwrap();
-            item.place = ItemStage::InFlight(taken.receipt.clone(), deadline);
+            item.stage = ItemStage::InFlight(taken.receipt.clone(), deadline);
             item.attempts += 1;
             assert_eq!(taken.item.info.attempts, item.attempts);
             assert_eq!(taken.item.payload, id.to_string());
@@ -141,10 +141,10 @@ impl Model {
 
     fn redrive(&mut self) -> u64 {
         let now = self.now;
-        let dead = self.items.values_mut().filter(|item| item.place == ItemStage::Dead);
+        let dead = self.items.values_mut().filter(|item| item.stage == ItemStage::Dead);
         dead.map(|item| {
             item.expires = item.expires.saturating_add(now - item.enqueued);
-            (item.place, item.attempts, item.enqueued) = (ItemStage::Ready, 0, now);
+            (item.stage, item.attempts, item.enqueued) = (ItemStage::Ready, 0, now);
         })
         .count() as u64
     }
@@ -179,7 +179,7 @@ impl Run {
                 let enqueue = QueueEnqueue { name: name("mail"), items: vec![item] };
                 assert_eq!(self.ask(enqueue).await.items[0].item_id, id);
                 self.model.enqueued += 1;
-                let place = if delay_s > 0 {
+                let stage = if delay_s > 0 {
                     ItemStage::Delayed(now + delay_s * 1_000)
                 } else {
                     ItemStage::Ready
@@ -187,7 +187,7 @@ impl Run {
                 let expires = ttl_ms.map_or(u64::MAX, |ttl_ms| now + ttl_ms);
                 self.model
                     .items
-                    .insert(id, Known { place, group, attempts: 0, enqueued: now, expires });
+                    .insert(id, Known { stage, group, attempts: 0, enqueued: now, expires });
             }
             Step::Dequeue { max } => {
                 let taken = self.ask(dequeue(max, 0)).await.items;
@@ -213,7 +213,7 @@ impl Run {
                 let item = self.model.held(&taken);
                 assert_eq!(is_success, item.is_some());
                 if let Some(item) = item {
-                    item.place = ItemStage::InFlight(taken.receipt.clone(), now + 9_000);
+                    item.stage = ItemStage::InFlight(taken.receipt.clone(), now + 9_000);
                 }
             }
             Step::Redrive => {
@@ -240,9 +240,9 @@ impl Run {
         item.attempts -= u32::from(verdict == Verdict::Release);
         item.give_back(now);
         if verdict == Verdict::Reject {
-            item.place = ItemStage::Dead;
-        } else if item.place == ItemStage::Ready && delay_ms > 0 {
-            item.place = ItemStage::Delayed(now + delay_ms);
+            item.stage = ItemStage::Dead;
+        } else if item.stage == ItemStage::Ready && delay_ms > 0 {
+            item.stage = ItemStage::Delayed(now + delay_ms);
         }
     }
 
@@ -252,22 +252,22 @@ impl Run {
         for part in [QueuePart::Live, QueuePart::Dead] {
             let peek = QueuePeek { name: name("mail"), part, after: 0, limit: 100 };
             for item in self.ask(peek).await.items {
-                let place = match item.info.state {
+                let stage = match item.info.state {
                     ItemState::Ready {} => 0,
                     ItemState::Delayed { until_ms } => until_ms.0,
                     ItemState::InFlight { deadline_ms, .. } => deadline_ms.0,
                     ItemState::Dead { .. } => 1,
                 };
-                assert_eq!(found.insert(item.item_id, (place, item.info.attempts)), None);
+                assert_eq!(found.insert(item.item_id, (stage, item.info.attempts)), None);
             }
         }
         let known = self.model.items.iter().map(|(id, item)| {
-            let place = match &item.place {
+            let stage = match &item.stage {
                 ItemStage::Ready => 0,
                 ItemStage::Delayed(at) | ItemStage::InFlight(_, at) => *at,
                 ItemStage::Dead => 1,
             };
-            (*id, (place, item.attempts))
+            (*id, (stage, item.attempts))
         });
         assert_eq!(found, known.collect());
         let status = self.ask(QueueStatus { name: name("mail") }).await;

@@ -62,10 +62,12 @@ async fn a_damaged_change_is_rejected_or_leaves_a_document_that_loads() {
     let next = doc.save_incremental();
     let body = Reader(&next[9..]).bytes().unwrap();
     let mut broken = Vec::new();
-    for (place, bit) in (32..body.len()).flat_map(|place| [1, 2, 4, 64].map(|bit| (place, bit))) {
-        let name = format!("{place}-{bit}");
+    for (position, bit) in
+        (32..body.len()).flat_map(|position| [1, 2, 4, 64].map(|bit| (position, bit)))
+    {
+        let name = format!("{position}-{bit}");
         let mut body = body.to_vec();
-        body[place] ^= bit;
+        body[position] ^= bit;
         node.import(&name, &base).await.unwrap();
         let _ = node.import(&name, &chunk(1, &body)).await;
         let saved = node.ask(ExportDocument { name: name.clone(), from: None }).await;

@@ -85,12 +85,12 @@ async fn waiting_imports_share_a_commit_and_a_bad_one_fails_alone() {
     node.create("a", "{}").await;
     let slot = node.library.slot("a").unwrap();
     let together = async |first: Vec<u8>, second: Vec<u8>| {
-        let place = slot.loaded.lock().await;
+        let cached = slot.loaded.lock().await;
         let release = async {
             while net_types::lock(&slot.merges).len() < 2 {
                 tokio::task::yield_now().await;
             }
-            drop(place);
+            drop(cached);
         };
         let (first, second, ()) =
             tokio::join!(node.import("a", &first), node.import("a", &second), release);

@@ -50,15 +50,16 @@ pub(super) async fn answer(
     request: RangeRequest,
     past: Option<(Revision, Revision)>,
 ) -> Result<Response<Body>, Status> {
-    let turn = timeout(ETCD_LONG_ANSWER_TIMEOUT, session.node.long_answers.clone().acquire_owned());
-    let turn = turn.await.ok().and_then(Result::ok).ok_or(Status::TOO_MANY_REQUESTS)?;
+    let permit =
+        timeout(ETCD_LONG_ANSWER_TIMEOUT, session.node.long_answers.clone().acquire_owned());
+    let permit = permit.await.ok().and_then(Result::ok).ok_or(Status::TOO_MANY_REQUESTS)?;
     let measured = Measured::read(&session, request, past).await?;
     Ok(stream(format, |answers| async move {
         let sent = tokio::select! {
             sent = measured.send(&session, format, &answers) => sent,
             status = session.node.stopping() => Err(End::Failed(status)),
         };
-        drop(turn);
+        drop(permit);
         if let Err(End::Failed(status)) = sent {
             answers.fail(status).await;
         }

@@ -226,7 +226,7 @@ async fn in_memory(
     }
     // Large answers share the memory. Requests that find too little memory release their memory and queue.
     drop(session.take_permits());
-    let _turn = session.node.turn.lock().await;
+    let _guard = session.node.range_lock.lock().await;
     let again = async {
         loop {
             match once().await {

@@ -128,10 +128,10 @@ impl Watcher {
             } else if up_to < self.next && up_to < goal.at {
                 tokio::time::sleep(LAG_PAUSE).await;
             }
-            let room = self.complete(&mut page).await;
+            let memory_permit = self.complete(&mut page).await;
             let answers = self.answers(page).await;
             // The client may take them when it likes.
-            drop(room);
+            drop(memory_permit);
             if !answers.is_empty()
                 && !send(&news, &mut slot, (serial, WatchMessage::Answers(answers))).await
             {
@@ -180,7 +180,7 @@ impl Watcher {
             return None;
         }
         let kib = u32::try_from(MAX_REPLACED_BYTES >> 10).unwrap_or(u32::MAX);
-        let room = self.session.node.memory.clone().acquire_many_owned(kib).await.ok();
+        let memory_permit = self.session.node.memory.clone().acquire_many_owned(kib).await.ok();
         for (change, before) in page.changes.iter().zip(&mut page.previous) {
             if is_missing(&(change, before)) {
                 let at = Some(Revision(change.revision.0 - 1));
@@ -190,7 +190,7 @@ impl Watcher {
                 *before = self.session.try_ask(&read).await.ok().and_then(|found| found.item);
             }
         }
-        room
+        memory_permit
     }
 
     /// The answers for a page; for one without events a notice, if the client wants notices.

@@ -170,7 +170,7 @@ async fn a_long_answer_has_the_keys_and_the_count_of_a_short_one() {
 }
 
 #[tokio::test]
-async fn a_range_that_is_larger_than_the_memory_of_the_door_is_read() {
+async fn a_range_that_is_larger_than_the_memory_of_the_listener_is_read() {
     use tokio::io::AsyncReadExt;
 
     let server = Server::start().await;

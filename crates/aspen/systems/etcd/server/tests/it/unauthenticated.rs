@@ -28,7 +28,7 @@ async fn all_of(mut tcp: TcpStream) -> String {
 }
 
 #[tokio::test]
-async fn a_stranger_is_refused_before_the_door_reads_its_message() {
+async fn an_outsider_is_refused_before_the_listener_reads_its_message() {
     let server = Server::with(TokenPolicy::Required).await;
     for call in ["kv/txn", "watch", "lease/keepalive", "lock/lock", "maintenance/status"] {
         let answer = all_of(begin(&server, call, 1 << 20, "{").await).await;
@@ -37,7 +37,7 @@ async fn a_stranger_is_refused_before_the_door_reads_its_message() {
 }
 
 #[tokio::test]
-async fn a_stranger_sends_no_more_than_a_token() {
+async fn an_outsider_sends_no_more_than_a_token() {
     let server = Server::with(TokenPolicy::Required).await;
     let long = format!("{{\"password\":\"{}", "x".repeat(2 * MAX_ETCD_UNAUTHENTICATED_BYTES + 10));
     let answer = all_of(begin(&server, "auth/authenticate", 1 << 20, &long).await).await;
@@ -45,7 +45,7 @@ async fn a_stranger_sends_no_more_than_a_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unfinished_message_ends_and_so_does_the_connection_of_a_stranger() {
+async fn an_unfinished_message_ends_and_so_does_the_connection_of_an_outsider() {
     for tokens in [TokenPolicy::Required, TokenPolicy::Ignored] {
         let server = Server::with(tokens).await;
         let mut tcp = begin(&server, "auth/authenticate", 1 << 10, "{").await;

@@ -18,7 +18,7 @@ use crate::tests::{invitation, item, key, store};
 async fn a_hostile_follower_reads_nothing_outside_its_share() {
     let site = aspen_part::testing::site(store(), tempfile::tempdir().unwrap()).await.unwrap();
     let source = Federation::new(&site);
-    let [follower, stranger] = [2, 3].map(|it| EntityKeypair::from_seed([it; 32]));
+    let [follower, outsider] = [2, 3].map(|it| EntityKeypair::from_seed([it; 32]));
     let _served = crate::serve::start(&source, &site.mesh).unwrap();
     let invitation =
         Invitation { key: source.identity().await.unwrap().keypair().entity_id(), ..invitation() };
@@ -92,9 +92,9 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
     ] {
         assert_eq!(refusal(&own, question.clone()).await, code, "{question:?}");
     }
-    assert_eq!(refusal(&link(&stranger, &stranger).await, hello("secret")).await, Unauthorized);
-    assert_eq!(refusal(&link(&stranger, &follower).await, list("k/a")).await, Forbidden);
+    assert_eq!(refusal(&link(&outsider, &outsider).await, hello("secret")).await, Unauthorized);
+    assert_eq!(refusal(&link(&outsider, &follower).await, list("k/a")).await, Forbidden);
     // A source that signs with another key than the invitation's is not believed.
-    own.invitation.key = stranger.entity_id();
+    own.invitation.key = outsider.entity_id();
     assert_eq!(refusal(&own, list("k/a")).await, Forbidden);
 }

@@ -83,7 +83,7 @@ fn an_approval_counts_for_one_head_and_one_other_person() {
 }
 
 #[test]
-fn a_new_approval_always_finds_room_and_replaces_that_of_an_older_token() {
+fn a_new_approval_always_finds_space_and_replaces_that_of_an_older_token() {
     let names: Vec<_> = (0..20).map(|number| format!("p{number}")).collect();
     let mut steps: Vec<_> = names.iter().map(|name| (name.as_str(), approval(0, 0))).collect();
     steps.extend([("p19", approval(0, 1)), ("p19", approval(0, 1))]);

@@ -81,7 +81,7 @@ fn records() -> Vec<String> {
     let steps = [
         Step::Comment {
             text: text(),
-            place: Some(FileLine { path: "p".to_owned(), line: 3, commit: None }),
+            anchor: Some(FileLine { path: "p".to_owned(), line: 3, commit: None }),
         },
         Step::Reopen {},
         Step::Approve { commit: commit.clone(), base: Some(base()) },

@@ -103,11 +103,11 @@ pub(crate) struct CommentArguments {
 }
 
 impl CommentArguments {
-    pub(crate) fn step(self, place: Option<FileLine>) -> Result<Step, Failure> {
+    pub(crate) fn step(self, anchor: Option<FileLine>) -> Result<Step, Failure> {
         let text = self.text.map(text_of).transpose()?;
         Ok(match self.edit.or(self.remove) {
             Some(comment) => Step::EditComment { comment, text },
-            None => Step::Comment { text: text.unwrap_or_default(), place },
+            None => Step::Comment { text: text.unwrap_or_default(), anchor },
         })
     }
 }
@@ -191,8 +191,8 @@ fn entry(
     let (name, deed, commit) = match action {
         Action::Comment { line: None, .. } => ("comment", "commented".to_owned(), None),
         Action::Comment { line: Some(line), .. } => {
-            let place = format!("{}:{}", line.path.escape_debug(), line.number);
-            ("comment", format!("commented on {place} of"), Some(line.commit))
+            let anchor = format!("{}:{}", line.path.escape_debug(), line.number);
+            ("comment", format!("commented on {anchor} of"), Some(line.commit))
         }
         Action::Revise { head, .. } => ("push", "pushed".to_owned(), Some(*head)),
         Action::Retarget { base, .. } => ("retarget", format!("changed the base to {base}"), None),

@@ -49,7 +49,7 @@ pub(super) async fn run(
     let SourceId { name: source, since } = source;
     let name = format!("cluster:{source}").parse::<Holder>().ok().filter(|_| !source.contains('/'));
     let name = name.ok_or_else(|| invalid("invalid name of a source"))?;
-    let _turn = forge.program.push_permit(name.as_str()).await?;
+    let _permit = forge.program.push_permit(name.as_str()).await?;
     let (header, pack) = Header::read(file).await?;
     let open = open_or_create(forge, &repo).await?;
     let push = Push {
@@ -181,7 +181,7 @@ impl Import {
             match self.commit(batch, &tips, &mut objects).await {
                 // The pack could not be stored, and is gone.
                 Err(error) if had_pack && objects.git().is_none() => return Err(error),
-                // The open patches of these branches need room in the transaction too.
+                // The open patches of these branches need space in the transaction too.
                 Err(error) if error.code == ErrorCode::TooLarge && batch.len() > 1 => {
                     count = batch.len() / 2;
                     continue;

@@ -56,7 +56,7 @@ pub(super) async fn upload(
 ) -> Reply {
     let (repo, person) = admit(&forge, &path, &headers, Role::Write).await?;
     let oid = &path.2;
-    let _turn = forge.program.push_permit(person.share()).await?;
+    let _permit = forge.program.push_permit(person.quota_name()).await?;
     let (data, hold) = forge.receive_blob(body, &person, checked_size, Some(oid)).await?;
     scope(person.team().map(TeamName::new), Box::pin(record(&forge, &repo, oid, data))).await?;
     hold.end().await;

@@ -226,7 +226,8 @@ impl<'e> Cache<'e> {
         // A small change can make the database grow a lot.
         let database = self.folder.join(DATABASE);
         let team = team_of(&row.repo.name);
-        let scratch = Scratch::new(database.with_file_name(""), &forge.site.room, Some(&team));
+        let scratch =
+            Scratch::new(database.with_file_name(""), &forge.site.disk_quotas, Some(&team));
         let tried = tokio::select! {
             tried = self.check(channel, change, known.unwrap_or(sent)) => tried,
             full = scratch.overflow() => Err(full),

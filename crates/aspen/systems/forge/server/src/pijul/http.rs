@@ -178,9 +178,9 @@ async fn answer(channel: Channel, person: &Person, query: &Query) -> ApiResult<R
             "only clone, pull and push are supported",
         ));
     };
-    let turn = channel.forge.program.fetch_permit(person.share()).await?;
+    let permit = channel.forge.program.fetch_permit(person.quota_name()).await?;
     let answer = to_the_end(async move {
-        let _turn = turn;
+        let _permit = permit;
         channel.ask(verb, &arguments).await
     });
     Ok(answer.await?.unwrap_or(if_missing.into()).into_response())
@@ -218,10 +218,10 @@ async fn push(
     let channel = channel(forge.clone(), repo, &path.2, &query).await?;
     let change = query.get("apply").ok_or_else(|| invalid("only changes can be pushed"))?;
     let change: PijulHash = parse(change)?;
-    let turn = forge.program.push_permit(person.share()).await?;
+    let permit = forge.program.push_permit(person.quota_name()).await?;
     let (data, hold) = forge.receive_blob(body, &person, checked_size, None).await?;
     let decided = to_the_end(async move {
-        let _turn = turn;
+        let _permit = permit;
         let team = person.team().map(TeamName::new);
         let applied = scope(team, Box::pin(channel.apply(&change, data, person.holder()?))).await;
         // After a timeout the row may still be written, so the blob stays until its hold expires.

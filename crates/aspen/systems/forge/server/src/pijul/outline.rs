@@ -93,8 +93,8 @@ impl Parser<'_> {
             let Outline { tree, lines, references, dependencies, creators } = &self.outline;
             let items =
                 tree.len() + lines.len() + references.len() + dependencies.len() + creators.len();
-            let has_room = items < MAX_PIJUL_OUTLINE_ITEMS;
-            ensure(has_room, "it has too many edits; record several smaller ones")?;
+            let has_capacity = items < MAX_PIJUL_OUTLINE_ITEMS;
+            ensure(has_capacity, "it has too many edits; record several smaller ones")?;
             item(self)
         })
     }

@@ -46,35 +46,50 @@ pub(super) struct Section<'f> {
 pub(super) fn sections(file: &File, deadline: Instant) -> io::Result<[Section<'_>; 3]> {
     let field = |index: u64| number_at(file, 8 * index, 8);
     ensure(field(0)? == 6, "it has another format than version 6")?;
-    let places = [HEADER_BYTES, field(2)?, field(4)?, field(6)?];
+    let offsets = [HEADER_BYTES, field(2)?, field(4)?, field(6)?];
     ensure(
-        places.is_sorted() && places[3] == file.metadata()?.len(),
+        offsets.is_sorted() && offsets[3] == file.metadata()?.len(),
         "its size differs from its header; after a partial clone, run \"pijul pull --complete\"",
     )?;
     let section = |index: usize| {
-        Section::new(file, places[index]..places[index + 1], field(2 * index as u64 + 1)?, deadline)
+        Section::new(
+            file,
+            offsets[index]..offsets[index + 1],
+            field(2 * index as u64 + 1)?,
+            deadline,
+        )
     };
     Ok([section(0)?, section(1)?, section(2)?])
 }
 
 impl<'f> Section<'f> {
-    fn new(file: &'f File, place: Range<u64>, bytes: u64, deadline: Instant) -> io::Result<Self> {
+    fn new(
+        file: &'f File,
+        byte_range: Range<u64>,
+        bytes: u64,
+        deadline: Instant,
+    ) -> io::Result<Self> {
         ensure(bytes <= MAX_PIJUL_SECTION_BYTES, "it is too large; record several smaller ones")?;
         let frames = 0..0;
         let entries = 0..0;
         let frame = Cursor::default();
         let empty = Self { file, frames, entries, entry_bytes: 0, bytes, frame, deadline };
-        if place.is_empty() {
+        if byte_range.is_empty() {
             return Ok(empty);
         }
-        let footer = place.end - 9;
+        let footer = byte_range.end - 9;
         let entry_bytes = if number_at(file, footer + 4, 1)? & HAS_CHECKSUMS == 0 { 8 } else { 12 };
         let table = footer.saturating_sub(number_at(file, footer, 4)? * entry_bytes + 8);
-        let is_valid = table >= place.start
+        let is_valid = table >= byte_range.start
             && number_at(file, table, 4)? == TABLE_MAGIC
             && number_at(file, footer + 5, 4)? == FOOTER_MAGIC;
         ensure(is_valid, "a seek table is damaged")?;
-        Ok(Self { frames: place.start..table, entries: table + 8..footer, entry_bytes, ..empty })
+        Ok(Self {
+            frames: byte_range.start..table,
+            entries: table + 8..footer,
+            entry_bytes,
+            ..empty
+        })
     }
 
     fn next_frame(&mut self) -> io::Result<Vec<u8>> {

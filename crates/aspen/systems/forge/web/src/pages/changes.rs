@@ -122,8 +122,8 @@ impl Changes {
             @if !unshown.is_empty() {
                 p.box.notice {
                     b { "Warning:" } " this page does not show all changes of "
-                    @for (place, (index, path)) in unshown.iter().enumerate() {
-                        @if place > 0 { ", " }
+                    @for (position, (index, path)) in unshown.iter().enumerate() {
+                        @if position > 0 { ", " }
                         a href={ "#F" (index) } { (visible(path)) }
                     }
                     "."

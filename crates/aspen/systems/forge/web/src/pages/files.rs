@@ -18,14 +18,16 @@ use crate::visit::Visit;
 
 pub(crate) async fn show(mut visit: Visit, words: &[&str]) -> ApiResult<Response> {
     let open = visit.open().await?;
-    let Some(place) = read::place(&open, words).await? else { return visit.render(empty).await };
-    let entry = read::entry(&open.git, &place).await?;
+    let Some(location) = read::location(&open, words).await? else {
+        return visit.render(empty).await;
+    };
+    let entry = read::entry(&open.git, &location).await?;
     let content = match entry.kind {
-        Kind::Folder => return folder(visit, &open.git, place, &entry).await,
+        Kind::Folder => return folder(visit, &open.git, location, &entry).await,
         Kind::Submodule => Start::default(),
         Kind::File | Kind::Symlink => read::blob(&open.git, entry.id, MAX_SHOWN_FILE_BYTES).await?,
     };
-    visit.render(move |visit| file(visit, &place, &entry, &content)).await
+    visit.render(move |visit| file(visit, &location, &entry, &content)).await
 }
 
 /// The page of a repository whose default branch does not exist.
@@ -51,24 +53,24 @@ pub(crate) fn empty(visit: &Visit) -> Page {
 }
 
 /// The revision, and a link to each folder of the path.
-pub(crate) fn location(visit: &Visit, place: &Location, actions: Markup) -> Markup {
-    let link = |end: usize| visit.links.at("tree", &place.revision, &place.path[..end]);
-    let names = place.path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
+pub(crate) fn breadcrumbs(visit: &Visit, location: &Location, actions: Markup) -> Markup {
+    let link = |end: usize| visit.links.at("tree", &location.revision, &location.path[..end]);
+    let names = location.path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
     let ends = names.scan(0, |start, name| {
         *start += name.len() + 1;
         Some((name, *start - 1))
     });
     html! {
         div.bar {
-            a.button.revision href=(visit.links.page("branches")) title="Branches and tags" { (place.label()) }
+            a.button.revision href=(visit.links.page("branches")) title="Branches and tags" { (location.label()) }
             nav.path aria-label="Path" {
-                @if !place.path.is_empty() {
+                @if !location.path.is_empty() {
                     a href=(link(0)) { (visible(read::file_name(visit.repo.name.as_str().as_bytes()))) }
                 }
                 @for (name, end) in ends {
                     i { "/" }
                     // The links of a very deep path would take megabytes.
-                    @if end < 512 && end < place.path.len() { a href=(link(end)) { (visible(name)) } }
+                    @if end < 512 && end < location.path.len() { a href=(link(end)) { (visible(name)) } }
                     @else { b { (visible(name)) } }
                 }
             }
@@ -77,12 +79,12 @@ pub(crate) fn location(visit: &Visit, place: &Location, actions: Markup) -> Mark
     }
 }
 
-fn history_button(visit: &Visit, place: &Location) -> Markup {
-    html! { a.button href=(visit.links.at("history", &place.revision, &place.path)) { "History" } }
+fn history_button(visit: &Visit, location: &Location) -> Markup {
+    html! { a.button href=(visit.links.at("history", &location.revision, &location.path)) { "History" } }
 }
 
 struct Folder {
-    place: Location,
+    location: Location,
     entries: Vec<Entry>,
     is_cut: bool,
     /// Only for the top folder: the newest commit of another path would need a search of the history.
@@ -90,10 +92,10 @@ struct Folder {
     readme: Option<(Vec<u8>, Start)>,
 }
 
-async fn folder(visit: Visit, git: &Git, place: Location, entry: &Entry) -> ApiResult<Response> {
+async fn folder(visit: Visit, git: &Git, location: Location, entry: &Entry) -> ApiResult<Response> {
     let newest = async {
-        if place.path.is_empty() {
-            Ok(read::log(git, Log::of(place.commit, 1)).await?.0.pop())
+        if location.path.is_empty() {
+            Ok(read::log(git, Log::of(location.commit, 1)).await?.0.pop())
         } else {
             Ok(None)
         }
@@ -112,29 +114,29 @@ async fn folder(visit: Visit, git: &Git, place: Location, entry: &Entry) -> ApiR
         }
         None => None,
     };
-    let mut folder = Folder { place, entries, is_cut, newest, readme };
+    let mut folder = Folder { location, entries, is_cut, newest, readme };
     let write = move |visit: &Visit| {
         folder.entries.sort_by_key(|entry| !matches!(entry.kind, Kind::Folder | Kind::Submodule));
-        visit.frame(Tab::Files, &visible(&folder.place.path), folder.html(visit))
+        visit.frame(Tab::Files, &visible(&folder.location.path), folder.html(visit))
     };
     visit.render(write).await
 }
 
 impl Folder {
     fn html(&self, visit: &Visit) -> Markup {
-        let place = &self.place;
+        let location = &self.location;
         let links = &visit.links;
         let skip = visit.query.skip();
         let description = &visit.repo.settings.description;
         let actions = html! {
-            @if place.path.is_empty() { code.clone { "git clone " (visit.clone_url()) } }
-            (history_button(visit, place))
+            @if location.path.is_empty() { code.clone { "git clone " (visit.clone_url()) } }
+            (history_button(visit, location))
         };
         let has_more = self.entries.len() > skip + FOLDER_ENTRIES_PER_PAGE;
-        let folder = links.at("tree", &place.revision, &place.path);
+        let folder = links.at("tree", &location.revision, &location.path);
         html! {
-            @if place.path.is_empty() && !description.is_empty() { p.about { (visible(description)) } }
-            (location(visit, place, actions))
+            @if location.path.is_empty() && !description.is_empty() { p.about { (visible(description)) } }
+            (breadcrumbs(visit, location, actions))
             div.box {
                 @if let Some(commit) = &self.newest {
                     div.head {
@@ -157,10 +159,10 @@ impl Folder {
             @if let Some((name, content)) = self.readme.as_ref().filter(|own| !read::is_binary(&own.1.bytes)) {
                 @let text = String::from_utf8_lossy(&content.bytes);
                 article.box {
-                    @let link = links.at("tree", &place.revision, &place.child(name));
+                    @let link = links.at("tree", &location.revision, &location.child(name));
                     div.head { a href=(link) { b { (visible(name)) } } }
                     @if Language::of(name, "") == Some(Language::MARKDOWN) {
-                        (Markdown::new(links, &place.revision, &place.path, Style::Document).render(&text))
+                        (Markdown::new(links, &location.revision, &location.path, Style::Document).render(&text))
                     } @else {
                         pre.plain { (visible_lines(&text)) }
                     }
@@ -182,13 +184,13 @@ fn row(folder: &str, entry: &Entry) -> Markup {
     html! { li class=(class) { a href=(link) { (visible(&entry.name)) } small { (note) } } }
 }
 
-fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Page {
+fn file(visit: &Visit, location: &Location, entry: &Entry, content: &Start) -> Page {
     let links = &visit.links;
     let text = String::from_utf8_lossy(&content.bytes);
-    let raw = links.at("raw", &place.revision, &place.path);
+    let raw = links.at("raw", &location.revision, &location.path);
     let is_text = entry.kind == Kind::File && !read::is_binary(&content.bytes);
-    let is_markdown = is_text && Language::of(&place.path, "") == Some(Language::MARKDOWN);
-    let is_image = entry.kind == Kind::File && image_type(&place.path).is_some();
+    let is_markdown = is_text && Language::of(&location.path, "") == Some(Language::MARKDOWN);
+    let is_image = entry.kind == Kind::File && image_type(&location.path).is_some();
     let has_preview = is_image || is_markdown && content.bytes.len() <= MAX_MARKDOWN_BYTES;
     let shows_source = is_text && (!has_preview || visit.query.bytes("source").is_some());
     let body = html! {
@@ -199,17 +201,17 @@ fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Page
         } @else if entry.bytes == 0 {
             p.empty { "This file is empty." }
         } @else if shows_source {
-            (source(&place.path, &text, content.is_cut, &raw))
+            (source(&location.path, &text, content.is_cut, &raw))
         } @else if is_image {
-            p.empty { img src=(raw) alt=(visible(&place.path)); }
+            p.empty { img src=(raw) alt=(visible(&location.path)); }
         } @else if is_text {
-            (Markdown::new(links, &place.revision, read::parent(&place.path), Style::Document).render(&text))
+            (Markdown::new(links, &location.revision, read::parent(&location.path), Style::Document).render(&text))
         } @else {
             p.empty { "This file is not text. " a href=(raw) { "Download it" } "." }
         }
     };
     let main = html! {
-        (location(visit, place, history_button(visit, place)))
+        (breadcrumbs(visit, location, history_button(visit, location)))
         div.box {
             @if entry.kind != Kind::Submodule {
                 div.head {
@@ -220,14 +222,14 @@ fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Page
                     @if is_text && has_preview {
                         @if shows_source { a href="?" { "Preview" } } @else { a href="?source=1" { "Source" } }
                     }
-                    a href=(links.at("tree", &place.commit.to_string(), &place.path)) { "Permalink" }
+                    a href=(links.at("tree", &location.commit.to_string(), &location.path)) { "Permalink" }
                     a href=(raw) { "Raw" }
                 }
             }
             (body)
         }
     };
-    visit.frame(Tab::Files, &visible(&place.path), main)
+    visit.frame(Tab::Files, &visible(&location.path), main)
 }
 
 /// Code with a number and an anchor for each line.

@@ -6,7 +6,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::changes::{Changes, failure};
-use super::files::{empty, location};
+use super::files::{breadcrumbs, empty};
 use crate::layout::{Tab, notice, skip_pager};
 use crate::limits::ROWS_PER_PAGE;
 use crate::read::{self, Commit, Details, Log};
@@ -15,20 +15,22 @@ use crate::visit::{Visit, not_found};
 
 pub(crate) async fn list(mut visit: Visit, words: &[&str]) -> ApiResult<Response> {
     let open = visit.open().await?;
-    let Some(place) = read::place(&open, words).await? else { return visit.render(empty).await };
+    let Some(location) = read::location(&open, words).await? else {
+        return visit.render(empty).await;
+    };
     let skip = visit.query.skip();
-    let log = Log { path: &place.path, skip, ..Log::of(place.commit, ROWS_PER_PAGE) };
+    let log = Log { path: &location.path, skip, ..Log::of(location.commit, ROWS_PER_PAGE) };
     let (commits, has_more) = read::log(&open.git, log).await?;
     let write = move |visit: &Visit| {
         // Further pages name the commit, so that a push does not shift them.
-        let pages = visit.links.at("history", &place.commit.to_string(), &place.path) + "?";
-        let files = visit.links.at("tree", &place.revision, &place.path);
+        let pages = visit.links.at("history", &location.commit.to_string(), &location.path) + "?";
+        let files = visit.links.at("tree", &location.revision, &location.path);
         let main = html! {
-            (location(visit, &place, html! { a.button href=(files) { "Browse" } }))
+            (breadcrumbs(visit, &location, html! { a.button href=(files) { "Browse" } }))
             @if commits.is_empty() { p.box.empty { "No commits." } } @else { (rows(visit, &commits)) }
             (skip_pager(&pages, skip, ROWS_PER_PAGE, has_more))
         };
-        visit.frame(Tab::History, &format!("History of {}", place.label()), main)
+        visit.frame(Tab::History, &format!("History of {}", location.label()), main)
     };
     visit.render(write).await
 }
@@ -60,8 +62,9 @@ pub(crate) fn id(visit: &Visit, id: Oid) -> Markup {
 
 pub(crate) async fn commit(mut visit: Visit, word: &str) -> ApiResult<Response> {
     let open = visit.open().await?;
-    let place = read::place(&open, &[word]).await?.filter(|place| place.path.is_empty());
-    let id = place.ok_or_else(|| not_found("there is no such commit"))?.commit;
+    let location =
+        read::location(&open, &[word]).await?.filter(|location| location.path.is_empty());
+    let id = location.ok_or_else(|| not_found("there is no such commit"))?.commit;
     let details = read::details(&open.git, id).await?;
     let changes = Changes::read(&visit, &open.git, details.parents.first().copied(), id).await;
     let write = move |visit: &Visit| {

@@ -45,7 +45,7 @@ struct Reader {
     pages: Arc<Pages>,
     request: ReadRunLog,
     bytes: usize,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Reader {
@@ -53,7 +53,12 @@ impl Reader {
         let repo = visit.repo.name.clone();
         let job = job.name.clone();
         let request = ReadRunLog { repo, number, job, from: 0, wait_ms };
-        Ok(Self { pages: visit.pages.clone(), request, bytes: 0, _turn: visit.pages.log_turn()? })
+        Ok(Self {
+            pages: visit.pages.clone(),
+            request,
+            bytes: 0,
+            _permit: visit.pages.log_permit()?,
+        })
     }
 
     /// The next piece, and whether bytes before it were dropped.
@@ -158,11 +163,11 @@ pub(crate) async fn artifact(visit: Visit, number: u64, word: &str) -> ApiResult
     let archive = job.artifact.ok_or_else(|| not_found("this job has no artifact"))?;
     let name = format!("{}-{number}.tar", job.name);
     let request = ReadArtifact { repo: visit.repo.name.clone(), number, job: job.name, from: 0 };
-    let first = (visit.forge().clone(), request, visit.pages.artifact_turn()?);
-    let pieces = stream::try_unfold(first, |(forge, mut request, turn)| async move {
+    let first = (visit.forge().clone(), request, visit.pages.artifact_permit()?);
+    let pieces = stream::try_unfold(first, |(forge, mut request, permit)| async move {
         let bytes = forge.site.others.ask(&request).await?.bytes;
         request.from += bytes.len() as u64;
-        ApiResult::Ok((!bytes.is_empty()).then_some((bytes, (forge, request, turn))))
+        ApiResult::Ok((!bytes.is_empty()).then_some((bytes, (forge, request, permit))))
     });
     let response = raw::respond(name.as_bytes(), BYTES, Body::from_stream(pieces));
     Ok(([(header::CONTENT_LENGTH, archive.bytes)], response).into_response())

@@ -44,21 +44,21 @@ pub(crate) fn respond(path: &[u8], kind: &'static str, body: Body) -> Response {
 pub(crate) async fn file(mut visit: Visit, words: &[&str]) -> ApiResult<Response> {
     let open = visit.open().await?;
     let no_file = || not_found("only files can be downloaded");
-    let place = read::place(&open, words).await?.ok_or_else(no_file)?;
-    let entry = read::entry(&open.git, &place).await?;
+    let location = read::location(&open, words).await?.ok_or_else(no_file)?;
+    let entry = read::entry(&open.git, &location).await?;
     if matches!(entry.kind, Kind::Folder | Kind::Submodule) {
         return Err(no_file());
     }
     let start = read::blob(&open.git, entry.id, MAX_SHOWN_FILE_BYTES).await?;
     let other = if read::is_binary(&start.bytes) { BYTES } else { TEXT };
-    let kind = image_type(&place.path).unwrap_or(other);
+    let kind = image_type(&location.path).unwrap_or(other);
     if !start.is_cut {
-        return Ok(respond(&place.path, kind, start.bytes.into()));
+        return Ok(respond(&location.path, kind, start.bytes.into()));
     }
     // The download may wait for its permit among the node's fetches. Other pages need not wait for it.
     drop((visit, start));
     let stream =
         open.git.call(["cat-file", "blob", &entry.id.to_string()]).stream("raw files").await?;
-    let response = respond(&place.path, kind, Body::from_stream(stream));
+    let response = respond(&location.path, kind, Body::from_stream(stream));
     Ok(([(header::CONTENT_LENGTH, entry.bytes)], response).into_response())
 }

@@ -249,8 +249,8 @@ impl<'a> Conversation<'a> {
                 && Some(line.commit) == head
                 && !text.is_empty()
             {
-                let place = (line.path.clone().into_bytes(), line.number);
-                threads.entry(place).or_default().push((index, entry, text.as_str()));
+                let anchor = (line.path.clone().into_bytes(), line.number);
+                threads.entry(anchor).or_default().push((index, entry, text.as_str()));
             }
         }
         let markdown = Markdown::new(&visit.links, revision, b"", Style::Comment);
@@ -258,9 +258,9 @@ impl<'a> Conversation<'a> {
     }
 
     fn thread(&mut self, path: &[u8], line: u32) -> Option<Markup> {
-        let place = (path.to_vec(), line);
-        let thread = self.threads.remove(&place).unwrap_or_default();
-        let reply = self.reply.take_if(|reply| reply.0 == place);
+        let anchor = (path.to_vec(), line);
+        let thread = self.threads.remove(&anchor).unwrap_or_default();
+        let reply = self.reply.take_if(|reply| reply.0 == anchor);
         self.in_diff.extend(thread.iter().map(|(index, ..)| index));
         (!thread.is_empty() || reply.is_some()).then(|| html! {
             @for (index, entry, text) in thread { (self.comment(index, entry, text, None)) }

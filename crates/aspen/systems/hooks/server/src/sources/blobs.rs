@@ -50,7 +50,7 @@ async fn list(site: &Site, pattern: &Pattern) -> ApiResult<Listing> {
     Ok(Listing { blobs: blobs.collect(), is_complete: silent.is_empty() })
 }
 
-fn place(hashes: Vec<BlobHash>) -> ApiResult<SourcePosition> {
+fn to_position(hashes: Vec<BlobHash>) -> ApiResult<SourcePosition> {
     if hashes.len() > MAX_WATCHED_BLOBS {
         let text = format!(
             "a hook watches at most {MAX_WATCHED_BLOBS} blobs, and {} match; use a longer prefix",
@@ -62,7 +62,7 @@ fn place(hashes: Vec<BlobHash>) -> ApiResult<SourcePosition> {
 }
 
 pub(super) async fn end(site: &Site, names: &Pattern) -> ApiResult<SourcePosition> {
-    place(list(site, names).await?.blobs.into_keys().collect())
+    to_position(list(site, names).await?.blobs.into_keys().collect())
 }
 
 pub(super) async fn follow(mut feed: Feed, names: &Pattern) -> ApiResult<Infallible> {
@@ -80,7 +80,9 @@ pub(super) async fn follow(mut feed: Feed, names: &Pattern) -> ApiResult<Infalli
 }
 
 async fn report(feed: &mut Feed, Listing { blobs, is_complete }: Listing) -> ApiResult<()> {
-    let SourcePosition::Blobs { hashes: known } = &feed.cursor.place else { return Err(damaged()) };
+    let SourcePosition::Blobs { hashes: known } = &feed.cursor.position else {
+        return Err(damaged());
+    };
     let event = |kind: EventType, hash: &BlobHash, data| Event {
         kind,
         origin: Origin::Cluster,
@@ -103,9 +105,9 @@ async fn report(feed: &mut Feed, Listing { blobs, is_complete }: Listing) -> Api
     let is_unsure = hashes.len() > blobs.len();
     if !events.is_empty() {
         hashes.sort_unstable();
-        let place = place(hashes)?;
+        let position = to_position(hashes)?;
         feed.submit(events).await?;
-        feed.save(place).await?;
+        feed.save(position).await?;
     }
     let text = "a node does not answer; deleted blobs are reported once it returns or is removed";
     feed.health.set_problem(is_unsure.then(|| text.to_owned()));

@@ -100,7 +100,7 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
     range: KeyRange,
     find: impl Fn(&Change) -> F,
 ) -> ApiResult<Infallible> {
-    let SourcePosition::History { revision } = feed.cursor.place else { return Err(damaged()) };
+    let SourcePosition::History { revision } = feed.cursor.position else { return Err(damaged()) };
     let mut reached = revision.unwrap_or(feed.revision);
     let mut saved = reached;
     let mut may_wait = false;

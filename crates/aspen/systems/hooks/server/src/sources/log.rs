@@ -40,7 +40,7 @@ pub(super) async fn end(site: &Site, name: &str) -> ApiResult<SourcePosition> {
 
 pub(super) async fn follow(mut feed: Feed, name: &str) -> ApiResult<Infallible> {
     let log = logs(&feed.site).open(name).await.map_err(failed)?;
-    let SourcePosition::Log { id, next } = &feed.cursor.place else { return Err(damaged()) };
+    let SourcePosition::Log { id, next } = &feed.cursor.position else { return Err(damaged()) };
     let mut next = if id == log.id() { *next } else { 0 };
     let id = log.id().to_owned();
     let mut tail = log.tail(Position::Event(next));

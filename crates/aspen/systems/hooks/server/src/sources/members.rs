@@ -28,7 +28,7 @@ pub(super) async fn follow(mut feed: Feed) -> ApiResult<Infallible> {
     loop {
         let change = feed.site.member.members_change();
         let now = members(&feed.site).await?;
-        let SourcePosition::Members { members, leader } = &feed.cursor.place else {
+        let SourcePosition::Members { members, leader } = &feed.cursor.position else {
             return Err(damaged());
         };
         let event = |kind: EventType, node: &MemberId| Event {

@@ -49,7 +49,7 @@ fn completed(bytes: usize) -> Outcome {
 }
 
 #[tokio::test]
-async fn a_batch_above_the_share_arrives_once_through_a_change_of_leader() {
+async fn a_batch_above_the_quota_arrives_once_through_a_change_of_leader() {
     let node = Node::small().await;
     node.ask(job_hook("h", "kv:*", "work")).await;
     let keys = node.burst("a/", 150, &"x".repeat(4_000)).await;
@@ -88,7 +88,7 @@ async fn dead_letters_stay_and_stop_only_their_own_hook_which_health_reports() {
 }
 
 #[tokio::test]
-async fn a_large_event_gets_the_room_of_delivered_ones_and_a_larger_one_is_a_gap() {
+async fn a_large_event_gets_the_space_of_delivered_ones_and_a_larger_one_is_a_gap() {
     let node = Node::small().await;
     let _leader = node.lead();
     let script = "#".repeat(aspen_hooks::limits::MAX_HOOK_SCRIPT_BYTES).into();

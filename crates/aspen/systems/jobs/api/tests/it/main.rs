@@ -137,7 +137,7 @@ fn pin_workers(pins: &mut Pins) {
         file: "f".into(),
         policy,
         team,
-        keeps_place: true,
+        keeps_slot: true,
     }];
     pins.pin(
         &TakeJobs { worker: worker.clone(), round: 1, count: 2, wait_ms: 3 },

@@ -85,10 +85,10 @@ pub(super) struct Confinement {
     #[arg(long, help_heading = SANDBOX, value_name = "FOLDER", value_parser = parse_folder)]
     image: Option<PathBuf>,
     /// Memory of all its processes together. A folder in memory counts too, if there is a cgroup.
-    #[arg(long, help_heading = LIMITS, value_name = "SIZE", default_value = "4GiB", value_parser = parse_room)]
+    #[arg(long, help_heading = LIMITS, value_name = "SIZE", default_value = "4GiB", value_parser = parse_disk_size)]
     max_memory: u64,
     /// Size of its folder [default: 4GiB in memory, 50GiB on a disk]
-    #[arg(long, help_heading = LIMITS, value_name = "SIZE", value_parser = parse_room)]
+    #[arg(long, help_heading = LIMITS, value_name = "SIZE", value_parser = parse_disk_size)]
     max_disk: Option<u64>,
     /// Processes and threads at the same time.
     #[arg(long, help_heading = LIMITS, value_name = "COUNT", default_value_t = 2_048)]
@@ -114,7 +114,7 @@ fn parse_folder(text: &str) -> Result<PathBuf, String> {
 }
 
 /// A size in which a process can start. The kernel would take 0 for "no limit".
-fn parse_room(text: &str) -> Result<u64, String> {
+fn parse_disk_size(text: &str) -> Result<u64, String> {
     let bytes = parse_bytes(text)?;
     if bytes >= 4 << 20 { Ok(bytes) } else { Err("jobs need at least 4MiB".to_owned()) }
 }

@@ -143,8 +143,8 @@ impl Folder {
 pub(super) fn bytes_in(folder: &Path) -> u64 {
     let entries = WalkDir::new(folder).follow_root_links(false).into_iter().flatten();
     let files = entries.filter_map(|entry| entry.metadata().ok());
-    let share = |file: &fs::Metadata| if file.is_file() { file.nlink().max(1) } else { 1 };
-    files.map(|file| file.blocks() * 512 / share(&file)).sum()
+    let link_count = |file: &fs::Metadata| if file.is_file() { file.nlink().max(1) } else { 1 };
+    files.map(|file| file.blocks() * 512 / link_count(&file)).sum()
 }
 
 fn clear(folder: &Path) -> io::Result<()> {

@@ -126,11 +126,11 @@ impl SandboxSpec {
             None => system_paths().iter().map(|path| BindMount::of_system(path, path)).collect(),
         };
         let is_needed =
-            |file: &&Path| self.has_network && file.exists() && self.has_place_for(file);
+            |file: &&Path| self.has_network && file.exists() && self.has_mount_point_for(file);
         let resolver = RESOLVER.map(Path::new).into_iter().filter(is_needed);
         view.extend(resolver.map(|file| BindMount::new(Access::Read, file, file)));
         for Mount { path, is_writable } in &self.mounts {
-            if !self.has_place_for(path) {
+            if !self.has_mount_point_for(path) {
                 let text = format!("the image lacks {}, which the worker mounts", path.display());
                 return Err(io::Error::other(text));
             }
@@ -145,7 +145,7 @@ impl SandboxSpec {
 
     /// Whether something can be mounted at an absolute path. The image is read-only, so it must have the path,
     /// or nothing of it.
-    fn has_place_for(&self, path: &Path) -> bool {
+    fn has_mount_point_for(&self, path: &Path) -> bool {
         let (Some(image), Ok(below)) = (&self.image, path.strip_prefix("/")) else { return true };
         let Some(top) = below.iter().next() else { return false };
         let is_free =

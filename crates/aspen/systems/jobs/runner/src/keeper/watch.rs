@@ -139,7 +139,10 @@ impl<'l> Watch<'l> {
             self.measure_at = Instant::now();
         }
         let is_full = error.is_some() && self.is_in_memory() && self.folder.is_full();
-        exceeded.or_else(|| self.exceeded()).or_else(|| is_full.then(|| self.no_room())).or(error)
+        exceeded
+            .or_else(|| self.exceeded())
+            .or_else(|| is_full.then(|| self.disk_full_error()))
+            .or(error)
     }
 
     fn scan(&mut self) {
@@ -157,7 +160,7 @@ impl<'l> Watch<'l> {
         self.launch.sandbox.as_ref().is_some_and(|sandbox| sandbox.is_in_memory)
     }
 
-    fn no_room(&self) -> String {
+    fn disk_full_error(&self) -> String {
         format!("its files need more than {} (--max-disk)", size(self.launch.max_disk))
     }
 
@@ -190,7 +193,7 @@ impl<'l> Watch<'l> {
         let bytes = bytes_in(&self.launch.folder);
         // Measuring a large folder takes at most a tenth of the time.
         self.measure_at = Instant::now() + 9 * begun.elapsed();
-        (bytes >= self.launch.max_disk).then(|| self.no_room())
+        (bytes >= self.launch.max_disk).then(|| self.disk_full_error())
     }
 
     /// Sends a signal to all processes, which may have ended since the last look.

@@ -28,19 +28,19 @@ pub(crate) struct AssignedJob {
     pub(crate) job: Job,
     pub(crate) policy: Policy,
     pub(crate) team: Team,
-    pub(crate) keeps_place: bool,
+    pub(crate) keeps_slot: bool,
     pub(crate) has_data: bool,
     pub(crate) has_file: bool,
 }
 
 impl AssignedJob {
     fn of(row: &Row) -> Option<Self> {
-        let Lease { policy, keeps_place, .. } = *row.lease.as_ref()?;
+        let Lease { policy, keeps_slot, .. } = *row.lease.as_ref()?;
         let job = row.job.clone();
         let team = row.team.clone();
         let has_data = row.data_bytes > 0;
         let has_file = row.file_bytes > 0;
-        Some(Self { job, policy, team, keeps_place, has_data, has_file })
+        Some(Self { job, policy, team, keeps_slot, has_data, has_file })
     }
 }
 
@@ -127,17 +127,17 @@ impl JobTable {
         row.max_crashes = policy.max_crashes.unwrap_or(DEFAULT_MAX_CRASHES);
         let grace_ends_ms = self.now_ms.saturating_add(TIMEOUT_GRACE_MS);
         let rules = self.queues.get(&job.id.job_type).map(Queue::rules).unwrap_or_default();
-        let keeps_place = job.options.order_key.is_some()
+        let keeps_slot = job.options.order_key.is_some()
             || rules.all.running.is_some()
             || rules.per_key.running.is_some() && job.options.limit_key.is_some();
-        let timeout_ms = policy.timeout_ms.filter(|_| !keeps_place);
+        let timeout_ms = policy.timeout_ms.filter(|_| !keeps_slot);
         row.lease = Some(Lease {
             worker: worker.id,
             round,
             lease_ms: worker.lease_ms,
             policy,
             log_start: row.job.log_bytes,
-            keeps_place,
+            keeps_slot,
             reserved_blob_bytes: 0,
             ends_ms: timeout_ms.map(|timeout_ms| grace_ends_ms.saturating_add(timeout_ms)),
         });
@@ -319,7 +319,7 @@ impl JobTable {
         self.end_cooldowns();
         while let Some(&(at, number)) = self.timers.first()
             && at <= self.now_ms
-            && self.draft.has_room()
+            && self.draft.has_capacity()
         {
             self.abandon_log(number);
             let Some(mut open) = self.take_out(number) else { break };

@@ -117,8 +117,11 @@ impl JobTable {
     fn ahead_of(&self, index: &Index, head: Head) -> usize {
         let count = || match index {
             Index::Ready { job_type, team, is_suspect } => {
-                let turn = self.queues.get(job_type)?.turns.get(team)?;
-                Some(count_ahead(turn.candidates[usize::from(*is_suspect)].iter().copied(), head))
+                let team_queue = self.queues.get(job_type)?.team_queues.get(team)?;
+                Some(count_ahead(
+                    team_queue.candidates[usize::from(*is_suspect)].iter().copied(),
+                    head,
+                ))
             }
             Index::Lane { job_type, key } => {
                 Some(count_ahead(self.queues.get(job_type)?.ready_in_lane(key)?, head))
@@ -205,7 +208,7 @@ impl JobTable {
         let IndexRead { index, jobs, until, .. } = read;
         let mut next = END;
         for (count, (position, row, bytes)) in found.into_iter().enumerate() {
-            if count == jobs || position.0 > until || count > 0 && !self.draft.has_room_to_load() {
+            if count == jobs || position.0 > until || count > 0 && !self.draft.can_load() {
                 next = position;
                 break;
             }

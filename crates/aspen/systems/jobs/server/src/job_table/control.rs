@@ -247,7 +247,7 @@ impl JobTable {
             {
                 count += u64::from(self.cancel(&row.job.id, cancel.reason.clone()).is_ok());
             }
-            if !self.draft.has_room() {
+            if !self.draft.has_capacity() {
                 return Cancelled { count, next: Some(number), ..found };
             }
         }
@@ -341,7 +341,7 @@ impl JobTable {
         // An unfinished job is settled when it finishes.
         while !self.is_open(number) {
             let dependent = seconds(&self.dependents, number).next();
-            if dependent.is_some() && !self.draft.has_room() {
+            if dependent.is_some() && !self.draft.has_capacity() {
                 return;
             }
             let Some(open) = dependent.and_then(|job| self.take_out(job)) else { break };

@@ -53,21 +53,21 @@ impl JobTable {
         if !matches!(team, Team::Hook { .. }) {
             return self.ensure_storage(team, bytes);
         }
-        if let Some(share) = self.spares.most.map(|most| most / 10).filter(|share| bytes > *share) {
+        if let Some(quota) = self.spares.most.map(|most| most / 10).filter(|quota| bytes > *quota) {
             let text = format!(
-                "the job needs {bytes} bytes, and a hook may use {share}. Ask for a higher --job-storage-mib"
+                "the job needs {bytes} bytes, and a hook may use {quota}. Ask for a higher --job-storage-mib"
             );
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
-        let room = if self.quotas.stored.allows_first_of_hook(team, bytes) {
+        let capacity_check = if self.quotas.stored.allows_first_of_hook(team, bytes) {
             Ok(())
         } else {
             self.ensure_storage(team, bytes)
         };
         if let Some(spare) = self.spares.hooks.get_mut(team) {
-            spare.wanted = if room.is_ok() { 0 } else { bytes };
+            spare.wanted = if capacity_check.is_ok() { 0 } else { bytes };
         }
-        room
+        capacity_check
     }
 
     /// Whether a hook cannot grow by so many quarters of its use, or by the job that it waits with.

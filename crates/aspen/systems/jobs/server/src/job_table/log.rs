@@ -77,7 +77,7 @@ pub(crate) struct Upload {
 /// A blob with a part of a log.
 pub(crate) struct LogBlob {
     pub(crate) hash: BlobHash,
-    pub(crate) places: Range<u64>,
+    pub(crate) offsets: Range<u64>,
 }
 
 /// The last page of a log, and new bytes after it. `blob` may have these, or their start.
@@ -85,11 +85,11 @@ fn continued(row: &Row, bytes: &[u8], blob: Option<&LogBlob>) -> Vec<LogPiece> {
     let at = row.job.log_bytes;
     let mut text = row.log_pieces.clone();
     let inline = |parts: &[&[u8]]| LogPiece::Inline { bytes: parts.concat().into() };
-    let blob = blob.filter(|blob| blob.places.contains(&at));
-    let covered = blob.map_or(0, |blob| bytes.len().min((blob.places.end - at) as usize));
+    let blob = blob.filter(|blob| blob.offsets.contains(&at));
+    let covered = blob.map_or(0, |blob| bytes.len().min((blob.offsets.end - at) as usize));
     match blob.filter(|_| covered > MAX_INLINE_JOB_LOG_BYTES) {
-        Some(LogBlob { hash, places }) => {
-            let start = at - places.start;
+        Some(LogBlob { hash, offsets }) => {
+            let start = at - offsets.start;
             let piece = LogPiece::InBlob { blob: *hash, start, end: start + covered as u64 };
             text.extend([inline(&[&row.log_tail]), piece, inline(&[&bytes[covered..]])]);
         }
@@ -175,11 +175,11 @@ impl JobTable {
         let Some(row) = self.held_by(report.worker, &report.attempt) else { return Ok(()) };
         let (new, due) = self.unstored(row, report)?;
         let (stored, live) = new.split_at(due);
-        let room = self.log_space(row, stored.len());
+        let remaining = self.log_space(row, stored.len());
         if !stored.is_empty()
             && let Some(mut open) = self.take_out(number)
         {
-            self.append(&mut open.row, stored, room, blob);
+            self.append(&mut open.row, stored, remaining, blob);
             self.save(open);
         }
         self.set_live(number, live);
@@ -189,7 +189,7 @@ impl JobTable {
     /// Shows readers the bytes after a job's stored log. A late copy of a report takes no bytes back.
     fn set_live(&mut self, number: u64, bytes: &[u8]) {
         let Some(row) = self.open.get(&number).map(|open| &open.row) else { return };
-        let LiveLogs { logs, bytes: shares } = &mut self.live;
+        let LiveLogs { logs, bytes: team_bytes } = &mut self.live;
         let at = row.job.log_bytes;
         logs.entry(number).or_default().send_if_modified(|live| {
             let known = live.after(at);
@@ -197,8 +197,8 @@ impl JobTable {
             let is_continued = live.at == at && !known.is_empty();
             let since_ms = if is_continued { live.since_ms } else { self.now_ms };
             let bytes = Bytes::copy_from_slice(if has_news { bytes } else { &known });
-            shares.count(&row.team, live.bytes.len(), false);
-            shares.count(&row.team, bytes.len(), true);
+            team_bytes.count(&row.team, live.bytes.len(), false);
+            team_bytes.count(&row.team, bytes.len(), true);
             *live = LiveLog { at, bytes, since_ms, is_inherited: false };
             has_news
         });
@@ -240,20 +240,20 @@ impl JobTable {
     /// Appends to the log of a job without a blob. The caller saves the job.
     pub(super) fn append_unsaved(&mut self, number: u64, bytes: &[u8]) {
         let Some(open) = self.open.get(&number) else { return };
-        let room = self.log_space(&open.row, bytes.len());
+        let remaining = self.log_space(&open.row, bytes.len());
         let Some(mut open) = self.take_out(number) else { return };
-        self.append(&mut open.row, bytes, room, None);
+        self.append(&mut open.row, bytes, remaining, None);
         open.bytes = open.row.to_bytes().len();
         self.enter(open);
     }
 
-    /// Appends to the log of a job, and keeps its newest `room` bytes, give or take a part of a page.
-    fn append(&mut self, row: &mut Row, bytes: &[u8], room: usize, blob: Option<&LogBlob>) {
+    /// Appends to the log of a job, and keeps its newest `remaining` bytes, give or take a part of a page.
+    fn append(&mut self, row: &mut Row, bytes: &[u8], remaining: usize, blob: Option<&LogBlob>) {
         let number = row.job.id.number;
         let old_pages = row.log_rows();
         let at = row.log_from.max(row.job.log_bytes / PAGE * PAGE);
         let end = row.job.log_bytes + bytes.len() as u64;
-        let wanted = end.saturating_sub(room as u64).max(first_within_limit(end));
+        let wanted = end.saturating_sub(remaining as u64).max(first_within_limit(end));
         // A stored page goes as a whole, but not before enough has followed it: the last lines say most.
         let first = match wanted.next_multiple_of(PAGE) {
             _ if wanted >= at => wanted,

@@ -34,7 +34,7 @@ impl JobTable {
             match self.verdict(number).unwrap_or(Verdict::Keep) {
                 Verdict::Keep => _ = self.backlog.changed.pop_last(),
                 Verdict::Later => later.extend(self.backlog.changed.pop_last()),
-                Verdict::Park(..) if !self.draft.has_room_to_park() => break,
+                Verdict::Park(..) if !self.draft.can_park() => break,
                 Verdict::Park(number, parking) => self.park(number, parking),
             }
         }
@@ -82,7 +82,7 @@ impl JobTable {
             let lane = self.open.get(number).and_then(|open| Index::lane(&open.row));
             lane.is_none_or(|lane| !self.backlog.heads.contains_key(&lane))
         };
-        let surplus = queue.turns.get(&row.team)?.candidates.iter().flat_map(|candidates| {
+        let surplus = queue.team_queues.get(&row.team)?.candidates.iter().flat_map(|candidates| {
             candidates.iter().rev().take(candidates.len().saturating_sub(self.backlog.head_jobs))
         });
         if let Some(last) = surplus.map(|(_, number)| *number).find(may_leave) {

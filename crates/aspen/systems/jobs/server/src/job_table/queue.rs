@@ -84,7 +84,7 @@ pub(super) struct TeamQueue {
     jobs: u64,
     running: u64,
     /// Its position in the line of teams. A start moves it to the end.
-    place: u64,
+    position: u64,
     /// The jobs that can start unless the type is held back, the suspects apart: see [`is_suspect`].
     pub(super) candidates: [BTreeSet<Rank>; 2],
 }
@@ -116,7 +116,7 @@ pub(super) struct Queue {
     rules: Rules,
     pace: Pace,
     is_shared: bool,
-    pub(super) turns: BTreeMap<Team, TeamQueue>,
+    pub(super) team_queues: BTreeMap<Team, TeamQueue>,
     lanes: BTreeMap<String, Lane>,
     pub(super) lines: BTreeMap<String, Line>,
     /// Jobs for each status, by its number.
@@ -137,25 +137,25 @@ pub(crate) fn lane_of(row: &Row) -> Option<Cow<'_, str>> {
 }
 
 fn set_candidate(
-    turns: &mut BTreeMap<Team, TeamQueue>,
+    team_queues: &mut BTreeMap<Team, TeamQueue>,
     ((rank, is_suspect), team): (&(Rank, bool), &Team),
     is_in: bool,
 ) {
-    if let Some(turn) = turns.get_mut(team) {
-        toggle(&mut turn.candidates[usize::from(*is_suspect)], *rank, is_in);
+    if let Some(team_queue) = team_queues.get_mut(team) {
+        toggle(&mut team_queue.candidates[usize::from(*is_suspect)], *rank, is_in);
     }
 }
 
 impl Queue {
     pub(super) fn new(team: Team) -> Self {
-        let (rules, pace, is_shared, turns, lanes, lines, counts, pending, last_start, times) =
+        let (rules, pace, is_shared, team_queues, lanes, lines, counts, pending, last_start, times) =
             Default::default();
         Self {
             team,
             rules,
             pace,
             is_shared,
-            turns,
+            team_queues,
             lanes,
             lines,
             counts,
@@ -248,42 +248,49 @@ impl Queue {
         if self.rules.is_paused || !self.pace.allows(self.rules.all, self.running()) {
             return None;
         }
-        let first = |turn: &TeamQueue| {
-            let [others, suspects] = &turn.candidates;
+        let first = |team_queue: &TeamQueue| {
+            let [others, suspects] = &team_queue.candidates;
             let firsts =
                 others.first().into_iter().chain(suspects.first().filter(|_| may_be_suspect));
             let rank = *firsts.min().filter(|rank| is_ahead(**rank))?;
-            Some(((!self.is_shared).then_some(rank.0), turn.running, turn.place, rank))
+            Some((
+                (!self.is_shared).then_some(rank.0),
+                team_queue.running,
+                team_queue.position,
+                rank,
+            ))
         };
-        self.turns.values().filter_map(first).min().map(|(.., rank)| rank)
+        self.team_queues.values().filter_map(first).min().map(|(.., rank)| rank)
     }
 
     /// Notes that a job of a team has started, as the start with this number.
     pub(super) fn note_start(&mut self, team: &Team, start: u64) {
         self.last_start = start;
-        if let Some(turn) = self.turns.get_mut(team) {
-            turn.place = 2 * start;
+        if let Some(team_queue) = self.team_queues.get_mut(team) {
+            team_queue.position = 2 * start;
         }
     }
 
     /// Counts an unfinished job for its team, or takes that back.
-    fn count_turn(&mut self, row: &Row, is_in: bool) {
+    fn count_in_team_queue(&mut self, row: &Row, is_in: bool) {
         let running = u64::from(row.job.status == JobStatus::Running);
-        match (self.turns.get_mut(&row.team), is_in) {
-            (Some(turn), true) => {
-                (turn.jobs, turn.running) = (turn.jobs + 1, turn.running + running);
+        match (self.team_queues.get_mut(&row.team), is_in) {
+            (Some(team_queue), true) => {
+                (team_queue.jobs, team_queue.running) =
+                    (team_queue.jobs + 1, team_queue.running + running);
             }
-            (Some(turn), false) if turn.jobs > 1 => {
-                (turn.jobs, turn.running) = (turn.jobs - 1, turn.running - running);
+            (Some(team_queue), false) if team_queue.jobs > 1 => {
+                (team_queue.jobs, team_queue.running) =
+                    (team_queue.jobs - 1, team_queue.running - running);
             }
-            (_, false) => drop(self.turns.remove(&row.team)),
+            (_, false) => drop(self.team_queues.remove(&row.team)),
             (None, true) => {
                 self.is_shared = row.job.id.job_type.is_shared();
                 // A new team goes second to last: only the team of the latest start waits longer.
-                let place = (2 * self.last_start).saturating_sub(1);
-                self.turns.insert(
+                let position = (2 * self.last_start).saturating_sub(1);
+                self.team_queues.insert(
                     row.team.clone(),
-                    TeamQueue { jobs: 1, running, place, ..TeamQueue::default() },
+                    TeamQueue { jobs: 1, running, position, ..TeamQueue::default() },
                 );
             }
         }
@@ -292,7 +299,7 @@ impl Queue {
     /// Counts an unfinished job, or takes that back.
     pub(super) fn count(&mut self, row: &Row, is_in: bool) {
         let job = &row.job;
-        self.count_turn(row, is_in);
+        self.count_in_team_queue(row, is_in);
         self.count_kept(job.status, is_in);
         match (job.status, lane_of(row).as_deref()) {
             (JobStatus::Pending, _) => {
@@ -322,7 +329,9 @@ impl Queue {
                     lane.ready.remove(&(rank, is_suspect));
                 }
             }),
-            None => set_candidate(&mut self.turns, (&(rank, is_suspect), &row.team), is_ready),
+            None => {
+                set_candidate(&mut self.team_queues, (&(rank, is_suspect), &row.team), is_ready);
+            }
         }
     }
 
@@ -352,12 +361,12 @@ impl Queue {
         let limit = self.limit(Some(key));
         let lane = self.lanes.entry(key.to_owned()).or_default();
         if let Some(first) = lane.ready.first_key_value() {
-            set_candidate(&mut self.turns, first, false);
+            set_candidate(&mut self.team_queues, first, false);
         }
         let changed = change(lane);
         match lane.ready.first_key_value() {
             Some(first) if lane.pace.allows(limit, lane.running) => {
-                set_candidate(&mut self.turns, first, true);
+                set_candidate(&mut self.team_queues, first, true);
             }
             None if lane.running == 0 && !lane.pace.is_cooling => drop(self.lanes.remove(key)),
             _ => {}

@@ -268,7 +268,7 @@ impl World {
             sandbox: None,
         };
         for _ in 0..count {
-            if !self.job_table.draft.has_room() {
+            if !self.job_table.draft.has_capacity() {
                 return;
             }
             let all = self.open_rows();
@@ -320,7 +320,7 @@ impl World {
             );
             let is_done = |id: &JobId| {
                 let is_removed =
-                    rows::places(id.number).iter().all(|key| !self.store.contains_key(key))
+                    rows::row_keys(id.number).iter().all(|key| !self.store.contains_key(key))
                         && !self.job_table.open.contains_key(&id.number);
                 is_removed && self.retried.contains(&job.id.number)
                     || job.if_failed == IfFailed::Continue
@@ -372,8 +372,9 @@ impl World {
         let mut loaded = self.loaded();
         loaded.run_timers();
         let state = |job_table: &JobTable| {
-            let turns = job_table.queues.values().flat_map(|queue| queue.turns.values());
-            let ready: Vec<_> = turns.map(|turn| turn.candidates.clone()).collect();
+            let team_queues =
+                job_table.queues.values().flat_map(|queue| queue.team_queues.values());
+            let ready: Vec<_> = team_queues.map(|turn| turn.candidates.clone()).collect();
             let counts: Vec<_> = job_table.counts().collect();
             (ready, counts, job_table.held.clone(), job_table.dependents.clone())
         };

@@ -300,7 +300,7 @@ async fn the_end_of_many_dependents_holds_up_no_other_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn jobs_can_be_cancelled_and_removed_when_no_answer_has_room() {
+async fn jobs_can_be_cancelled_and_removed_when_no_answer_has_space() {
     let folder = tempfile::tempdir().unwrap();
     let memory = std::sync::Arc::new(MemoryStore::new());
     let settings = Settings { job_storage_mib: 1, ..Settings::default() };

@@ -225,7 +225,7 @@ async fn live_output_costs_no_write_and_outlasts_the_leader_and_then_the_worker(
     assert_eq!(counts.written_bytes.load(Relaxed), 0);
     node.new_term();
     sleep(seconds(1)).await;
-    assert_eq!(read(100, 0).await.from, 100, "a reader keeps its place");
+    assert_eq!(read(100, 0).await.from, 100, "a reader keeps its offset");
     assert_eq!(read(0, 20_000).await.bytes, "line\n".repeat(20));
     drop(worker);
     sleep(seconds(60)).await;

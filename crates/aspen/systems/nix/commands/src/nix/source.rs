@@ -71,19 +71,20 @@ impl Source {
     }
 
     fn of_flake(base: &Path, target: &mut String) -> io::Result<Option<Self>> {
-        let (place, output) = target.split_at(target.find(['#', '^']).unwrap_or(target.len()));
-        let plain = place.strip_prefix("path:");
-        let is_file_url = place.split_once(':').is_some_and(|(scheme, _)| scheme.ends_with("file"));
-        let is_local = plain.is_some() || place.is_empty() || place.starts_with(['.', '/']);
-        if is_file_url || (is_local && place.contains('?')) {
+        let (location, output) = target.split_at(target.find(['#', '^']).unwrap_or(target.len()));
+        let plain = location.strip_prefix("path:");
+        let is_file_url =
+            location.split_once(':').is_some_and(|(scheme, _)| scheme.ends_with("file"));
+        let is_local = plain.is_some() || location.is_empty() || location.starts_with(['.', '/']);
+        if is_file_url || (is_local && location.contains('?')) {
             let text =
-                format!("{place} is not supported. Name the flake's folder, as in ./sub#app");
+                format!("{location} is not supported. Name the flake's folder, as in ./sub#app");
             return Err(io::Error::other(text));
         }
-        if !is_local || place.starts_with(aspen_nix::STORE_DIR) {
+        if !is_local || location.starts_with(aspen_nix::STORE_DIR) {
             return Ok(None);
         }
-        let folder = resolve(&base.join(plain.unwrap_or(place)))?;
+        let folder = resolve(&base.join(plain.unwrap_or(location)))?;
         let flake = folder.join("flake.nix");
         if !flake.exists() {
             let text = format!("{} has no flake.nix. Pass --source or --file", folder.display());

@@ -61,7 +61,7 @@ struct Fields {
     /// The requests that it handles, such as Ping,ReadKey,custom:stats.
     #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
     handles: Option<Vec<String>>,
-    /// Its place among plugins, 900 to 999; lower numbers start first.
+    /// Its priority among plugins, 900 to 999; lower numbers start first.
     #[arg(long)]
     priority: Option<u32>,
     /// Units of computation for each call, about one for each instruction.

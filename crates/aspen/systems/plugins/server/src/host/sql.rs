@@ -29,8 +29,8 @@ impl InstanceHost {
                 () = ended => Err(ApiError::new(ErrorCode::ServiceUnavailable, "the plugin was stopped")),
             }
         };
-        let patience = Duration::from_millis(request.timeout_ms) + HOST_CALL_TIMEOUT;
-        Ok(Reply::Found(self.wait_within(patience, work)?.json.into()))
+        let max_wait = Duration::from_millis(request.timeout_ms) + HOST_CALL_TIMEOUT;
+        Ok(Reply::Found(self.wait_within(max_wait, work)?.json.into()))
     }
 
     fn request_for(&self, query: SqlQuery) -> Result<QueryKeys, Reply> {

@@ -62,7 +62,7 @@ async fn a_module_must_be_the_plugin_of_its_manifest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_refuses_and_a_free_one_takes_requests_again() {
     let running = start(plugin(r#","max_instances":1"#), "").await.unwrap();
-    let busy = running.places().acquire_owned().await.unwrap();
+    let busy = running.permits().acquire_owned().await.unwrap();
     let waiting: Vec<_> = (0..MAX_PLUGIN_QUEUE)
         .map(|_| {
             let running = running.clone();
@@ -86,7 +86,7 @@ async fn a_plugin_that_is_stopped_ends_its_calls() {
     let running = start(plugin(long), "(loop $l (drop (call $now_ms)) br $l)").await.unwrap();
     let asked = running.clone();
     let call = tokio::spawn(async move { ask(&asked, BAD).await });
-    while running.places().available_permits() > 0 {
+    while running.permits().available_permits() > 0 {
         tokio::task::yield_now().await;
     }
     running.end(Duration::ZERO).await;

@@ -19,12 +19,12 @@ pub(super) fn add_urls(params: &mut CertificateParams, urls: &Urls) {
     let points = points.map(|url| CrlDistributionPoint { uris: vec![url.clone()] });
     params.crl_distribution_points = points.collect();
     let issuers = urls.issuing_certificates.iter().map(|url| (ISSUERS, url));
-    let places = issuers.chain(urls.ocsp_servers.iter().map(|url| (OCSP, url)));
-    let places =
-        places.map(|(kind, url)| der(SEQUENCE, &[kind, &der(URI, url.as_bytes())].concat()));
-    let places = places.collect::<Vec<_>>().concat();
-    if !places.is_empty() {
-        let access = CustomExtension::from_oid_content(&ACCESS, der(SEQUENCE, &places));
+    let locations = issuers.chain(urls.ocsp_servers.iter().map(|url| (OCSP, url)));
+    let locations =
+        locations.map(|(kind, url)| der(SEQUENCE, &[kind, &der(URI, url.as_bytes())].concat()));
+    let locations = locations.collect::<Vec<_>>().concat();
+    if !locations.is_empty() {
+        let access = CustomExtension::from_oid_content(&ACCESS, der(SEQUENCE, &locations));
         params.custom_extensions.push(access);
     }
 }

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_value_makes_room() {
+    fn the_least_recently_used_value_makes_space() {
         let (mut cache, now) = current();
         let value = Bytes::from(vec![0; MAX_CACHE_BYTES / 3]);
         let queries = ["a", "b", "c"].map(|name| Query::Blob(name.into()));

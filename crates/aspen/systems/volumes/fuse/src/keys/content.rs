@@ -64,11 +64,16 @@ impl Content {
         rest[..rest.len().min(size as usize)].to_vec()
     }
 
-    /// Writes at an offset, or appends. The file may grow by `room` bytes.
-    pub(super) fn write(&mut self, offset: Option<u64>, bytes: &[u8], room: usize) -> Result<()> {
+    /// Writes at an offset, or appends. The file may grow by `remaining` bytes.
+    pub(super) fn write(
+        &mut self,
+        offset: Option<u64>,
+        bytes: &[u8],
+        remaining: usize,
+    ) -> Result<()> {
         let size = self.data.len();
-        let end =
-            self.check(offset.unwrap_or(size as u64).saturating_add(bytes.len() as u64), room)?;
+        let end = self
+            .check(offset.unwrap_or(size as u64).saturating_add(bytes.len() as u64), remaining)?;
         self.change(offset.map_or(Unsaved::Appended(size), |_| Unsaved::Edited), |data| {
             data.resize(size.max(end), 0);
             data[end - bytes.len()..end].copy_from_slice(bytes);
@@ -76,8 +81,8 @@ impl Content {
         Ok(())
     }
 
-    pub(super) fn resize(&mut self, size: u64, room: usize) -> Result<()> {
-        let size = self.check(size, room)?;
+    pub(super) fn resize(&mut self, size: u64, remaining: usize) -> Result<()> {
+        let size = self.check(size, remaining)?;
         self.change(if size == 0 { Unsaved::Replaced } else { Unsaved::Edited }, |data| {
             data.resize(size, 0);
             data.shrink_to_fit();
@@ -85,10 +90,10 @@ impl Content {
         Ok(())
     }
 
-    fn check(&self, size: u64, room: usize) -> Result<usize> {
+    fn check(&self, size: u64, remaining: usize) -> Result<usize> {
         match size as usize {
             _ if size > MAX_VALUE_IN_MEMORY => Err(Errno::EFBIG),
-            size if size.saturating_sub(self.data.len()) > room => Err(Errno::ENOMEM),
+            size if size.saturating_sub(self.data.len()) > remaining => Err(Errno::ENOMEM),
             size => Ok(size),
         }
     }

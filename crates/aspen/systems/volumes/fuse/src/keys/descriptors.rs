@@ -12,12 +12,12 @@ use fuser::INodeNo;
 use crate::limits::MAX_INSPECTED_DESCRIPTORS;
 
 /// `/proc` may wait for a process in `exec`, which in turn waits for its `flush`.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a process is known to still have the file open for writing.
 pub(super) async fn is_writing(pid: u32, mount_point: PathBuf, ino: INodeNo) -> bool {
     let inspection = net_task::spawn_blocking(move || inspect(pid, &mount_point, ino));
-    matches!(tokio::time::timeout(PATIENCE, inspection).await, Ok(Ok(true)))
+    matches!(tokio::time::timeout(WAIT_TIMEOUT, inspection).await, Ok(Ok(true)))
 }
 
 fn inspect(pid: u32, mount_point: &Path, ino: INodeNo) -> bool {

@@ -98,7 +98,7 @@ impl Keys {
         value: Bytes,
         attributes: &Attributes,
     ) -> Result<Revision> {
-        let _turn = self.turn().await?;
+        let _guard = self.lock_tree().await?;
         let created = self.swap(path, Revision(0), value, (attributes, Lifetime::Forever {}));
         created.await?.ok_or(Errno::EEXIST)
     }
@@ -119,7 +119,7 @@ impl Keys {
     pub(super) async fn sync(self: &Arc<Self>, ino: INodeNo) -> Result<()> {
         let keys = self.clone();
         let saving = net_task::spawn(async move {
-            let _turn = keys.turn().await?;
+            let _guard = keys.lock_tree().await?;
             keys.save(ino).await
         });
         saving.await.unwrap_or(Err(Errno::EIO))
@@ -131,7 +131,7 @@ impl Keys {
             |ino: &INodeNo| self.inodes().content(*ino).is_some_and(|it| it.is_pending());
         if let Some(ino) = written.filter(is_pending) {
             // No program waits for this, and `save` logs its errors.
-            let _turn = self.changing.lock().await;
+            let _guard = self.changing.lock().await;
             let _ = self.save(ino).await;
         }
         self.inodes().close(handle);
@@ -206,8 +206,8 @@ impl Keys {
         edit: impl FnOnce(&mut Content, usize) -> Result<()>,
     ) -> Result<()> {
         let mut inodes = self.inodes();
-        let room = inodes.room();
-        edit(inodes.content(ino).ok_or(Errno::EBADF)?, room)
+        let remaining = inodes.remaining();
+        edit(inodes.content(ino).ok_or(Errno::EBADF)?, remaining)
     }
 
     /// Truncates a file by its name. It runs as a task, so that a signal cannot leave its handle open.
@@ -215,7 +215,8 @@ impl Keys {
         let keys = self.clone();
         let task = net_task::spawn(async move {
             let handle = keys.open(ino, OFlags::WRONLY, 0).await?;
-            let result = match keys.edit(ino, |content, room| content.resize(size, room)) {
+            let result = match keys.edit(ino, |content, remaining| content.resize(size, remaining))
+            {
                 Ok(()) => keys.sync(ino).await,
                 failed => failed,
             };
@@ -235,7 +236,7 @@ impl Keys {
             let mut new = Attributes { changed_ns: now_ns(), ..old.clone() };
             change(&mut new).map(|()| new)
         };
-        let _turn = self.turn().await?;
+        let _guard = self.lock_tree().await?;
         if let Some(open) = self.inodes().content(ino).filter(|it| it.is_pending() || it.is_removed)
         {
             open.attributes = changed(&open.attributes)?;

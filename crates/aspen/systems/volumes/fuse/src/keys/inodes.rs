@@ -136,7 +136,7 @@ impl Inodes {
     }
 
     /// Bytes by which open files may grow.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn remaining(&self) -> usize {
         MAX_OPEN_BYTES.saturating_sub(self.contents.values().map(|it| it.data.len()).sum())
     }
 
@@ -145,7 +145,7 @@ impl Inodes {
         if self.files.len() >= MAX_HANDLES {
             return Err(Errno::ENFILE);
         }
-        if !self.contents.contains_key(&handle.ino) && content.data.len() > self.room() {
+        if !self.contents.contains_key(&handle.ino) && content.data.len() > self.remaining() {
             return Err(Errno::ENOMEM);
         }
         self.contents.entry(handle.ino).or_insert(content);

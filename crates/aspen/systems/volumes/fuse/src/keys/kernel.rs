@@ -232,7 +232,7 @@ impl AsyncFilesystem for MountedKeys {
         _: Option<LockOwner>,
     ) -> Result<u32> {
         let offset = (!bits(flags).contains(OFlags::APPEND)).then_some(offset);
-        self.0.edit(ino, |content, room| content.write(offset, &data, room))?;
+        self.0.edit(ino, |content, remaining| content.write(offset, &data, remaining))?;
         if bits(flags).intersects(OFlags::SYNC) {
             abandonable(call, self.0.sync(ino)).await?;
         }

@@ -55,7 +55,7 @@ impl Keys {
         if from == to {
             return Ok(());
         }
-        let _turn = self.turn().await?;
+        let _guard = self.lock_tree().await?;
         let pending = self.inodes().pending_in(from);
         for ino in pending {
             self.save(ino).await?;

@@ -101,7 +101,9 @@ impl Keys {
             return Err(Errno::EPERM);
         }
         match wanted.size {
-            Some(size) if is_open => self.edit(ino, |content, room| content.resize(size, room))?,
+            Some(size) if is_open => {
+                self.edit(ino, |content, remaining| content.resize(size, remaining))?;
+            }
             Some(size) => self.truncate(ino, size).await?,
             None => {}
         }
@@ -153,7 +155,7 @@ impl Keys {
 
     pub(super) async fn make_folder(&self, path: KeyPath, mode: u32) -> Result<FileAttr> {
         self.check_writable(&path).await?;
-        let _turn = self.turn().await?;
+        let _guard = self.lock_tree().await?;
         self.keep_ancestors(&path).await?;
         let attributes = Attributes::new(mode);
         if !self.keep_folder(&path, &attributes).await? {
@@ -212,7 +214,7 @@ impl Keys {
 
     /// Removes a file or an empty folder.
     pub(super) async fn remove(&self, path: KeyPath) -> Result<()> {
-        let _turn = self.turn().await?;
+        let _guard = self.lock_tree().await?;
         if path.is_folder {
             self.check_removable(&path).await?;
         }

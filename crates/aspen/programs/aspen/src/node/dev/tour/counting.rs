@@ -20,7 +20,7 @@ const TOTALS: &str = "tour/totals";
 /// Pause between two events.
 const PACE: Duration = Duration::from_millis(5);
 /// Time for a daemon to start, or to start again elsewhere, and for all events to be counted.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two looks at it.
 const LOOK: Duration = Duration::from_millis(50);
 /// Counting before the host dies, and after the next one has begun.
@@ -86,7 +86,7 @@ impl Counting {
             {
                 return Ok(host);
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > WAIT_TIMEOUT {
                 return Err(DevError::Check("no node runs the daemon".to_owned()));
             }
             tokio::time::sleep(LOOK).await;
@@ -114,7 +114,7 @@ impl Counting {
         let totals = self.logs.open(TOTALS).await.map_err(|e| failed(TOTALS)(&e))?;
         let mut tail = totals.tail(Position::Start);
         for expected in 1..=events {
-            let next = timeout(PATIENCE, tail.next()).await;
+            let next = timeout(WAIT_TIMEOUT, tail.next()).await;
             let next = next.map_err(|_| failed("the count ends early")(&(expected - 1)))?;
             let total = next.ok_or_else(|| failed("the count ended")(&(expected - 1)))?;
             let total = total.map_err(|e| failed(TOTALS)(&e))?.data;

@@ -63,7 +63,7 @@ pub(super) async fn write_keys(cluster: &DevCluster) -> Result<(), DevError> {
         return Err(DevError::Check(format!("{} of {KEYS} writes", latencies.len())));
     }
     latencies.sort_unstable();
-    let at = |share: usize| latencies[latencies.len() * share / 100].as_secs_f64() * 1e3;
+    let at = |fraction: usize| latencies[latencies.len() * fraction / 100].as_secs_f64() * 1e3;
     let text = format!(
         "{KEYS} keys from {CLIENTS} clients, each on disk at a majority: {:.0}/s, p50 {:.2} ms, p99 {:.2} ms",
         KEYS as f64 / elapsed,

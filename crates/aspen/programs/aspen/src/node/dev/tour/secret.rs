@@ -35,8 +35,8 @@ impl Password {
         if read.is_none_or(|read| read["data"]["data"]["password"] != self.text.as_str()) {
             return Err(DevError::Check("the password is another one".to_owned()));
         }
-        let stranger = Self { text: String::new(), token: String::new() };
-        if stranger.call(cluster, Operation::Read, "").await.is_ok() {
+        let outsider = Self { text: String::new(), token: String::new() };
+        if outsider.call(cluster, Operation::Read, "").await.is_ok() {
             return Err(DevError::Check("a password was read without a token".to_owned()));
         }
         say("secret kept", "the password is still there, for callers with a token");

@@ -16,7 +16,7 @@ fn submit(job_table: &mut JobTable, team: &Team, job_type: &str) -> Result<(), E
 }
 
 #[test]
-fn a_team_at_its_share_of_any_limit_is_refused_alone() {
+fn a_team_at_its_quota_of_any_limit_is_refused_alone() {
     let fills: [fn(&mut Quotas); 3] = [
         |quotas| quotas.jobs.count(&team("a"), MAX_OPEN_JOBS / 2, true),
         |quotas| quotas.bytes.count(&team("a"), 2 * MAX_OPEN_JOB_BYTES, true),
@@ -44,7 +44,7 @@ fn a_full_cluster_says_so_and_takes_the_jobs_of_hooks() {
 }
 
 #[test]
-fn one_backlog_leaves_room_for_other_types() {
+fn one_backlog_leaves_space_for_other_types() {
     let mut job_table = JobTable::default();
     job_table.quotas.jobs.count(&ADMIN, MAX_OPEN_JOBS_OF_TYPE as usize, true);
     job_table.queue_of(&job_type(), &ADMIN).counts[JobStatus::Retrying as usize] =

@@ -122,14 +122,14 @@ fn the_retries_of_a_hook_leave_calls_for_new_events() {
 }
 
 #[test]
-fn a_job_whose_time_is_over_keeps_its_place_in_a_limit_while_its_worker_has_it() {
+fn a_job_whose_time_is_over_keeps_its_slot_in_a_limit_while_its_worker_has_it() {
     let all = Some(Limit { running: Some(1), rate: None });
     let mut job = NewJob::new(job_type(), "");
     job.options.policy.timeout_ms = Some(1_000);
     let set = SetJobRules { all, ..SetJobRules::of(job_type()) };
     let mut job_table = World::with(&set, vec![job; 2]).job_table;
     let patient = WorkerSpec { lease_ms: 3_600_000, ..worker(1, &job_type()) };
-    assert!(job_table.take(&patient, 0, 2)[0].keeps_place);
+    assert!(job_table.take(&patient, 0, 2)[0].keeps_slot);
     job_table.now_ms += 600_000;
     job_table.run_timers();
     assert!(job_table.take(&worker(2, &job_type()), 0, 2).is_empty());

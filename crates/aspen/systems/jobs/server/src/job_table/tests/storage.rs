@@ -45,7 +45,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn logs_and_texts_stay_in_the_share_and_each_log_keeps_its_end(
+    fn logs_and_texts_stay_in_the_quota_and_each_log_keeps_its_end(
         count in prop_oneof![1..4_usize, Just(64)],
         parts in prop::collection::vec(prop_oneof![0..900_usize, 0..40_000_usize], 1..12),
     ) {
@@ -62,7 +62,7 @@ proptest! {
                 let report = ReportJob { worker: 1, attempt, offset, log, progress, is_last: true };
                 world.turn(|world| {
                     // Each blob stands for the whole log, and every third one fails.
-                    let blob = LogBlob { hash: net_blobs::BlobHash([0; 32]), places: 0..all.len() as u64 };
+                    let blob = LogBlob { hash: net_blobs::BlobHash([0; 32]), offsets: 0..all.len() as u64 };
                     world.job_table.store_log(&report, Some(&blob).filter(|_| bytes % 3 > 0)).unwrap();
                     world.job_table.report(&report).unwrap();
                 });
@@ -90,7 +90,7 @@ proptest! {
 }
 
 #[test]
-fn in_a_full_share_a_small_result_is_kept_and_a_large_one_fails_its_job_for_good() {
+fn in_a_full_quota_a_small_result_is_kept_and_a_large_one_fails_its_job_for_good() {
     let (mut world, attempts) = running(64);
     let result = |bytes| Outcome::Completed { result: vec![0; bytes].into() };
     let small = world.end(&attempts[0], result(MIN_JOB_LOG_BYTES)).unwrap();

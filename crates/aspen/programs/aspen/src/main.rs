@@ -81,10 +81,16 @@ fn dispatch(mut words: Vec<OsString>) -> Result<ExitCode, clap::Error> {
     }
     let first = words.get(start).and_then(|word| word.to_str()).map(str::to_owned);
     let root = tree::for_command(&entries, first.as_deref());
-    let line = std::iter::once("aspen".into()).chain(words);
-    let matches = root
-        .try_get_matches_from(line)
-        .map_err(|error| tree::suggest(&entries, first.as_deref(), error))?;
+    let line = std::iter::once("aspen".into()).chain(words.clone());
+    let matches = match root.try_get_matches_from(line) {
+        Ok(matches) => matches,
+        Err(error) => {
+            return match tree::respell_format(words, &error) {
+                Some(words) => dispatch(words),
+                None => Err(tree::suggest(&entries, first.as_deref(), error)),
+            };
+        }
+    };
     let (index, own) = tree::find(&entries, &matches)?;
     let session = session(
         &matches,

@@ -41,6 +41,8 @@ const GUESSES: [(&str, &str); 8] = [
     ("config", "context"),
     ("server", "start"),
 ];
+/// The options by which kubectl, aws, vault and etcdctl choose a format.
+const FORMAT_OPTIONS: [&str; 4] = ["-o", "--output", "--format", "-w"];
 /// Maximum number of commands that an error suggests.
 const MAX_SUGGESTIONS: usize = 4;
 
@@ -162,6 +164,11 @@ fn with_aliases(command: Command) -> Command {
             let yes = Arg::new("yes").long("yes").short('y').action(ArgAction::SetTrue);
             child = child.arg(yes.help("Has no effect").hide(true));
         }
+        // As with rm(1), -f skips the question. Beside --force, which does more, it would be ambiguous.
+        if name == "rm" && child.get_arguments().all(|it| it.get_long() != Some("force")) {
+            child = child
+                .mut_args(|it| if it.get_long() == Some("yes") { it.short_alias('f') } else { it });
+        }
         with_aliases(child)
     })
 }
@@ -190,6 +197,30 @@ fn walk<'c>(command: &'c Command, path: &str, found: &mut Vec<(String, &'c Comma
         found.push((path.clone(), child));
         walk(child, &path, found);
     }
+}
+
+/// The words with `--json` in place of `-o json`, if the command has rejected that option; the same for CSV.
+/// It is no global option, because some commands use `-o` and `--output` for a file or a log.
+pub(crate) fn respell_format(
+    mut words: Vec<OsString>,
+    error: &clap::Error,
+) -> Option<Vec<OsString>> {
+    let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg) else {
+        return None;
+    };
+    if error.kind() != ErrorKind::UnknownArgument || !FORMAT_OPTIONS.contains(&option.as_str()) {
+        return None;
+    }
+    let mut texts = words.iter().map(|word| word.to_str()).enumerate();
+    let (index, rest) =
+        texts.find_map(|(index, word)| Some((index, word?.strip_prefix(option.as_str())?)))?;
+    let (format, last) = match rest.trim_start_matches('=') {
+        "" => (words.get(index + 1)?.to_str()?, index + 1),
+        joined => (joined, index),
+    };
+    let flag = ["--json", "--csv"].into_iter().find(|flag| &flag[2..] == format)?;
+    words.splice(index..=last, [flag.into()]);
+    Some(words)
 }
 
 /// Names the commands that end with an unknown first word, such as `coord semaphore` for `semaphore`.

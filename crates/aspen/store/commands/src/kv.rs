@@ -72,6 +72,9 @@ Examples:
     Get {
         /// The key.
         key: Key,
+        /// Print all keys that start with KEY, as `kv ls KEY --all` does.
+        #[arg(long)]
+        prefix: bool,
         #[command(flatten)]
         read: ReadOptions,
     },
@@ -346,7 +349,10 @@ pub(super) async fn run(session: &Session, arguments: KvArguments) -> Result<Out
     let client = session.client()?;
     let printer = &session.printer();
     match command {
-        KvCommand::Get { key, read: ReadOptions { consistency, revision } } => {
+        KvCommand::Get { key, prefix: true, read } => {
+            scan::scan(client, printer, ScanOptions::all_below(&key, read)?).await
+        }
+        KvCommand::Get { key, prefix: false, read: ReadOptions { consistency, revision } } => {
             get(session, ReadKey { key, consistency: consistency.into(), revision }).await
         }
         KvCommand::Set { key, value, file, lifetime } => {

@@ -327,3 +327,18 @@ fn commands_without_a_prefix_leave_out_the_rows_of_systems() {
     assert_eq!(cli.json(&["kv", "rm", "", "--prefix", "--yes"]).json()["deleted"], 4);
     assert!(of_systems() > 0);
 }
+
+#[test]
+fn the_spellings_of_kubectl_etcdctl_and_rm_work() {
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
+    let run = |line: &str| cli.run(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(run("kv batch-write habit/a=1 habit/b=2").code, 0);
+    for line in ["kv get habit/a -o json", "-ojson kv get habit/a", "kv get --format=json habit/a"]
+    {
+        assert_eq!(run(line).json()["value"], "1", "{line}");
+    }
+    assert_eq!(run("kv get habit/a -o yaml").code, 2);
+    assert_eq!(run("kv get habit/ --prefix -w json").json()["count"], 2);
+    assert_eq!(run("kv rm habit/ --prefix -f").text(), "2 keys deleted\n");
+}

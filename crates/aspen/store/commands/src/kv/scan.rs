@@ -85,6 +85,24 @@ pub(crate) struct ScanOptions {
     read: ReadOptions,
 }
 
+impl ScanOptions {
+    /// Lists every key that starts with `key`.
+    pub(super) fn all_below(key: &Key, read: ReadOptions) -> Result<Self, Failure> {
+        let prefix = Prefix::new(key.as_bytes().to_vec())
+            .map_err(|error| Failure::usage(error.to_string()))?;
+        let range = RangeOptions { prefix, from: None, to: None };
+        Ok(Self {
+            range,
+            limit: u64::MAX,
+            all: true,
+            reverse: false,
+            keys_only: false,
+            token: None,
+            read,
+        })
+    }
+}
+
 /// A list on stdout, as lines, JSON or CSV. It prints nothing before its first row or its end, so a failed
 /// request leaves stdout empty.
 struct Rows<'p> {

@@ -266,6 +266,9 @@ impl Endpoint {
         }
         if now >= dial.expires {
             self.counters.handshakes_failed += 1;
+            if let Some(known) = self.peers.get_mut(&peer) {
+                known.is_offline = !has_session;
+            }
             return self.end_dial(peer, DialError::Timeout);
         }
         let has_tried = dial.attempts > 0 && dial.attempts % INITS_PER_SECRET == 0;
@@ -301,6 +304,11 @@ impl Endpoint {
                 self.timers.arm(Timer::Dial(peer), dial.next_timeout());
             }
         }
+    }
+
+    /// Whether a peer has no session, and has not answered the last dial.
+    pub fn is_offline(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).is_some_and(|known| known.is_offline)
     }
 
     pub(crate) fn end_dial(&mut self, peer: NodeId, error: DialError) {

@@ -24,6 +24,8 @@ pub(crate) struct Peer {
     pub(crate) addr: Option<PeerAddr>,
     pub(crate) live: Option<usize>,
     pub(crate) dial: Option<Box<Dial>>,
+    /// Whether a dial has timed out since its last session.
+    pub(crate) is_offline: bool,
     /// Sessions that wait for proof, the newest handshake last.
     pub(crate) provisional: VecDeque<Provisional>,
     /// Sessions that another one took over from, oldest first.

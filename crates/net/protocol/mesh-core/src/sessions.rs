@@ -154,6 +154,7 @@ impl Endpoint {
     pub(crate) fn promote(&mut self, now: Instant, slot: usize) {
         let Some(peer_id) = self.announce(slot) else { return };
         let peer = self.peers.entry(peer_id).or_default();
+        peer.is_offline = false;
         let old = peer.live.replace(slot);
         if let Some(dial) = peer.dial.take() {
             self.handshakes.dials.remove(&dial.init.handshake_id);

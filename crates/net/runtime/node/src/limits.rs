@@ -4,6 +4,8 @@ use core::time::Duration;
 
 /// Time that a node which shuts down gives its peers to acknowledge what they were sent.
 pub const SHUTDOWN_LINGER: Duration = Duration::from_secs(1);
+/// Time for which `while_alive` waits for a session with a peer that was offline. The dial itself continues.
+pub const OFFLINE_PEER_WAIT: Duration = Duration::from_millis(250);
 /// Maximum number of bytes of messages of all fire-and-forget streams of a node that their readers have not
 /// taken. Further messages are dropped.
 pub const MAX_UNREAD_UNRELIABLE_BYTES_PER_NODE: usize = 64 << 20;

@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 
 use crate::call::watch_deadlines;
 use crate::driver::Driver;
-use crate::limits::{KEEP_SESSION_RETRY, KEEP_SESSION_RETRY_MAX};
+use crate::limits::{KEEP_SESSION_RETRY, KEEP_SESSION_RETRY_MAX, OFFLINE_PEER_WAIT};
 use crate::shared::Shared;
 use crate::socket::MeshSocket;
 use crate::state::Core;
@@ -168,8 +168,21 @@ impl MeshNode {
     pub async fn while_alive<T>(&self, peer: NodeId, answer: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             answer = answer => Some(answer),
-            () = self.silence(peer) => None,
+            () = self.absence(peer) => None,
         }
+    }
+
+    /// Like [`MeshNode::silence`], but does not wait for another whole dial of a peer that is offline.
+    #[net_task::boxed]
+    async fn absence(&self, peer: NodeId) {
+        let is_offline = || self.shared.lock().mesh.endpoint().is_offline(peer);
+        if is_offline() {
+            tokio::time::sleep(OFFLINE_PEER_WAIT).await;
+            if is_offline() {
+                return;
+            }
+        }
+        self.silence(peer).await;
     }
 
     /// Whether a peer says nothing although it should.

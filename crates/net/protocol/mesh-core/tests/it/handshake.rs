@@ -502,3 +502,19 @@ fn a_peer_that_was_dialled_at_two_addresses_gets_data_where_it_answers_a_challen
     }
     assert_eq!(b.messages, sent);
 }
+
+#[test]
+fn a_peer_is_offline_from_a_failed_dial_until_its_next_session() {
+    let mut net = empty(1, LinkConfig::default());
+    let is_offline = |net: &Net| node(net, A).endpoint.is_offline(node_id(2));
+    add(&mut net, 1, |now| SimNode::new(now, 1, 1));
+    act(&mut net, A, |n, _| n.endpoint.add_peer(peer(2)).unwrap());
+    dial(&mut net, A, 2);
+    assert!(!is_offline(&net));
+    net.run_for(secs(6)).unwrap();
+    assert!(is_offline(&net));
+    add(&mut net, 2, |now| SimNode::new(now, 1, 2));
+    dial(&mut net, B, 1);
+    net.run_until(secs(5), |net| agree(net)).unwrap();
+    assert!(!is_offline(&net));
+}

@@ -6,7 +6,7 @@ import unittest
 
 import net_mesh
 from net_mesh.blocking import Bus
-from nodes import FOLDER, WAIT_TIMEOUT, Program, program
+from nodes import FOLDER, WAIT_TIMEOUT, Program, program, until
 
 
 def free_port() -> str:
@@ -58,13 +58,23 @@ class Servers(unittest.TestCase):
         # The server returns without its data.
         with start():
             bus.ingest("refused")
-            bus.flush(timeout=WAIT_TIMEOUT)
+            until(lambda: bus.stats()["dropped"])
+            self.assertRaisesRegex(net_mesh.Unavailable, "lost 1 events", bus.flush, timeout=WAIT_TIMEOUT)
             self.assertIn("lost data", bus.stats()["last_loss"])
             bus.accept_loss()
             bus.ingest("again")
             bus.flush()
             self.assertEqual([event.text for event in bus.poll().events], ["again"])
-            bus.close()
+            self.check_two_writers(server)
+        bus.ingest("late")
+        self.assertRaisesRegex(net_mesh.Unavailable, "lost 1 events", bus.close)
+
+    def check_two_writers(self, server):
+        with Bus.start(server, name="two", shards=1) as one, Bus.start(server, name="two", shards=1) as other:
+            for number, bus in enumerate([one, other] * 5):
+                bus.ingest(number)
+                bus.flush()
+            self.assertEqual([event.json() for event in one.poll().events], list(range(10)))
 
     def test_redis(self):
         port = free_port()

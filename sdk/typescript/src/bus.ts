@@ -97,7 +97,7 @@ export class Bus implements AsyncDisposable {
     return await run(this.#native, "ingest", [packed(events), options.key], options);
   }
 
-  /** Waits for the queued events, 30 seconds by default. */
+  /** Waits for the queued events, 30 seconds by default. Throws `Unavailable` after a loss since the last flush. */
   async flush(
     options: WaitOptions & { timeoutMs?: number } = {},
   ): Promise<{ acknowledged: number; lost: number; pending: number; is_synced: boolean }> {
@@ -122,7 +122,7 @@ export class Bus implements AsyncDisposable {
     now(this.#native, "accept_loss");
   }
 
-  /** Stores the queued events, for up to five seconds, and returns the last counts. */
+  /** Stores the queued events, for up to five seconds, and returns the last counts. Throws as `flush` does. */
   async close(): Promise<BusStats> {
     return await run(this.#native, "close");
   }

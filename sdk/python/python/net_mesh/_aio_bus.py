@@ -57,7 +57,10 @@ class Bus:
         return await self._native.call("ingest", _native.Payloads.packed(events), key)  # type: ignore[no-any-return]
 
     async def flush(self, *, timeout: Optional[float] = None) -> Dict[str, Any]:
-        """Waits for the queued events, 30 seconds by default. Counts ``acknowledged``, ``lost`` and ``pending``."""
+        """Waits for the queued events, 30 seconds by default. Counts ``acknowledged``, ``lost`` and ``pending``.
+
+        Raises :class:`Unavailable` with the code ``EVENTS_LOST`` if events were lost since the last flush.
+        """
         return await self._native.call("flush", timeout)  # type: ignore[no-any-return]
 
     async def poll(
@@ -79,7 +82,7 @@ class Bus:
         now(self._native.call("accept_loss"))
 
     async def close(self) -> Dict[str, Any]:
-        """Stores the queued events, for up to five seconds, and returns the last :meth:`stats`."""
+        """Stores the queued events, for up to five seconds, and returns :meth:`stats`. Raises as :meth:`flush` does."""
         return await self._native.call("close")  # type: ignore[no-any-return]
 
     async def __aenter__(self) -> Bus:

@@ -65,7 +65,7 @@ impl JetStreamOptions {
     }
 }
 
-/// Stores events in NATS JetStream. One bus at a time writes under a name.
+/// Stores events in NATS JetStream. Several buses may write under one name.
 pub struct JetStreamAdapter {
     options: JetStreamOptions,
     known: Acknowledged,

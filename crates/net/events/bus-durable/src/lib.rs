@@ -13,8 +13,8 @@
 //! # }
 //! ```
 //!
-//! Invariants of both: a batch that is offered again is stored once; each shard has a stream of its own, which
-//! one bus writes; a stream that was there and is gone, or has less than it acknowledged, stops the shard with
+//! Invariants of both: a batch that is offered again is stored once; each shard has a stream of its own;
+//! a stream that was there and is gone, or has less than it acknowledged, stops the shard with
 //! [`net_bus::AdapterError::LostData`] until a person decides; every call has a deadline.
 
 mod acknowledged;

@@ -1,13 +1,13 @@
 //! Events in Redis Streams: one stream per shard, one entry per event.
 //!
-//! Invariants: the id of an entry is the event's sequence plus one, and the bus's random number, so that Redis
-//! itself refuses an event a second time; a batch is one transaction, stored as a whole or not at all. Only the
-//! first batch of a stream that never was may create it.
+//! Invariants: the id of an entry is the event's sequence plus one, and the bus's random number. One script
+//! stores a batch as a whole and only once, behind the events of all other buses. Only the first batch of a
+//! stream that never was may create it.
 //!
 //! A position is the first number of an id. Consumers are told how many entries were trimmed before they read
 //! them, since the numbers have no gaps.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +25,8 @@ use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, ServerErrorKin
 use crate::acknowledged::{Acknowledged, Stream};
 use crate::limits::BUS_PAGE_BYTES;
 
+/// The script that stores a batch.
+const APPEND: &str = include_str!("append.lua");
 /// Entries of the first read of a page; the size of the next follows theirs.
 const FIRST_READ: usize = 100;
 
@@ -49,7 +51,7 @@ impl RedisOptions {
     }
 }
 
-/// Stores events in Redis Streams. One bus at a time writes under a name.
+/// Stores events in Redis Streams. Several buses may write under one name.
 pub struct RedisAdapter {
     options: RedisOptions,
     known: Acknowledged,
@@ -62,8 +64,6 @@ pub struct RedisAdapter {
 struct Link {
     is_open: bool,
     connection: Option<MultiplexedConnection>,
-    /// Shards whose last batch was answered on this connection.
-    sure: BTreeSet<u16>,
 }
 
 impl RedisAdapter {
@@ -111,9 +111,7 @@ impl RedisAdapter {
         let is_synced = setting("appendonly").await.as_deref() == Some("yes")
             && setting("appendfsync").await.as_deref() == Some("always");
         self.is_synced.store(is_synced, Ordering::Relaxed);
-        let mut link = lock(&self.link);
-        link.sure.clear();
-        link.connection = Some(connection.clone());
+        lock(&self.link).connection = Some(connection.clone());
         Ok(connection)
     }
 
@@ -138,9 +136,7 @@ impl RedisAdapter {
         } || error.is_timeout()
             || error.is_connection_dropped();
         if is_transient {
-            let mut link = lock(&self.link);
-            link.connection = None;
-            link.sure.clear();
+            lock(&self.link).connection = None;
             return AdapterError::Transient(error.to_string());
         }
         AdapterError::Fatal(error.to_string())
@@ -172,64 +168,21 @@ impl RedisAdapter {
         Ok(last.unwrap_or_default())
     }
 
-    async fn has(&self, batch: &Batch) -> Result<bool, AdapterError> {
-        Ok(self.check(batch.shard).await? == (batch.end(), batch.nonce))
-    }
-
     async fn store(&self, batch: Batch) -> Result<(), AdapterError> {
-        let shard = batch.shard;
         let mut connection = self.connection().await?;
-        let is_sure = lock(&self.link).sure.remove(&shard);
-        // An earlier attempt may have stored the batch without an answer, also while this one is under way.
-        if is_sure || !self.has(&batch).await? {
-            match self.add(&mut connection, &batch).await {
-                Err(AdapterError::Fatal(_)) if self.has(&batch).await? => {}
-                result => result?,
-            }
-        }
-        self.known.acknowledged(shard, batch.end());
-        lock(&self.link).sure.insert(shard);
-        Ok(())
-    }
-
-    async fn add(
-        &self,
-        connection: &mut MultiplexedConnection,
-        batch: &Batch,
-    ) -> Result<(), AdapterError> {
         let key = self.key(batch.shard);
         let known = self.known.get(batch.shard);
-        let mut transaction = redis::pipe();
-        transaction.atomic();
-        for ((at, payload), id) in batch.payloads().zip(batch.first + 1..) {
-            let add = transaction.cmd("XADD").arg(&key);
-            if known.is_some() {
-                add.arg("NOMKSTREAM");
-            }
-            if let Some(max) = self.options.max_events {
-                add.arg("MAXLEN").arg("~").arg(max);
-            }
-            add.arg(format!("{id}-{}", batch.nonce)).arg("t").arg(at).arg("e").arg(payload);
-            if id > batch.first + 1 {
-                add.ignore();
-            }
+        let mut script = redis::cmd("EVAL");
+        // The braces put both keys into one slot of a Redis Cluster.
+        script.arg(APPEND).arg(2).arg(&key).arg(format!("{{{key}}}:writer:{}", batch.nonce));
+        script.arg(known.map_or(0, |stream| stream.last)).arg(batch.first).arg(batch.nonce);
+        script.arg(self.options.max_events.map(|max| max.to_string()).unwrap_or_default());
+        for (at, payload) in batch.payloads() {
+            script.arg(at).arg(payload);
         }
-        let added: Result<(Option<String>,), _> = transaction.query_async(connection).await;
-        match (added, known) {
-            (Ok((Some(_),)), _) => {
-                if known.is_none() {
-                    self.known
-                        .check(batch.shard, Some(Stream { created: 0, last: batch.end() }))?;
-                    self.known.save()?;
-                }
-                Ok(())
-            }
-            (Ok((None,)), known) => {
-                let from = known.map_or(0, |stream| stream.last);
-                Err(AdapterError::LostData { from, to: 0 })
-            }
-            (Err(error), _) => Err(self.judge(&error)),
-        }
+        let last = script.query_async(&mut connection).await.map_err(|error| self.judge(&error))?;
+        self.known.check(batch.shard, Some(Stream { created: 0, last }))?;
+        if known.is_none() { self.known.save() } else { Ok(()) }
     }
 
     async fn read(

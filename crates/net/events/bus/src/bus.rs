@@ -32,7 +32,7 @@ pub struct Bus {
 /// Why a bus does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
-    /// A setting cannot be meant.
+    /// A setting is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The adapter cannot be used.
@@ -56,7 +56,7 @@ pub struct Ingested {
 pub struct FlushReport {
     /// Events that the adapter acknowledged during the call.
     pub acknowledged: u64,
-    /// Events that were lost during the call.
+    /// Accepted events that were lost since the last flush.
     pub lost: u64,
     /// Events that were still on their way when the time was over.
     pub pending: u64,
@@ -147,7 +147,7 @@ impl Bus {
     }
 
     /// Waits until every event that was accepted before is stored or lost, at most `limit`. Events that come
-    /// later change neither the wait nor the report.
+    /// later do not lengthen the wait.
     pub async fn flush(&self, limit: Duration) -> FlushReport {
         let deadline = Instant::now() + limit;
         let mut report = FlushReport::default();
@@ -169,8 +169,19 @@ impl Bus {
         }
         drop(flushes);
         let synced = timeout_at(deadline, self.shared.call(self.shared.adapter.flush())).await;
-        report.is_synced = report.pending == 0 && matches!(synced, Ok(Ok(())));
+        // A concurrent flush may have taken the losses that this one has waited for.
+        report.lost = report.lost.max(self.take_losses());
+        report.is_synced = report.pending == 0 && report.lost == 0 && matches!(synced, Ok(Ok(())));
         report
+    }
+
+    /// The number of accepted events that were lost since the last flush, or the last call of this function.
+    pub fn take_losses(&self) -> u64 {
+        self.shared
+            .slots
+            .iter()
+            .map(|slot| std::mem::take(&mut lock(&slot.ring).unreported_losses))
+            .sum()
     }
 
     /// Reads events that were stored, from where the consumer's cursor stands.

@@ -130,6 +130,8 @@ pub(crate) struct Ring {
     in_hand: std::ops::Range<u64>,
     flushes: Vec<Flush>,
     next_flush: u64,
+    /// Events that were accepted and then lost, and that no flush has reported yet.
+    pub(crate) unreported_losses: u64,
     /// Events that came while the shard kept a sample.
     sampled: u64,
     last_at: Instant,
@@ -152,6 +154,7 @@ impl Ring {
             in_hand: 0..0,
             flushes: Vec::new(),
             next_flush: 0,
+            unreported_losses: 0,
             sampled: 0,
             last_at: Instant::ZERO,
             counts: Counts::default(),
@@ -272,6 +275,7 @@ impl Ring {
 
     fn lose(&mut self, positions: std::ops::Range<u64>) {
         self.counts.dropped += positions.end - positions.start;
+        self.unreported_losses += positions.end - positions.start;
         for flush in &mut self.flushes {
             flush.lost += flush.until.min(positions.end).saturating_sub(positions.start);
         }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net_bus::limits::{BUS_RETRY_TIME, MAX_BUS_EVENT_BYTES};
-use net_bus::{Ack, Bus, ConsumeRequest, Event, IngestError, StartError, Stats};
+use net_bus::{Ack, BackpressureMode, Bus, ConsumeRequest, Event, IngestError, StartError, Stats};
 use net_sdk::{Class, Error, ErrorKind, Json, Listed, Value, operations};
 use serde_json::json;
 
@@ -48,6 +48,8 @@ struct OpenBus {
     backend: Backend,
     /// Whether producers wait for space in a full shard.
     waits: bool,
+    /// Whether the program has chosen to lose queued events.
+    drops_oldest: bool,
     is_closed: AtomicBool,
 }
 
@@ -88,13 +90,31 @@ impl OpenBus {
     async fn start(options: Options) -> Result<Self, Error> {
         let config = options.config()?;
         let waits = options.waits();
+        let drops_oldest = config.backpressure_mode == BackpressureMode::DropOldest;
         let backend = options.backend()?;
         let bus = Bus::start(config, backend.adapter()).await.map_err(|error| match error {
             StartError::Config(_) => invalid(error),
             StartError::Adapter(_) => Error::new(ErrorKind::Unavailable, error.to_string())
                 .with_hint("Check the address of the server, and that it runs"),
         })?;
-        Ok(Self { bus, backend, waits, is_closed: AtomicBool::new(false) })
+        Ok(Self { bus, backend, waits, drops_oldest, is_closed: AtomicBool::new(false) })
+    }
+
+    /// Fails if the bus has lost events that it had accepted.
+    fn check_losses(&self, lost: u64) -> Result<(), Error> {
+        if lost == 0 || self.drops_oldest {
+            return Ok(());
+        }
+        let reason = self
+            .bus
+            .stats()
+            .last_loss
+            .unwrap_or_else(|| "it closed before they were stored".into());
+        let error =
+            Error::new(ErrorKind::Unavailable, format!("the bus has lost {lost} events: {reason}"));
+        Err(error
+            .with_code("EVENTS_LOST")
+            .with_hint("Check the server, and ingest the events again"))
     }
 
     /// Returns the number of events that the bus has queued.
@@ -160,6 +180,7 @@ operations! {
         ingest(packed: Bytes, key: Option<Bytes>) => own.ingest(&packed, key.as_deref()).await;
         flush(timeout: Option<Duration>) => {
             let report = own.bus.flush(timeout.unwrap_or(BUS_RETRY_TIME).min(LONGEST_FLUSH)).await;
+            own.check_losses(report.lost)?;
             Ok(Json::from(&json!({
                 "acknowledged": report.acknowledged, "lost": report.lost, "pending": report.pending,
                 "is_synced": report.is_synced,
@@ -173,7 +194,8 @@ operations! {
         accept_loss() => own.backend.accept_loss();
         close() => {
             own.is_closed.store(true, Ordering::Relaxed);
-            Ok(shown(&own.bus.shutdown().await))
+            let stats = own.bus.shutdown().await;
+            own.check_losses(own.bus.take_losses()).map(|()| shown(&stats))
         };
     }
 }

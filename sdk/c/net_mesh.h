@@ -103,6 +103,10 @@ enum net_status
      * A fault of this library or of the system below it.
      */
     NET_INTERNAL = -9,
+    /**
+     * The server stopped or was lost during a call. The call may have run.
+     */
+    NET_INTERRUPTED = -10,
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L

@@ -4,12 +4,16 @@ import "context"
 
 // Client calls the methods of a service, at any node that serves it. Requests and responses are JSON values.
 type Client struct {
-	node    *object
-	service string
+	node       *object
+	service    string
+	idempotent bool
 }
 
 // Client returns a client of a service.
-func (n *Node) Client(service string) *Client { return &Client{n.native, service} }
+func (n *Node) Client(service string) *Client { return &Client{n.native, service, false} }
+
+// Idempotent returns a client whose calls may run twice. If their server dies, they go to another server.
+func (c *Client) Idempotent() *Client { return &Client{c.node, c.service, true} }
 
 // decode reads JSON text into a variable of the program, which may be nil.
 func decode(value any, into any) error {
@@ -29,7 +33,7 @@ func (c *Client) Call(ctx context.Context, method string, request, response any)
 	if err != nil {
 		return err
 	}
-	value, err := c.node.doUntil(ctx, "call", c.service, method, text, remaining(ctx))
+	value, err := c.node.doUntil(ctx, "call", c.service, method, text, remaining(ctx), nil, c.idempotent)
 	if err != nil {
 		return err
 	}

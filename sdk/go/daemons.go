@@ -2,7 +2,11 @@ package netmesh
 
 import (
 	"context"
+	"encoding"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"sync"
 )
@@ -26,12 +30,57 @@ func inputEventOf(item any) InputEvent {
 // If its node fails, another one makes a new daemon, gives it the last snapshot, and repeats the events after
 // it. So what it does must depend only on its state and on the event.
 type Daemon interface {
-	// Process handles an event, and returns outputs: text, bytes or JSON values.
+	// Process handles an event, and returns outputs: text, bytes or JSON values. An error, a panic or a call of
+	// more than 30 seconds is a crash: the daemon gets the event again. Only ErrDropEvent continues.
 	Process(event InputEvent) ([]any, error)
-	// Snapshot returns the whole state, which is kept as JSON.
+	// Snapshot returns the whole state, which is kept as JSON. All its fields must be exported.
 	Snapshot() (any, error)
 	// Restore replaces the state by one that Snapshot returned, perhaps in an older version of the program.
 	Restore(state Data) error
+}
+
+// ErrDropEvent makes Process drop an invalid event, also if another error wraps it. Health counts the event.
+// Changes to the state stay.
+var ErrDropEvent = errors.New("invalid event")
+
+// checkFields fails if JSON would silently leave out a field of a state.
+func checkFields(value reflect.Value) (err error) {
+	if value.CanAddr() && encodesItself(value.Addr()) || encodesItself(value) {
+		return nil
+	}
+	switch value.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return checkFields(value.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < value.Len() && err == nil; i++ {
+			err = checkFields(value.Index(i))
+		}
+	case reflect.Map:
+		for entries := value.MapRange(); err == nil && entries.Next(); {
+			err = checkFields(entries.Value())
+		}
+	case reflect.Struct:
+		for i := 0; i < value.NumField() && err == nil; i++ {
+			field := value.Type().Field(i)
+			if field.Tag.Get("json") == "-" {
+				continue
+			}
+			if !field.IsExported() && !field.Anonymous {
+				return fmt.Errorf(`the state would lose %v.%s. Export it, or tag it json:"-"`, value.Type(), field.Name)
+			}
+			err = checkFields(value.Field(i))
+		}
+	}
+	return err
+}
+
+var (
+	jsonMarshaler = reflect.TypeOf((*json.Marshaler)(nil)).Elem()
+	textMarshaler = reflect.TypeOf((*encoding.TextMarshaler)(nil)).Elem()
+)
+
+func encodesItself(value reflect.Value) bool {
+	return value.IsValid() && (value.Type().Implements(jsonMarshaler) || value.Type().Implements(textMarshaler))
 }
 
 // hosting returns the function by which the engine uses daemons of a kind.
@@ -67,7 +116,13 @@ func hosting(kind func() Daemon) handler {
 		case "restore":
 			return nil, find(number).Restore(dataOf(request[2]))
 		case "snapshot":
-			return responseOf(find(number).Snapshot())
+			state, err := find(number).Snapshot()
+			// This comes first, because it rejects cycles.
+			text, err := responseOf(state, err)
+			if err != nil {
+				return nil, err
+			}
+			return text, checkFields(reflect.ValueOf(state))
 		}
 		return nil, &Error{Kind: ErrInternal, Message: fmt.Sprint("no operation ", request[0])}
 	}
@@ -79,7 +134,11 @@ func explained(answer handler) handler {
 		value, err := protect(answer, ctx, arguments)
 		if err != nil {
 			text, _, _ := strings.Cut(err.Error(), "\n")
-			err = &Error{Kind: ErrInternal, Code: "exception", Message: text}
+			code := "exception"
+			if errors.Is(err, ErrDropEvent) {
+				code = "DROP_EVENT"
+			}
+			err = &Error{Kind: ErrInternal, Code: code, Message: text}
 		}
 		return value, err
 	}
@@ -130,6 +189,8 @@ type DaemonStatus struct {
 	Reason string `json:"reason"`
 	// Read has, for each input, the number of the next event.
 	Read []uint64 `json:"read"`
+	// Dropped is the number of events that it has dropped with ErrDropEvent.
+	Dropped uint64 `json:"dropped"`
 }
 
 // Run creates a daemon. Its program is "native:KIND" for a kind that programs host, or the hash of a blob with a

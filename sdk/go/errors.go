@@ -26,12 +26,14 @@ var (
 	ErrClosed = errors.New("closed")
 	// ErrInternal means a fault of the other program, of this package or of the system below it.
 	ErrInternal = errors.New("internal error")
+	// ErrInterrupted means that the server stopped or was lost during a call. The call may have run.
+	ErrInterrupted = errors.New("interrupted")
 )
 
 // kinds has the errors at the places of their numbers in C, which are negative there.
 var kinds = [...]error{
 	nil, ErrInvalidArgument, ErrNotFound, ErrConflict, ErrDenied, ErrTimedOut, ErrUnavailable, ErrCallFailed,
-	ErrClosed, ErrInternal,
+	ErrClosed, ErrInternal, ErrInterrupted,
 }
 
 func kindOf(status int64) error {

@@ -171,7 +171,7 @@ func (n *Node) Find(question string) ([]Offer, error) {
 	}), err
 }
 
-// Close delivers what was published, then leaves the mesh. Without effect on a closed node.
+// Close finishes running calls within ten seconds, delivers events, and leaves the mesh.
 func (n *Node) Close() error {
 	_, err := n.native.now("close")
 	return err

@@ -17,10 +17,10 @@ use crate::status::{entry, invalid, net_status};
 /// Stands for a node, a stream or another object. 0 is none. Any thread may use it, also several at once.
 pub type net_handle = u64;
 
-/// Time in which an object must close.
-const CLOSE_TIME: Duration = Duration::from_secs(10);
-/// The operations that end an object, of which it has one or none.
-const ENDS: [&str; 4] = ["close", "release", "revoke", "cancel"];
+/// Time in which an object must close. A node first waits for its running calls.
+const CLOSE_TIME: Duration = Duration::from_secs(10).saturating_add(net_sdk::limits::DRAIN_TIMEOUT);
+/// The operations that end an object without `close`. It has one of them or none.
+const ENDS: [&str; 3] = ["release", "revoke", "cancel"];
 
 #[derive(Clone)]
 pub(crate) enum Entry {
@@ -120,7 +120,10 @@ pub extern "C" fn net_close(handle: net_handle) -> net_status {
             Entry::Call(_) => return Ok(net_status::NET_OK),
         };
         let mut operations = object.class().operations.iter();
-        let end = operations.find(|known| ENDS.contains(&known.name) && known.arguments.is_empty());
+        // The arguments of `close` are optional.
+        let end = operations.find(|known| {
+            known.name == "close" || (ENDS.contains(&known.name) && known.arguments.is_empty())
+        });
         if let Some(end) = end {
             runtime::wait(runtime::begin(object, end.name, Vec::new())?, Some(CLOSE_TIME))?;
         }

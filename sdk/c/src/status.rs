@@ -36,6 +36,8 @@ pub enum net_status {
     NET_CLOSED = -8,
     /// A fault of this library or of the system below it.
     NET_INTERNAL = -9,
+    /// The server stopped or was lost during a call. The call may have run.
+    NET_INTERRUPTED = -10,
 }
 use net_status::*;
 
@@ -75,6 +77,7 @@ pub(crate) fn status_of(kind: ErrorKind) -> net_status {
         ErrorKind::CallFailed => NET_CALL_FAILED,
         ErrorKind::Closed => NET_CLOSED,
         ErrorKind::Internal => NET_INTERNAL,
+        ErrorKind::Interrupted => NET_INTERRUPTED,
     }
 }
 

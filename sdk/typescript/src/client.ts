@@ -8,6 +8,8 @@ import { seconds, toJson, type WaitOptions } from "./values.js";
 export interface CallOptions extends WaitOptions {
   /** Time after which the call fails with `TimedOut`, 30 seconds unless you say otherwise. */
   timeoutMs?: number;
+  /** Whether the call may run twice. If its server dies, it then goes to another server. */
+  idempotent?: boolean;
 }
 
 /** Calls the methods of a service, at any node that serves it. */
@@ -25,7 +27,7 @@ export class Client {
 
   /** Calls a method, and returns its response. */
   async call<T = any>(method: string, request: unknown = null, options: CallOptions = {}): Promise<T> {
-    const values = [this.#service, method, toJson(request), seconds(options.timeoutMs), this.#where];
+    const values = [this.#service, method, toJson(request), seconds(options.timeoutMs), this.#where, options.idempotent];
     return await run<T>(this.#node, "call", values, options);
   }
 

@@ -1,8 +1,10 @@
 /** Daemons: programs with a state, which move between the nodes that can run them. */
 
 import { type NativeObject, run } from "./engine.js";
+import { CallFailed } from "./errors.js";
 import type { InputEvent } from "./records.js";
 import type { Handler } from "./serving.js";
+import { decodeState, encodeState } from "./state.js";
 import type { WaitOptions } from "./values.js";
 
 /**
@@ -12,12 +14,34 @@ import type { WaitOptions } from "./values.js";
  * what it does must depend only on its state and on the event.
  */
 export interface Daemon {
-  /** Handles an event, and returns or yields outputs: text or other JSON values. */
-  process(event: InputEvent): Iterable<unknown> | void | Promise<Iterable<unknown> | void>;
-  /** The whole state, as a JSON value. */
+  /**
+   * Handles an event. Returns one output or an array of outputs, or yields outputs: text or other JSON values.
+   * An exception is a crash: the daemon gets the event again. Only {@link DropEvent} continues with the next event.
+   */
+  process(event: InputEvent): unknown;
+  /** The whole state: JSON values, `Map`, `Set`, `Date`, `bigint` and bytes. */
   snapshot(): unknown;
   /** Replaces the state by one that `snapshot` returned, perhaps in an older version of the program. */
   restore(state: any): void;
+}
+
+/** Throw it in `process` to drop an invalid event. Health counts the event. Changes to the state stay. */
+export class DropEvent extends CallFailed {
+  constructor(message: string) {
+    super(message, { code: "DROP_EVENT" });
+  }
+}
+
+/** The outputs in a result of `process`. */
+async function outputsOf(result: any): Promise<unknown[]> {
+  if (!Array.isArray(result) && typeof result?.next !== "function") {
+    return result === undefined || result === null ? [] : [result];
+  }
+  const outputs = [];
+  for await (const output of result) {
+    outputs.push(output);
+  }
+  return outputs;
 }
 
 /** The function by which the engine uses daemons of a kind. @internal */
@@ -34,12 +58,14 @@ export function hosting(kind: new () => Daemon): Handler {
     }
     switch (operation) {
       case "process":
-        return [...((await daemon.process(argument)) ?? [])];
+        return await outputsOf(await daemon.process(argument));
       case "restore":
-        daemon.restore(argument);
+        await daemon.restore(decodeState(argument));
         return null;
-      default:
-        return daemon.snapshot();
+      default: {
+        const state = await daemon.snapshot();
+        return encodeState(state === daemon ? { ...daemon } : (state ?? null));
+      }
     }
   };
 }
@@ -76,6 +102,8 @@ export interface DaemonStatus {
   lag?: number;
   /** The event at which it crashes. */
   crashes_at?: number;
+  /** The number of events that it has dropped with `DropEvent`. */
+  dropped: number;
 }
 
 /** The daemons of the mesh. They run on nodes that can run them, and continue elsewhere if their node fails. */
@@ -119,6 +147,11 @@ export class Daemons {
   /** Leaves out the event that {@link show} has as `crashes_at`. */
   async skip(name: string, event: number, options?: WaitOptions): Promise<void> {
     await run(this.#native, "skip", [name, event], options);
+  }
+
+  /** Discards the state, and handles the events from `to` on again. An array has a number for each input. */
+  async rewind(name: string, options: WaitOptions & { to: number | readonly number[] }): Promise<void> {
+    await run(this.#native, "rewind", [name, [options.to].flat()], options);
   }
 
   /** Lets the mesh choose the node of a daemon again, after {@link move}. */

@@ -50,6 +50,9 @@ export class Unavailable extends NetMeshError {}
  */
 export class CallFailed extends NetMeshError {}
 
+/** The server stopped or was lost during a call. The call may have run. */
+export class CallInterrupted extends NetMeshError {}
+
 /** The node or the connection is closed. */
 export class Closed extends NetMeshError {}
 
@@ -67,6 +70,7 @@ export const errors: Record<string, typeof NetMeshError> = {
   CallFailed,
   Closed,
   InternalError,
+  CallInterrupted,
 };
 
 for (const [name, type] of Object.entries({ ...errors, NetMeshError })) {

@@ -16,7 +16,7 @@ export { Blobs, type PutOptions } from "./blobs.js";
 export { Bus, type BusFilter, type BusOptions, type BusPage, type BusStats } from "./bus.js";
 export { type CallOptions, Client, Duplex, Upload } from "./client.js";
 export { Cluster, type ConnectOptions, type LockOptions, type SetOptions, type SqlOptions, type SqlResult } from "./cluster.js";
-export { type Daemon, type DaemonOptions, Daemons, type DaemonStatus } from "./daemons.js";
+export { type Daemon, type DaemonOptions, Daemons, type DaemonStatus, DropEvent } from "./daemons.js";
 export {
   CallFailed,
   Closed,
@@ -24,6 +24,7 @@ export {
   Denied,
   type ErrorDetails,
   InternalError,
+  CallInterrupted,
   InvalidArgument,
   NetMeshError,
   NotFound,

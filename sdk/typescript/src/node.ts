@@ -12,7 +12,7 @@ import type { Event, Member, Offer } from "./records.js";
 import { descriptions, type Handler, serveFunction, Service } from "./serving.js";
 import { type Stream, stream } from "./stream.js";
 import { partsOf, type Tool } from "./tools.js";
-import { encode, type Path, pathOf, toJson, type WaitOptions } from "./values.js";
+import { encode, type Path, pathOf, seconds, toJson, type WaitOptions } from "./values.js";
 
 /** Which mesh a node joins, and as whom. */
 export interface StartOptions extends WaitOptions {
@@ -199,9 +199,9 @@ export class Node implements AsyncDisposable {
    * Runs daemons of these kinds in this program, each with a class like `Daemon`. The node needs a `storage` folder.
    * The program of such a daemon is `native:KIND`.
    */
-  hostDaemons(kinds: Readonly<Record<string, new () => Daemon>>): Service {
+  hostDaemons(kinds: Readonly<Record<string, new () => Daemon>>, options: { timeoutMs?: number } = {}): Service {
     const hosted = Object.entries(kinds).map(([name, kind]) => [name, serveFunction(name, hosting(kind), true)[1]]);
-    return new Service(now(this.#native, "host_daemons", hosted));
+    return new Service(now(this.#native, "host_daemons", hosted, seconds(options.timeoutMs)));
   }
 
   /** The daemons of the mesh: programs with a state, which move between nodes. */
@@ -219,10 +219,10 @@ export class Node implements AsyncDisposable {
     return new Operator(now(this.#native, "operator", options.identity, pathOf(options.program)));
   }
 
-  /** Delivers what was published, then leaves the mesh. Without effect on a closed node. */
-  async close(): Promise<void> {
+  /** Finishes running calls within `graceMs`, 10 seconds by default, delivers events, and leaves the mesh. */
+  async close(options: { graceMs?: number } = {}): Promise<void> {
     open.delete(this.#reference);
-    await run(this.#native, "close");
+    await run(this.#native, "close", [seconds(options.graceMs)]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

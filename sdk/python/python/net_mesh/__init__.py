@@ -36,7 +36,7 @@ from ._aio import (
     start,
 )
 from ._async_help import Lock
-from ._daemons import Daemon
+from ._daemons import Daemon, DropEvent
 from ._job_functions import JobContext
 from ._serving import caller, describe, takes_stream
 from ._sql import Rows
@@ -46,6 +46,7 @@ from ._types import (
     BusEvent,
     BusPage,
     CallFailed,
+    CallInterrupted,
     Change,
     Closed,
     Committed,
@@ -82,6 +83,7 @@ __all__ = [
     "BusEvent",
     "BusPage",
     "CallFailed",
+    "CallInterrupted",
     "Change",
     "Client",
     "Closed",
@@ -90,6 +92,7 @@ __all__ = [
     "Conflict",
     "Daemon",
     "Daemons",
+    "DropEvent",
     "Denied",
     "DoNotRetry",
     "Duplex",

@@ -259,13 +259,14 @@ class Node:
         """The files and folders that nodes of the mesh store."""
         return Blobs(now(self._native.call("blobs")))
 
-    def host_daemons(self, **kinds: Callable[[], Daemon]) -> Service:
+    def host_daemons(self, *, timeout: Optional[float] = None, **kinds: Callable[[], Daemon]) -> Service:
         """Runs daemons of these kinds in this program, each with a class that :class:`Daemon` describes.
 
-        The node needs a ``storage`` folder. The program of such a daemon is ``native:KIND``.
+        The node needs a ``storage`` folder. The program of such a daemon is ``native:KIND``. A method that takes
+        longer than ``timeout`` seconds, 30 by default, is a crash.
         """
-        hosted = [(name, serve(handler_of(name, hosting(name, kind), is_private=True))) for name, kind in kinds.items()]
-        return Service(now(self._native.call("host_daemons", hosted)))
+        hosted = [(name, hosting(name, kind)) for name, kind in kinds.items()]
+        return Service(now(self._native.call("host_daemons", hosted, timeout)))
 
     @property
     def daemons(self) -> Daemons:
@@ -280,9 +281,9 @@ class Node:
         """The commands of operators, signed by an identity. ``program`` is ``aspen``, if ``PATH`` lacks it."""
         return Operator(now(self._native.call("operator", identity, program and os.fspath(program))))
 
-    async def close(self) -> None:
-        """Delivers what was published, then leaves the mesh. Without effect on a closed node."""
-        await self._native.call("close")
+    async def close(self, *, grace: Optional[float] = None) -> None:
+        """Finishes running calls within ``grace`` seconds, 10 by default, delivers events, and leaves the mesh."""
+        await self._native.call("close", grace)
 
     async def __aenter__(self) -> Node:
         return self
@@ -321,22 +322,38 @@ class Client:
         self._node, self._service, self._where = node, service, where
 
     @overload
-    async def call(self, method: str, request: Any = None, *, timeout: Optional[float] = None) -> Any: ...
+    async def call(
+        self, method: str, request: Any = None, *, timeout: Optional[float] = None, idempotent: bool = False
+    ) -> Any: ...
 
     @overload
     async def call(
-        self, method: str, request: Any = None, *, returns: Type[_Result], timeout: Optional[float] = None
+        self,
+        method: str,
+        request: Any = None,
+        *,
+        returns: Type[_Result],
+        timeout: Optional[float] = None,
+        idempotent: bool = False,
     ) -> _Result: ...
 
     async def call(
-        self, method: str, request: Any = None, *, returns: Any = Any, timeout: Optional[float] = None
+        self,
+        method: str,
+        request: Any = None,
+        *,
+        returns: Any = Any,
+        timeout: Optional[float] = None,
+        idempotent: bool = False,
     ) -> Any:
         """Calls a method, and returns its response: as the type ``returns``, such as a dataclass, if you name one.
 
-        Raises :class:`TimedOut` after ``timeout`` seconds, 30 unless you say otherwise.
+        Raises :class:`TimedOut` after ``timeout`` seconds, 30 unless you say otherwise. If the server dies, an
+        ``idempotent`` call runs again at another server, and other calls raise :class:`CallInterrupted`.
         """
         read = _reader(method, returns)
-        response = await self._node.call("call", self._service, method, to_json(request), timeout, self._where)
+        options = (timeout, self._where, idempotent)
+        response = await self._node.call("call", self._service, method, to_json(request), *options)
         return response if read is None else read(response)
 
     @overload
@@ -631,6 +648,10 @@ class Daemons:
     async def skip(self, name: str, event: int) -> None:
         """Leaves out the event that :meth:`show` has as ``crashes_at``."""
         await self._native.call("skip", name, event)
+
+    async def rewind(self, name: str, *, to: Union[int, List[int]]) -> None:
+        """Discards the state, and handles the events from ``to`` on again. A list has a number for each input."""
+        await self._native.call("rewind", name, [to] if isinstance(to, int) else to)
 
     async def unpin(self, name: str) -> None:
         """Lets the mesh choose the node of a daemon again, after :meth:`move`."""

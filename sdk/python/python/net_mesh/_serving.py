@@ -9,7 +9,6 @@ import types
 import typing
 from typing import Any, Callable, Dict, NamedTuple, Optional, TypeVar
 
-from . import _native
 from ._json import to_json
 from ._tools import schema_of
 from ._typed import check, convert
@@ -71,8 +70,6 @@ class Handler(NamedTuple):
     shape: str
     #: The type of its request, or ``Any``.
     hint: Any = Any
-    #: Whether only this program calls it, so that errors need not hide how the program works.
-    is_private: bool = False
 
     def read(self, request: Any) -> Any:
         """A request as the type that the function names."""
@@ -80,8 +77,6 @@ class Handler(NamedTuple):
 
     def response(self, result: Any) -> Any:
         """A response for the engine."""
-        if isinstance(result, _native.Payloads):
-            return result
         try:
             return to_json(result)
         except InvalidArgument as error:
@@ -100,11 +95,10 @@ class Handler(NamedTuple):
         # Without its caller or its node, a call fails this way.
         level = logging.DEBUG if isinstance(error, Closed) else logging.ERROR
         log.log(level, "%s failed", self.name, exc_info=error)
-        words = f"{type(error).__name__}: {error}" if self.is_private else "internal error"
-        reply.fail("InternalError", words, "exception")
+        reply.fail("InternalError", "internal error", "exception")
 
 
-def handler_of(name: str, function: Callable[..., Any], *, is_private: bool = False) -> Handler:
+def handler_of(name: str, function: Callable[..., Any]) -> Handler:
     """A function that a program serves. Raises :class:`InvalidArgument` if it cannot answer calls."""
     if not callable(function):
         raise InvalidArgument(f"{name} must be a function, and is {type(function).__name__}")
@@ -113,7 +107,7 @@ def handler_of(name: str, function: Callable[..., Any], *, is_private: bool = Fa
         shape = "duplex" if takes_many else "server_stream"
     else:
         shape = "client_stream" if takes_many else "unary"
-    return Handler(name, function, shape, _request_type(name, function, takes_many), is_private)
+    return Handler(name, function, shape, _request_type(name, function, takes_many))
 
 
 def _request_type(name: str, function: Callable[..., Any], takes_many: bool) -> Any:

@@ -59,6 +59,10 @@ class Unavailable(Error, ConnectionError):
     """The other side cannot be reached, or has too much to do: try again later."""
 
 
+class CallInterrupted(Error):
+    """The server stopped or was lost during a call. The call may have run."""
+
+
 class CallFailed(Error):
     """The service answered with an error of its own. ``code`` names it.
 

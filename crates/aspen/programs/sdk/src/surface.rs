@@ -69,7 +69,7 @@ impl Engine {
             std::mem::take(&mut *nodes)
         };
         for node in nodes.iter().filter_map(WeakNode::upgrade) {
-            node.close().await;
+            node.close_within(Duration::ZERO).await;
         }
     }
 }

@@ -14,7 +14,8 @@ pub trait MeshDaemon: Send + 'static {
     /// The result and the new state must depend on the old state and the event only: after a crash, another
     /// machine repeats the event. So read no clock and no random source, and do not iterate over a `HashMap`.
     ///
-    /// An error drops the outputs of this event. Changes to the state stay, and the next event follows.
+    /// An error is a crash: the daemon restarts from its saved state, and gets the event again. Only
+    /// [`DaemonError::DropEvent`] continues with the next event.
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError>;
 
     /// Returns the whole state as bytes, less than 128 MiB.
@@ -58,8 +59,8 @@ pub struct Outputs {
 }
 
 impl Outputs {
-    /// Adds an output. If an event has more than [`MAX_OUTPUTS`] outputs or [`MAX_OUTPUT_BYTES`], it fails as
-    /// if `process` had returned an error.
+    /// Adds an output. If an event has more than [`MAX_OUTPUTS`] outputs or [`MAX_OUTPUT_BYTES`], the daemon
+    /// crashes.
     pub fn send(&mut self, bytes: impl Into<Vec<u8>>) {
         let bytes = bytes.into();
         let total = self.bytes.saturating_add(bytes.len());
@@ -77,7 +78,7 @@ impl Outputs {
                 "too many outputs for one event: at most {MAX_OUTPUTS} outputs and {} MiB are possible",
                 MAX_OUTPUT_BYTES >> 20
             );
-            return Err(DaemonError(text));
+            return Err(text.into());
         }
         Ok(self.sent)
     }
@@ -93,13 +94,19 @@ pub fn process(
     out.finish()
 }
 
-/// Why a daemon could not do what it was asked for, as text for the operator.
+/// The failure of a daemon, with a text for the operator. A plain text converts to [`Self::Crash`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DaemonError(pub String);
+pub enum DaemonError {
+    /// The daemon cannot continue. It loses no event, and waits for a repair.
+    Crash(String),
+    /// The event is invalid. It has no outputs, and health counts it. Changes to the state stay.
+    DropEvent(String),
+}
 
 impl fmt::Display for DaemonError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        let (Self::Crash(text) | Self::DropEvent(text)) = self;
+        f.write_str(text)
     }
 }
 
@@ -107,13 +114,13 @@ impl std::error::Error for DaemonError {}
 
 impl From<&str> for DaemonError {
     fn from(text: &str) -> Self {
-        Self(text.into())
+        Self::Crash(text.into())
     }
 }
 
 impl From<String> for DaemonError {
     fn from(text: String) -> Self {
-        Self(text)
+        Self::Crash(text)
     }
 }
 

@@ -12,7 +12,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use crate::log::{HostLog, address, use_host};
-use crate::{MeshDaemon, daemon, wire};
+use crate::{DaemonError, MeshDaemon, daemon, wire};
 
 /// A daemon and the memory that it shares with the host. For [`register_daemon!`](crate::register_daemon)
 /// alone.
@@ -85,7 +85,7 @@ impl<D: MeshDaemon + Default> Guest<D> {
     pub fn restore(&self, at: i32, len: i32) -> i64 {
         self.answer(at, len, |daemon, state| match daemon.restore(state) {
             Ok(()) => wire::encode_done(),
-            Err(error) => wire::encode_error(&error.0),
+            Err(error) => wire::encode_error(&error.to_string()),
         })
     }
 
@@ -113,8 +113,13 @@ impl<D: MeshDaemon + Default> Guest<D> {
 fn process(daemon: &mut impl MeshDaemon, input: &[u8]) -> Vec<u8> {
     match wire::decode_events(input) {
         Ok(events) => {
-            let results: Vec<_> =
-                events.iter().map(|event| daemon::process(daemon, event)).collect();
+            let mut results = Vec::with_capacity(events.len());
+            for event in &events {
+                match daemon::process(daemon, event) {
+                    Err(DaemonError::Crash(reason)) => return wire::encode_error(&reason),
+                    result => results.push(result),
+                }
+            }
             wire::encode_results(&results)
         }
         Err(error) => wire::encode_error(&error.to_string()),
@@ -124,7 +129,7 @@ fn process(daemon: &mut impl MeshDaemon, input: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Control, DaemonError, Event, Health, Outputs};
+    use crate::{Control, Event, Health, Outputs};
 
     /// Repeats the bytes of events that are not empty. Its state is the last control.
     #[derive(Default)]
@@ -132,7 +137,7 @@ mod tests {
 
     impl MeshDaemon for Echo {
         fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError> {
-            event.data.first().ok_or("empty")?;
+            event.data.first().ok_or(DaemonError::DropEvent("empty".into()))?;
             out.send(event.data);
             Ok(())
         }
@@ -171,7 +176,8 @@ mod tests {
         let data: [&[u8]; 3] = [b"a", b"", b"bc"];
         let events = data.map(|data| Event { input: 0, sequence: 0, data });
         let answer = call(&guest, Guest::process, &wire::encode_events(&events));
-        let expected = vec![Ok(vec![&b"a"[..]]), Err("empty".into()), Ok(vec![b"bc"])];
+        let expected =
+            vec![Ok(vec![&b"a"[..]]), Err(DaemonError::DropEvent("empty".into())), Ok(vec![b"bc"])];
         assert_eq!(wire::decode_results(&answer, 3), Ok(expected));
 
         let control = wire::encode_control(Control::DrainFinish);

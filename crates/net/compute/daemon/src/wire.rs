@@ -6,7 +6,7 @@
 //!
 //! answer   1 · content, or 3 · text of an error                 of every export
 //! results  per event: 1 · count u32 · per output: length u32 · bytes
-//!                  or 3 · length u32 · text of an error
+//!                  or 3 · length u32 · why the daemon drops the event
 //! status   kind u8: 0 healthy, 1 degraded, 2 unhealthy · saturation f32 · text of the reason
 //! ```
 //!
@@ -124,7 +124,7 @@ pub fn encode_results<T: AsRef<[u8]>>(results: &[Outcome<T>]) -> Vec<u8> {
             }
             Err(error) => {
                 out.push(ERROR);
-                put_bytes(&mut out, error.0.as_bytes());
+                put_bytes(&mut out, error.to_string().as_bytes());
             }
         }
     }
@@ -138,7 +138,7 @@ pub fn decode_results(answer: &[u8], events: usize) -> Result<Vec<Outcome<&[u8]>
     for _ in 0..events {
         results.push(match r.u8()? {
             DONE => (0..r.count(4)?).map(|_| r.bytes()).collect::<Result<_, _>>().map(Ok)?,
-            ERROR => Err(DaemonError(text(r.bytes()?)?)),
+            ERROR => Err(DaemonError::DropEvent(text(r.bytes()?)?)),
             _ => return Err(WireError::Invalid("tag of a result")),
         });
     }
@@ -236,7 +236,7 @@ pub fn decode_control(input: &[u8]) -> Result<Control, WireError> {
 fn content(answer: &[u8]) -> Result<&[u8], WireError> {
     match answer.split_first().ok_or(WireError::Cut)? {
         (&DONE, content) => Ok(content),
-        (&ERROR, error) => Err(WireError::Daemon(DaemonError(text(error)?))),
+        (&ERROR, error) => Err(WireError::Daemon(DaemonError::Crash(text(error)?))),
         _ => Err(WireError::Invalid("tag")),
     }
 }

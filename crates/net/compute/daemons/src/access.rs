@@ -61,6 +61,7 @@ pub(crate) fn of_order(world: &NodeWorld, caller: NodeId, order: &Order) -> Daem
         | OrderKind::StopIf { .. }
         | OrderKind::MoveIf { .. }
         | OrderKind::Skip { .. }
+        | OrderKind::Rewind { .. }
         | OrderKind::Stop
         | OrderKind::Update { .. }
         | OrderKind::Move { .. }

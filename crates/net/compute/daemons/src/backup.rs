@@ -60,7 +60,7 @@ impl Links {
                 self.program = saved.program;
                 self.state = match saved.state {
                     State::Blob { hash, .. } => hash,
-                    State::Inline { .. } => String::new(),
+                    State::Inline { .. } | State::Initial {} => String::new(),
                 };
             }
             Record::Bound { inputs, .. } => {

@@ -146,6 +146,15 @@ impl Daemons {
         self.send_order(name, OrderKind::Skip { event }).await
     }
 
+    /// Discards the state of a daemon and its replicas, and starts them at the event `to`: one sequence number
+    /// for all inputs, or one for each. New outputs follow the old outputs in their log.
+    ///
+    /// Fails with [`DaemonsError::Invalid`], and changes nothing, if an input no longer has that event.
+    #[net_task::boxed]
+    pub async fn rewind(&self, name: &str, to: Vec<u64>) -> Result<(), DaemonsError> {
+        self.send_order(name, OrderKind::Rewind { to }).await
+    }
+
     /// The ancestors of a daemon, its parent first; empty unless it is a fork.
     #[net_task::boxed]
     pub async fn lineage(&self, name: &str) -> Result<Vec<Ancestor>, DaemonsError> {

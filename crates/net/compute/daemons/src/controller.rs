@@ -297,7 +297,11 @@ impl<'a, M: Mesh> Controller<'a, M> {
         let standbys =
             self.nodes.iter().filter(|(_, nearby)| nearby.is_standby && nearby.is_ready());
         let standbys = standbys.map(|(node, _)| *node).collect();
-        let shown = DaemonInfo { phase, reason, standbys, ..info };
-        lock(&self.seen.daemons).insert(self.name.to_owned(), shown);
+        let mut seen = lock(&self.seen.daemons);
+        let dropped_at = seen.get(self.name).and_then(|before| {
+            if info.dropped > before.dropped { Some(Instant::now()) } else { before.dropped_at }
+        });
+        let shown = DaemonInfo { phase, reason, standbys, dropped_at, ..info };
+        seen.insert(self.name.to_owned(), shown);
     }
 }

@@ -42,7 +42,7 @@ async fn one(world: &NodeWorld, daemon: String) -> Result<Dependence, String> {
     let Some(spec) = &history.spec else { return Ok(Dependence::default()) };
     let state = history.saved.iter().filter_map(|saved| match &saved.state {
         State::Blob { hash, .. } => Some((hash, "state")),
-        State::Inline { .. } => None,
+        State::Inline { .. } | State::Initial {} => None,
     });
     let named =
         |(hash, what): (&String, _)| Some((hash.parse().ok()?, format!("{what} of {daemon}")));

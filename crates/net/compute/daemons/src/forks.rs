@@ -179,6 +179,7 @@ async fn copy_state<W: World>(
         since: 0,
         read,
         output_at: 0,
+        dropped: 0,
         state,
     };
     Ok((

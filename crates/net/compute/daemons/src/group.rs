@@ -98,6 +98,11 @@ impl Group {
         true
     }
 
+    /// Whether a resize waits for this replica to say how far it has read.
+    pub(crate) fn awaits_position(&self) -> bool {
+        self.held.is_some() && self.held_at.is_empty()
+    }
+
     /// Whether the number of replicas has changed after events were read.
     pub(crate) fn has_positions(&self) -> bool {
         self.partitionings

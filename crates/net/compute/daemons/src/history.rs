@@ -37,6 +37,8 @@ pub(crate) struct History {
     /// The id of the output log; empty until a host has named it.
     pub(crate) output: String,
     pub(crate) output_at: u64,
+    /// The number of events that the program has dropped since its creation or its last rewind.
+    pub(crate) dropped: u64,
     pub(crate) last: Last,
     /// How far the inputs were read each time, with the number of the record: steps that a program has yet to
     /// make.
@@ -54,9 +56,18 @@ pub(crate) struct History {
 impl From<Saved> for History {
     /// What the history said when the state was saved.
     fn from(saved: Saved) -> Self {
-        let Saved { spec, incarnation, host, read, output_at, .. } = saved.clone();
+        let Saved { spec, incarnation, host, read, output_at, dropped, .. } = saved.clone();
         let spec = Some(spec);
-        Self { spec, incarnation, host, read, output_at, saved: Some(saved), ..Self::default() }
+        Self {
+            spec,
+            incarnation,
+            host,
+            read,
+            output_at,
+            dropped,
+            saved: Some(saved),
+            ..Self::default()
+        }
     }
 }
 
@@ -64,7 +75,10 @@ impl History {
     /// Takes note of a record with its number. Returns whether it has an effect.
     pub(crate) fn apply(&mut self, at: u64, record: Record) -> bool {
         match record {
-            Record::Wanted { spec } => self.spec = Some(spec),
+            Record::Wanted { spec } => {
+                self.spec = Some(spec);
+                self.dropped = 0;
+            }
             Record::Asked { ask } => return self.apply_command(at, ask),
             Record::AskedIf { ask, expected } => {
                 return self.meets(&expected) && self.apply_command(at, ask);
@@ -84,10 +98,11 @@ impl History {
                 }
                 self.change_host(heir);
             }
-            Record::Ran { incarnation, read, output_at, outputs } => {
+            Record::Ran { incarnation, read, output_at, outputs, dropped } => {
                 if !self.is_host(incarnation) || !self.may_read(&read) {
                     return false;
                 }
+                self.dropped = self.dropped.saturating_add(dropped);
                 self.output_at = output_at + outputs.len() as u64;
                 if !outputs.is_empty() {
                     let outputs = outputs.into_iter().map(|one| one.data).collect();

@@ -12,7 +12,7 @@ use tokio::time::{Instant as Clock, timeout};
 
 use crate::backoff::RestartDelay;
 use crate::host::{Host, HostFault, Local, Signal};
-use crate::operator::{abandon, read_history};
+use crate::operator::{abandon, hold_crashed, read_history};
 use crate::placement::AvoidList;
 use crate::protocol::Assignment;
 use crate::world::{Fault, World};
@@ -69,11 +69,11 @@ impl<W: World> Hosts<W> {
             return None;
         }
         let slot = slots.entry(name.to_owned()).or_insert_with(|| {
-            let (append_lines, hear) = watch::channel(Signal::default());
+            let (signal, receiver) = watch::channel(Signal::default());
             let local = Local { phase: "starting", ..Local::default() };
             let local = Arc::new(watch::Sender::new(local));
-            let tended = run_daemon(self.world.clone(), name.to_owned(), hear, local.clone());
-            Slot { signal: append_lines, local, task: net_task::spawn(tended) }
+            let work = run_daemon(self.world.clone(), name.to_owned(), receiver, local.clone());
+            Slot { signal, local, task: net_task::spawn(work) }
         });
         if gone.is_some() {
             slot.signal
@@ -122,14 +122,14 @@ impl<W: World> Hosts<W> {
         let Some(slot) = slots.get_mut(name) else { return };
         slot.signal.send_modify(|signal| signal.restarts += 1);
         if is_forced {
-            let tended = run_daemon(
+            let work = run_daemon(
                 self.world.clone(),
                 name.to_owned(),
                 slot.signal.subscribe(),
                 slot.local.clone(),
             );
             slot.task.abort();
-            slot.task = net_task::spawn(tended);
+            slot.task = net_task::spawn(work);
         }
     }
 
@@ -187,16 +187,16 @@ async fn keep<W: World>(
     let mut backoff = RestartDelay::default();
     let started = Clock::now();
     loop {
-        let (read_error, host) =
+        let (fault, host) =
             match Host::open(world.clone(), name, signal.clone(), local.clone()).await {
-                Err(read_error) => (read_error, None),
+                Err(fault) => (fault, None),
                 Ok(mut host) => match host.run().await {
                     Ok(_) => return,
-                    Err(read_error) => (read_error, Some(host)),
+                    Err(fault) => (fault, Some(host)),
                 },
             };
-        let has_crashed = matches!(read_error, HostFault::Crash(_));
-        let (reason, wait, phase) = match read_error {
+        let has_crashed = matches!(fault, HostFault::Crash(_));
+        let (reason, wait, phase) = match fault {
             // The daemon was removed.
             HostFault::Fault(Fault::Missing) => return,
             HostFault::Astray => {
@@ -206,7 +206,10 @@ async fn keep<W: World>(
             HostFault::Crash(reason) => {
                 let now = Instant::from_nanos(started.elapsed().as_nanos() as u64);
                 let (wait, is_loop) = backoff.crashed(now);
-                local.send_modify(|local| local.has_crashed = true);
+                local.send_modify(|local| {
+                    local.has_crashed = true;
+                    local.last_crash = Some(reason.clone());
+                });
                 (reason, wait, if is_loop { "crash loop" } else { "waiting" })
             }
             HostFault::Fault(Fault::Final(reason)) => (reason, 10 * RETRY_DELAY, "failed"),
@@ -241,6 +244,10 @@ async fn wait_for_restart<W: World>(
         let leaves = signal.wait_for(|signal| signal.leaves);
         let is_leaving = timeout(time, leaves).await.is_ok();
         let history = read_history(world, name).await.ok();
+        if has_crashed && history.as_ref().is_some_and(|it| it.group.awaits_position()) {
+            // After a failure, the next round tries again.
+            let _ = hold_crashed(world, name).await;
+        }
         let own = world.own();
         let (host, spec) = history.map_or((None, None), |history| (history.host, history.spec));
         // A program that crashes never gets as far as a handover.

@@ -46,6 +46,7 @@ mod program;
 mod protocol;
 mod record;
 mod replicas;
+mod rewind;
 mod server;
 mod status;
 mod supervisor;

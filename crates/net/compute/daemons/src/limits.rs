@@ -9,6 +9,8 @@ pub const MAX_DAEMON_STATE_BYTES: usize = MAX_WASM_CALL_BYTES;
 // An event of a log fits, with what tells a module whose it is.
 const _: () = assert!(MAX_LOG_EVENT_BYTES + 1_024 <= MAX_WASM_DATA_BYTES);
 
+/// Maximum total size in bytes of all outputs of an event. They must fit into one record of the history.
+pub const MAX_EVENT_OUTPUT_BYTES: usize = 3 << 20;
 /// Maximum number of ancestors per fork. Each saved state repeats their proofs, at about 300 bytes each.
 pub const MAX_ANCESTORS: usize = 16;
 /// Maximum number of skipped events that a daemon remembers. Its host saves the state behind each, so only the

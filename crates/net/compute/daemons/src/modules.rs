@@ -138,7 +138,7 @@ impl Program for Sandboxed {
         let results = wire::decode_results(&answer, events.len())?;
         let result = |one: wire::Outcome<&[u8]>| match one {
             Ok(outputs) => Ok(outputs.into_iter().map(|bytes| answer.slice_ref(bytes)).collect()),
-            Err(error) => Err(error.0),
+            Err(error) => Err(error.to_string()),
         };
         Ok(results.into_iter().map(result).collect())
     }

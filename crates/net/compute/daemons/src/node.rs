@@ -333,6 +333,7 @@ impl World for NodeWorld {
 
     async fn load(&self, state: &State) -> Result<Bytes, Fault> {
         match state {
+            State::Initial {} => Ok(Bytes::new()),
             State::Inline { bytes } => Ok(bytes.clone()),
             State::Blob { hash, .. } => {
                 let blob =

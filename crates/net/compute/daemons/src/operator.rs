@@ -60,19 +60,55 @@ pub(crate) async fn send<W: World>(world: &W, daemon: &str, record: &Record) -> 
     log.append(letter::write(world.seed(daemon), record)).await
 }
 
-/// Says that this node is no longer the host of a daemon whose program does not run.
-pub(crate) async fn abandon<W: World>(world: &W, daemon: &str) -> Result<(), Fault> {
+/// Appends to the chain of a daemon whose program does not run. `records` gets the history and its end.
+/// Returns false if it gives no records.
+pub(crate) async fn amend<W: World>(
+    world: &W,
+    daemon: &str,
+    records: impl Fn(&History, u64) -> Option<Vec<Record>>,
+) -> Result<bool, Fault> {
     let log = world.open(&name(daemon)).await?;
     loop {
         let (history, chain, next) = open_history(&log, world.seed(daemon)).await?;
-        if history.host != Some(world.own()) {
-            return Ok(());
-        }
-        let released = Record::Released { incarnation: history.incarnation };
-        match log.append_at(next, chain.next(&[released])).await {
-            Ok(_) => return Ok(()),
+        let Some(records) = records(&history, next) else { return Ok(false) };
+        match log.append_at(next, chain.next(&records)).await {
+            Ok(_) => return Ok(true),
             Err(Fault::Moved(_)) => {}
             Err(fault) => return Err(fault),
         }
     }
+}
+
+/// Says that this node is no longer the host of a daemon whose program does not run.
+pub(crate) async fn abandon<W: World>(world: &W, daemon: &str) -> Result<(), Fault> {
+    let release = |history: &History, _| {
+        let incarnation = history.incarnation;
+        (history.host == Some(world.own())).then(|| vec![Record::Released { incarnation }])
+    };
+    amend(world, daemon, release).await.map(drop)
+}
+
+/// Records how far a crashed replica has read. While its group is resized, all other replicas wait for that.
+pub(crate) async fn hold_crashed<W: World>(world: &W, daemon: &str) -> Result<(), Fault> {
+    let own = world.own();
+    let hold = |history: &History, _| {
+        let inputs =
+            history.spec.as_ref().filter(|_| history.group.awaits_position())?.inputs.len();
+        // The saved state is ahead of the last step if the events between belong to other replicas.
+        let saved = history.saved.as_ref().map_or(&[][..], |saved| &saved.read);
+        let furthest = |input| history.read.get(input).max(saved.get(input)).copied().unwrap_or(0);
+        let read = (0..inputs).map(furthest).collect();
+        if let Some(host) = history.host {
+            return (host == own)
+                .then(|| vec![Record::Held { incarnation: history.incarnation, read }]);
+        }
+        // A program that cannot restore its state never gets a host.
+        let incarnation = history.incarnation + 1;
+        Some(vec![
+            Record::Claimed { host: own, incarnation },
+            Record::Held { incarnation, read },
+            Record::Released { incarnation },
+        ])
+    };
+    amend(world, daemon, hold).await.map(drop)
 }

@@ -19,7 +19,7 @@ use crate::record::{DaemonCommand, Move, Precondition, Record, Spec};
 use crate::replicas::check_names;
 use crate::status::{crash, doing, show};
 use crate::world::{Fault, World};
-use crate::{forks, journal};
+use crate::{forks, journal, rewind};
 
 /// Time for a daemon to end that was stopped, before it is removed, and between two checks of it.
 const STOP_TIME: Duration = Duration::from_secs(10);
@@ -71,6 +71,7 @@ pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
             return (["skip", "skipped"], format!("event {event} of the daemon {name}"));
         }
         OrderKind::Stay => ["cancel the move of", "cancelled the move of"],
+        OrderKind::Rewind { .. } => ["rewind", "rewound"],
         OrderKind::Unpin => ["unpin", "unpinned"],
         OrderKind::Create(_) => ["create", "created"],
         OrderKind::Start => ["start", "started"],
@@ -93,6 +94,7 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
         OrderKind::Stop | OrderKind::StopIf { .. } => check_first(world, daemon, "stop").await?,
         OrderKind::Update { .. } => check_first(world, daemon, "update").await?,
         OrderKind::Scale { .. } => check_first(world, daemon, "scale").await?,
+        OrderKind::Rewind { .. } => check_first(world, daemon, "rewind").await?,
         OrderKind::Start
         | OrderKind::Move { .. }
         | OrderKind::MoveIf { .. }
@@ -105,6 +107,7 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
     let ask = match kind {
         OrderKind::Create(new) => return create(world, caller, daemon, new).await,
         OrderKind::Fork(new) => return forks::create(world, caller, daemon, new).await,
+        OrderKind::Rewind { to } => return rewind::run(world, daemon, to).await,
         OrderKind::Start => DaemonCommand::Start {},
         OrderKind::Stop => DaemonCommand::Stop {},
         OrderKind::Update { program } => {
@@ -242,10 +245,8 @@ async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResu
     }
 }
 
-/// Removes a daemon that was stopped, with its replicas.
-pub(crate) async fn remove(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
-    check_freeze(world).await?;
-    check_first(world, daemon, "rm").await?;
+/// The names of all replicas of a daemon, also the retired replicas. The daemon itself comes last.
+pub(crate) async fn replicas_of(world: &NodeWorld, daemon: &str) -> DaemonsResult<Vec<String>> {
     let is_first = read_history(world, daemon).await?.group.index == 0;
     let is_replica = |name: &String| is_first && name != daemon && group_of(name).0 == daemon;
     let mut names: Vec<String> = world.daemons().await?.into_iter().filter(is_replica).collect();
@@ -255,8 +256,16 @@ pub(crate) async fn remove(world: &NodeWorld, daemon: &str) -> DaemonsResult<()>
             replicas.push(name);
         }
     }
-    // The first replica is the last: the others would be created again.
     replicas.push(daemon.to_owned());
+    Ok(replicas)
+}
+
+/// Removes a daemon that was stopped, with its replicas.
+pub(crate) async fn remove(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
+    check_freeze(world).await?;
+    check_first(world, daemon, "rm").await?;
+    // The first replica is the last: the others would be created again.
+    let replicas = replicas_of(world, daemon).await?;
     for name in &replicas {
         wait_for_end(world, name).await?;
     }
@@ -268,7 +277,7 @@ pub(crate) async fn remove(world: &NodeWorld, daemon: &str) -> DaemonsResult<()>
 }
 
 /// Waits for the end of a daemon that was stopped a moment ago.
-async fn wait_for_end(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
+pub(crate) async fn wait_for_end(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     let end = Instant::now() + STOP_TIME;
     loop {
         let shown = show(world, daemon).await?;

@@ -6,7 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use net_daemon::{Control, Event, Health, MeshDaemon};
+use net_daemon::{Control, DaemonError, Event, Health, MeshDaemon};
+
+use crate::limits::MAX_EVENT_OUTPUT_BYTES;
 
 /// An event with its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +41,7 @@ pub(crate) fn position_of(events: &[Input], names: &[String]) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Crash(pub(crate) String);
 
-/// For each event its outputs, or why it failed.
+/// For each event its outputs, or why the program has dropped it.
 pub(crate) type Results = Vec<Result<Vec<Bytes>, String>>;
 
 /// A program that runs.
@@ -91,7 +93,17 @@ impl CallSizer {
             let begun = Instant::now();
             let done = results.len();
             let new = program.process(now).map_err(|crash| (crash, done..done + now.len()))?;
-            let bytes: usize = new.iter().flatten().flatten().map(Bytes::len).sum();
+            let mut bytes = 0;
+            for (index, outputs) in (done..).zip(&new) {
+                let size: usize = outputs.iter().flatten().map(Bytes::len).sum();
+                if size > MAX_EVENT_OUTPUT_BYTES {
+                    let reason = format!(
+                        "its outputs have {size} bytes; {MAX_EVENT_OUTPUT_BYTES} are possible"
+                    );
+                    return Err((Crash(reason), index..index + 1));
+                }
+                bytes += size;
+            }
             let is_slow = begun.elapsed() > CALL_LIMITS.1 || bytes > CALL_LIMITS.2;
             self.singles = self.singles.saturating_sub(now.len());
             self.events = if self.singles > 0 {
@@ -126,11 +138,12 @@ impl Program for Native {
     fn process(&mut self, events: &[Input]) -> Result<Results, Crash> {
         self.guarded(|daemon| {
             let process = |input: &Input| match net_daemon::process(daemon, &input.event()) {
-                Ok(outputs) => Ok(outputs.into_iter().map(Bytes::from).collect()),
-                Err(error) => Err(error.0),
+                Ok(outputs) => Ok(Ok(outputs.into_iter().map(Bytes::from).collect())),
+                Err(DaemonError::DropEvent(reason)) => Ok(Err(reason)),
+                Err(DaemonError::Crash(reason)) => Err(Crash(reason)),
             };
             events.iter().map(process).collect()
-        })
+        })?
     }
 
     fn snapshot(&mut self) -> Result<Bytes, Crash> {

@@ -154,9 +154,8 @@ pub struct NewDaemon {
     pub key: Option<String>,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
-fn is_zero(number: &u32) -> bool {
-    *number == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// The name of a daemon in the form in which logs are stored, whatever case its letters had. Keys and rights
@@ -198,6 +197,7 @@ pub(crate) enum OrderKind {
     Stay,
     Fork(NewFork),
     Skip { event: u64 },
+    Rewind { to: Vec<u64> },
     Scale { replicas: u32, standbys: Option<u32> },
     StopIf { host: Option<u64>, program: String },
     MoveIf { to: u64, host: Option<u64>, program: String },
@@ -251,6 +251,12 @@ pub struct DaemonInfo {
     /// The event at which its program crashes, which [`Daemons::skip`](crate::Daemons::skip) takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crashes_at: Option<u64>,
+    /// The number of events that its program has dropped on purpose, since its creation or its last rewind.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub dropped: u64,
+    /// When that number rose last. Only [`DaemonHost::supervised`](crate::DaemonHost::supervised) has it.
+    #[serde(skip)]
+    pub dropped_at: Option<tokio::time::Instant>,
     /// The daemon that it was forked from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,

@@ -65,6 +65,8 @@ record! {
         pub skips: Vec<Skip> [MAX_SKIPS],
         /// Where a fork comes from, its parent first.
         pub lineage: Vec<ForkProof> [MAX_ANCESTORS],
+        /// How often an operator has discarded the state.
+        pub rewinds: u64,
     }
 
     /// A change of the host.
@@ -165,6 +167,8 @@ record! {
         pub read: Vec<u64> [MAX_INPUTS],
         /// Where the next output is to be in its log.
         pub output_at: u64,
+        /// The number of events that the program has dropped.
+        pub dropped: u64,
         /// The state, or the hash of its blob.
         pub state: State,
     }
@@ -231,11 +235,13 @@ choice! {
             /// Its size.
             bytes: u64,
         } = 2,
+        /// The state of a program that has just started. A rewind saves it.
+        Initial {} = 3,
     }
 
     /// An event of a daemon's history.
     pub enum Record {
-        /// An operator has created the daemon.
+        /// An operator has created or rewound the daemon.
         Wanted {
             /// What it is.
             spec: Spec,
@@ -257,6 +263,8 @@ choice! {
             output_at: u64,
             /// The outputs.
             outputs: Vec<Output> [MAX_OUTPUTS],
+            /// The number of these events that the program has dropped.
+            dropped: u64,
         } = 3,
         /// The host has saved the state.
         Kept {

@@ -45,6 +45,7 @@ pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History)
         incarnation: history.incarnation,
         read: history.read.clone(),
         output_at: history.output_at,
+        dropped: history.dropped,
         parent: spec.lineage.first().map(|proof| proof.point.parent.clone()),
         shared_from: group
             .partitionings

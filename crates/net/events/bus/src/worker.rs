@@ -83,7 +83,7 @@ impl Worker {
     }
 }
 
-/// Offers a batch until the adapter has it. The error names the reason of each attempt.
+/// Offers a batch until the adapter has it. The error names the reasons of the attempts.
 async fn store(
     shared: &Shared,
     batch: &mut Batch,
@@ -100,6 +100,7 @@ async fn store(
                 let backoff = Backoff::new((BUS_RETRY_STEP, BUS_RETRY_MAX));
                 let wait = backoff.after(reasons.len() as u32).jittered(OsRng.next_u64());
                 if is_final || shared.now().since(began) + wait > shared.config.retry_time {
+                    reasons.dedup();
                     return Err(reasons);
                 }
                 tokio::time::sleep(wait).await;

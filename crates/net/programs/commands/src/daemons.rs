@@ -33,6 +33,7 @@ const DAEMON: Columns<Described> = columns!(|(it, replica_problems)| {
     lag: it.lag,
     reason: it.reason;
     crashes_at: it.crashes_at,
+    dropped_events: it.dropped,
     moves_to: it.target.map(node_id),
     move_problem: it.target_reason,
     replicas: it.settings.replicas.max(1),
@@ -167,20 +168,22 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
                 daemons.start(name).await?;
                 until(mesh, name, "the daemon does not run", runs).await.map(drop)
             }
-            DaemonCommand::Scale { name, replicas, standbys } => {
+            DaemonCommand::Scale { name, replicas, standbys, yes } => {
+                if !yes {
+                    confirm_scale(&daemons.show(name).await?, *replicas)?;
+                }
                 daemons.scale(name, *replicas, *standbys).await?;
-                let is_done = |daemon: &DaemonInfo| Ok(!daemon.is_scaling || !daemon.is_wanted);
-                let scaled = until(mesh, name, "the daemon has not changed", is_done).await?;
-                if !scaled.is_wanted {
-                    printer.note("the daemon is stopped. The change counts when it starts again");
+                print_scaled(mesh, name, *replicas, printer).await
+            }
+            DaemonCommand::Rewind { name, to, yes } => {
+                daemons.show(name).await?;
+                if !yes {
+                    confirm(&format!(
+                        "Discard the state of the daemon {name}, and write its outputs again?"
+                    ))?;
                 }
-                if scaled.settings.key.is_some() {
-                    printer.note("some keys now go to other replicas. Their state stays with the former replica");
-                }
-                let inputs = scaled.settings.inputs.iter().zip(&scaled.shared_from);
-                let from: serde_json::Map<_, _> =
-                    inputs.map(|(input, from)| (input.clone(), (*from).into())).collect();
-                printer.record(&json!({ "name": name, "replicas": replicas, "from": from }))
+                daemons.rewind(name, to.clone()).await?;
+                print(&(until(mesh, name, "the daemon does not run", runs).await?, None), printer)
             }
             DaemonCommand::Rm { name, yes } => {
                 if !yes {
@@ -194,6 +197,37 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
         done = work => done,
         stopped = aborted_by_signal() => stopped,
     }
+}
+
+/// Asks before a change that separates keys from their state.
+fn confirm_scale(daemon: &DaemonInfo, replicas: u32) -> Result<(), Failure> {
+    let before = daemon.settings.replicas.max(1);
+    if daemon.settings.key.is_none() || before == replicas {
+        return Ok(());
+    }
+    let percent = (100 * before.abs_diff(replicas)).div_ceil(before.max(replicas));
+    confirm(&format!(
+        "About {percent} % of the keys go to other replicas, and lose their state until `daemon rewind`. Scale {}?",
+        daemon.name
+    ))
+}
+
+/// Waits until a new number of replicas counts, and prints from which events on.
+async fn print_scaled(
+    mesh: &Mesh,
+    name: &str,
+    replicas: u32,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let is_done = |daemon: &DaemonInfo| Ok(!daemon.is_scaling || !daemon.is_wanted);
+    let scaled = until(mesh, name, "the daemon has not changed", is_done).await?;
+    if !scaled.is_wanted {
+        printer.note("the daemon is stopped. The change counts when it starts again");
+    }
+    let inputs = scaled.settings.inputs.iter().zip(&scaled.shared_from);
+    let from: serde_json::Map<_, _> =
+        inputs.map(|(input, from)| (input.clone(), (*from).into())).collect();
+    printer.record(&json!({ "name": name, "replicas": replicas, "from": from }))
 }
 
 /// Whether a daemon runs. Fails if it will not.

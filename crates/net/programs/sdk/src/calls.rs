@@ -13,7 +13,7 @@ use bytes::Bytes;
 use net_node::caps::{Predicate, SERVICE};
 use net_node::{
     AnyOptions, CallOptions, Callers, Codec, EntityId, HandlerFuture, MeshNode, RpcContext,
-    RpcFailure, ServeHandle, ServiceName, Status, Verb, parse_condition,
+    RpcError, RpcFailure, ServeHandle, ServiceName, Status, Verb, parse_condition,
 };
 use net_types::limits::DEFAULT_CALL_DEADLINE;
 use net_types::lock;
@@ -23,6 +23,8 @@ use crate::{Error, ErrorKind, Node};
 
 /// Time in which a node that has just started hears of the services of others.
 pub(crate) const PROVIDER_TIME: Duration = Duration::from_secs(3);
+/// Pause before a call looks for another server.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of different words for refusals that one program may use.
 const MAX_CODES: usize = 256;
 
@@ -33,6 +35,7 @@ pub struct Client {
     service: String,
     timeout: Duration,
     only: Option<Arc<Predicate>>,
+    is_idempotent: bool,
 }
 
 /// A call, as its handler gets it.
@@ -66,6 +69,12 @@ impl Client {
         Self { timeout, ..self }
     }
 
+    /// Says whether calls may run twice. An idempotent call goes to another server if its server dies.
+    #[must_use]
+    pub fn idempotent(self, is_idempotent: bool) -> Self {
+        Self { is_idempotent, ..self }
+    }
+
     /// Calls only nodes that meet a condition, such as `gpu.memory_gb >= 40`.
     pub fn only(self, condition: &str) -> Result<Self, Error> {
         let only = parse_condition(condition)
@@ -91,12 +100,39 @@ impl Client {
         let mesh = self.node.mesh()?;
         let name = name_of(&self.service, method)?;
         let end = Instant::now() + self.timeout;
-        self.find(mesh, &name, end).await?;
-        let deadline = end.saturating_duration_since(Instant::now());
-        let call = CallOptions { deadline, codec: Codec::Json, ..CallOptions::default() };
-        let options = AnyOptions { call, only: self.only.clone(), ..AnyOptions::default() };
-        let reply = mesh.call_any(&name, request, &options).await;
-        reply.map(|reply| reply.body).map_err(|error| Error::of_call(name.as_str(), error))
+        let mut retry_until = None;
+        loop {
+            self.find(mesh, &name, end).await?;
+            let deadline = end.saturating_duration_since(Instant::now());
+            let call = CallOptions { deadline, codec: Codec::Json, ..CallOptions::default() };
+            let mut options = AnyOptions { call, only: self.only.clone(), ..AnyOptions::default() };
+            options.plan.is_idempotent = self.is_idempotent;
+            let error = match mesh.call_any(&name, request.clone(), &options).await {
+                Ok(reply) => return Ok(reply.body),
+                Err(error) => error,
+            };
+            // `call_any` tries the servers that it knows. During a restart, the next one is yet to come.
+            let next = Instant::now() + RETRY_PAUSE;
+            if !self.may_retry(&error)
+                || next >= *retry_until.get_or_insert(end.min(next + PROVIDER_TIME))
+            {
+                return Err(Error::of_call(name.as_str(), error));
+            }
+            tokio::time::sleep_until(next).await;
+        }
+    }
+
+    /// Whether the server has left, and another attempt does no harm.
+    fn may_retry(&self, error: &RpcError) -> bool {
+        let is_gone = matches!(
+            error,
+            RpcError::NoRoute(_) | RpcError::ServerError { status: Status::NOT_FOUND, .. }
+        );
+        let is_interrupted = matches!(
+            error,
+            RpcError::Transport | RpcError::ServerError { status: Status::CANCELLED, .. }
+        );
+        is_gone || (is_interrupted && self.is_idempotent)
     }
 
     /// Waits until a node is known that serves the method.
@@ -183,18 +219,22 @@ impl Node {
             service: service.to_owned(),
             timeout: DEFAULT_CALL_DEADLINE,
             only: None,
+            is_idempotent: false,
         }
     }
 
     /// Answers the calls of a method of a service, from all nodes of the mesh.
     pub fn serve(&self, service: &str, method: &str, handler: Handler) -> Result<Served, Error> {
         self.announce_hardware()?;
+        let calls = self.calls().clone();
         self.serve_at_once(
             service,
             method,
             Arc::new(move |call| {
                 let handler = handler.clone();
+                let running = calls.enter();
                 Box::pin(async move {
+                    let _running = running;
                     // The first poll runs on the node's driver task.
                     tokio::task::yield_now().await;
                     handler(call).await

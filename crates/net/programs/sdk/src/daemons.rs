@@ -2,14 +2,16 @@
 //!
 //! A language has a class for each kind of daemon. Its function gets `[operation, instance, argument]`:
 //! `process` with an [`InputEvent`] returns a list of outputs, `snapshot` returns the state as JSON, `restore`
-//! gets it, and
-//! `drop` says that the instance is needed no more. An instance begins with the first operation that names it.
+//! gets it, and `drop` ends the instance. An instance begins with the first operation that names it.
 //!
-//! Invariant: an instance has one call at a time.
+//! Invariants:
+//! - An instance has one call at a time, unless that call has timed out.
+//! - Every failure is a crash, also that of a program that stops. Only the code [`DROP_EVENT`] drops an event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use net_daemon::{DaemonError, Event, MeshDaemon, Outputs};
@@ -19,9 +21,13 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::calls::PROVIDER_TIME;
+use crate::limits::DAEMON_CALL_TIMEOUT;
 use crate::node::Task;
 use crate::serving::{Serving, json_of};
 use crate::{Argument, Error, ErrorKind, Function, Json, Node, Value, operations, record};
+
+/// The code of the error by which `process` drops its event.
+const DROP_EVENT: &str = "DROP_EVENT";
 
 /// An event of a log that a daemon reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,12 +62,13 @@ struct Foreign {
     function: Arc<dyn Function>,
     number: u64,
     runtime: Handle,
+    timeout: Duration,
 }
 
 impl Foreign {
-    fn new(function: Arc<dyn Function>, runtime: Handle) -> Self {
+    fn new(function: Arc<dyn Function>, runtime: Handle, timeout: Duration) -> Self {
         static LAST: AtomicU64 = AtomicU64::new(0);
-        Self { function, number: LAST.fetch_add(1, Ordering::Relaxed), runtime }
+        Self { function, number: LAST.fetch_add(1, Ordering::Relaxed), runtime, timeout }
     }
 
     fn work(&self, operation: &str, argument: Value) -> crate::Work {
@@ -70,8 +77,19 @@ impl Foreign {
 
     /// Waits for the language. Daemons run on threads for work that takes long.
     fn call(&self, operation: &str, argument: Value) -> Result<Value, DaemonError> {
-        let done = self.runtime.block_on(self.work(operation, argument));
-        done.map_err(|error| DaemonError(error.message))
+        let work = self.work(operation, argument);
+        let limit = self.timeout;
+        // A task ends with its runtime. A timer on this thread would panic then.
+        let task = self.runtime.spawn(async move { tokio::time::timeout(limit, work).await });
+        let timed = self.runtime.block_on(task).map_err(|_| "the program of the daemon stops")?;
+        let done = timed.map_err(|_| format!("{operation}() has not returned within {limit:?}"))?;
+        done.map_err(|error| {
+            if error.code == DROP_EVENT {
+                DaemonError::DropEvent(error.message)
+            } else {
+                DaemonError::Crash(error.message)
+            }
+        })
     }
 }
 
@@ -99,12 +117,11 @@ impl MeshDaemon for Foreign {
 
     fn snapshot(&self) -> Vec<u8> {
         let state = self.call("snapshot", Value::Null);
-        let state =
-            state.and_then(|state| json_of(state).map_err(|error| DaemonError(error.message)));
+        let state = state.and_then(|state| json_of(state).map_err(|error| error.message.into()));
         match state {
             Ok(state) => state.0.into(),
             // The host takes it for a crash, and starts the daemon again with its last state.
-            Err(error) => std::panic::resume_unwind(Box::new(error.0)),
+            Err(error) => std::panic::resume_unwind(Box::new(error.to_string())),
         }
     }
 
@@ -170,6 +187,7 @@ impl OpenDaemons {
         for (field, node) in [("host", daemon.host), ("target", daemon.target)] {
             shown[field] = node.map(&identity).into();
         }
+        shown["dropped"] = daemon.dropped.into();
         shown
     }
 
@@ -213,6 +231,7 @@ operations! {
             own.daemons().await?.scale(&name, replicas, standbys).await.map_err(Error::from)
         };
         skip(name: String, event: u64) => own.daemons().await?.skip(&name, event).await.map_err(Error::from);
+        rewind(name: String, to: Vec<u64>) => own.daemons().await?.rewind(&name, to).await.map_err(Error::from);
         unpin(name: String) => own.daemons().await?.unpin(&name).await.map_err(Error::from);
         start(name: String) => {
             own.daemons().await?.start(&name).await?;
@@ -257,6 +276,7 @@ impl Node {
     pub(crate) fn host_daemons(
         &self,
         kinds: Vec<(String, Arc<dyn Function>)>,
+        timeout: Option<Duration>,
     ) -> Result<Arc<Serving>, Error> {
         let mesh = self.full_mesh()?;
         let host = self.host().ok_or_else(|| {
@@ -264,10 +284,11 @@ impl Node {
             Error::new(ErrorKind::InvalidArgument, message)
                 .with_hint("Start it with a storage folder")
         })?;
+        let timeout = timeout.unwrap_or(DAEMON_CALL_TIMEOUT);
         let runtime = Handle::current();
         let factory = |function: Arc<dyn Function>| -> Factory {
             let runtime = runtime.clone();
-            Arc::new(move || Box::new(Foreign::new(function.clone(), runtime.clone())))
+            Arc::new(move || Box::new(Foreign::new(function.clone(), runtime.clone(), timeout)))
         };
         let natives: BTreeMap<_, _> =
             kinds.into_iter().map(|(kind, function)| (kind, factory(function))).collect();

@@ -27,10 +27,12 @@ pub enum ErrorKind {
     Closed,
     /// A fault of this software or of the system below it.
     Internal,
+    /// The server stopped or was lost during a call. The call may have run.
+    Interrupted,
 }
 
 impl ErrorKind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::InvalidArgument,
         Self::NotFound,
         Self::Conflict,
@@ -40,6 +42,7 @@ impl ErrorKind {
         Self::CallFailed,
         Self::Closed,
         Self::Internal,
+        Self::Interrupted,
     ];
 
     /// The name of the class that languages with exceptions have for it.
@@ -54,6 +57,7 @@ impl ErrorKind {
             Self::CallFailed => "CallFailed",
             Self::Closed => "Closed",
             Self::Internal => "InternalError",
+            Self::Interrupted => "CallInterrupted",
         }
     }
 
@@ -108,7 +112,8 @@ impl Error {
             RpcError::Cancelled => return Self::closed(),
             RpcError::TooLarge(_) => (ErrorKind::InvalidArgument, String::new()),
             RpcError::BadReply(_) => (ErrorKind::Internal, String::new()),
-            RpcError::NoRoute(_) | RpcError::Transport | RpcError::Backpressure => {
+            RpcError::Transport => (ErrorKind::Interrupted, String::new()),
+            RpcError::NoRoute(_) | RpcError::Backpressure => {
                 (ErrorKind::Unavailable, String::new())
             }
         };
@@ -127,6 +132,9 @@ impl Error {
                 "The service may have done the work. Allow more time with a timeout"
             }
             ErrorKind::Unavailable => "Try again later",
+            ErrorKind::Interrupted => {
+                "The call may have run. If it may run twice, mark it as idempotent"
+            }
             ErrorKind::Internal if is_of_server => {
                 "The log of the program that serves it says more"
             }
@@ -141,7 +149,8 @@ fn kind_of(status: Status) -> ErrorKind {
         Status::NOT_FOUND => ErrorKind::NotFound,
         Status::UNAUTHORIZED | Status::CAPABILITY_DENIED => ErrorKind::Denied,
         Status::TIMEOUT => ErrorKind::TimedOut,
-        Status::BACKPRESSURE | Status::CANCELLED => ErrorKind::Unavailable,
+        Status::CANCELLED => ErrorKind::Interrupted,
+        Status::BACKPRESSURE => ErrorKind::Unavailable,
         Status::TYPED_BAD_REQUEST => ErrorKind::InvalidArgument,
         Status::INTERNAL => ErrorKind::Internal,
         _ => ErrorKind::CallFailed,

@@ -15,6 +15,7 @@ mod aggregators;
 mod blobs;
 mod calls;
 mod daemons;
+mod drain;
 mod error;
 mod events;
 mod hardware;

@@ -2,13 +2,14 @@
 //!
 //! Invariants:
 //! - A node stops on [`Node::close`], or when it and all objects made from it are dropped.
-//! - Before it stops, it delivers its events to all responsive subscribers.
+//! - Before it stops, it finishes its running calls, and delivers its events to all responsive subscribers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
@@ -25,8 +26,10 @@ use net_types::{Guard, lock};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::drain::RunningCalls;
 use crate::events::Channel;
 use crate::hardware::Hardware;
+use crate::limits::DRAIN_TIMEOUT;
 use crate::neighbours::Neighbours;
 use crate::{Error, ErrorKind};
 
@@ -145,6 +148,7 @@ struct Inner {
     neighbours: Mutex<Option<JoinHandle<()>>>,
     channels: Mutex<BTreeMap<String, Arc<Channel>>>,
     kept: Mutex<Kept>,
+    calls: Arc<RunningCalls>,
     hardware: Mutex<Hardware>,
     /// The node of a cluster has none.
     machine: OnceLock<Machine>,
@@ -183,7 +187,8 @@ pub async fn close_all() {
     let open = std::mem::take(&mut *lock(&OPEN));
     let own = open.iter().filter(|(process, _)| *process == std::process::id());
     let open = own.filter_map(|(_, inner)| inner.upgrade()).map(|inner| Node { inner });
-    join_all(open.map(|node| async move { node.close().await })).await;
+    // The language runs no handlers any more.
+    join_all(open.map(|node| async move { node.close_within(Duration::ZERO).await })).await;
 }
 
 impl Drop for Inner {
@@ -255,6 +260,7 @@ impl Node {
                 neighbours: Mutex::default(),
                 channels: Mutex::default(),
                 kept: Mutex::default(),
+                calls: Arc::default(),
                 hardware: Mutex::default(),
                 machine: OnceLock::new(),
                 stored,
@@ -286,7 +292,7 @@ impl Node {
         self.inner.mesh.entity_id()
     }
 
-    /// Whether [`Node::close`] was called.
+    /// Whether [`Node::close`] was called, and the running calls are over.
     pub fn is_closed(&self) -> bool {
         self.inner.is_closed.load(Ordering::Relaxed)
     }
@@ -352,6 +358,10 @@ impl Node {
             .map_or_else(|| Machine::find(None, MachineSettings::default()), Ok)
     }
 
+    pub(crate) fn calls(&self) -> &Arc<RunningCalls> {
+        &self.inner.calls
+    }
+
     pub(crate) fn kept(&self) -> Guard<'_, Kept> {
         lock(&self.inner.kept)
     }
@@ -381,21 +391,28 @@ impl Node {
         &self.inner.other_tools
     }
 
-    /// Waits for a second at most until subscribers have what was published, then ends the node. Returns how
-    /// many bytes they did not acknowledge. The end continues if this future is dropped.
+    /// [`Node::close_within`] with ten seconds for running calls.
     #[net_task::boxed]
     pub async fn close(&self) -> usize {
+        self.close_within(DRAIN_TIMEOUT).await
+    }
+
+    /// Ends the node. Running calls get the time `grace`, and subscribers then get a second to receive the last
+    /// events. Returns how many bytes they did not acknowledge. The end continues if this future is dropped.
+    #[net_task::boxed]
+    pub async fn close_within(&self, grace: Duration) -> usize {
         let begin = || {
-            self.inner.is_closed.store(true, Ordering::Relaxed);
+            // Running handlers may still use the node.
+            self.inner.is_closed.store(!self.calls().has_callers(), Ordering::Relaxed);
             let node = self.clone();
-            let ending = self.inner.runtime.spawn(async move { node.end().await });
+            let ending = self.inner.runtime.spawn(async move { node.end(grace).await });
             ending.map(|left| left.unwrap_or(0)).boxed().shared()
         };
         let closing = lock(&self.inner.closing).get_or_insert_with(begin).clone();
         closing.await
     }
 
-    async fn end(&self) -> usize {
+    async fn end(&self, grace: Duration) -> usize {
         let neighbours = lock(&self.inner.neighbours).take();
         if let Some(neighbours) = neighbours {
             neighbours.abort();
@@ -405,6 +422,8 @@ impl Node {
         *self.hardware() = Hardware::default();
         let kept = std::mem::take(&mut *self.kept());
         join_all(kept.work.into_values().map(Task::end)).await;
+        let _ = tokio::time::timeout(grace, self.calls().drain()).await;
+        self.inner.is_closed.store(true, Ordering::Relaxed);
         if let Some(stored) = &self.inner.stored {
             stored.stop().await;
         }

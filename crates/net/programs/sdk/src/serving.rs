@@ -81,6 +81,7 @@ impl Node {
         (method, shape, function): (String, String, Arc<dyn Function>),
         description: Option<Description>,
     ) -> Result<Box<dyn Send>, Error> {
+        let function = self.calls().track(function);
         if shape == "unary" {
             let served = self.serve_at_once(service, &method, unary(function))?;
             description.iter().try_for_each(|it| served.0.describe(it))?;

@@ -9,6 +9,7 @@ use futures_util::stream;
 use crate::aggregators::Aggregators;
 use crate::blobs::OpenBlobs;
 use crate::daemons::OpenDaemons;
+use crate::limits::DRAIN_TIMEOUT;
 use crate::logs::{OpenLog, OpenMemories, OpenTasks};
 use crate::serving::Serving;
 use crate::streaming::{Sender, Uploading};
@@ -58,9 +59,10 @@ operations! {
             request: Json,
             timeout: Option<Duration>,
             only: Option<String>,
+            idempotent: Option<bool>,
         ) => {
             let client = timeout.into_iter().fold(node.client_for(&service, only)?, Client::with_timeout);
-            client.call(&method, request.0).await.map(Json)
+            client.idempotent(idempotent == Some(true)).call(&method, request.0).await.map(Json)
         };
         call_stream(service: String, method: String, request: Json, only: Option<String>) => {
             node.client_for(&service, only)?.stream(&method, &request).await
@@ -99,7 +101,9 @@ operations! {
         memories() => Ok(Arc::new(OpenMemories(node.db()?)));
         blobs() => Ok(node.open_blobs());
 
-        host_daemons(kinds: Vec<(String, Arc<dyn Function>)>) => node.host_daemons(kinds);
+        host_daemons(kinds: Vec<(String, Arc<dyn Function>)>, timeout: Option<Duration>) => {
+            node.host_daemons(kinds, timeout)
+        };
         daemons() => node.daemons().map(Arc::new);
 
         aggregators(address: String) => node.aggregators(&address).await.map(Arc::new);
@@ -107,8 +111,8 @@ operations! {
             node.operator(identity, program).map(Arc::new)
         };
 
-        close() => {
-            node.close().await;
+        close(grace: Option<Duration>) => {
+            node.close_within(grace.unwrap_or(DRAIN_TIMEOUT)).await;
             Ok(())
         };
     }

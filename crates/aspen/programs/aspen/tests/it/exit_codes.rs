@@ -163,6 +163,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("daemon logs none", NOT_FOUND),
     ("daemon migrate none --to 1", NOT_FOUND),
     ("daemon update none FILE", NOT_FOUND),
+    ("daemon rewind none --to 0", NOT_FOUND),
     ("daemon scale none 2", NOT_FOUND),
     ("daemon stop none", NOT_FOUND),
     ("daemon start none", NOT_FOUND),

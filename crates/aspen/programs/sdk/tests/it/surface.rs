@@ -30,7 +30,7 @@ fn the_list_of_operations_is_up_to_date() {
     for (class, names) in [
         ("Node", "aggregators operator"),
         ("Cluster", "operator sql"),
-        ("Daemons", "fork lineage scale skip unpin why"),
+        ("Daemons", "fork lineage rewind scale skip unpin why"),
     ] {
         for name in names.split(' ') {
             let entry = all["classes"][class].as_object_mut().unwrap().remove(name).unwrap();

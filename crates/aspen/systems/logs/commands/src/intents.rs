@@ -116,6 +116,7 @@ pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure>
         | DaemonCommand::Why { name }
         | DaemonCommand::Lineage { name }
         | DaemonCommand::Skip { name, .. }
+        | DaemonCommand::Rewind { name, .. }
         | DaemonCommand::Logs { name, .. }
         | DaemonCommand::Migrate { name, .. }
         | DaemonCommand::Update { name, .. }

@@ -16,7 +16,7 @@ const CONTROLS: [Control; 5] = [
 ];
 
 fn results() -> Vec<Outcome<&'static [u8]>> {
-    vec![Ok(vec![b"x", b""]), Err("no".into()), Ok(vec![])]
+    vec![Ok(vec![b"x", b""]), Err(DaemonError::DropEvent("no".into())), Ok(vec![])]
 }
 
 /// Decodes bytes as each kind of message; which decoders accept them does not matter.

@@ -15,7 +15,8 @@ struct Echo {
 impl MeshDaemon for Echo {
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError> {
         self.events += 1;
-        let (times, rest) = event.data.split_first().ok_or("an event without a first byte")?;
+        let invalid = || DaemonError::DropEvent("an event without a first byte".into());
+        let (times, rest) = event.data.split_first().ok_or_else(invalid)?;
         for _ in 0..usize::from(*times) * 16 {
             out.send([rest, &[self.events]].concat());
         }
@@ -35,7 +36,7 @@ impl MeshDaemon for Echo {
 register_daemon!(Echo);
 
 #[test]
-fn a_failed_event_has_no_outputs_and_the_next_one_follows() {
+fn a_dropped_event_has_no_outputs_and_the_next_one_follows() {
     let mut host = TestHost::new(Echo::default());
     assert_eq!(host.send(b"").unwrap_err().to_string(), "an event without a first byte");
     assert_eq!(host.send(b"\x01a").unwrap(), vec![b"a\x02"; 16]);
@@ -47,9 +48,9 @@ fn a_failed_event_has_no_outputs_and_the_next_one_follows() {
 fn too_many_outputs_are_an_error() {
     let mut host = TestHost::new(Echo::default());
     assert_eq!(host.send(&[64]).unwrap().len(), MAX_OUTPUTS);
-    assert!(host.send(&[65]).unwrap_err().0.contains("1024 outputs"));
+    assert!(host.send(&[65]).unwrap_err().to_string().contains("1024 outputs"));
     // Each output is one byte shorter than the limit allows for 16 of them, and one longer.
     let most = vec![1; MAX_OUTPUT_BYTES / 16];
     assert_eq!(host.send(&most).unwrap().len(), 16);
-    assert!(host.send(&[&most[..], b"x"].concat()).unwrap_err().0.contains("8 MiB"));
+    assert!(host.send(&[&most[..], b"x"].concat()).unwrap_err().to_string().contains("8 MiB"));
 }

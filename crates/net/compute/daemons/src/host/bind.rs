@@ -8,6 +8,7 @@
 //!   positions in the old log.
 
 use net_daemon::Control;
+use tokio::time::Instant;
 
 use super::gaps::Missing;
 use super::process::GRACE_MS;
@@ -24,7 +25,7 @@ pub(crate) fn bound(inputs: &[String], read: Vec<u64>, stopped: String) -> Recor
 }
 
 /// Says which log takes the outputs, if one does.
-pub(super) fn writes(output: &str) -> Option<Record> {
+pub(crate) fn writes(output: &str) -> Option<Record> {
     (!output.is_empty()).then(|| Record::Writes { output: LogId { id: output.to_owned() } })
 }
 
@@ -52,7 +53,7 @@ fn objection(
     let start = |what| format!("To continue {what}, run `aspen daemon start {name}`");
     let advice = match (has_positions, inputs.is_empty(), output.is_none()) {
         (true, ..) => format!(
-            "Its replicas share the events by places in the old log. Remove the group with `aspen daemon rm {}`, \
+            "Its replicas share the events by offsets in the old log. Remove the group with `aspen daemon rm {}`, \
              and run it again",
             group_of(name).0
         ),
@@ -112,7 +113,11 @@ impl<W: World> Host<W> {
             return Ok(false);
         }
         self.is_bound = true;
-        self.show("running", None);
+        // A program that hangs again must not look healthy meanwhile. Its first health check clears the crash.
+        let mut crash = None;
+        self.count(|local| crash = local.last_crash.take());
+        self.show(if crash.is_some() { "waiting" } else { "running" }, crash);
+        self.looked_at = Instant::now();
         Ok(true)
     }
 

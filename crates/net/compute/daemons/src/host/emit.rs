@@ -9,6 +9,7 @@
 use tokio::time::timeout;
 
 use super::append::RETRY_DELAY;
+use super::process::Part;
 use super::{Host, HostFault};
 use crate::history::Last;
 use crate::record::Output;
@@ -19,7 +20,7 @@ pub(super) fn title(name: &str) -> String {
 }
 
 /// The id of the append of the outputs that a record has.
-fn append_id(history: &str, record: u64) -> [u8; 16] {
+pub(crate) fn append_id(history: &str, record: u64) -> [u8; 16] {
     let history = u128::from_str_radix(history, 16).unwrap_or_default();
     (history ^ u128::from(record)).to_be_bytes()
 }
@@ -86,6 +87,6 @@ impl<W: World> Host<W> {
     /// another node is the host.
     async fn assign_position(&mut self, last: Last, at: u64) -> Result<bool, HostFault> {
         let outputs = last.outputs.into_iter().map(|data| Output { data }).collect();
-        self.ran(self.history.read.clone(), at, outputs).await
+        self.ran(Part { read: self.history.read.clone(), outputs, dropped: 0 }, at).await
     }
 }

@@ -24,7 +24,8 @@ use net_daemon::{Control, Health};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub(crate) use self::bind::bound;
+pub(crate) use self::bind::{bound, writes};
+pub(crate) use self::emit::append_id;
 use self::gaps::Missing;
 use self::save::Saving;
 pub(crate) use self::status::Local;
@@ -33,7 +34,7 @@ use crate::history::History;
 use crate::inputs::Inputs;
 use crate::journal::{self, open_history};
 use crate::program::{CallSizer, Crash, Input, Program, Results, position_of};
-use crate::record::Skip;
+use crate::record::{Skip, State};
 use crate::world::{Events, Fault, Journal, World};
 
 /// Time between two questions to the program how it is.
@@ -99,6 +100,8 @@ pub(crate) struct Host<W: World> {
     inputs: Inputs<W::Log>,
     /// The inputs and the output that the history named when they were opened.
     bound: (Vec<String>, String),
+    /// The number of rewinds when the program started. A later rewind makes its state invalid.
+    rewinds: u64,
     /// Whether this host has said which logs it reads.
     is_bound: bool,
     program: Option<Box<dyn Program>>,
@@ -163,6 +166,7 @@ impl<W: World> Host<W> {
             missing: None,
             is_recovered: false,
             bound: (history.inputs.clone(), history.output.clone()),
+            rewinds: spec.rewinds,
             is_bound: false,
             skips: Vec::new(),
             tail: log.follow(next),
@@ -377,12 +381,16 @@ async fn start<W: World>(
     let Some(saved) = &history.saved else {
         return Ok((world.start(wanted).await?, wanted.to_owned()));
     };
-    let state = world.load(&saved.state).await?;
+    let state = match &saved.state {
+        State::Initial {} => None,
+        state => Some(world.load(state).await?),
+    };
     let begin = async |name: &str| {
         let mut program = world.start(name).await?;
-        let state = state.clone();
-        let restored = world.work(move || program.restore(&state).map(|()| program)).await?;
-        Ok::<_, HostFault>((restored, name.to_owned()))
+        if let Some(state) = state.clone() {
+            program = world.work(move || program.restore(&state).map(|()| program)).await?;
+        }
+        Ok::<_, HostFault>((program, name.to_owned()))
     };
     match begin(&saved.program).await {
         Err(_) if saved.program != wanted => begin(wanted).await,

@@ -18,15 +18,19 @@ use crate::world::{Follow, World};
 pub(super) const GRACE_MS: u32 = 30_000;
 /// Maximum size in bytes, and maximum number, of the outputs in one record of the history.
 const MAX_RECORD_OUTPUTS: (usize, usize) = (4 << 20, 50_000);
-/// Maximum total size in bytes of all outputs of an event.
-const MAX_EVENT_BYTES: usize = 3 << 20;
 /// Maximum number of lines of a program that the history takes from one step.
 const MAX_LINES: usize = 100;
 /// The shortest wait for events.
 const LEAST_WAIT: Duration = Duration::from_millis(50);
 
-/// How far the inputs were read, and the outputs of that.
-type Part = (Vec<u64>, Vec<Output>);
+/// The part of a step that one record of the history takes.
+pub(super) struct Part {
+    /// For each input, the sequence number of the next event.
+    pub(super) read: Vec<u64>,
+    pub(super) outputs: Vec<Output>,
+    /// The number of events that the program has dropped.
+    pub(super) dropped: u64,
+}
 
 impl<W: World> Host<W> {
     /// Does what an operator wants. Returns false if that was something else than handling events.
@@ -159,14 +163,14 @@ impl<W: World> Host<W> {
     /// Writes the parts of a step to the history, and their outputs to their log.
     async fn commit(&mut self, parts: Vec<Part>) -> Result<(), HostFault> {
         let count = parts.len();
-        for (number, (read, outputs)) in parts.into_iter().enumerate() {
+        for (number, part) in parts.into_iter().enumerate() {
             // What the program has done beyond that is done again, here or elsewhere.
-            let output_at = if outputs.is_empty() {
+            let output_at = if part.outputs.is_empty() {
                 self.history.output_at
             } else {
                 self.next_position().await
             };
-            let is_said = self.ran(read, output_at, outputs).await?;
+            let is_said = self.ran(part, output_at).await?;
             if !is_said || (!self.emit().await? && number + 1 < count) {
                 if let Some(heir) = self.heir() {
                     self.hand_over(heir).await?;
@@ -195,20 +199,21 @@ impl<W: World> Host<W> {
         let mut parts = Vec::new();
         let mut part = Vec::new();
         let mut bytes = 0;
+        let mut dropped = 0;
         let mut notes = self.lines();
         for ((input, sequence), result) in positions.iter().zip(results) {
-            let result = result.and_then(|new| {
-                let size: usize = new.iter().map(|one| one.len()).sum();
-                let text =
-                    || format!("its outputs have {size} bytes; {MAX_EVENT_BYTES} are possible");
-                if size > MAX_EVENT_BYTES { Err(text()) } else { Ok((size, new)) }
-            });
             match result {
-                Ok((size, new)) => {
+                Ok(new) => {
+                    let size: usize = new.iter().map(|one| one.len()).sum();
                     if bytes + size > MAX_RECORD_OUTPUTS.0
                         || part.len() + new.len() > MAX_RECORD_OUTPUTS.1
                     {
-                        parts.push((read.clone(), std::mem::take(&mut part)));
+                        parts.push(Part {
+                            read: read.clone(),
+                            outputs: std::mem::take(&mut part),
+                            dropped,
+                        });
+                        dropped = 0;
                         self.unsaved.1 += bytes as u64;
                         bytes = 0;
                     }
@@ -217,7 +222,8 @@ impl<W: World> Host<W> {
                 }
                 Err(error) => {
                     let name = names.get(*input as usize).map_or("", String::as_str);
-                    notes.push(format!("event {sequence} of {name} failed: {error}"));
+                    notes.push(format!("dropped event {sequence} of {name}: {error}"));
+                    dropped += 1;
                 }
             }
             if let Some(next) = read.get_mut(*input as usize) {
@@ -229,16 +235,15 @@ impl<W: World> Host<W> {
         self.unsaved.0 += positions.len() as u64;
         self.unsaved.1 += bytes as u64;
         self.count(|local| local.events += positions.len() as u64);
-        parts.push((self.inputs.read(), part));
+        parts.push(Part { read: self.inputs.read(), outputs: part, dropped });
         Ok(parts)
     }
 
     /// Has the history take what was done. Returns false if another node is the host.
     pub(super) async fn ran(
         &mut self,
-        read: Vec<u64>,
+        Part { read, outputs, dropped }: Part,
         output_at: u64,
-        outputs: Vec<Output>,
     ) -> Result<bool, HostFault> {
         let own = self.world.own();
         let incarnation = self.history.incarnation;
@@ -250,7 +255,7 @@ impl<W: World> Host<W> {
             let is_host = is_host && is_valid && history.may_read(&read);
             let read = read.clone();
             let outputs = outputs.clone();
-            is_host.then(|| vec![Record::Ran { incarnation, read, output_at, outputs }])
+            is_host.then(|| vec![Record::Ran { incarnation, read, output_at, outputs, dropped }])
         };
         let is_said = self.append_record(ran).await?;
         if is_said {

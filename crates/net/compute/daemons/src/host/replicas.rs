@@ -23,7 +23,7 @@ impl<W: World> Host<W> {
             let own = self.world.own();
             let read = self.inputs.read();
             let held = |history: &History| {
-                let is_due = history.group.held.is_some() && history.group.held_at.is_empty();
+                let is_due = history.group.awaits_position();
                 let incarnation = history.incarnation;
                 let read = read.clone();
                 let held = || vec![Record::Held { incarnation, read }];

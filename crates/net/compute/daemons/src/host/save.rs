@@ -28,6 +28,7 @@ pub(super) struct Saving {
     read: Vec<u64>,
     inputs: Vec<String>,
     output_at: u64,
+    dropped: u64,
     state: JoinHandle<Result<State, Fault>>,
 }
 
@@ -76,6 +77,7 @@ impl<W: World> Host<W> {
             read: self.inputs.read(),
             inputs: self.inputs.ids(),
             output_at,
+            dropped: self.history.dropped,
             state: net_task::spawn(async move { world.save(&name, &team, state).await }),
         }
     }
@@ -116,7 +118,7 @@ impl<W: World> Host<W> {
 
     /// Notes in the history where the state is. Returns false if it is nowhere.
     async fn saved(&mut self, saving: Saving) -> Result<bool, HostFault> {
-        let Saving { program, since, read, inputs, output_at, state } = saving;
+        let Saving { program, since, read, inputs, output_at, dropped, state } = saving;
         let was_refused = self.refusal.take().is_some();
         let state = match state.await {
             Ok(Ok(state)) => state,
@@ -146,7 +148,8 @@ impl<W: World> Host<W> {
             let is_known = history.inputs == inputs;
             let now = if is_known { history.read.clone() } else { read.clone() };
             let group = history.group.clone();
-            let saved = Saved { spec, incarnation, host, program, since, read, output_at, state };
+            let saved =
+                Saved { spec, incarnation, host, program, since, read, output_at, dropped, state };
             let kept = [Record::Kept { saved }, bound(&inputs, now, String::new())];
             let grouped = (group != Group::default()).then_some(Record::Grouped { group });
             Some(kept.into_iter().chain(grouped).chain(writes(&output)).collect())

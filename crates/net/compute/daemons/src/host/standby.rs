@@ -25,6 +25,9 @@ impl<W: World> Host<W> {
             // From there on the steps are about other logs.
             return Err(HostFault::Astray);
         }
+        if self.history.spec.as_ref().is_some_and(|spec| spec.rewinds != self.rewinds) {
+            return Err(HostFault::Astray);
+        }
         while let Some((at, until)) = self.history.step_after(self.done) {
             if self.history.saved.as_ref().is_some_and(|saved| {
                 // From there on another program made the steps.

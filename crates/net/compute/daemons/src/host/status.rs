@@ -21,6 +21,8 @@ pub(crate) struct Local {
     pub(crate) events: u64,
     /// Whether the program has crashed here.
     pub(crate) has_crashed: bool,
+    /// The reason of the last crash, until the next start has shown it.
+    pub(crate) last_crash: Option<String>,
     /// The input and the event of its last crash, if that is known.
     pub(crate) crashed_at: Option<(u32, u64)>,
     /// Number of the last record of the history whose events the program has handled.

@@ -4,7 +4,7 @@ use crate::history::History;
 use crate::record::{DaemonCommand, Precondition, Record, Spec};
 
 fn ran(incarnation: u64, read: u64) -> Record {
-    Record::Ran { incarnation, read: vec![read], output_at: read, outputs: Vec::new() }
+    Record::Ran { incarnation, read: vec![read], output_at: read, outputs: Vec::new(), dropped: 0 }
 }
 
 #[test]

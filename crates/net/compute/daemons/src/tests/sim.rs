@@ -477,6 +477,7 @@ impl World for SimWorld {
     async fn load(&self, state: &State) -> Result<Bytes, Fault> {
         self.reach().await?;
         Ok(match state {
+            State::Initial {} => Bytes::new(),
             State::Inline { bytes } => bytes.clone(),
             State::Blob { hash, .. } => {
                 lock(&self.shared.states)[hash.parse::<usize>().unwrap()].clone()

@@ -24,6 +24,11 @@ struct Counter(u64);
 impl MeshDaemon for Counter {
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError> {
         assert_ne!(event.data, b"crash");
+        match event.data {
+            b"error" => return Err("a bug".into()),
+            b"junk" => return Err(DaemonError::DropEvent("no order".into())),
+            _ => {}
+        }
         if event.data == b"hang" && !HAS_HUNG.swap(true, Ordering::Relaxed) {
             MAY_CONTINUE.wait();
         }
@@ -230,4 +235,48 @@ async fn operators_end_the_move_from_a_hung_host_either_way() {
     first.until("one", |daemon| daemon.host == Some(to.0) && first.host.hosted().is_empty()).await;
     first.append("in/one", &["a"]).await;
     assert_eq!(first.read("totals", 2).await, ["1", "2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_named_error_drops_an_event_and_a_rewind_handles_all_events_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(1, folder.path(), None).await;
+    let daemons = node.host.daemons();
+    node.run("one", "totals", None).await.unwrap();
+    node.append("in/one", &["a", "junk", "b"]).await;
+    node.until("one", |daemon| daemon.dropped == 1 && daemon.lag == Some(0)).await;
+    let refused = daemons.rewind("one", vec![4]).await.unwrap_err();
+    assert!(refused.to_string().contains("from 0 to 3"), "{refused}");
+    daemons.rewind("one", vec![0]).await.unwrap();
+    assert_eq!(node.read("totals", 4).await, ["1", "2", "1", "2"]);
+
+    node.append("in/one", &["error", "c"]).await;
+    let crashed = node.until("one", |daemon| daemon.crashes_at == Some(3)).await;
+    assert_eq!((crashed.dropped, crashed.read), (1, vec![3]));
+    daemons.rewind("one", vec![4]).await.unwrap();
+    assert_eq!(node.read("totals", 5).await[4], "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_in_a_crash_loop_halts_no_resize_and_a_group_is_rewound_as_a_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(1, folder.path(), None).await;
+    let daemons = node.host.daemons();
+    let scale = async |replicas| {
+        daemons.scale("one", replicas, None).await.unwrap();
+        node.until("one", |daemon| !daemon.is_scaling).await;
+    };
+    node.run("one", "totals", None).await.unwrap();
+    scale(2).await;
+    node.append("in/one", &["a", "error", "a"]).await;
+    node.until("one/1", |daemon| daemon.phase == "crash loop").await;
+    scale(3).await;
+    node.append("in/one", &["a"; 3]).await;
+    node.read("totals", 4).await;
+
+    scale(2).await;
+    daemons.rewind("one", vec![2]).await.unwrap();
+    let mut again = node.read("totals", 8).await.split_off(4);
+    again.sort();
+    assert_eq!(again, ["1", "1", "2", "2"]);
 }

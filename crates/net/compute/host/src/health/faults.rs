@@ -8,6 +8,8 @@ use net_health::{Fault, Handover, Status};
 use net_redex::{Logs, NO_LEADER, gone_node};
 use net_types::lock;
 
+use super::limits::DROP_REPORT_TIME;
+
 /// Tells faults in words.
 type Texts = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 
@@ -44,7 +46,11 @@ fn of_log(text: String) -> Option<Fault> {
 }
 
 fn of_daemon(daemon: &DaemonInfo) -> Option<Fault> {
+    let is_recent = daemon.dropped_at.is_some_and(|at| at.elapsed() < DROP_REPORT_TIME);
     let (state, verb) = match (daemon.phase.as_str(), &daemon.reason) {
+        ("running", _) if daemon.dropped > 0 && is_recent => {
+            (format!("drops events, {} so far", daemon.dropped), "logs")
+        }
         // Only a daemon that its host has stopped has a reason.
         ("running", _) | ("stopped" | "starting", None) => return None,
         ("crash loop", _) => ("is in a crash loop".to_owned(), "logs"),

@@ -20,3 +20,5 @@ pub const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 pub const METRICS_DEMAND: Duration = Duration::from_secs(330);
 /// Number of lost units after which a page of them ends.
 pub const MAX_LOST_UNITS: usize = 256;
+/// Time for which health reports a daemon after it has dropped an event.
+pub const DROP_REPORT_TIME: Duration = Duration::from_secs(600);

@@ -88,6 +88,23 @@ Examples:
         /// Sequence number of the event, as `daemon show` shows it
         event: u64,
     },
+    /// Discard the state of a daemon, and handle its events again, for example after a bug is repaired
+    #[command(after_help = "\
+Examples:
+  aspen daemon rewind totals --to 0
+  aspen daemon rewind totals --to 1200,0 --yes    one event for each input
+
+The daemon starts with an empty state. Its new outputs follow the old outputs in their log.")]
+    Rewind {
+        /// Name of the daemon
+        name: String,
+        /// Sequence number of the first event to handle
+        #[arg(long, required = true, value_name = "EVENT", value_delimiter = ',')]
+        to: Vec<u64>,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Change the number of replicas that share the events of a daemon
     #[command(after_help = "\
 Examples:
@@ -104,6 +121,9 @@ Prints from which event of each input the new number counts.")]
         /// Number of nodes that have the state of each replica ready, up to 8 [default: as before]
         #[arg(long, value_name = "N")]
         standbys: Option<u32>,
+        /// Do not ask before keys go to replicas that lack their state
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Have another program continue with the state of a daemon
     #[command(after_help = "\

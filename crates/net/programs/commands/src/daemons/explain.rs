@@ -106,6 +106,7 @@ pub(super) async fn describe(daemons: &Daemons, name: &str) -> Result<Described,
     if first.settings.replicas > 1 && group_of(name).1 == 0 {
         for name in (1..first.settings.replicas).map(|index| format!("{name}/{index}")) {
             let found = daemons.show(&name).await;
+            first.dropped += found.as_ref().map_or(0, |it| it.dropped);
             first.lag =
                 first.lag.zip(found.as_ref().ok().and_then(|it| it.lag)).map(|(a, b)| a.max(b));
             let problem = found.map_or_else(

@@ -49,7 +49,13 @@ async fn perform(
         Operation::Stop(name) => of_daemon(DaemonCommand::Stop { name }).await,
         Operation::Start(name) => of_daemon(DaemonCommand::Start { name }).await,
         Operation::Scale(name, count) => {
-            of_daemon(DaemonCommand::Scale { name, replicas: count.into(), standbys: None }).await
+            of_daemon(DaemonCommand::Scale {
+                name,
+                replicas: count.into(),
+                standbys: None,
+                yes: true,
+            })
+            .await
         }
         Operation::Move(name, to) => {
             of_daemon(DaemonCommand::Migrate {

@@ -1,4 +1,4 @@
-// One end of a measurement of unary calls: calls.mjs serve|call net_mesh|grpc. `call` reads how many calls run at once
+// One end of a measurement of unary calls: calls.mjs serve|call aspen|grpc. `call` reads how many calls run at once
 // and for how many seconds, and answers with calls/s.
 
 import { createInterface } from "node:readline";
@@ -23,8 +23,8 @@ async function untilTold(call) {
   process.exit();
 }
 
-async function netMesh() {
-  const { start } = await import("@net-mesh/sdk");
+async function aspen() {
+  const { start } = await import("aspen-cluster");
   const node = await start();
   if (role === "serve") {
     node.serve("bench", { echo: (request) => request });
@@ -57,4 +57,4 @@ async function grpc() {
   }
 }
 
-await { net_mesh: netMesh, grpc }[library]();
+await { aspen: aspen, grpc }[library]();

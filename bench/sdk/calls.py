@@ -1,4 +1,4 @@
-"""One end of a measurement of unary calls: calls.py serve|call net_mesh|grpc. `call` reads how many calls run at
+"""One end of a measurement of unary calls: calls.py serve|call aspen|grpc. `call` reads how many calls run at
 once and for how many seconds, and answers with calls/s."""
 
 import asyncio
@@ -23,10 +23,10 @@ async def until_told(call):
         print(sum(counts) / float(seconds), flush=True)
 
 
-async def net_mesh(role):
-    import net_mesh
+async def aspen(role):
+    import aspen
 
-    async with net_mesh.start() as node:
+    async with aspen.start() as node:
         if role == "serve":
 
             async def echo(request):
@@ -59,4 +59,4 @@ async def grpcio(role):
         await until_told(lambda: call(b"x" * 32))
 
 
-asyncio.run({"net_mesh": net_mesh, "grpc": grpcio}[sys.argv[2]](sys.argv[1]))
+asyncio.run({"aspen": aspen, "grpc": grpcio}[sys.argv[2]](sys.argv[1]))

@@ -28,16 +28,16 @@ def empty(number):
 
 def aspen():
     """Runs one worker process, or returns how to submit a job and how to get its result."""
-    import net_mesh.blocking
+    import aspen.blocking
 
     if ROLE == "work":
         import logging
 
         logging.basicConfig(level=logging.WARNING)
-        worker = net_mesh.Worker(PLACE)
+        worker = aspen.Worker(PLACE)
         worker.job("empty")(empty)
         sys.exit(worker.run())
-    jobs = net_mesh.blocking.Cluster.connect(PLACE).jobs
+    jobs = aspen.blocking.Cluster.connect(PLACE).jobs
     return (lambda number: jobs.submit("empty", number)), (lambda job: job.result(timeout=WAIT_TIMEOUT))
 
 

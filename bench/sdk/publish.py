@@ -4,11 +4,11 @@ import asyncio
 import sys
 import time
 
-import net_mesh
+import aspen
 
 
 async def main():
-    async with net_mesh.start() as node:
+    async with aspen.start() as node:
         events = [bytes(64)] * 1000
         await node.publish_many("bench/events", events)
         while line := await asyncio.to_thread(sys.stdin.readline):

@@ -100,7 +100,7 @@ impl Drop for Side {
 /// Runs a measurement with our side and Celery's.
 fn with_both(measure: impl FnOnce([&mut Side; 2]) -> Outcome) -> Outcome {
     let mut python = Command::new(prepared().join("venv/bin/python"));
-    let found = python.args(["-c", "import celery, redis; from net_mesh import Worker"]).status();
+    let found = python.args(["-c", "import celery, redis; from aspen import Worker"]).status();
     assert!(found.is_ok_and(|status| status.success()), "run `bench/sdk/prepare python` first");
     let folder = TempDir::new().unwrap();
     let redis = Redis::start(&folder);

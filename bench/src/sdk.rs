@@ -81,7 +81,7 @@ fn pair(script: &str, library: &str, config: &std::path::Path) -> (Program, Prog
 
 fn calls(plan: &Plan, script: &str, base_name: &'static str) -> Outcome {
     let config = std::env::temp_dir().join(format!("bench-sdk-{}", std::process::id()));
-    let (_server, mut ours) = pair(script, "net_mesh", &config);
+    let (_server, mut ours) = pair(script, "aspen", &config);
     let (_peer, mut peer) = pair(script, "grpc", &config);
     let seconds = plan.round_time.as_secs_f64();
     let mut own = Series::default();

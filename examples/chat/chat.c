@@ -1,8 +1,8 @@
 /* A chat without a server: chat NAME [ROOM]
  *
- *   cc chat.c -I../../sdk/c -L../../target/release -lnet_mesh -lpthread -o chat
+ *   cc chat.c -I../../sdk/c -L../../target/release -laspen -lpthread -o chat
  */
-#include <net_mesh.h>
+#include <aspen.h>
 
 #include <pthread.h>
 #include <stdio.h>
@@ -46,25 +46,25 @@ static int read_text(const char *json, const char *name, char *out, const char *
     return 1;
 }
 
-static net_handle node, events;
+static aspen_handle node, events;
 
 static void *listen(void *identity) {
-    net_event event;
+    aspen_event event;
     char from[MOST], text[MOST];
-    while (net_next_event(events, -1, &event) == NET_OK) {
+    while (aspen_next_event(events, -1, &event) == ASPEN_OK) {
         if (strcmp(event.publisher, identity) && read_text(event.data.data, "\"from\"", from, from + MOST)
             && read_text(event.data.data, "\"text\"", text, text + MOST)) {
             printf("%s: %s\n", from, text);
             fflush(stdout);
         }
-        net_event_free(&event);
+        aspen_event_free(&event);
     }
     return NULL;
 }
 
-static void check(net_status status) {
-    if (status == NET_OK) return;
-    fprintf(stderr, "%s. %s\n", net_last_error().message, net_last_error().hint);
+static void check(aspen_status status) {
+    if (status == ASPEN_OK) return;
+    fprintf(stderr, "%s. %s\n", aspen_last_error().message, aspen_last_error().hint);
     exit(1);
 }
 
@@ -78,9 +78,9 @@ int main(int count, char **arguments) {
     if (strlen(arguments[1]) >= MOST) return 1;
 
     char *identity;
-    check(net_start(NULL, NULL, NULL, &node));
-    check(net_identity(node, &identity));
-    check(net_subscribe(node, room, &events));
+    check(aspen_start(NULL, NULL, NULL, &node));
+    check(aspen_identity(node, &identity));
+    check(aspen_subscribe(node, room, &events));
     pthread_t listener;
     pthread_create(&listener, NULL, listen, identity);
     printf("%s is in the room\n", arguments[1]);
@@ -91,10 +91,10 @@ int main(int count, char **arguments) {
         char *end = quote(json + sprintf(json, "{\"from\":"), arguments[1]);
         end = quote(end + sprintf(end, ",\"text\":"), line);
         *end++ = '}';
-        check(net_publish(node, room, json, end - json, NULL));
+        check(aspen_publish(node, room, json, end - json, NULL));
     }
     /* This ends the events, too. */
-    check(net_close(node));
+    check(aspen_close(node));
     pthread_join(listener, NULL);
-    net_text_free(&identity);
+    aspen_text_free(&identity);
 }

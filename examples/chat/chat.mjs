@@ -2,7 +2,7 @@
 
 import { createInterface } from "node:readline";
 
-import { start } from "@net-mesh/sdk";
+import { start } from "aspen-cluster";
 
 const [name, room = "lobby"] = process.argv.slice(2);
 if (name === undefined) {

@@ -3,10 +3,10 @@
 import asyncio
 import sys
 
-import net_mesh
+import aspen
 
 
-async def listen(node: net_mesh.Node, room: str) -> None:
+async def listen(node: aspen.Node, room: str) -> None:
     async for event in node.subscribe(room):
         if event.publisher != node.identity:
             said = event.json()
@@ -14,7 +14,7 @@ async def listen(node: net_mesh.Node, room: str) -> None:
 
 
 async def main(name: str, room: str = "lobby") -> None:
-    async with net_mesh.start() as node:
+    async with aspen.start() as node:
         listening = asyncio.create_task(listen(node, f"chat/{room}"))
         await asyncio.sleep(0)
         print(f"{name} is in the room", flush=True)

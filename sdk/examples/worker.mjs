@@ -2,7 +2,7 @@
 //
 //   aspen job submit resize --data '{"width": 200}' --wait
 
-import { DoNotRetry, Worker } from "@net-mesh/sdk";
+import { DoNotRetry, Worker } from "aspen-cluster";
 
 const worker = new Worker({ slots: 4 });
 

@@ -3,16 +3,16 @@
 aspen job submit resize --data '{"width": 200}' --wait
 """
 
-import net_mesh
+import aspen
 
-worker = net_mesh.Worker(slots=4)
+worker = aspen.Worker(slots=4)
 
 
 @worker.job("resize", retries=3, timeout=60)
 def resize(data, job):
     width = data["width"]
     if width <= 0:
-        raise net_mesh.DoNotRetry("the width must be positive")
+        raise aspen.DoNotRetry("the width must be positive")
     job.log("resizing to", width)
     job.progress(50, "scaling")
     return {"width": width, "height": width * 3 // 4}

@@ -1,4 +1,4 @@
-package netmesh
+package aspen
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package netmesh
+package aspen
 
 import (
 	"encoding/binary"
@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The encoding is described in net_mesh.h.
+// The encoding is described in aspen.h.
 const (
 	extJSON     = 1
 	extObject   = 2
@@ -59,7 +59,7 @@ func appendValue(out []byte, value any) []byte {
 		}
 		return out
 	}
-	panic(fmt.Sprintf("netmesh: no argument is a %T", value))
+	panic(fmt.Sprintf("aspen: no argument is a %T", value))
 }
 
 func appendNumber(out []byte, form byte, number uint64) []byte {
@@ -130,7 +130,7 @@ func (r *reader) value() any {
 	case 0xdc, 0xdd:
 		return r.list(int(r.number(2 << (form - 0xdc))))
 	}
-	panic(fmt.Sprintf("netmesh: the library and this package are of different versions (%#x)", form))
+	panic(fmt.Sprintf("aspen: the library and this package are of different versions (%#x)", form))
 }
 
 func (r *reader) extension(length int) any {
@@ -144,7 +144,7 @@ func (r *reader) extension(length int) any {
 		inner := reader{data}
 		return record{inner.value().(string), inner.value().([]any)}
 	}
-	panic(fmt.Sprintf("netmesh: the library and this package are of different versions (%d)", kind))
+	panic(fmt.Sprintf("aspen: the library and this package are of different versions (%d)", kind))
 }
 
 // fields reads the fields of a record in their order.

@@ -1,4 +1,4 @@
-package netmesh
+package aspen
 
 import (
 	"context"
@@ -56,7 +56,7 @@ func statusOf(kind error) int {
 //
 // A handler returns one to choose what its caller gets:
 //
-//	return nil, &netmesh.Error{Kind: netmesh.ErrCallFailed, Code: "no_name", Message: "whom shall I greet?"}
+//	return nil, &aspen.Error{Kind: aspen.ErrCallFailed, Code: "no_name", Message: "whom shall I greet?"}
 type Error struct {
 	// Kind is one of the errors of this package, such as ErrNotFound.
 	Kind error

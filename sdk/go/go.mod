@@ -1,3 +1,3 @@
-module github.com/net-mesh/sdk-go
+module github.com/aspen-cluster/aspen
 
 go 1.19

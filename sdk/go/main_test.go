@@ -1,4 +1,4 @@
-package netmesh
+package aspen
 
 import (
 	"bufio"
@@ -50,7 +50,7 @@ func program(ready string, command ...string) (stop func(), err error) {
 // All programs of the tests share a mesh and a cluster with each other, and with no one else.
 func run(tests *testing.M) (int, error) {
 	var err error
-	if folder, err = os.MkdirTemp("", "netmesh"); err != nil {
+	if folder, err = os.MkdirTemp("", "aspen"); err != nil {
 		return 1, err
 	}
 	defer os.RemoveAll(folder)

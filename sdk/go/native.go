@@ -1,9 +1,9 @@
-package netmesh
+package aspen
 
 /*
-#cgo LDFLAGS: -L${SRCDIR}/lib -lnet_mesh -lm -ldl -lpthread
+#cgo LDFLAGS: -L${SRCDIR}/lib -laspen -lm -ldl -lpthread
 #cgo darwin LDFLAGS: -framework CoreFoundation -framework Security -liconv
-#include "net_mesh.h"
+#include "aspen.h"
 */
 import "C"
 
@@ -33,7 +33,7 @@ type object struct {
 // newObject takes a handle, which is freed with the object.
 func newObject(handle uint64, class string) *object {
 	made := &object{handle, class}
-	runtime.SetFinalizer(made, func(o *object) { C.net_free(C.net_handle(o.handle)) })
+	runtime.SetFinalizer(made, func(o *object) { C.aspen_free(C.aspen_handle(o.handle)) })
 	return made
 }
 
@@ -54,7 +54,7 @@ type operation struct {
 
 // messenger brings results and calls from the library to goroutines. One thread waits for all of them.
 type messenger struct {
-	queue      C.net_handle
+	queue      C.aspen_handle
 	lock       sync.Mutex
 	last       uint64
 	operations map[uint64]*operation
@@ -76,8 +76,8 @@ func theQueue() *messenger {
 		m.operations = map[uint64]*operation{}
 		m.functions = map[function]handler{}
 		m.calls = map[uint64]context.CancelFunc{}
-		if C.net_queue(&m.queue) != C.NET_OK {
-			panic("netmesh: cannot make a queue")
+		if C.aspen_queue(&m.queue) != C.ASPEN_OK {
+			panic("aspen: cannot make a queue")
 		}
 		go m.run()
 	})
@@ -85,8 +85,8 @@ func theQueue() *messenger {
 }
 
 // bytesOf takes the bytes that the library returned.
-func bytesOf(data *C.net_bytes) []byte {
-	defer C.net_bytes_free(data)
+func bytesOf(data *C.aspen_bytes) []byte {
+	defer C.aspen_bytes_free(data)
 	if data.len == 0 {
 		return nil
 	}
@@ -95,7 +95,7 @@ func bytesOf(data *C.net_bytes) []byte {
 
 // lastError is that of this thread.
 func lastError() error {
-	last := C.net_last_error()
+	last := C.aspen_last_error()
 	return &Error{
 		Kind:    kindOf(int64(last.status)),
 		Message: C.GoString(last.message),
@@ -128,18 +128,18 @@ func (o *object) begin(name string, arguments ...any) *operation {
 	// The last error is that of a thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	var result C.net_bytes
-	status := C.net_begin(
-		m.queue, C.uint64_t(begun.number), C.net_handle(o.handle),
+	var result C.aspen_bytes
+	status := C.aspen_begin(
+		m.queue, C.uint64_t(begun.number), C.aspen_handle(o.handle),
 		(*C.char)(unsafe.Pointer(&data[0])),
 		unsafe.Pointer(&data[len(name)+1]), C.size_t(len(data)-len(name)-1),
 		&result,
 	)
 	runtime.KeepAlive(o)
 	switch {
-	case status == C.NET_PENDING:
+	case status == C.ASPEN_PENDING:
 		return begun
-	case status == C.NET_OK:
+	case status == C.ASPEN_OK:
 		begun.value = (&reader{bytesOf(&result)}).value()
 	default:
 		begun.err = lastError()
@@ -161,7 +161,7 @@ func (m *messenger) forget(number uint64) *operation {
 // cancel ends an operation, and returns whether it did. Otherwise its result is there in a moment.
 func (o *operation) cancel() bool {
 	m := theQueue()
-	if !C.net_cancel(m.queue, C.uint64_t(o.number)) {
+	if !C.aspen_cancel(m.queue, C.uint64_t(o.number)) {
 		return false
 	}
 	m.forget(o.number)
@@ -229,8 +229,8 @@ func (o *object) now(name string, arguments ...any) (any, error) {
 // run takes the messages of the library, one after the other, as long as the program runs.
 func (m *messenger) run() {
 	for {
-		var messages C.net_bytes
-		if C.net_queue_next(m.queue, -1, &messages) != C.NET_OK {
+		var messages C.aspen_bytes
+		if C.aspen_queue_next(m.queue, -1, &messages) != C.ASPEN_OK {
 			return
 		}
 		for all := (reader{bytesOf(&messages)}); len(all.left) > 0; {
@@ -294,13 +294,13 @@ func (m *messenger) answer(called function, call uint64, arguments []any) {
 		defer func() { <-entered }()
 		if err == nil {
 			data := appendValue(nil, value)
-			C.net_answer(C.net_handle(call), unsafe.Pointer(&data[0]), C.size_t(len(data)))
+			C.aspen_answer(C.aspen_handle(call), unsafe.Pointer(&data[0]), C.size_t(len(data)))
 			return
 		}
 		known := chosen(ctx, err)
 		code, message := append([]byte(known.Code), 0), append([]byte(known.Message), 0)
-		C.net_refuse(
-			C.net_handle(call), C.int32_t(statusOf(known.Kind)),
+		C.aspen_refuse(
+			C.aspen_handle(call), C.int32_t(statusOf(known.Kind)),
 			(*C.char)(unsafe.Pointer(&code[0])), (*C.char)(unsafe.Pointer(&message[0])),
 		)
 	}()

@@ -1,4 +1,4 @@
-package netmesh
+package aspen
 
 import (
 	"os"
@@ -15,12 +15,12 @@ const ends = `package main
 import (
 	"context"
 
-	netmesh "github.com/net-mesh/sdk-go"
+	"github.com/aspen-cluster/aspen"
 )
 
 func main() {
 	ctx := context.Background()
-	node, err := netmesh.Start(ctx)
+	node, err := aspen.Start(ctx)
 	if err != nil {
 		panic(err)
 	}

@@ -1,4 +1,4 @@
-package netmesh
+package aspen
 
 import (
 	"context"
@@ -55,7 +55,7 @@ func chosen(ctx context.Context, err error) *Error {
 		return known
 	}
 	if ctx.Err() == nil {
-		log.Printf("netmesh: %v", err)
+		log.Printf("aspen: %v", err)
 	}
 	return &Error{Kind: ErrInternal, Code: "exception", Message: "internal error"}
 }

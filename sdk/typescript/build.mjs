@@ -28,7 +28,7 @@ const messages = run(
   "--message-format", "json-render-diagnostics",
 );
 const made = messages.split("\n").filter((line) => line.startsWith("{")).map((line) => JSON.parse(line));
-const library = made.findLast(({ target }) => target?.name === "net_mesh_typescript").filenames[0];
+const library = made.findLast(({ target }) => target?.name === "aspen_typescript").filenames[0];
 
 rmSync(`${here}dist`, { recursive: true, force: true });
 mkdirSync(`${here}dist`);

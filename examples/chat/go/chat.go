@@ -10,7 +10,7 @@ import (
 	"log"
 	"os"
 
-	netmesh "github.com/net-mesh/sdk-go"
+	"github.com/aspen-cluster/aspen"
 )
 
 type said struct {
@@ -18,7 +18,7 @@ type said struct {
 	Text string `json:"text"`
 }
 
-func listen(ctx context.Context, events *netmesh.Stream[netmesh.Event], own string) {
+func listen(ctx context.Context, events *aspen.Stream[aspen.Event], own string) {
 	for {
 		event, err := events.Next(ctx)
 		if err != nil {
@@ -32,7 +32,7 @@ func listen(ctx context.Context, events *netmesh.Stream[netmesh.Event], own stri
 }
 
 func chat(ctx context.Context, name, room string) error {
-	node, err := netmesh.Start(ctx)
+	node, err := aspen.Start(ctx)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,6 @@ module chat
 
 go 1.19
 
-require github.com/net-mesh/sdk-go v0.0.0
+require github.com/aspen-cluster/aspen v0.0.0
 
-replace github.com/net-mesh/sdk-go => ../../../sdk/go
+replace github.com/aspen-cluster/aspen => ../../../sdk/go

@@ -5,53 +5,53 @@ use std::sync::Arc;
 
 use net_sdk::{Error, ErrorKind, Value};
 
-use crate::handles::{net_handle, returned};
+use crate::handles::{aspen_handle, returned};
 use crate::memory::{
-    bytes, free_text, net_bytes, net_bytes_free, optional_out, optional_text, out, text,
+    bytes, free_text, aspen_bytes, aspen_bytes_free, optional_out, optional_text, out, text,
 };
 use crate::node::{Fields, next, record_of};
 use crate::runtime::{begin, limit, run, seconds, wait};
-use crate::status::{entry, net_status};
+use crate::status::{entry, aspen_status};
 
 /// What happened to a key.
 #[repr(i32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum net_change {
+pub enum aspen_change {
     /// The entry is a key that is there.
-    NET_SET = 0,
+    ASPEN_SET = 0,
     /// The program or another deleted it.
-    NET_DELETED = 1,
+    ASPEN_DELETED = 1,
     /// Its time to live is over.
-    NET_EXPIRED = 2,
+    ASPEN_EXPIRED = 2,
     /// Its lease has ended.
-    NET_REVOKED = 3,
+    ASPEN_REVOKED = 3,
 }
 
 /// A key of the cluster with its value, or a change of it.
 #[repr(C)]
 #[derive(Debug)]
-pub struct net_entry {
-    /// What happened to the key, for `net_watch`; `NET_SET` otherwise.
-    pub change: net_change,
+pub struct aspen_entry {
+    /// What happened to the key, for `aspen_watch`; `ASPEN_SET` otherwise.
+    pub change: aspen_change,
     /// The key.
     pub key: *mut c_char,
     /// The value. Its `data` is NULL if the key is gone.
-    pub value: net_bytes,
+    pub value: aspen_bytes,
     /// The revision that wrote this.
     pub revision: u64,
 }
 
-/// Connects to a cluster. End the connection with `net_close`.
+/// Connects to a cluster. End the connection with `aspen_close`.
 ///
 /// `ticket` names the cluster. If it is NULL, `ASPEN_TICKET` counts, or else the cluster of this
 /// machine. `token` is an access token, for a cluster that requires tokens. If it is NULL, `ASPEN_TOKEN`
 /// counts. Both are texts, or files with them that only you can read.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_connect(
+pub unsafe extern "C" fn aspen_connect(
     ticket: *const c_char,
     token: *const c_char,
-    cluster: *mut net_handle,
-) -> net_status {
+    cluster: *mut aspen_handle,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (cluster, ticket, token) = unsafe {
@@ -61,24 +61,24 @@ pub unsafe extern "C" fn net_connect(
         let engine = Arc::new(aspen_sdk::Engine::default());
         let work = begin(engine, "connect", vec![ticket.into(), token.into()])?;
         *cluster = returned(wait(work, None)?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-fn entry_of(mut fields: Fields) -> net_entry {
+fn entry_of(mut fields: Fields) -> aspen_entry {
     let key = fields.text();
     let value = fields.data();
-    net_entry { change: net_change::NET_SET, key, value, revision: fields.number() }
+    aspen_entry { change: aspen_change::ASPEN_SET, key, value, revision: fields.number() }
 }
 
-/// Reads the newest value of a key. Returns `NET_NOT_FOUND` if it is absent. Free the entry with
-/// `net_entry_free`.
+/// Reads the newest value of a key. Returns `ASPEN_NOT_FOUND` if it is absent. Free the entry with
+/// `aspen_entry_free`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_get(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_get(
+    cluster: aspen_handle,
     key: *const c_char,
-    found: *mut net_entry,
-) -> net_status {
+    found: *mut aspen_entry,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (found, key) = unsafe { (out(found, "found")?, text(key, "key")?) };
@@ -86,21 +86,21 @@ pub unsafe extern "C" fn net_get(
             Value::Null => return Err(Error::new(ErrorKind::NotFound, format!("no key {key}"))),
             value => *found = entry_of(record_of(value, &["Entry"])?.1),
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
 /// Sets a key, for `ttl_ms` milliseconds, or forever if that is negative. `revision` may be NULL; it gets the
 /// revision of the write.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_set(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_set(
+    cluster: aspen_handle,
     key: *const c_char,
     value: *const c_void,
     value_len: usize,
     ttl_ms: i64,
     revision: *mut u64,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (revision, key, value) = unsafe {
@@ -114,24 +114,24 @@ pub unsafe extern "C" fn net_set(
         if let (Some(revision), Value::Int(written)) = (revision, written) {
             *revision = written.cast_unsigned();
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-fn tell(told: Option<&mut bool>, result: &Value) -> net_status {
+fn tell(told: Option<&mut bool>, result: &Value) -> aspen_status {
     if let Some(told) = told {
         *told = matches!(result, Value::Bool(true));
     }
-    net_status::NET_OK
+    aspen_status::ASPEN_OK
 }
 
 /// Deletes a key. `was_there` may be NULL.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_delete(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_delete(
+    cluster: aspen_handle,
     key: *const c_char,
     was_there: *mut bool,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (was_there, key) =
@@ -143,15 +143,15 @@ pub unsafe extern "C" fn net_delete(
 /// Sets a key if it holds the expected value, or if it is absent and `expected` is NULL. `was_set` gets
 /// whether it did.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_compare_and_swap(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_compare_and_swap(
+    cluster: aspen_handle,
     key: *const c_char,
     expected: *const c_void,
     expected_len: usize,
     value: *const c_void,
     value_len: usize,
     was_set: *mut bool,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (was_set, key, expected, value) = unsafe {
@@ -168,107 +168,107 @@ pub unsafe extern "C" fn net_compare_and_swap(
     })
 }
 
-/// Reads the entries whose keys have a prefix, in order, with `net_next_entry`. An empty prefix means all keys.
+/// Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all keys.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_scan(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_scan(
+    cluster: aspen_handle,
     prefix: *const c_char,
-    entries: *mut net_handle,
-) -> net_status {
+    entries: *mut aspen_handle,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (entries, prefix) = unsafe { (out(entries, "entries")?, text(prefix, "prefix")?) };
         *entries = returned(run(cluster, "scan", vec![prefix.into()])?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Watches the keys with a prefix, with `net_next_entry`: from the revision `since` on, or from now on if
+/// Watches the keys with a prefix, with `aspen_next_entry`: from the revision `since` on, or from now on if
 /// that is 0.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_watch(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_watch(
+    cluster: aspen_handle,
     prefix: *const c_char,
     since: u64,
-    changes: *mut net_handle,
-) -> net_status {
+    changes: *mut aspen_handle,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (changes, prefix) = unsafe { (out(changes, "changes")?, text(prefix, "prefix")?) };
         let since = Some(since).filter(|since| *since > 0);
         *changes = returned(run(cluster, "watch", vec![prefix.into(), since.into()])?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Waits for the next entry of `net_scan` or the next change of `net_watch`, without end if `timeout_ms` is
-/// negative. Free it with `net_entry_free`.
+/// Waits for the next entry of `aspen_scan` or the next change of `aspen_watch`, without end if `timeout_ms` is
+/// negative. Free it with `aspen_entry_free`.
 ///
-/// Returns `NET_END` after the last one, and `NET_TIMED_OUT` if none came in time.
+/// Returns `ASPEN_END` after the last one, and `ASPEN_TIMED_OUT` if none came in time.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_next_entry(
-    entries: net_handle,
+pub unsafe extern "C" fn aspen_next_entry(
+    entries: aspen_handle,
     timeout_ms: i64,
-    found: *mut net_entry,
-) -> net_status {
+    found: *mut aspen_entry,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let found = unsafe { out(found, "found") }?;
         let Some(item) = next(entries, &["Entry", "Change"], timeout_ms)? else {
-            return Ok(net_status::NET_END);
+            return Ok(aspen_status::ASPEN_END);
         };
         *found = match item {
             ("Entry", fields) => entry_of(fields),
             (_, mut fields) => {
                 let change = match &fields.owned_text()[..] {
-                    "set" => net_change::NET_SET,
-                    "expired" => net_change::NET_EXPIRED,
-                    "revoked" => net_change::NET_REVOKED,
-                    _ => net_change::NET_DELETED,
+                    "set" => aspen_change::ASPEN_SET,
+                    "expired" => aspen_change::ASPEN_EXPIRED,
+                    "revoked" => aspen_change::ASPEN_REVOKED,
+                    _ => aspen_change::ASPEN_DELETED,
                 };
-                net_entry { change, ..entry_of(fields) }
+                aspen_entry { change, ..entry_of(fields) }
             }
         };
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
 /// Frees what is in an entry, and sets it to zero. NULL is fine.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_entry_free(found: *mut net_entry) {
+pub unsafe extern "C" fn aspen_entry_free(found: *mut aspen_entry) {
     // SAFETY: the program gives what a function wrote, or zero.
     unsafe {
         if let Some(found) = found.as_mut() {
             free_text(&mut found.key);
-            net_bytes_free(&mut found.value);
-            (found.change, found.revision) = (net_change::NET_SET, 0);
+            aspen_bytes_free(&mut found.value);
+            (found.change, found.revision) = (aspen_change::ASPEN_SET, 0);
         }
     }
 }
 
-/// Waits for a lock, and renews it until `net_close` releases it. Waits without end if `timeout_ms` is
-/// negative, and returns `NET_TIMED_OUT` if another program still holds it then.
+/// Waits for a lock, and renews it until `aspen_close` releases it. Waits without end if `timeout_ms` is
+/// negative, and returns `ASPEN_TIMED_OUT` if another program still holds it then.
 ///
 /// If this program dies, others get the lock after `ttl_ms`, or after 15 seconds if that is negative.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_lock(
-    cluster: net_handle,
+pub unsafe extern "C" fn aspen_lock(
+    cluster: aspen_handle,
     name: *const c_char,
     ttl_ms: i64,
     timeout_ms: i64,
-    lock: *mut net_handle,
-) -> net_status {
+    lock: *mut aspen_handle,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (lock, name) = unsafe { (out(lock, "lock")?, text(name, "name")?) };
         let arguments = vec![name.into(), seconds(limit(ttl_ms)), seconds(limit(timeout_ms))];
         *lock = returned(run(cluster, "lock", arguments)?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Says whether a lock is still held. Returns `NET_CONFLICT` if it is lost: another program may hold it then.
+/// Says whether a lock is still held. Returns `ASPEN_CONFLICT` if it is lost: another program may hold it then.
 #[unsafe(no_mangle)]
-pub extern "C" fn net_lock_check(lock: net_handle) -> net_status {
-    entry(|| run(lock, "check", Vec::new()).map(|_| net_status::NET_OK))
+pub extern "C" fn aspen_lock_check(lock: aspen_handle) -> aspen_status {
+    entry(|| run(lock, "check", Vec::new()).map(|_| aspen_status::ASPEN_OK))
 }

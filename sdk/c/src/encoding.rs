@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
                 Some(queue) => {
                     Ok(Value::Function(Arc::new(Function::new(queue.clone(), number()?))))
                 }
-                None => Err(invalid("only net_begin takes functions: their calls need a queue")),
+                None => Err(invalid("only aspen_begin takes functions: their calls need a queue")),
             },
             _ => Err(invalid(format!("no extension {kind} can be an argument"))),
         }

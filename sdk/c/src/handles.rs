@@ -12,10 +12,10 @@ use net_sdk::{Error, ErrorKind, Object, Value};
 use crate::queue::Queue;
 use crate::runtime;
 use crate::serving::Reply;
-use crate::status::{entry, invalid, net_status};
+use crate::status::{entry, invalid, aspen_status};
 
 /// Stands for a node, a stream or another object. 0 is none. Any thread may use it, also several at once.
-pub type net_handle = u64;
+pub type aspen_handle = u64;
 
 /// Time in which an object must close. A node first waits for its running calls.
 const CLOSE_TIME: Duration = Duration::from_secs(10).saturating_add(net_sdk::limits::DRAIN_TIMEOUT);
@@ -30,8 +30,8 @@ pub(crate) enum Entry {
 }
 
 struct Table {
-    last: net_handle,
-    entries: BTreeMap<net_handle, Entry>,
+    last: aspen_handle,
+    entries: BTreeMap<aspen_handle, Entry>,
 }
 
 static TABLE: Mutex<Table> = Mutex::new(Table { last: 0, entries: BTreeMap::new() });
@@ -40,7 +40,7 @@ fn table() -> MutexGuard<'static, Table> {
     TABLE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn add(entry: Entry) -> net_handle {
+pub(crate) fn add(entry: Entry) -> aspen_handle {
     let mut table = table();
     table.last += 1;
     let handle = table.last;
@@ -49,11 +49,11 @@ pub(crate) fn add(entry: Entry) -> net_handle {
 }
 
 /// What a handle stood for. It is dropped outside of the table's lock.
-pub(crate) fn remove(handle: net_handle) -> Option<Entry> {
+pub(crate) fn remove(handle: aspen_handle) -> Option<Entry> {
     table().entries.remove(&handle)
 }
 
-fn closed(handle: net_handle) -> Error {
+fn closed(handle: aspen_handle) -> Error {
     match handle {
         0 => invalid("the handle is 0"),
         _ => Error::new(
@@ -63,22 +63,22 @@ fn closed(handle: net_handle) -> Error {
     }
 }
 
-fn wrong(handle: net_handle, expected: &str) -> Error {
+fn wrong(handle: aspen_handle, expected: &str) -> Error {
     invalid(format!("the handle {handle} is no {expected}"))
 }
 
-fn find(handle: net_handle) -> Result<Entry, Error> {
+fn find(handle: aspen_handle) -> Result<Entry, Error> {
     table().entries.get(&handle).cloned().ok_or_else(|| closed(handle))
 }
 
-pub(crate) fn object(handle: net_handle) -> Result<Arc<dyn Object>, Error> {
+pub(crate) fn object(handle: aspen_handle) -> Result<Arc<dyn Object>, Error> {
     match find(handle)? {
         Entry::Object(object) => Ok(object),
         _ => Err(wrong(handle, "object of the mesh")),
     }
 }
 
-pub(crate) fn queue(handle: net_handle) -> Result<Arc<Queue>, Error> {
+pub(crate) fn queue(handle: aspen_handle) -> Result<Arc<Queue>, Error> {
     match find(handle)? {
         Entry::Queue(queue) => Ok(queue),
         _ => Err(wrong(handle, "queue")),
@@ -86,7 +86,7 @@ pub(crate) fn queue(handle: net_handle) -> Result<Arc<Queue>, Error> {
 }
 
 /// Takes a call, which can be answered once.
-pub(crate) fn take_call(handle: net_handle) -> Result<Arc<Reply>, Error> {
+pub(crate) fn take_call(handle: aspen_handle) -> Result<Arc<Reply>, Error> {
     match find(handle)? {
         Entry::Call(_) => match remove(handle) {
             Some(Entry::Call(call)) => Ok(call),
@@ -97,7 +97,7 @@ pub(crate) fn take_call(handle: net_handle) -> Result<Arc<Reply>, Error> {
 }
 
 /// The handle of an object that an operation returned.
-pub(crate) fn returned(value: Value) -> Result<net_handle, Error> {
+pub(crate) fn returned(value: Value) -> Result<aspen_handle, Error> {
     match value {
         Value::Object(object) => Ok(add(Entry::Object(object))),
         _ => Err(Error::new(ErrorKind::Internal, "the engine returned no object")),
@@ -109,15 +109,15 @@ pub(crate) fn returned(value: Value) -> Result<net_handle, Error> {
 /// A node first delivers what was published, a lock is released, and a service stops. This takes 10 seconds
 /// at most. The handle is free in any case, also if this returns an error.
 #[unsafe(no_mangle)]
-pub extern "C" fn net_close(handle: net_handle) -> net_status {
+pub extern "C" fn aspen_close(handle: aspen_handle) -> aspen_status {
     entry(|| {
         let object = match remove(handle).ok_or_else(|| closed(handle))? {
             Entry::Object(object) => object,
             Entry::Queue(queue) => {
                 queue.close();
-                return Ok(net_status::NET_OK);
+                return Ok(aspen_status::ASPEN_OK);
             }
-            Entry::Call(_) => return Ok(net_status::NET_OK),
+            Entry::Call(_) => return Ok(aspen_status::ASPEN_OK),
         };
         let mut operations = object.class().operations.iter();
         // The arguments of `close` are optional.
@@ -127,7 +127,7 @@ pub extern "C" fn net_close(handle: net_handle) -> net_status {
         if let Some(end) = end {
             runtime::wait(runtime::begin(object, end.name, Vec::new())?, Some(CLOSE_TIME))?;
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
@@ -136,7 +136,7 @@ pub extern "C" fn net_close(handle: net_handle) -> net_status {
 ///
 /// Returns an error if the handle is free already.
 #[unsafe(no_mangle)]
-pub extern "C" fn net_free(handle: net_handle) -> net_status {
+pub extern "C" fn aspen_free(handle: aspen_handle) -> aspen_status {
     entry(|| {
         let removed = remove(handle).ok_or_else(|| closed(handle))?;
         if let Entry::Queue(queue) = &removed {
@@ -146,6 +146,6 @@ pub extern "C" fn net_free(handle: net_handle) -> net_status {
         let runtime = runtime::handle()?;
         let _runtime = runtime.enter();
         drop(removed);
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }

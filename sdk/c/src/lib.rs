@@ -1,6 +1,6 @@
-//! The C library `net_mesh`. Go and other languages with a C interface are built on it, too.
+//! The C library `aspen`. Go and other languages with a C interface are built on it, too.
 //!
-//! `net_mesh.h` is generated from this crate by `sdk/c/make-header`, so the documentation here is written for
+//! `aspen.h` is generated from this crate by `sdk/c/make-header`, so the documentation here is written for
 //! people who write C.
 //!
 //! Invariants: no argument and no order of calls makes the library crash, except pointers to memory that is

@@ -15,14 +15,14 @@ use crate::status::invalid;
 /// Bytes that the library returns. A NUL follows them, so text can be printed as it is.
 #[repr(C)]
 #[derive(Debug)]
-pub struct net_bytes {
+pub struct aspen_bytes {
     /// The first byte.
     pub data: *mut c_char,
     /// How many there are, without the NUL.
     pub len: usize,
 }
 
-impl net_bytes {
+impl aspen_bytes {
     pub(crate) fn new(bytes: &[u8]) -> Self {
         // SAFETY: the memory is as large as what is written, or the process ends.
         unsafe {
@@ -39,7 +39,7 @@ impl net_bytes {
 
 /// A text for C, from `malloc`.
 pub(crate) fn new_text(text: &str) -> *mut c_char {
-    net_bytes::new(crate::status::c_text(text).as_bytes()).data
+    aspen_bytes::new(crate::status::c_text(text).as_bytes()).data
 }
 
 /// Frees memory from `malloc`, and forgets where it was.
@@ -129,7 +129,7 @@ pub(crate) unsafe fn json(given: *const c_char, name: &str) -> Result<Bytes, Err
 
 /// Frees bytes that the library returned, and sets the structure to zero. NULL is fine.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_bytes_free(bytes: *mut net_bytes) {
+pub unsafe extern "C" fn aspen_bytes_free(bytes: *mut aspen_bytes) {
     // SAFETY: the program gives what a function returned, or zero.
     if let Some(bytes) = unsafe { bytes.as_mut() } {
         // SAFETY: as above.
@@ -138,9 +138,9 @@ pub unsafe extern "C" fn net_bytes_free(bytes: *mut net_bytes) {
     }
 }
 
-/// Frees a text that the library returned, and sets it to NULL: `net_text_free(&text)`.
+/// Frees a text that the library returned, and sets it to NULL: `aspen_text_free(&text)`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_text_free(text: *mut *mut c_char) {
+pub unsafe extern "C" fn aspen_text_free(text: *mut *mut c_char) {
     // SAFETY: the program gives what a function returned, or NULL.
     if let Some(text) = unsafe { text.as_mut() } {
         // SAFETY: as above.

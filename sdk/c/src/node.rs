@@ -5,21 +5,21 @@ use std::ffi::{c_char, c_void};
 use bytes::Bytes;
 use net_sdk::{Error, ErrorKind, Value};
 
-use crate::handles::{self, net_handle, returned};
+use crate::handles::{self, aspen_handle, returned};
 use crate::memory::{
-    bytes, free_text, json, net_bytes, new_text, optional_out, optional_text, out, text,
+    bytes, free_text, json, aspen_bytes, new_text, optional_out, optional_text, out, text,
 };
 use crate::runtime::{begin, limit, run, seconds, wait};
-use crate::status::{entry, invalid, net_status};
+use crate::status::{entry, invalid, aspen_status};
 
 /// An event of a channel.
 #[repr(C)]
 #[derive(Debug)]
-pub struct net_event {
+pub struct aspen_event {
     /// The channel.
     pub channel: *mut c_char,
     /// What was published.
-    pub data: net_bytes,
+    pub data: aspen_bytes,
     /// The identity of the node that published it.
     pub publisher: *mut c_char,
     /// Its number among the events of this publisher on this channel.
@@ -44,10 +44,10 @@ impl Fields {
     }
 
     /// Bytes, or zero for nothing.
-    pub(crate) fn data(&mut self) -> net_bytes {
+    pub(crate) fn data(&mut self) -> aspen_bytes {
         match self.0.next() {
-            Some(Value::Bytes(data)) => net_bytes::new(&data),
-            _ => net_bytes { data: std::ptr::null_mut(), len: 0 },
+            Some(Value::Bytes(data)) => aspen_bytes::new(&data),
+            _ => aspen_bytes { data: std::ptr::null_mut(), len: 0 },
         }
     }
 
@@ -74,7 +74,7 @@ pub(crate) fn record_of(value: Value, expected: &[&str]) -> Result<(&'static str
 
 /// Waits for the next item of a stream; `None` at its end.
 pub(crate) fn next(
-    stream: net_handle,
+    stream: aspen_handle,
     expected: &[&str],
     timeout_ms: i64,
 ) -> Result<Option<(&'static str, Fields)>, Error> {
@@ -95,15 +95,15 @@ fn optional(text: Option<String>) -> Value {
 ///
 /// With a name in `identity`, the node has the same identity in each run; only one program at a time can use
 /// it. `config_dir` is the folder with the mesh secret, instead of `~/.config/net`. With a folder in
-/// `storage`, the node stores logs and blobs for the mesh there. End the node with `net_close`, which
+/// `storage`, the node stores logs and blobs for the mesh there. End the node with `aspen_close`, which
 /// delivers what was published.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_start(
+pub unsafe extern "C" fn aspen_start(
     identity: *const c_char,
     config_dir: *const c_char,
     storage: *const c_char,
-    node: *mut net_handle,
-) -> net_status {
+    node: *mut aspen_handle,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (node, identity, config_dir, storage) = unsafe {
@@ -119,13 +119,13 @@ pub unsafe extern "C" fn net_start(
         let arguments = [identity, config_dir, storage].map(optional).to_vec();
         let work = begin(std::sync::Arc::new(aspen_sdk::Engine::default()), "start", arguments)?;
         *node = returned(wait(work, None)?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// The node's identity, as other nodes see it. Free it with `net_text_free`.
+/// The node's identity, as other nodes see it. Free it with `aspen_text_free`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_identity(node: net_handle, identity: *mut *mut c_char) -> net_status {
+pub unsafe extern "C" fn aspen_identity(node: aspen_handle, identity: *mut *mut c_char) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let identity = unsafe { out(identity, "identity") }?;
@@ -133,7 +133,7 @@ pub unsafe extern "C" fn net_identity(node: net_handle, identity: *mut *mut c_ch
             Value::Text(text) => *identity = new_text(&text),
             _ => return Err(invalid("the handle is no node")),
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
@@ -142,13 +142,13 @@ pub unsafe extern "C" fn net_identity(node: net_handle, identity: *mut *mut c_ch
 /// The first event on a channel waits until the subscribers have joined: some tenths of a second, or two
 /// seconds if no other program subscribes.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_publish(
-    node: net_handle,
+pub unsafe extern "C" fn aspen_publish(
+    node: aspen_handle,
     channel: *const c_char,
     data: *const c_void,
     data_len: usize,
     subscribers: *mut u64,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (subscribers, channel, data) = unsafe {
@@ -159,78 +159,78 @@ pub unsafe extern "C" fn net_publish(
         if let (Some(subscribers), Value::Int(count)) = (subscribers, count) {
             *subscribers = count.cast_unsigned();
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Subscribes to a channel, or to all channels below a name that ends with a slash. End it with `net_close`.
+/// Subscribes to a channel, or to all channels below a name that ends with a slash. End it with `aspen_close`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_subscribe(
-    node: net_handle,
+pub unsafe extern "C" fn aspen_subscribe(
+    node: aspen_handle,
     channel: *const c_char,
-    events: *mut net_handle,
-) -> net_status {
+    events: *mut aspen_handle,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (events, channel) = unsafe { (out(events, "events")?, text(channel, "channel")?) };
         *events = returned(run(node, "subscribe", vec![channel.into()])?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Waits for the next event, without end if `timeout_ms` is negative. Free the event with `net_event_free`.
+/// Waits for the next event, without end if `timeout_ms` is negative. Free the event with `aspen_event_free`.
 ///
-/// Returns `NET_END` after the last event, and `NET_TIMED_OUT` if none came in time.
+/// Returns `ASPEN_END` after the last event, and `ASPEN_TIMED_OUT` if none came in time.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_next_event(
-    events: net_handle,
+pub unsafe extern "C" fn aspen_next_event(
+    events: aspen_handle,
     timeout_ms: i64,
-    event: *mut net_event,
-) -> net_status {
+    event: *mut aspen_event,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let event = unsafe { out(event, "event") }?;
         let Some((_, mut fields)) = next(events, &["Event"], timeout_ms)? else {
-            return Ok(net_status::NET_END);
+            return Ok(aspen_status::ASPEN_END);
         };
-        *event = net_event {
+        *event = aspen_event {
             channel: fields.text(),
             data: fields.data(),
             publisher: fields.text(),
             sequence: fields.number(),
             lost: fields.number(),
         };
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
 /// Frees what is in an event, and sets it to zero. NULL is fine.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_event_free(event: *mut net_event) {
-    // SAFETY: the program gives what `net_next_event` wrote, or zero.
+pub unsafe extern "C" fn aspen_event_free(event: *mut aspen_event) {
+    // SAFETY: the program gives what `aspen_next_event` wrote, or zero.
     unsafe {
         if let Some(event) = event.as_mut() {
             free_text(&mut event.channel);
             free_text(&mut event.publisher);
-            crate::memory::net_bytes_free(&mut event.data);
+            crate::memory::aspen_bytes_free(&mut event.data);
             (event.sequence, event.lost) = (0, 0);
         }
     }
 }
 
 /// Calls a method of a service, at any node that serves it. Request and response are JSON text; a request
-/// that is NULL is `null`. Free the response with `net_text_free`.
+/// that is NULL is `null`. Free the response with `aspen_text_free`.
 ///
-/// Returns `NET_TIMED_OUT` after `timeout_ms`, or after 30 seconds if that is negative.
+/// Returns `ASPEN_TIMED_OUT` after `timeout_ms`, or after 30 seconds if that is negative.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_call(
-    node: net_handle,
+pub unsafe extern "C" fn aspen_call(
+    node: aspen_handle,
     service: *const c_char,
     method: *const c_char,
     request: *const c_char,
     timeout_ms: i64,
     response: *mut *mut c_char,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (response, service, method, request) = unsafe {
@@ -248,6 +248,6 @@ pub unsafe extern "C" fn net_call(
             Value::Json(text) => *response = new_text(&String::from_utf8_lossy(&text)),
             _ => return Err(Error::new(ErrorKind::Internal, "the engine returned no JSON")),
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }

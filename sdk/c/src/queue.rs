@@ -16,11 +16,11 @@ use net_sdk::{Error, ErrorKind, Object, Value, Work};
 use tokio::task::AbortHandle;
 
 use crate::encoding::{self, write_int, write_list, write_text};
-use crate::handles::{self, Entry, net_handle};
-use crate::memory::{self, net_bytes, slice, text};
+use crate::handles::{self, Entry, aspen_handle};
+use crate::memory::{self, aspen_bytes, slice, text};
 use crate::runtime;
 use crate::serving::Reply;
-use crate::status::{entry, fault, invalid, net_status, status_of};
+use crate::status::{entry, fault, invalid, aspen_status, status_of};
 
 /// Messages that a reader gets at once.
 const MOST: usize = 1024;
@@ -29,9 +29,9 @@ enum Message {
     /// The result of an operation.
     Result(u64, Result<Value, Error>),
     /// A call of a function, and how to answer it.
-    Call(u64, net_handle, Vec<Value>),
+    Call(u64, aspen_handle, Vec<Value>),
     /// The caller does not wait for an answer any more.
-    GivenUp(net_handle),
+    GivenUp(aspen_handle),
     /// A function is not used any more.
     Released(u64),
 }
@@ -185,7 +185,7 @@ impl Drop for Function {
 /// Tells the program when a call ends without an answer.
 struct Asked {
     queue: Arc<Queue>,
-    call: net_handle,
+    call: aspen_handle,
 }
 
 impl Drop for Asked {
@@ -211,45 +211,45 @@ impl net_sdk::Function for Function {
     }
 }
 
-/// Makes a queue for `net_begin`. End it with `net_free`, which cancels what it waits for.
+/// Makes a queue for `aspen_begin`. End it with `aspen_free`, which cancels what it waits for.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_queue(queue: *mut net_handle) -> net_status {
+pub unsafe extern "C" fn aspen_queue(queue: *mut aspen_handle) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let queue = unsafe { memory::out(queue, "queue") }?;
         *queue = handles::add(Entry::Queue(Arc::default()));
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-fn object_of(handle: net_handle) -> Result<Arc<dyn Object>, Error> {
+fn object_of(handle: aspen_handle) -> Result<Arc<dyn Object>, Error> {
     match handle {
         0 => Ok(Arc::new(aspen_sdk::Engine::default())),
         handle => handles::object(handle),
     }
 }
 
-fn encoded(value: Value) -> net_bytes {
+fn encoded(value: Value) -> aspen_bytes {
     let mut data = Vec::new();
     encoding::write(&mut data, value);
-    net_bytes::new(&data)
+    aspen_bytes::new(&data)
 }
 
 /// Begins any operation of any object. `arguments` is an encoded list; see "Every operation" at the top.
 ///
-/// Returns `NET_OK` with the encoded result if it is there at once. Otherwise returns `NET_PENDING`, and
+/// Returns `ASPEN_OK` with the encoded result if it is there at once. Otherwise returns `ASPEN_PENDING`, and
 /// `queue` gets the result under `number`, which no other pending operation of the queue may have. The object
 /// 0 has the operations `start` and `connect`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_begin(
-    queue: net_handle,
+pub unsafe extern "C" fn aspen_begin(
+    queue: aspen_handle,
     number: u64,
-    object: net_handle,
+    object: aspen_handle,
     operation: *const c_char,
     arguments: *const c_void,
     arguments_len: usize,
-    result: *mut net_bytes,
-) -> net_status {
+    result: *mut aspen_bytes,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (result, operation, arguments) = unsafe {
@@ -267,16 +267,16 @@ pub unsafe extern "C" fn net_begin(
         match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(done) => {
                 *result = encoded(done?);
-                Ok(net_status::NET_OK)
+                Ok(aspen_status::ASPEN_OK)
             }
-            Poll::Pending => queue.spawn(number, work).map(|()| net_status::NET_PENDING),
+            Poll::Pending => queue.spawn(number, work).map(|()| aspen_status::ASPEN_PENDING),
         }
     })
 }
 
 /// Cancels a pending operation. Returns whether it did: if not, the queue has or had its result.
 #[unsafe(no_mangle)]
-pub extern "C" fn net_cancel(queue: net_handle, number: u64) -> bool {
+pub extern "C" fn aspen_cancel(queue: aspen_handle, number: u64) -> bool {
     let mut was_cancelled = false;
     entry(|| {
         let task = handles::queue(queue)?.state().running.remove(&number);
@@ -284,7 +284,7 @@ pub extern "C" fn net_cancel(queue: net_handle, number: u64) -> bool {
         if let Some(task) = task {
             task.abort();
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     });
     was_cancelled
 }
@@ -292,29 +292,29 @@ pub extern "C" fn net_cancel(queue: net_handle, number: u64) -> bool {
 /// Waits for messages of a queue: results of operations, and calls of functions. `messages` has one or
 /// several, one after the other. Waits without end if `timeout_ms` is negative.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_queue_next(
-    queue: net_handle,
+pub unsafe extern "C" fn aspen_queue_next(
+    queue: aspen_handle,
     timeout_ms: i64,
-    messages: *mut net_bytes,
-) -> net_status {
+    messages: *mut aspen_bytes,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let messages = unsafe { memory::out(messages, "messages") }?;
         let found = handles::queue(queue)?.next(timeout_ms)?;
         let mut data = Vec::new();
         found.into_iter().for_each(|message| message.write(&mut data));
-        *messages = net_bytes::new(&data);
-        Ok(net_status::NET_OK)
+        *messages = aspen_bytes::new(&data);
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Answers a call of a queue with an encoded value. `net_refuse` answers with an error.
+/// Answers a call of a queue with an encoded value. `aspen_refuse` answers with an error.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_answer(
-    call: net_handle,
+pub unsafe extern "C" fn aspen_answer(
+    call: aspen_handle,
     result: *const c_void,
     result_len: usize,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         let call = handles::take_call(call)?;
         // SAFETY: see the rules for pointers in the header.
@@ -322,21 +322,21 @@ pub unsafe extern "C" fn net_answer(
             .and_then(|data| encoding::read(data, None));
         let failed = value.as_ref().err().cloned();
         call.send(value);
-        failed.map_or(Ok(net_status::NET_OK), Err)
+        failed.map_or(Ok(aspen_status::ASPEN_OK), Err)
     })
 }
 
 /// Does any operation of any object, and waits for its encoded result. It is cancelled after `timeout_ms`,
-/// unless that is negative. For arguments and objects see `net_begin`.
+/// unless that is negative. For arguments and objects see `aspen_begin`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_do(
-    object: net_handle,
+pub unsafe extern "C" fn aspen_do(
+    object: aspen_handle,
     operation: *const c_char,
     arguments: *const c_void,
     arguments_len: usize,
     timeout_ms: i64,
-    result: *mut net_bytes,
-) -> net_status {
+    result: *mut aspen_bytes,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let (result, operation, arguments) = unsafe {
@@ -346,6 +346,6 @@ pub unsafe extern "C" fn net_do(
         let arguments = encoding::read_arguments(arguments, None)?;
         let work = runtime::begin(object_of(object)?, &operation, arguments)?;
         *result = encoded(runtime::wait(work, runtime::limit(timeout_ms))?);
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }

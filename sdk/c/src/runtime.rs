@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use net_sdk::{Error, ErrorKind, Object, Value, Work, owned};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use crate::handles::{self, net_handle};
+use crate::handles::{self, aspen_handle};
 use crate::status::fault;
 
 /// Threads of the mesh. They carry packets.
@@ -25,13 +25,13 @@ pub(crate) fn handle() -> Result<Handle, Error> {
         if *process == std::process::id() {
             return Ok(runtime.handle().clone());
         }
-        let message = "net_mesh does not work in a process that was forked after its first use";
+        let message = "aspen does not work in a process that was forked after its first use";
         return Err(Error::new(ErrorKind::Unavailable, message)
             .with_hint("Fork before it, or start a new program"));
     }
     let builder = Builder::new_multi_thread()
         .worker_threads(THREADS)
-        .thread_name("net-mesh")
+        .thread_name("aspen")
         .enable_all()
         .build();
     let runtime = builder.map_err(|error| {
@@ -81,7 +81,7 @@ pub(crate) fn begin(
 
 /// Does an operation of the object of a handle, and waits for its result.
 pub(crate) fn run(
-    object: net_handle,
+    object: aspen_handle,
     operation: &str,
     arguments: Vec<Value>,
 ) -> Result<Value, Error> {

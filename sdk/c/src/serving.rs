@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use net_sdk::{Error, ErrorKind, Value, Work};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::handles::{self, Entry, net_handle, returned};
+use crate::handles::{self, Entry, aspen_handle, returned};
 use crate::memory::{json, optional_text, out, text};
 use crate::runtime;
-use crate::status::{c_text, entry, invalid, kind_of, net_status};
+use crate::status::{c_text, entry, invalid, kind_of, aspen_status};
 
 type CallResult = Result<Value, Error>;
 
@@ -40,19 +40,19 @@ pub(crate) fn stopped() -> Error {
 /// Answers a call: `request` is JSON text, and `caller` the identity of the node that calls. Both are there
 /// until the function returns.
 ///
-/// It runs on a thread of its own, and may block. It answers with `net_respond` or `net_refuse`, also later
+/// It runs on a thread of its own, and may block. It answers with `aspen_respond` or `aspen_refuse`, also later
 /// and on other threads.
-pub type net_handler = Option<
+pub type aspen_handler = Option<
     unsafe extern "C" fn(
         context: *mut c_void,
-        call: net_handle,
+        call: aspen_handle,
         request: *const c_char,
         caller: *const c_char,
     ),
 >;
 
 /// Frees the context of a handler.
-pub type net_release = Option<unsafe extern "C" fn(context: *mut c_void)>;
+pub type aspen_release = Option<unsafe extern "C" fn(context: *mut c_void)>;
 
 /// Maximum number of calls that handlers answer at once, each on a thread; more are refused.
 const MAX_RUNNING: usize = 1_024;
@@ -60,8 +60,8 @@ static RUNNING: Semaphore = Semaphore::const_new(MAX_RUNNING);
 
 /// What the program gave for its handler.
 struct Handler {
-    function: net_handler,
-    release: net_release,
+    function: aspen_handler,
+    release: aspen_release,
     context: *mut c_void,
 }
 
@@ -77,12 +77,12 @@ impl Drop for Handler {
         // SAFETY: no handler runs any more, and none will.
         let release = move || unsafe { release(context as *mut c_void) };
         // Without a thread, memory is lost, and nothing else.
-        let _ = std::thread::Builder::new().name("net-mesh-call".to_owned()).spawn(release);
+        let _ = std::thread::Builder::new().name("aspen-call".to_owned()).spawn(release);
     }
 }
 
 /// Removes the handle of a call that has no caller any more.
-struct Open(net_handle);
+struct Open(aspen_handle);
 
 impl Drop for Open {
     fn drop(&mut self) {
@@ -111,7 +111,7 @@ impl net_sdk::Function for Function {
                 let message = "the program answers as many calls as it can already";
                 Error::new(ErrorKind::Unavailable, message)
             })?;
-            let thread = std::thread::Builder::new().name("net-mesh-call".to_owned());
+            let thread = std::thread::Builder::new().name("aspen-call".to_owned());
             let started = thread.spawn(move || {
                 let _permit = permit;
                 let request = c_text(&String::from_utf8_lossy(&request));
@@ -135,15 +135,15 @@ impl net_sdk::Function for Function {
 /// `release` may be NULL. Otherwise it is called once with `context`, when no call needs that any more, also if
 /// this function fails; not if the process ends before.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_serve(
-    node: net_handle,
+pub unsafe extern "C" fn aspen_serve(
+    node: aspen_handle,
     service: *const c_char,
     method: *const c_char,
-    handler: net_handler,
+    handler: aspen_handler,
     context: *mut c_void,
-    release: net_release,
-    service_handle: *mut net_handle,
-) -> net_status {
+    release: aspen_release,
+    service_handle: *mut aspen_handle,
+) -> aspen_status {
     // It releases the context whatever fails.
     let handler = Handler { function: handler, release, context };
     entry(|| {
@@ -163,16 +163,16 @@ pub unsafe extern "C" fn net_serve(
         let method = Value::List(vec![method.into(), "unary".into(), function]);
         let work = runtime::begin(node, "serve", vec![service.into(), Value::List(vec![method])])?;
         *service_handle = returned(runtime::wait(work, None)?)?;
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
 /// Answers a call with JSON text. The call is over then, also if `response` is invalid: its caller gets an
 /// error.
 ///
-/// Returns `NET_CLOSED` if the call was answered before, or its caller gave up.
+/// Returns `ASPEN_CLOSED` if the call was answered before, or its caller gave up.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_respond(call: net_handle, response: *const c_char) -> net_status {
+pub unsafe extern "C" fn aspen_respond(call: aspen_handle, response: *const c_char) -> aspen_status {
     entry(|| {
         let call = handles::take_call(call)?;
         // SAFETY: see the rules for pointers in the header.
@@ -186,19 +186,19 @@ pub unsafe extern "C" fn net_respond(call: net_handle, response: *const c_char) 
                 return Err(error);
             }
         }
-        Ok(net_status::NET_OK)
+        Ok(aspen_status::ASPEN_OK)
     })
 }
 
-/// Answers a call with an error: a status such as `NET_CALL_FAILED`, a stable word for programs or NULL, and
+/// Answers a call with an error: a status such as `ASPEN_CALL_FAILED`, a stable word for programs or NULL, and
 /// what failed and why.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn net_refuse(
-    call: net_handle,
+pub unsafe extern "C" fn aspen_refuse(
+    call: aspen_handle,
     status: i32,
     code: *const c_char,
     message: *const c_char,
-) -> net_status {
+) -> aspen_status {
     entry(|| {
         let call = handles::take_call(call)?;
         // SAFETY: see the rules for pointers in the header.
@@ -207,6 +207,6 @@ pub unsafe extern "C" fn net_refuse(
         let message = message.unwrap_or_else(|_| "the service refused the call".to_owned());
         let code = code.ok().flatten().unwrap_or_default();
         call.send(Err(Error::new(kind_of(status), message).with_code(code)));
-        failed.map_or(Ok(net_status::NET_OK), Err)
+        failed.map_or(Ok(aspen_status::ASPEN_OK), Err)
     })
 }

@@ -8,45 +8,45 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use net_sdk::{Error, ErrorKind};
 
-/// What a function returns. Failures are negative, and `net_last_error` says more about them.
+/// What a function returns. Failures are negative, and `aspen_last_error` says more about them.
 #[repr(i32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum net_status {
+pub enum aspen_status {
     /// It is done.
-    NET_OK = 0,
+    ASPEN_OK = 0,
     /// A stream has ended.
-    NET_END = 1,
+    ASPEN_END = 1,
     /// An operation continues, and its queue gets the result.
-    NET_PENDING = 2,
+    ASPEN_PENDING = 2,
     /// An argument is invalid: correct it.
-    NET_INVALID_ARGUMENT = -1,
+    ASPEN_INVALID_ARGUMENT = -1,
     /// What was named does not exist.
-    NET_NOT_FOUND = -2,
+    ASPEN_NOT_FOUND = -2,
     /// Another program uses or has changed it.
-    NET_CONFLICT = -3,
+    ASPEN_CONFLICT = -3,
     /// The program lacks a permission.
-    NET_DENIED = -4,
+    ASPEN_DENIED = -4,
     /// No answer came in time. The work may have been done.
-    NET_TIMED_OUT = -5,
+    ASPEN_TIMED_OUT = -5,
     /// The other side cannot be reached, or has too much to do: try again later.
-    NET_UNAVAILABLE = -6,
+    ASPEN_UNAVAILABLE = -6,
     /// The service answered with an error of its own, which `code` names.
-    NET_CALL_FAILED = -7,
+    ASPEN_CALL_FAILED = -7,
     /// The node, the connection or the handle is closed.
-    NET_CLOSED = -8,
+    ASPEN_CLOSED = -8,
     /// A fault of this library or of the system below it.
-    NET_INTERNAL = -9,
+    ASPEN_INTERNAL = -9,
     /// The server stopped or was lost during a call. The call may have run.
-    NET_INTERRUPTED = -10,
+    ASPEN_INTERRUPTED = -10,
 }
-use net_status::*;
+use aspen_status::*;
 
 /// Why a function failed. No text is NULL.
 #[repr(C)]
 #[derive(Debug)]
-pub struct net_error {
+pub struct aspen_error {
     /// What the function returned.
-    pub status: net_status,
+    pub status: aspen_status,
     /// What failed, and why.
     pub message: *const c_char,
     /// What a person can do about it, or an empty text.
@@ -56,7 +56,7 @@ pub struct net_error {
 }
 
 struct Last {
-    status: net_status,
+    status: aspen_status,
     message: CString,
     hint: CString,
     code: CString,
@@ -66,18 +66,18 @@ thread_local! {
     static LAST: RefCell<Option<Last>> = const { RefCell::new(None) };
 }
 
-pub(crate) fn status_of(kind: ErrorKind) -> net_status {
+pub(crate) fn status_of(kind: ErrorKind) -> aspen_status {
     match kind {
-        ErrorKind::InvalidArgument => NET_INVALID_ARGUMENT,
-        ErrorKind::NotFound => NET_NOT_FOUND,
-        ErrorKind::Conflict => NET_CONFLICT,
-        ErrorKind::Denied => NET_DENIED,
-        ErrorKind::TimedOut => NET_TIMED_OUT,
-        ErrorKind::Unavailable => NET_UNAVAILABLE,
-        ErrorKind::CallFailed => NET_CALL_FAILED,
-        ErrorKind::Closed => NET_CLOSED,
-        ErrorKind::Internal => NET_INTERNAL,
-        ErrorKind::Interrupted => NET_INTERRUPTED,
+        ErrorKind::InvalidArgument => ASPEN_INVALID_ARGUMENT,
+        ErrorKind::NotFound => ASPEN_NOT_FOUND,
+        ErrorKind::Conflict => ASPEN_CONFLICT,
+        ErrorKind::Denied => ASPEN_DENIED,
+        ErrorKind::TimedOut => ASPEN_TIMED_OUT,
+        ErrorKind::Unavailable => ASPEN_UNAVAILABLE,
+        ErrorKind::CallFailed => ASPEN_CALL_FAILED,
+        ErrorKind::Closed => ASPEN_CLOSED,
+        ErrorKind::Internal => ASPEN_INTERNAL,
+        ErrorKind::Interrupted => ASPEN_INTERRUPTED,
     }
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn invalid(message: impl Into<String>) -> Error {
 
 /// The error of an operation that panicked.
 pub(crate) fn fault() -> Error {
-    Error::new(ErrorKind::Internal, "a fault in net_mesh ended this operation")
+    Error::new(ErrorKind::Internal, "a fault in aspen ended this operation")
         .with_hint("Please report it")
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn c_text(text: &str) -> CString {
     CString::new(text.replace('\0', "\\x00")).unwrap_or_default()
 }
 
-fn fail(error: &Error) -> net_status {
+fn fail(error: &Error) -> aspen_status {
     let status = status_of(error.kind);
     let message = c_text(&error.message);
     let hint = c_text(&error.hint);
@@ -124,7 +124,7 @@ fn fail(error: &Error) -> net_status {
 }
 
 /// Runs the body of a function that C calls.
-pub(crate) fn entry(body: impl FnOnce() -> Result<net_status, Error>) -> net_status {
+pub(crate) fn entry(body: impl FnOnce() -> Result<aspen_status, Error>) -> aspen_status {
     match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(status)) => status,
         Ok(Err(error)) => fail(&error),
@@ -135,18 +135,18 @@ pub(crate) fn entry(body: impl FnOnce() -> Result<net_status, Error>) -> net_sta
 /// Says why the last function that failed on this thread did so. The texts stay until the next failure on
 /// this thread.
 #[unsafe(no_mangle)]
-pub extern "C" fn net_last_error() -> net_error {
+pub extern "C" fn aspen_last_error() -> aspen_error {
     let found = LAST.try_with(|last| {
         let last = last.borrow();
         let last = last.as_ref()?;
         let message = last.message.as_ptr();
         let hint = last.hint.as_ptr();
         let code = last.code.as_ptr();
-        Some(net_error { status: last.status, message, hint, code })
+        Some(aspen_error { status: last.status, message, hint, code })
     });
     let none = || {
         let empty = c"".as_ptr();
-        net_error { status: NET_OK, message: empty, hint: empty, code: empty }
+        aspen_error { status: ASPEN_OK, message: empty, hint: empty, code: empty }
     };
     found.ok().flatten().unwrap_or_else(none)
 }

@@ -15,7 +15,7 @@ use crate::inbox::Inbox;
 use crate::values::{exception, python_of};
 
 /// A result that is there at once, with what Python needs to await it.
-#[pyclass(frozen, module = "net_mesh._native")]
+#[pyclass(frozen, module = "aspen._native")]
 pub(crate) struct Ready(Py<PyAny>);
 
 impl Ready {
@@ -65,7 +65,7 @@ impl Abort {
 
 /// The error of an operation that panicked.
 pub(crate) fn fault() -> Error {
-    Error::new(ErrorKind::Internal, "a fault in net_mesh ended this operation")
+    Error::new(ErrorKind::Internal, "a fault in aspen ended this operation")
         .with_hint("Please report it")
 }
 

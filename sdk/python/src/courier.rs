@@ -31,7 +31,7 @@ impl Courier {
             return Ok(courier.clone());
         }
         let (sender, jobs) = channel();
-        let thread = std::thread::Builder::new().name("net-mesh-python".to_owned());
+        let thread = std::thread::Builder::new().name("aspen-python".to_owned());
         let thread = thread
             .spawn(move || run(&jobs))
             .map_err(|error| PyRuntimeError::new_err(format!("cannot start a thread: {error}")))?;

@@ -32,7 +32,7 @@ impl Executor {
 
 /// A function that answers calls. `answer` gets an object that takes the result, and the arguments, and returns
 /// something with `cancel()`. It must not wait. It runs on this event loop, or on a thread of its own.
-#[pyclass(frozen, module = "net_mesh._native")]
+#[pyclass(frozen, module = "aspen._native")]
 pub(crate) struct Function {
     executor: Executor,
     answer: Arc<Py<PyAny>>,

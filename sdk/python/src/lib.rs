@@ -1,8 +1,8 @@
-//! The compiled part of the Python package `net_mesh`.
+//! The compiled part of the Python package `aspen`.
 //!
 //! It lets Python begin the operations of the engine's objects, as futures of asyncio or as blocking calls, and
 //! answers calls with functions of Python. The classes that people use are written in Python, in
-//! `python/net_mesh`.
+//! `python/aspen`.
 //!
 //! Invariants: no thread of the mesh waits for the interpreter's lock (`inbox`); the interpreter ends after
 //! all threads that use it (`runtime`).
@@ -17,7 +17,7 @@ mod values;
 
 use pyo3::prelude::*;
 
-/// The compiled part of net_mesh.
+/// The compiled part of aspen.
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<object::Object>()?;

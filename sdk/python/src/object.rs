@@ -20,7 +20,7 @@ use crate::values::{exception, value_of};
 const SIGNAL_TIME: Duration = Duration::from_millis(100);
 
 /// Something with operations.
-#[pyclass(frozen, module = "net_mesh._native")]
+#[pyclass(frozen, module = "aspen._native")]
 pub(crate) struct Object {
     inner: Arc<dyn net_sdk::Object>,
     process: u32,
@@ -78,7 +78,7 @@ impl Object {
 #[pymethods]
 impl Object {
     fn __repr__(&self) -> String {
-        format!("<net_mesh {}>", self.inner.class().name)
+        format!("<aspen {}>", self.inner.class().name)
     }
 
     /// Begins an operation, and returns something to await. Raises errors that are known at once.

@@ -41,7 +41,7 @@ pub(crate) fn handle() -> PyResult<Handle> {
     }
     let runtime = Builder::new_multi_thread()
         .worker_threads(THREADS)
-        .thread_name("net-mesh")
+        .thread_name("aspen")
         .enable_all()
         .build()
         .map_err(|error| PyRuntimeError::new_err(format!("cannot start threads: {error}")))?;

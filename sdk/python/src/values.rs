@@ -16,7 +16,7 @@ use crate::object::Object;
 /// Something of `_types.py`.
 fn python<'py>(py: Python<'py>, name: &str) -> PyResult<Bound<'py, PyAny>> {
     static TYPES: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    let types = TYPES.get_or_try_init(py, || py.import("net_mesh._types").map(Bound::unbind))?;
+    let types = TYPES.get_or_try_init(py, || py.import("aspen._types").map(Bound::unbind))?;
     types.bind(py).getattr(name)
 }
 
@@ -78,12 +78,12 @@ pub(crate) fn value_of(value: &Bound<'_, PyAny>) -> PyResult<Value> {
 }
 
 /// Values of Python as the bytes that they travel as, for an operation that takes many.
-#[pyclass(frozen, module = "net_mesh._native")]
+#[pyclass(frozen, module = "aspen._native")]
 pub(crate) struct Payloads(Value);
 
 #[pymethods]
 impl Payloads {
-    /// Text and bytes as they are, everything else by `net_mesh._json.encode`.
+    /// Text and bytes as they are, everything else by `aspen._json.encode`.
     #[new]
     fn new(values: &Bound<'_, PyAny>) -> PyResult<Self> {
         let values = values.try_iter()?.collect::<PyResult<Vec<_>>>()?;
@@ -130,7 +130,7 @@ impl Payloads {
 /// The bytes of a value.
 fn payload(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     static ENCODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let value = ENCODE.import(value.py(), "net_mesh._json", "encode")?.call1((value,))?;
+    let value = ENCODE.import(value.py(), "aspen._json", "encode")?.call1((value,))?;
     match value_of(&value)? {
         Value::Bytes(bytes) => Ok(bytes),
         Value::Text(text) => Ok(text.into()),

@@ -6,7 +6,7 @@ Install a release build as the README says, then run: python bus_rate.py [MILLIO
 import sys
 import time
 
-from net_mesh.blocking import Bus
+from aspen.blocking import Bus
 
 BATCH = [b'{"sensor":"roof","number":%6d,"celsius":21.5,"unit":"degree"}' % number for number in range(1000)]
 batches = 1000 * int(sys.argv[1] if sys.argv[1:] else 20)

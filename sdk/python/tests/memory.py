@@ -5,7 +5,7 @@ import gc
 import sys
 import time
 
-import net_mesh
+import aspen
 import nodes  # noqa: F401  (a mesh of its own)
 
 STEPS = 10
@@ -20,7 +20,7 @@ def resident() -> int:
 
 
 async def main(count: int) -> None:
-    async with await net_mesh.start() as node, await net_mesh.start() as other:
+    async with await aspen.start() as node, await aspen.start() as other:
 
         async def echo(value):
             return value

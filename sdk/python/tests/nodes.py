@@ -10,7 +10,7 @@ import time
 import unittest
 import unittest.mock
 
-import net_mesh
+import aspen
 
 PROGRAMS = os.environ["NET_MESH_PROGRAMS"]
 FOLDER = tempfile.TemporaryDirectory()
@@ -84,8 +84,8 @@ class MeshTest(unittest.IsolatedAsyncioTestCase):
 
     async def asyncSetUp(self) -> None:
         self.be_patient()
-        self.node = await self.enter(await net_mesh.start())
-        self.other = await self.enter(await net_mesh.start())
+        self.node = await self.enter(await aspen.start())
+        self.other = await self.enter(await aspen.start())
 
     async def enter(self, context):
         """What `enterAsyncContext` does since Python 3.11."""

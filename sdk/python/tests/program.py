@@ -4,8 +4,8 @@ import asyncio
 from dataclasses import dataclass
 from typing import AsyncIterator, List, Optional, TypedDict
 
-import net_mesh
-import net_mesh.blocking
+import aspen
+import aspen.blocking
 
 
 @dataclass
@@ -18,31 +18,31 @@ class Greeting(TypedDict):
 
 
 def hello(person: Person) -> Greeting:
-    return {"text": f"Hello, {person.name}, from {net_mesh.caller.get()}!"}
+    return {"text": f"Hello, {person.name}, from {aspen.caller.get()}!"}
 
 
-@net_mesh.takes_stream
+@aspen.takes_stream
 async def total(numbers: AsyncIterator[int]) -> int:
     return sum([number async for number in numbers])
 
 
-@net_mesh.tool
+@aspen.tool
 def add(a: int, b: int) -> int:
     """Adds two numbers."""
     return a + b
 
 
-worker = net_mesh.Worker(slots=2)
+worker = aspen.Worker(slots=2)
 
 
 @worker.job("greet", retries=3, timeout=60)
-def greet(person: Person, job: net_mesh.JobContext) -> Greeting:
+def greet(person: Person, job: aspen.JobContext) -> Greeting:
     job.progress(50, f"attempt {job.attempt}")
     return hello(person)
 
 
 async def main() -> None:
-    async with net_mesh.start(identity="ann") as node, net_mesh.Cluster.connect(token="app.token") as kv:
+    async with aspen.start(identity="ann") as node, aspen.Cluster.connect(token="app.token") as kv:
         node.serve("greeter", hello=hello, total=total)
         node.serve_tools(add)
         greeter = node.client("greeter")
@@ -51,7 +51,7 @@ async def main() -> None:
         people: List[Person] = await greeter.call("people", returns=List[Person])
         async for person in greeter.stream("people", returns=Person):
             people.append(person)
-        entry: Optional[net_mesh.Entry] = await kv.get(text)
+        entry: Optional[aspen.Entry] = await kv.get(text)
         found: Optional[Person] = entry.json(Person) if entry else None
         print(people, found)
         async with await greeter.upload("names") as upload:
@@ -62,24 +62,24 @@ async def main() -> None:
         queue = kv.queue("mail")
         async for message in queue:
             await queue.acknowledge(message)
-        job: net_mesh.Job = await kv.jobs.submit("greet", Person("Ann"), priority="high")
+        job: aspen.Job = await kv.jobs.submit("greet", Person("Ann"), priority="high")
         print((await job.result(returns=Greeting))["text"], [info.status async for info in kv.jobs.list()])
         await worker.serve(kv)
         async with kv.lock("deploy") as lock:
             print(lock.fencing_token)
-    other: net_mesh.Node = await net_mesh.start()
+    other: aspen.Node = await aspen.start()
     try:
         await other.publish("news", {"a": 1})
-    except net_mesh.Unavailable as error:
+    except aspen.Unavailable as error:
         print(error.hint)
 
 
 def plain() -> None:
-    with net_mesh.blocking.start() as node, net_mesh.blocking.Cluster.connect() as kv:
+    with aspen.blocking.start() as node, aspen.blocking.Cluster.connect() as kv:
         print(node.client("greeter").call("hello", Person("Bob"), returns=Greeting)["text"])
         for message in kv.queue("mail").messages(visibility=5):
             print(message.text)
-        job: net_mesh.blocking.Job = kv.jobs.submit("greet", Person("Bob"))
+        job: aspen.blocking.Job = kv.jobs.submit("greet", Person("Bob"))
         print(job.result(returns=Greeting)["text"], [part.upper() for part in job.follow_logs()])
 
 

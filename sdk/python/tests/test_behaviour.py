@@ -11,10 +11,10 @@ import time
 import unittest
 from pathlib import Path
 
-import net_mesh
-import net_mesh.blocking
-from net_mesh import _native
-from net_mesh._json import encode
+import aspen
+import aspen.blocking
+from aspen import _native
+from aspen._json import encode
 from nodes import FOLDER, WAIT_TIMEOUT, Program, new_mesh, program
 
 VECTORS = Path(__file__).parents[2] / "vectors"
@@ -23,7 +23,7 @@ CASES = json.loads((VECTORS / "behaviour.json").read_text())
 USED = set()
 
 
-@net_mesh.tool
+@aspen.tool
 def add(a: int, b: int) -> int:
     """Adds two numbers."""
     return a + b
@@ -50,7 +50,7 @@ class Spy:
     """An object of the engine that notes its operations."""
 
     def __init__(self, native):
-        self.native, self.name = native, re.fullmatch(r"<net_mesh (\w+)>", repr(native))[1]
+        self.native, self.name = native, re.fullmatch(r"<aspen (\w+)>", repr(native))[1]
 
     def call(self, operation, *arguments):
         USED.add(f"{self.name}.{operation}")
@@ -96,28 +96,28 @@ class Functions:
         return 2 * number
 
     def caller(self, _):
-        return net_mesh.caller.get()
+        return aspen.caller.get()
 
     def refuse(self, _):
-        raise net_mesh.CallFailed("whom shall I greet?", code="no_name")
+        raise aspen.CallFailed("whom shall I greet?", code="no_name")
 
     def count(self, end):
         yield from range(end)
 
-    @net_mesh.takes_stream
+    @aspen.takes_stream
     async def total_async(self, numbers):
         return sum([number async for number in numbers])
 
-    @net_mesh.takes_stream
+    @aspen.takes_stream
     def total_blocking(self, numbers):
         return sum(numbers)
 
-    @net_mesh.takes_stream
+    @aspen.takes_stream
     async def squares_async(self, numbers):
         async for number in numbers:
             yield number**2
 
-    @net_mesh.takes_stream
+    @aspen.takes_stream
     def squares_blocking(self, numbers):
         for number in numbers:
             yield number**2
@@ -178,7 +178,7 @@ class Steps:
             raise AssertionError(f"{result!r} instead of {expected!r}")
 
     def check_error(self, step, error):
-        expected = getattr(net_mesh, step["raises"])
+        expected = getattr(aspen, step["raises"])
         if not isinstance(error, expected) or step.get("code", getattr(error, "code", "")) != error.code:
             raise error
 
@@ -202,7 +202,7 @@ class AsyncSteps(Steps):
 
     async def start(self, name):
         storage = os.path.join(self.folder, "..", "storage") if name == "a" else None
-        self.known[name] = await net_mesh.start(storage=storage)
+        self.known[name] = await aspen.start(storage=storage)
 
     async def step(self, step):
         if "next" in step:
@@ -246,7 +246,7 @@ class AsyncSteps(Steps):
         while True:
             try:
                 result = await self.step(step)
-            except net_mesh.Error as error:
+            except aspen.Error as error:
                 if "raises" not in step:
                     raise
                 return self.check_error(step, error)
@@ -263,7 +263,7 @@ class AsyncSteps(Steps):
 class BlockingSteps(Steps):
     def start(self, name):
         storage = os.path.join(self.folder, "..", "storage") if name == "a" else None
-        self.known[name] = net_mesh.blocking.start(storage=storage)
+        self.known[name] = aspen.blocking.start(storage=storage)
 
     def in_thread(self, step):
         """Something that can be waited for, and not cancelled."""
@@ -272,7 +272,7 @@ class BlockingSteps(Steps):
         def work():
             try:
                 done.append((self.begin(step["do"], step), None))
-            except net_mesh.Error as error:
+            except aspen.Error as error:
                 done.append((None, error))
 
         thread = threading.Thread(target=work, daemon=True)
@@ -320,7 +320,7 @@ class BlockingSteps(Steps):
         while True:
             try:
                 result = self.step(step)
-            except net_mesh.Error as error:
+            except aspen.Error as error:
                 if "raises" not in step:
                     raise
                 return self.check_error(step, error)
@@ -366,11 +366,11 @@ class Behaviour(unittest.IsolatedAsyncioTestCase):
 
     async def test_with_asyncio(self):
         asyncio.get_running_loop().slow_callback_duration = WAIT_TIMEOUT
-        await self.all_cases(AsyncSteps(net_mesh, Functions(True), ""))
+        await self.all_cases(AsyncSteps(aspen, Functions(True), ""))
 
     async def test_without_asyncio_and_all_operations_together(self):
         asyncio.get_running_loop().slow_callback_duration = WAIT_TIMEOUT
-        await self.all_cases(BlockingSteps(net_mesh.blocking, Functions(False), ""))
+        await self.all_cases(BlockingSteps(aspen.blocking, Functions(False), ""))
         classes = json.loads((VECTORS / "surface.json").read_text())["classes"]
         everything = {f"{name}.{operation}" for name, operations in classes.items() for operation in operations}
         self.assertEqual(everything - USED, set())
@@ -385,7 +385,7 @@ class Values(unittest.TestCase):
 
     def test_records_have_the_fields_of_the_engine(self):
         for name, fields in json.loads((VECTORS / "surface.json").read_text())["records"].items():
-            self.assertEqual(getattr(net_mesh, name)._fields, tuple(fields))
+            self.assertEqual(getattr(aspen, name)._fields, tuple(fields))
 
 
 if __name__ == "__main__":

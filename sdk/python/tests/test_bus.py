@@ -4,8 +4,8 @@ import socket
 import tempfile
 import unittest
 
-import net_mesh
-from net_mesh.blocking import Bus
+import aspen
+from aspen.blocking import Bus
 from nodes import FOLDER, WAIT_TIMEOUT, Program, program, until
 
 
@@ -16,10 +16,10 @@ def free_port() -> str:
 
 class Memory(unittest.IsolatedAsyncioTestCase):
     async def test_events_are_read_by_cursor_and_filter(self):
-        async with net_mesh.Bus.start() as bus:
+        async with aspen.Bus.start() as bus:
             self.assertTrue(await bus.ingest({"kind": "order"}, key="a"))
             self.assertEqual(await bus.ingest_many(["thé", b"\xff", b""], key="a"), 3)
-            with self.assertRaises(net_mesh.InvalidArgument):
+            with self.assertRaises(aspen.InvalidArgument):
                 await bus.ingest_many([b"small", bytes(2 << 20)])
             self.assertEqual((await bus.flush())["pending"], 0)
             first = await bus.poll(limit=1)
@@ -27,7 +27,7 @@ class Memory(unittest.IsolatedAsyncioTestCase):
             self.assertEqual([event.data for event in rest.events], ["thé".encode(), b"\xff", b""])
             orders = await bus.poll(filter={"eq": {"path": "kind", "value": "order"}})
             self.assertEqual([event.json() for event in orders.events], [{"kind": "order"}])
-        with self.assertRaises(net_mesh.Closed):
+        with self.assertRaises(aspen.Closed):
             await bus.ingest("late")
 
     def test_a_full_shard_waits_drops_or_refuses(self):
@@ -39,7 +39,7 @@ class Memory(unittest.IsolatedAsyncioTestCase):
 
     def test_options_that_would_do_nothing_are_rejected(self):
         for options in [{"replicas": 3}, {"shards": 0}, {"when_full": "cry"}, {"server": "kafka://a", "name": "a"}]:
-            with self.assertRaises(net_mesh.InvalidArgument):
+            with self.assertRaises(aspen.InvalidArgument):
                 Bus.start(**options)
 
 
@@ -53,13 +53,13 @@ class Servers(unittest.TestCase):
             self.assertEqual([event.json() for event in bus.poll().events], list(range(100)))
             bus.ingest("acknowledged")
             bus.flush()
-        with self.assertRaises(net_mesh.Unavailable):
+        with self.assertRaises(aspen.Unavailable):
             bus.poll()
         # The server returns without its data.
         with start():
             bus.ingest("refused")
             until(lambda: bus.stats()["dropped"])
-            self.assertRaisesRegex(net_mesh.Unavailable, "lost 1 events", bus.flush, timeout=WAIT_TIMEOUT)
+            self.assertRaisesRegex(aspen.Unavailable, "lost 1 events", bus.flush, timeout=WAIT_TIMEOUT)
             self.assertIn("lost data", bus.stats()["last_loss"])
             bus.accept_loss()
             bus.ingest("again")
@@ -67,7 +67,7 @@ class Servers(unittest.TestCase):
             self.assertEqual([event.text for event in bus.poll().events], ["again"])
             self.check_two_writers(server)
         bus.ingest("late")
-        self.assertRaisesRegex(net_mesh.Unavailable, "lost 1 events", bus.close)
+        self.assertRaisesRegex(aspen.Unavailable, "lost 1 events", bus.close)
 
     def check_two_writers(self, server):
         with Bus.start(server, name="two", shards=1) as one, Bus.start(server, name="two", shards=1) as other:

@@ -7,7 +7,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-import net_mesh
+import aspen
 from nodes import MeshTest, Program, program
 
 CLUSTER = None
@@ -25,7 +25,7 @@ def tearDownModule():
 class ClusterTest(MeshTest):
     async def asyncSetUp(self):
         self.be_patient()
-        self.kv = await self.enter(await net_mesh.Cluster.connect())
+        self.kv = await self.enter(await aspen.Cluster.connect())
 
 
 class Keys(ClusterTest):
@@ -33,7 +33,7 @@ class Keys(ClusterTest):
         kv = self.kv
         self.assertIsNone(await kv.get("app/a"))
         revision = await kv.set("app/a", "1")
-        self.assertEqual(await kv.get("app/a"), net_mesh.Entry("app/a", b"1", revision))
+        self.assertEqual(await kv.get("app/a"), aspen.Entry("app/a", b"1", revision))
         self.assertFalse(await kv.compare_and_swap("app/a", None, "2"))
         self.assertTrue(await kv.compare_and_swap("app/a", "1", {"n": 2}))
         await kv.set("app/b", b"\xff", ttl=60)
@@ -66,7 +66,7 @@ class Keys(ClusterTest):
             lambda: self.kv.watch().__anext__(),
             lambda: self.kv.lock("a").__aenter__(),
         ]:
-            with self.assertRaises(net_mesh.Closed):
+            with self.assertRaises(aspen.Closed):
                 await self.soon(use())
 
     async def test_large_values_are_those_of_the_command_line(self):
@@ -91,8 +91,8 @@ class Keys(ClusterTest):
         self.assertTrue(await self.kv.compare_and_swap("films/2", film, "cut"))
 
     async def test_bad_tickets_and_keys_are_refused(self):
-        for wrong in [net_mesh.Cluster.connect("nothing"), self.kv.get("")]:
-            with self.assertRaises(net_mesh.InvalidArgument):
+        for wrong in [aspen.Cluster.connect("nothing"), self.kv.get("")]:
+            with self.assertRaises(aspen.InvalidArgument):
                 await wrong
 
 
@@ -106,21 +106,21 @@ class Tokens(MeshTest):
         self.addCleanup(Program(program("aspen"), "start", *options, ready=" serving ").__exit__)
 
     async def test_a_cluster_that_requires_tokens_accepts_programs_with_one(self):
-        with self.assertRaises(net_mesh.Denied) as refused:
-            await net_mesh.Cluster.connect(self.ticket)
+        with self.assertRaises(aspen.Denied) as refused:
+            await aspen.Cluster.connect(self.ticket)
         self.assertIn("ASPEN_TOKEN", refused.exception.hint)
-        async with net_mesh.Cluster.connect(self.ticket, token=self.token) as kv:
+        async with aspen.Cluster.connect(self.ticket, token=self.token) as kv:
             await kv.set("greeting", "hello" * 300_000)
             async with kv.lock("deploy"):
                 self.assertEqual((await kv.get("greeting")).text, "hello" * 300_000)
         os.environ.update(ASPEN_TICKET=self.ticket, ASPEN_TOKEN=Path(self.token).read_text())
         self.addCleanup(os.environ.pop, "ASPEN_TICKET")
         self.addCleanup(os.environ.pop, "ASPEN_TOKEN")
-        kv = await net_mesh.Cluster.connect()
+        kv = await aspen.Cluster.connect()
         self.assertTrue(await kv.delete("greeting"))
         await kv.close()
-        with self.assertRaises(net_mesh.InvalidArgument):
-            await net_mesh.Cluster.connect(token="nothing")
+        with self.assertRaises(aspen.InvalidArgument):
+            await aspen.Cluster.connect(token="nothing")
 
 
 class Queues(ClusterTest):
@@ -143,7 +143,7 @@ class Queues(ClusterTest):
 class Locks(ClusterTest):
     async def test_one_program_at_a_time_holds_a_lock(self):
         async with self.kv.lock("deploy") as lock:
-            with self.assertRaises(net_mesh.TimedOut):
+            with self.assertRaises(aspen.TimedOut):
                 async with self.kv.lock("deploy", timeout=0):
                     self.fail("two hold it")
             first = lock.fencing_token
@@ -159,7 +159,7 @@ class Locks(ClusterTest):
             pass
 
     async def test_a_lost_lock_ends_its_block(self):
-        with self.assertRaises(net_mesh.Conflict) as lost:
+        with self.assertRaises(aspen.Conflict) as lost:
             async with self.kv.lock("lost", ttl=3) as lock:
                 release = [program("aspen"), "lock", "release", "lost", str(lock.fencing_token)]
                 await asyncio.to_thread(subprocess.run, release, check=True, stdout=subprocess.DEVNULL)

@@ -10,8 +10,8 @@ import unittest.mock
 from pathlib import Path
 from typing import Iterator
 
-import net_mesh
-from net_mesh import blocking
+import aspen
+from aspen import blocking
 from nodes import FOLDER, Program, new_mesh, program, until
 
 
@@ -20,7 +20,7 @@ class Question:
     prompt: str
 
 
-@net_mesh.describe(version="1.2.0")
+@aspen.describe(version="1.2.0")
 def words(question: Question) -> Iterator[str]:
     yield from question.prompt.split()
 
@@ -41,9 +41,9 @@ class Conditions(unittest.TestCase):
             client = small.client("infer", where="gpu.memory_gb >= 40 and cpu_cores >= 1")
             self.assertEqual({client.call("run") for _ in range(6)}, {"large"})
             self.assertEqual(list(client.stream("words", {"prompt": "a b"})), ["a", "b"])
-            with self.assertRaises(net_mesh.NotFound):
+            with self.assertRaises(aspen.NotFound):
                 small.client("infer", where="gpu.memory_gb >= 100").call("run", timeout=0.2)
-            with self.assertRaises(net_mesh.InvalidArgument):
+            with self.assertRaises(aspen.InvalidArgument):
                 small.client("infer", where="gpu and").call("run")
             printed = subprocess.check_output([program("aspen"), "--json", "rpc", "show", "infer.words"])
             (shown,) = json.loads(printed)["items"]

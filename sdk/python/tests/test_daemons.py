@@ -12,8 +12,8 @@ import sys
 import tempfile
 import unittest
 
-import net_mesh
-from net_mesh import _state, blocking
+import aspen
+from aspen import _state, blocking
 from nodes import FOLDER, WAIT_TIMEOUT, Program, new_mesh, program, until
 
 
@@ -23,7 +23,7 @@ class Count:
 
     def process(self, event):
         if event.text == "junk":
-            raise net_mesh.DropEvent("no order")
+            raise aspen.DropEvent("no order")
         while event.text == "hang":
             pass
         self.counts[7] += 1
@@ -45,12 +45,12 @@ Point = collections.namedtuple("Point", "x y")
 Size = enum.Enum("Size", "SMALL LARGE")
 
 STUCK_HOST = """
-import sys, threading, net_mesh.blocking
+import sys, threading, aspen.blocking
 class Stuck:
     def process(self, event): print("busy", flush=True); threading.Event().wait()
     def snapshot(self): return None
     def restore(self, state): pass
-node = net_mesh.blocking.start(storage=sys.argv[1])
+node = aspen.blocking.start(storage=sys.argv[1])
 node.host_daemons(count=Stuck)
 node.log("in").append_many(["a", "b"])
 node.daemons.run("count", "native:count", inputs=["in"], output="out")
@@ -82,7 +82,7 @@ class Daemons(unittest.TestCase):
             def process(self, event):
                 return event.txet
 
-        with self.assertLogs("net_mesh", "ERROR"):
+        with self.assertLogs("aspen", "ERROR"):
             self.host(Typo, *range(500))
             self.crash("event 0 of in: AttributeError")
             self.node.close()
@@ -117,7 +117,7 @@ class Daemons(unittest.TestCase):
         self.assertEqual(self.outputs(5)[3:], ["1", "2"])
 
     def test_a_hang_is_a_crash_at_its_event(self):
-        with self.assertLogs("net_mesh", "ERROR"):
+        with self.assertLogs("aspen", "ERROR"):
             self.host(Count, "hang", "a", timeout=1)
             self.crash("event 0 of in: process() has not returned")
             self.node.daemons.skip("count", 0)

@@ -13,9 +13,9 @@ import unittest
 from dataclasses import dataclass
 from pathlib import Path
 
-import net_mesh
-import net_mesh.blocking
-from net_mesh import JobContext, JobFailed, Worker
+import aspen
+import aspen.blocking
+from aspen import JobContext, JobFailed, Worker
 from nodes import WAIT_TIMEOUT, MeshTest, Program, program, python
 
 SDK = Path(__file__).parents[2]
@@ -40,10 +40,10 @@ class Size:
 class JobTest(MeshTest):
     async def asyncSetUp(self):
         self.be_patient()
-        self.cluster = await self.enter(await net_mesh.Cluster.connect())
+        self.cluster = await self.enter(await aspen.Cluster.connect())
         self.jobs = self.cluster.jobs
         # Failures are expected here.
-        net_mesh._job_functions.log.disabled = True
+        aspen._job_functions.log.disabled = True
 
     def serve(self, worker):
         """Runs a worker until the test ends."""
@@ -87,7 +87,7 @@ class JobTest(MeshTest):
 class Functions(JobTest):
     async def test_the_example_runs_jobs_of_a_blocking_program(self):
         worker = self.process(EXAMPLE)
-        with net_mesh.blocking.Cluster.connect() as cluster:
+        with aspen.blocking.Cluster.connect() as cluster:
             job = cluster.jobs.submit("resize", {"width": 200})
             self.assertEqual(job.result(timeout=WAIT_TIMEOUT), {"width": 200, "height": 150})
             self.assertEqual(job.logs(), "resizing to 200\n")
@@ -123,14 +123,14 @@ class Functions(JobTest):
         @worker.job("poll", max_crashes=9)
         def poll(job):
             if job.attempt < 3:
-                raise net_mesh.RunAgain(0.01)
+                raise aspen.RunAgain(0.01)
             return [job.attempt, job.scheduled_at.isoformat()]
 
         self.serve(worker)
         at = datetime.datetime(2020, 1, 2, tzinfo=datetime.timezone.utc)
         job = await self.jobs.submit("poll", at=at, limit_key="a")
         self.assertEqual(await job.result(timeout=WAIT_TIMEOUT), [3, at.isoformat()])
-        self.assertRaises(net_mesh.InvalidArgument, net_mesh.RunAgain, -1)
+        self.assertRaises(aspen.InvalidArgument, aspen.RunAgain, -1)
 
     async def test_retries_end_in_a_dead_letter_that_can_return(self):
         worker = Worker()
@@ -150,7 +150,7 @@ class Functions(JobTest):
         await self.jobs.get(job.id).retry()
         self.assertEqual(await job.result(timeout=WAIT_TIMEOUT), job.id)
         await job.remove()
-        with self.assertRaises(net_mesh.NotFound):
+        with self.assertRaises(aspen.NotFound):
             await job.status()
 
     async def test_progress_and_logs_arrive_while_the_job_runs(self):
@@ -168,7 +168,7 @@ class Functions(JobTest):
         await self.logged(job, "scene 1\n")
         info = await job.status()
         self.assertEqual((info.status, info.percent, info.message, info.worker), ("running", 40, "cutting", "ann"))
-        with self.assertRaises(net_mesh.TimedOut):
+        with self.assertRaises(aspen.TimedOut):
             await job.result(timeout=0.01)
         may_end.set()
         self.assertEqual("".join([part async for part in job.follow_logs()]), "scene 1\nthe end \\udcff\n")
@@ -255,14 +255,14 @@ class Submits(JobTest):
             {"order_key": "k" * 257},
             {"delay": 1, "at": datetime.datetime.now()},
         ]:
-            with self.assertRaises(net_mesh.InvalidArgument, msg=options):
+            with self.assertRaises(aspen.InvalidArgument, msg=options):
                 await self.jobs.submit("invalid", **options)
 
 
 SLOW_WORKER = """
-import sys, time, net_mesh
+import sys, time, aspen
 job_type, grace = sys.argv[1], float(sys.argv[2])
-worker = net_mesh.Worker(slots=3, lease=float(sys.argv[3]), grace=grace)
+worker = aspen.Worker(slots=3, lease=float(sys.argv[3]), grace=grace)
 
 @worker.job(job_type)
 def slow(data, job):
@@ -336,7 +336,7 @@ class Ends(JobTest):
         serving = self.serve(worker)
         await (await self.jobs.submit("closed")).result(timeout=WAIT_TIMEOUT)
         await self.cluster.close()
-        with self.assertRaises(net_mesh.Closed):
+        with self.assertRaises(aspen.Closed):
             await self.soon(serving)
 
 
@@ -363,14 +363,14 @@ class Tokens(MeshTest):
             return worker
 
         for denied in (worker("resize", works), worker("mail.send", submits)):
-            with self.assertRaises(net_mesh.Denied):
+            with self.assertRaises(aspen.Denied):
                 await self.soon(denied.serve())
-        async with net_mesh.Cluster.connect(self.ticket, token=works) as cluster:
-            with self.assertRaises(net_mesh.Denied):
+        async with aspen.Cluster.connect(self.ticket, token=works) as cluster:
+            with self.assertRaises(aspen.Denied):
                 await cluster.jobs.submit("mail.send")
         allowed = worker("mail.send", works)
         serving = asyncio.ensure_future(allowed.serve())
-        async with net_mesh.Cluster.connect(self.ticket, token=submits) as cluster:
+        async with aspen.Cluster.connect(self.ticket, token=submits) as cluster:
             job = await cluster.jobs.submit("mail.send", "a" * 2_000_000)
             self.assertTrue(await job.result(timeout=WAIT_TIMEOUT) == "A" * 2_000_000)
         # An idle worker stops although the cluster is gone, and does not use its grace time.
@@ -400,9 +400,9 @@ class Registration(unittest.TestCase):
             (lambda: Worker(slots=0), "slots must be"),
             (lambda: asyncio.run(worker.serve()), "has no functions"),
         ]:
-            self.assertRaisesRegex(net_mesh.InvalidArgument, words, register)
+            self.assertRaisesRegex(aspen.InvalidArgument, words, register)
         worker.job("a")(lambda data, job, extra=1: 0)
-        self.assertRaises(net_mesh.Conflict, worker.job("a"), lambda: 0)
+        self.assertRaises(aspen.Conflict, worker.job("a"), lambda: 0)
 
     def test_registering_starts_no_thread_so_that_programs_can_fork(self):
         ended = python(f"import os, runpy; runpy.run_path({EXAMPLE!r}); print(len(os.listdir('/proc/self/task')))")
@@ -410,7 +410,7 @@ class Registration(unittest.TestCase):
 
     def test_records_have_the_fields_of_the_engine(self):
         records = json.loads((SDK / "vectors/surface.json").read_text())["jobs"]["records"]
-        self.assertEqual(records, {"JobInfo": list(net_mesh.JobInfo._fields)})
+        self.assertEqual(records, {"JobInfo": list(aspen.JobInfo._fields)})
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import time
 from dataclasses import dataclass, field
 from typing import AsyncIterator, List, TypedDict
 
-import net_mesh
+import aspen
 import pydantic
 from nodes import MeshTest, Program, program, python
 
@@ -22,7 +22,7 @@ class Events(MeshTest):
         await self.node.publish("sensors/temperature", bytearray(b"a"))
         got = [await self.soon(events.__anext__()) for _ in range(4)]
         self.assertEqual(got[0].json(), {"c": 21.5})
-        with self.assertRaises(net_mesh.InvalidArgument):
+        with self.assertRaises(aspen.InvalidArgument):
             got[1].json()
         self.assertEqual([event.data for event in got[1:]], [b"warm", b"\xff\x00", b"a"])
         self.assertEqual([event.sequence for event in got], [0, 1, 2, 3])
@@ -112,31 +112,31 @@ class Calls(MeshTest):
 
     async def test_errors_are_classes(self):
         def refuse(name):
-            raise net_mesh.CallFailed("whom shall I greet?", code="no_name")
+            raise aspen.CallFailed("whom shall I greet?", code="no_name")
 
         def fail(_):
             return 1 / 0
 
         service = self.node.serve("errors", refuse=refuse, fail=fail)
         client = self.other.client("errors")
-        with self.assertRaises(net_mesh.CallFailed) as refused:
+        with self.assertRaises(aspen.CallFailed) as refused:
             await client.call("refuse")
         self.assertEqual(refused.exception.code, "no_name")
         self.assertEqual(str(refused.exception), "errors.refuse: whom shall I greet?")
-        with self.assertLogs("net_mesh", "ERROR"), self.assertRaises(net_mesh.Error) as failed:
+        with self.assertLogs("aspen", "ERROR"), self.assertRaises(aspen.Error) as failed:
             await client.call("fail")
         self.assertEqual(failed.exception.message, "errors.fail: internal error")
         service.close()
-        with self.assertRaises(net_mesh.NotFound) as missing:
+        with self.assertRaises(aspen.NotFound) as missing:
             await client.call("nothing", timeout=0.1)
         self.assertIn("Start the program", missing.exception.hint)
         for wrong in [self.node.publish("a b", 1), client.call("", 1)]:
-            with self.assertRaises(net_mesh.InvalidArgument):
+            with self.assertRaises(aspen.InvalidArgument):
                 await wrong
         with self.assertRaises(ValueError):
             self.node.subscribe("a b")
         for wrong in [object(), float("nan"), {"a": b"bytes"}]:
-            with self.assertRaises(net_mesh.InvalidArgument):
+            with self.assertRaises(aspen.InvalidArgument):
                 await self.node.publish("a", wrong)
 
 
@@ -160,7 +160,7 @@ class Types(MeshTest):
         def hello(person: Person) -> Answer:
             return {"text": f"Hello, {person.name}!"}
 
-        @net_mesh.takes_stream
+        @aspen.takes_stream
         async def names(people: AsyncIterator[Person]):
             async for person in people:
                 yield person.name
@@ -175,10 +175,10 @@ class Types(MeshTest):
         await duplex.send(ann)
         self.assertEqual(await self.soon(duplex.__anext__()), "Ann")
         await duplex.finish()
-        with self.assertRaises(net_mesh.InvalidArgument) as wrong:
+        with self.assertRaises(aspen.InvalidArgument) as wrong:
             await client.call("hello", {"name": 1})
         self.assertIn("name must be text", wrong.exception.message)
-        with self.assertRaises(net_mesh.InvalidArgument) as wrong:
+        with self.assertRaises(aspen.InvalidArgument) as wrong:
             await client.call("same", {"text": None}, returns=Answer)
         self.assertIn("a response of same is no Answer: text must be text, and is null", wrong.exception.message)
 
@@ -190,7 +190,7 @@ class Types(MeshTest):
         client = self.other.client("zoo")
         tom = Animal(name="Tom", age=3)
         self.assertEqual(await client.call("older", tom, returns=Animal), Animal(name="Tom", age=4))
-        with self.assertRaises(net_mesh.InvalidArgument) as wrong:
+        with self.assertRaises(aspen.InvalidArgument) as wrong:
             await client.call("older", {"name": "Tom"})
         self.assertEqual(wrong.exception.message, "zoo.older: the request is no Animal: age: Field required")
 
@@ -202,9 +202,9 @@ class Types(MeshTest):
             return request
 
         for wrong in [health, later, lambda a, b: a, "hello", {}]:
-            with self.assertRaises(net_mesh.InvalidArgument):
+            with self.assertRaises(aspen.InvalidArgument):
                 self.node.serve("wrong", method=wrong)
-        with self.assertRaises(net_mesh.InvalidArgument):
+        with self.assertRaises(aspen.InvalidArgument):
             self.node.host_daemons(counter=dict)
 
     async def test_errors_of_operations_inside_a_function_stay_there(self):
@@ -214,7 +214,7 @@ class Types(MeshTest):
         self.node.serve("inner", ask=ask, same=lambda _: object())
         client = self.other.client("inner")
         for method in ("ask", "same"):
-            with self.assertLogs("net_mesh", "ERROR"), self.assertRaises(net_mesh.InternalError) as failed:
+            with self.assertLogs("aspen", "ERROR"), self.assertRaises(aspen.InternalError) as failed:
                 await client.call(method)
             self.assertEqual(failed.exception.message, f"inner.{method}: internal error")
 
@@ -234,9 +234,9 @@ class Ends(MeshTest):
             lambda: client.call("c"),
             lambda: self.node.subscribe("a").__anext__(),
         ]:
-            with self.assertRaises(net_mesh.Closed):
+            with self.assertRaises(aspen.Closed):
                 await use()
-        with self.assertRaises(net_mesh.Closed):
+        with self.assertRaises(aspen.Closed):
             self.node.serve("a", b=print)
 
     async def test_a_closed_stream_ends_its_readers(self):
@@ -248,22 +248,22 @@ class Ends(MeshTest):
             await self.soon(waiting)
 
     async def test_what_is_forgotten_is_closed(self):
-        forgotten = await net_mesh.start(identity="forgotten")
-        with self.assertRaises(net_mesh.Conflict):
-            await net_mesh.start(identity="forgotten")
+        forgotten = await aspen.start(identity="forgotten")
+        with self.assertRaises(aspen.Conflict):
+            await aspen.start(identity="forgotten")
         identity = forgotten.identity
         del forgotten
         # The event loop holds what this task awaited last until it waits again.
         await asyncio.sleep(0)
         gc.collect()
-        async with net_mesh.start(identity="forgotten") as again:
+        async with aspen.start(identity="forgotten") as again:
             self.assertEqual(again.identity, identity)
 
     def test_an_interpreter_ends_with_work_under_way(self):
         ended = python(
-            "import asyncio, net_mesh\n"
+            "import asyncio, aspen\n"
             "async def main():\n"
-            "    node = await net_mesh.start()\n"
+            "    node = await aspen.start()\n"
             "    node.serve('a', b=print)\n"
             "    events = node.subscribe('a')\n"
             "    asyncio.ensure_future(events.__anext__())\n"

@@ -5,8 +5,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
-import net_mesh
-from net_mesh import blocking
+import aspen
+from aspen import blocking
 from nodes import FOLDER, Program, new_mesh, program, until
 
 
@@ -43,11 +43,11 @@ class Operators(unittest.TestCase):
         self.assertEqual(operator.uncordon(name)["state"], "in service")
         self.assertTrue(operator.freeze("--bad deploy", preview=True))
         self.assertEqual(operator.run("admin", "status")["items"], [])
-        with self.assertRaises(net_mesh.NotFound):
+        with self.assertRaises(aspen.NotFound):
             operator.cordon("no-such-machine")
-        with self.assertRaises(net_mesh.InvalidArgument):
+        with self.assertRaises(aspen.InvalidArgument):
             operator.cordon(name, colour="red")
-        with self.assertRaises(net_mesh.InvalidArgument):
+        with self.assertRaises(aspen.InvalidArgument):
             operator.sign("--help")
 
     def test_two_operators_freeze_a_mesh(self):
@@ -57,7 +57,7 @@ class Operators(unittest.TestCase):
             self.check(anyone)
             for name in ("ann", "bob"):
                 ann.run("admin", "operator", "create", name, key=anyone.run("mesh", "identity", "create", name)["identity"])
-            with self.assertRaises(net_mesh.Denied):
+            with self.assertRaises(aspen.Denied):
                 anyone.cordon("box")
             waiting = ann.freeze("bad deploy", ttl="5m")["id"]
             self.assertIn("bad deploy", bob.sign(waiting, preview=True)["what"])
@@ -65,7 +65,7 @@ class Operators(unittest.TestCase):
             self.assertEqual(ann.run("admin", "status")["items"][0]["state"], "frozen")
             ann.sign(bob.thaw()["id"])
             self.assertEqual(ann.run("admin", "status")["items"], [])
-            with self.assertRaisesRegex(net_mesh.Unavailable, "Install it"):
+            with self.assertRaisesRegex(aspen.Unavailable, "Install it"):
                 node.operator(program="no-such-program").health()
 
     def test_commands_have_the_rights_of_their_connection(self):
@@ -77,7 +77,7 @@ class Operators(unittest.TestCase):
                 self.check(admin)
                 shop = admin.run("token", "create", "shop", capability=["serve:shop.", "call:shop."], login=True)
             with blocking.Cluster.connect(shop["login"]) as cluster:
-                with self.assertRaises(net_mesh.Denied):
+                with self.assertRaises(aspen.Denied):
                     cluster.operator(program=program("aspen")).freeze("not mine")
                 cluster.node().serve("shop", price=lambda _: 3)
                 self.assertEqual(cluster.node().client("shop", where="cpu_cores >= 1").call("price"), 3)
@@ -94,10 +94,10 @@ class Operators(unittest.TestCase):
                 node.serve("infer", run=lambda _: 0)
                 until(lambda: other.find("nrpc:aggregator.own") and other.find("role:program"))
                 self.assertEqual(aggregators.create("mesh", "all")["name"], "mesh")
-                self.assertRaises(net_mesh.Conflict, aggregators.create, "mesh", "all")
-                self.assertRaises(net_mesh.NotFound, aggregators.create, "other", "none")
-                self.assertRaises(net_mesh.CallFailed, aggregators.scale, "mesh", 2)
-                self.assertRaises(net_mesh.Denied, other.aggregators(one.line).remove, "mesh")
+                self.assertRaises(aspen.Conflict, aggregators.create, "mesh", "all")
+                self.assertRaises(aspen.NotFound, aggregators.create, "other", "none")
+                self.assertRaises(aspen.CallFailed, aggregators.scale, "mesh", 2)
+                self.assertRaises(aspen.Denied, other.aggregators(one.line).remove, "mesh")
                 until(lambda: node.find("metadata.summary.mesh.nodes"))
                 self.assertEqual(aggregators.show("mesh")["values"]["cores"], 0, "programs add no hardware")
                 aggregators.remove("mesh")
@@ -115,7 +115,7 @@ class Operators(unittest.TestCase):
             until(lambda: [event.json() for event in node.log("tried").read(last=1)] == [9])
             self.assertEqual([(it["name"], it["fault"]) for it in daemons.lineage("trial")], [("sum", None)])
             self.assertEqual(daemons.why("sum")["nodes"][0]["node"], node.identity)
-            self.assertRaisesRegex(net_mesh.Error, "crash", daemons.skip, "sum", 1)
+            self.assertRaisesRegex(aspen.Error, "crash", daemons.skip, "sum", 1)
             daemons.unpin("sum")
             daemons.run("group", "native:sum", inputs=["clicks"], replicas=2, key="user")
             self.assertEqual(daemons.show("group")["settings"]["key"], "user")

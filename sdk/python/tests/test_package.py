@@ -12,8 +12,8 @@ import traceback
 import unittest
 from pathlib import Path
 
-import net_mesh
-from net_mesh import _native, blocking
+import aspen
+from aspen import _native, blocking
 from nodes import Program, new_mesh, program, python
 
 HERE = Path(__file__).parent
@@ -21,7 +21,7 @@ HERE = Path(__file__).parent
 
 class Types(unittest.TestCase):
     def test_stubs_describe_the_compiled_classes(self):
-        stub = ast.parse((HERE.parent / "python/net_mesh/_native.pyi").read_text())
+        stub = ast.parse((HERE.parent / "python/aspen/_native.pyi").read_text())
         described = {item.name: item for item in stub.body if hasattr(item, "name")}
         self.assertEqual(set(described), {name for name in vars(_native) if not name.startswith("_")})
         for name, item in described.items():
@@ -31,9 +31,9 @@ class Types(unittest.TestCase):
                 self.assertEqual(public, {method for method in methods if not method.startswith("_")}, name)
 
     def test_everything_is_documented(self):
-        for module in (net_mesh, blocking):
+        for module in (aspen, blocking):
             for name, item in vars(module).items():
-                if name.startswith("_") or not inspect.isclass(item) or not item.__module__.startswith("net_mesh"):
+                if name.startswith("_") or not inspect.isclass(item) or not item.__module__.startswith("aspen"):
                     continue
                 self.assertTrue(item.__doc__, name)
                 for method, function in vars(item).items():
@@ -46,13 +46,13 @@ class Types(unittest.TestCase):
         with tempfile.TemporaryDirectory() as folder:
             shutil.copy(HERE / "program.py", folder)
             Path(folder, "pyrightconfig.json").write_text('{"typeCheckingMode": "strict"}')
-            for command in [[*mypy, "-p", "net_mesh"], [*mypy, "program.py"], [*pyright, "program.py"]]:
+            for command in [[*mypy, "-p", "aspen"], [*mypy, "program.py"], [*pyright, "program.py"]]:
                 checked = subprocess.run(command, capture_output=True, text=True, cwd=folder)
                 self.assertEqual(checked.returncode, 0, f"{command}: {checked.stdout}{checked.stderr}")
 
     def test_errors_have_the_name_that_programs_import(self):
-        error = traceback.format_exception_only(net_mesh.NotFound, net_mesh.NotFound("no key a"))
-        self.assertEqual(error, ["net_mesh.NotFound: no key a\n"])
+        error = traceback.format_exception_only(aspen.NotFound, aspen.NotFound("no key a"))
+        self.assertEqual(error, ["aspen.NotFound: no key a\n"])
 
     def test_blocking_classes_are_up_to_date(self):
         subprocess.run([HERE.parent / "make-blocking", "--check"], check=True)

@@ -3,13 +3,13 @@
 import asyncio
 import sys
 
-import net_mesh
+import aspen
 from nodes import MeshTest, Program
 
 STUCK_SERVER = """
-import threading, net_mesh.blocking
+import threading, aspen.blocking
 def charge(_): print("busy", flush=True); threading.Event().wait()
-net_mesh.blocking.start().serve("payments", charge=charge)
+aspen.blocking.start().serve("payments", charge=charge)
 print("ready", flush=True)
 threading.Event().wait()
 """
@@ -35,7 +35,7 @@ class Restarts(MeshTest):
         call, finish = await self.begin_call("draining")
         closing = asyncio.ensure_future(self.node.close(grace=60))
         await asyncio.sleep(0)
-        with self.assertRaises(net_mesh.NotFound):
+        with self.assertRaises(aspen.NotFound):
             await self.other.client("draining").call("absent")
         self.assertFalse(closing.done())
         finish.set()
@@ -45,7 +45,7 @@ class Restarts(MeshTest):
     async def test_a_call_that_outlasts_the_grace_says_that_it_may_have_run(self):
         call, _ = await self.begin_call("late")
         await self.node.close(grace=0)
-        with self.assertRaises(net_mesh.CallInterrupted):
+        with self.assertRaises(aspen.CallInterrupted):
             await call
 
     async def test_an_idempotent_call_goes_to_another_server_after_a_kill(self):

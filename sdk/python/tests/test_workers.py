@@ -12,15 +12,15 @@ import unittest
 import uuid
 from dataclasses import dataclass
 
-import net_mesh
-from net_mesh import Worker
+import aspen
+from aspen import Worker
 from nodes import WAIT_TIMEOUT, program, python
 from test_jobs import JobTest, setUpModule, tearDownModule  # noqa: F401
 
 WORKER = """
-import asyncio, logging, multiprocessing, os, signal, socket, subprocess, sys, time, net_mesh, net_mesh.blocking
+import asyncio, logging, multiprocessing, os, signal, socket, subprocess, sys, time, aspen, aspen.blocking
 prefix, options = sys.argv[1], eval(sys.argv[2])
-worker = net_mesh.Worker(**options)
+worker = aspen.Worker(**options)
 
 @worker.around
 def around(job):
@@ -51,7 +51,7 @@ def act(what, job):
         if job.attempt == 1:
             job.log("ids:", subprocess.Popen(["sleep", "3600"], start_new_session=True).pid)
             raise OSError("no")
-        with net_mesh.blocking.Cluster.connect() as cluster:
+        with aspen.blocking.Cluster.connect() as cluster:
             return is_gone(cluster.jobs.get(job.id).logs().split("ids:")[1].split()[0])
     if what == "spin":
         job.log("spinning")
@@ -63,7 +63,7 @@ def act(what, job):
     if what == "crash":
         os.kill(os.getpid(), signal.SIGKILL)
     if what == "raise":
-        raise net_mesh.DoNotRetry("no")
+        raise aspen.DoNotRetry("no")
     if what == "log":
         job.progress(50, "half")
         logging.getLogger("shop").warning("low on %s", "tea")
@@ -76,11 +76,11 @@ def act(what, job):
         child.join()
         return child.exitcode
     if what == "connect":
-        with net_mesh.blocking.Cluster.connect() as cluster:
+        with aspen.blocking.Cluster.connect() as cluster:
             return cluster.jobs.get(job.id).status().status
     if what == "again":
         if job.attempt == 1:
-            raise net_mesh.RunAgain(0.01)
+            raise aspen.RunAgain(0.01)
         return job.scheduled_at.year
     if what == "stop":
         worker.stop()
@@ -170,7 +170,7 @@ class Processes(WorkerTest):
         failed = await self.failure(await self.submit("crash"))
         self.assertIn("signal 9", failed.job.error)
         failed = await self.failure(await self.submit("raise", retries=3))
-        self.assertEqual((failed.job.error, failed.job.attempts), ("net_mesh.DoNotRetry: no", 1))
+        self.assertEqual((failed.job.error, failed.job.attempts), ("aspen.DoNotRetry: no", 1))
         self.assertEqual(await self.result("connect"), "running")
         self.assertGreater(await self.result("again"), 2000)
         await self.result("stop")
@@ -232,22 +232,22 @@ class Both(WorkerTest):
 
 
 FORKING = """
-import gc, os, sys, net_mesh, net_mesh.blocking
+import gc, os, sys, aspen, aspen.blocking
 
 def greet():
-    with net_mesh.blocking.start() as server, net_mesh.blocking.start() as client:
+    with aspen.blocking.start() as server, aspen.blocking.start() as client:
         server.serve(f"echo{os.getpid()}", echo=lambda text: text)
         print(client.client(f"echo{os.getpid()}").call("echo", "hello"), flush=True)
 
 greet()
-with net_mesh.blocking.Cluster.connect() as cluster, net_mesh.blocking.start() as node:
+with aspen.blocking.Cluster.connect() as cluster, aspen.blocking.start() as node:
     cluster.set("fork", "parent")
     if not os.fork():
         try:
             cluster.get("fork")
-        except net_mesh.Closed as error:
+        except aspen.Closed as error:
             print(error.hint)
-        with net_mesh.blocking.Cluster.connect() as own:
+        with aspen.blocking.Cluster.connect() as own:
             own.set("fork", "child")
         greet()
         sys.exit()
@@ -292,7 +292,7 @@ class Values(JobTest):
         self.serve(worker)
         job = await self.jobs.submit("invoice", INVOICE, delay=datetime.timedelta(milliseconds=1))
         self.assertEqual(await job.result(returns=Invoice, timeout=WAIT_TIMEOUT), INVOICE)
-        with self.assertRaises(net_mesh.NotFound):
+        with self.assertRaises(aspen.NotFound):
             await job.data()
         data = {**await job.result(), "sent": "2030-01-31T12:00:00Z", "sum": "much" * 500_000}
         job = await self.jobs.submit("invoice", data)
@@ -313,10 +313,10 @@ class Schedules(JobTest):
         await self.jobs.schedule("clock", "tick", "new", every=datetime.timedelta(seconds=1))
         self.assertEqual(await self.soon(runs.get()), "new")
         await self.jobs.remove_schedule("clock")
-        with self.assertRaises(net_mesh.NotFound):
+        with self.assertRaises(aspen.NotFound):
             await self.jobs.remove_schedule("clock")
         for times in [{}, {"cron": "@daily", "every": 5}, {"every": 5, "timezone": "UTC"}, {"cron": "x" * 9_999}]:
-            with self.assertRaises(net_mesh.InvalidArgument, msg=times):
+            with self.assertRaises(aspen.InvalidArgument, msg=times):
                 await self.jobs.schedule("clock", "tick", **times)
 
 
@@ -339,9 +339,9 @@ class Trials(unittest.TestCase):
             self.assertEqual(worker.test("due", INVOICE), "2030-02-01")
         self.assertEqual(said.getvalue(), "due-1\n")
         self.assertRaises(KeyError, worker.test, "fail", {})
-        self.assertRaises(net_mesh.NotFound, worker.test, "other")
-        self.assertRaises(net_mesh.InvalidArgument, worker.around, lambda job: None)
-        self.assertRaises(net_mesh.InvalidArgument, Worker, jobs_per_process=1)
+        self.assertRaises(aspen.NotFound, worker.test, "other")
+        self.assertRaises(aspen.InvalidArgument, worker.around, lambda job: None)
+        self.assertRaises(aspen.InvalidArgument, Worker, jobs_per_process=1)
 
 
 if __name__ == "__main__":

@@ -59,7 +59,7 @@ function load(): Native {
   try {
     return require("./engine.node") as Native;
   } catch (error) {
-    throw new InternalError(`cannot load the engine of @net-mesh/sdk: ${(error as Error).message}`, {
+    throw new InternalError(`cannot load the engine of aspen-cluster: ${(error as Error).message}`, {
       hint: `Build the package on ${process.platform} ${process.arch}, as its README says`,
     });
   }

@@ -11,7 +11,7 @@ export interface ErrorDetails {
 /**
  * An operation failed. The class says what the program can do, `message` what failed and why.
  */
-export class NetMeshError extends Error {
+export class AspenError extends Error {
   /** What a person can do, or an empty text. */
   readonly hint: string;
   /** A stable word of the service or the cluster, such as `NO_QUORUM`, or an empty text. */
@@ -25,22 +25,22 @@ export class NetMeshError extends Error {
 }
 
 /** An argument is invalid: correct it. */
-export class InvalidArgument extends NetMeshError {}
+export class InvalidArgument extends AspenError {}
 
 /** What was named does not exist. */
-export class NotFound extends NetMeshError {}
+export class NotFound extends AspenError {}
 
 /** Another program uses or has changed it. */
-export class Conflict extends NetMeshError {}
+export class Conflict extends AspenError {}
 
 /** The program lacks a permission. */
-export class Denied extends NetMeshError {}
+export class Denied extends AspenError {}
 
 /** No answer came in time. The work may have been done. */
-export class TimedOut extends NetMeshError {}
+export class TimedOut extends AspenError {}
 
 /** The other side cannot be reached, or has too much to do: try again later. */
-export class Unavailable extends NetMeshError {}
+export class Unavailable extends AspenError {}
 
 /**
  * The service answered with an error of its own. `code` names it.
@@ -48,19 +48,19 @@ export class Unavailable extends NetMeshError {}
  * A function that answers calls throws it to answer so:
  * `throw new CallFailed("whom shall I greet?", { code: "no_name" })`.
  */
-export class CallFailed extends NetMeshError {}
+export class CallFailed extends AspenError {}
 
 /** The server stopped or was lost during a call. The call may have run. */
-export class CallInterrupted extends NetMeshError {}
+export class CallInterrupted extends AspenError {}
 
 /** The node or the connection is closed. */
-export class Closed extends NetMeshError {}
+export class Closed extends AspenError {}
 
 /** A fault of this software or of the system below it. */
-export class InternalError extends NetMeshError {}
+export class InternalError extends AspenError {}
 
 /** The classes by their names, as the engine has them. @internal */
-export const errors: Record<string, typeof NetMeshError> = {
+export const errors: Record<string, typeof AspenError> = {
   InvalidArgument,
   NotFound,
   Conflict,
@@ -73,6 +73,6 @@ export const errors: Record<string, typeof NetMeshError> = {
   CallInterrupted,
 };
 
-for (const [name, type] of Object.entries({ ...errors, NetMeshError })) {
+for (const [name, type] of Object.entries({ ...errors, AspenError })) {
   Object.defineProperty(type.prototype, "name", { value: name, configurable: true, writable: true });
 }

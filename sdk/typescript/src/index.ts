@@ -26,7 +26,7 @@ export {
   InternalError,
   CallInterrupted,
   InvalidArgument,
-  NetMeshError,
+  AspenError,
   NotFound,
   TimedOut,
   Unavailable,

@@ -1,7 +1,7 @@
 /** Submitting jobs, and asking about them. */
 
 import { type NativeObject, run } from "./engine.js";
-import { InvalidArgument, NetMeshError } from "./errors.js";
+import { InvalidArgument, AspenError } from "./errors.js";
 import type { JobInfo, JobStatus, Priority } from "./records.js";
 import { type Stream, stream } from "./stream.js";
 import { seconds, toJson, type WaitOptions } from "./values.js";
@@ -51,7 +51,7 @@ export interface ListJobsOptions extends WaitOptions {
 }
 
 /** A job has failed or was cancelled. `code` is `JOB_FAILED` or `JOB_CANCELLED`. */
-export class JobFailed extends NetMeshError {
+export class JobFailed extends AspenError {
   override readonly name = "JobFailed";
 
   /** `job` is the job, with its `error`. */

@@ -1,7 +1,7 @@
 /** Functions that answer calls. */
 
 import { type Incoming, isOfEngine, type NativeObject, now, run, type Shared, share } from "./engine.js";
-import { InvalidArgument, NetMeshError } from "./errors.js";
+import { InvalidArgument, AspenError } from "./errors.js";
 import { Stream } from "./stream.js";
 
 /** What a function knows of the call that it answers. */
@@ -147,12 +147,12 @@ async function sendAll(
 }
 
 function fail(name: string, call: Incoming, context: Context, error: unknown, isPrivate: boolean): void {
-  if (error instanceof NetMeshError && !isOfEngine(error)) {
+  if (error instanceof AspenError && !isOfEngine(error)) {
     call.fail(error.name, error.message, error.code);
     return;
   }
   if (!context.isGivenUp) {
-    console.error(`net-mesh: the function ${name} failed:`, error);
+    console.error(`aspen: the function ${name} failed:`, error);
   }
   call.fail("InternalError", isPrivate ? String(error) : "internal error", "exception");
 }

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
-import * as sdk from "@net-mesh/sdk";
+import * as sdk from "aspen-cluster";
 import { background, FOLDER, program, soon, until } from "./nodes.mjs";
 
 const read = (name) => JSON.parse(readFileSync(join(process.env.NET_MESH_SDK, "vectors", name)));
@@ -14,7 +14,7 @@ const surface = read("surface.json");
 
 /** Operations that were used, as `Class.operation`. */
 const used = new Set();
-const engine = createRequire(import.meta.resolve("@net-mesh/sdk"))("./engine.node");
+const engine = createRequire(import.meta.resolve("aspen-cluster"))("./engine.node");
 const { call } = engine.NativeObject.prototype;
 engine.NativeObject.prototype.call = function (number, operation, values) {
   used.add(`${this.className}.${operation}`);

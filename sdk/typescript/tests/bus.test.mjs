@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Bus, Closed, InvalidArgument } from "@net-mesh/sdk";
+import { Bus, Closed, InvalidArgument } from "aspen-cluster";
 
 import { background } from "./nodes.mjs";
 

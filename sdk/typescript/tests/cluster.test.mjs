@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { Closed, Cluster, Conflict, InvalidArgument, NotFound, TimedOut } from "@net-mesh/sdk";
+import { Closed, Cluster, Conflict, InvalidArgument, NotFound, TimedOut } from "aspen-cluster";
 import { background, finished, program, soon } from "./nodes.mjs";
 
 let cluster;

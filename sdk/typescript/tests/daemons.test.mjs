@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { DropEvent, start } from "@net-mesh/sdk";
+import { DropEvent, start } from "aspen-cluster";
 
 import { FOLDER, until } from "./nodes.mjs";
 

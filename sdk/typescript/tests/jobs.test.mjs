@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import {
   Closed, Cluster, Conflict, Denied, InvalidArgument, JobFailed, NotFound, RunAgain, TimedOut, Worker,
-} from "@net-mesh/sdk";
+} from "aspen-cluster";
 import { background, finished, FOLDER, program, soon } from "./nodes.mjs";
 
 const HOUR = 3_600_000;
@@ -183,7 +183,7 @@ test("options decide when jobs run", async (t) => {
 const SLOW_WORKER = `
   import { once } from "node:events";
   import { setTimeout as sleep } from "node:timers/promises";
-  import { Worker } from "@net-mesh/sdk";
+  import { Worker } from "aspen-cluster";
   const [jobType, options] = process.argv.slice(1);
   await new Worker({ slots: 3, ...JSON.parse(options) }).job(jobType, async (data, job) => {
     job.log("started");

@@ -2,7 +2,7 @@
 
 import { memoryUsage } from "node:process";
 
-import { start } from "@net-mesh/sdk";
+import { start } from "aspen-cluster";
 import "./nodes.mjs";
 
 const count = Number(process.argv[2]);

@@ -7,7 +7,7 @@ import { after, before, mock, test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-import * as sdk from "@net-mesh/sdk";
+import * as sdk from "aspen-cluster";
 import { background, finished, module, program, soon, until } from "./nodes.mjs";
 
 let node;
@@ -127,7 +127,7 @@ test("errors are classes that keep their code and say where they happened", asyn
   });
   const client = other.client("errors");
   const refused = await client.call("refuse").catch((error) => error);
-  assert.ok(refused instanceof sdk.CallFailed && refused instanceof sdk.NetMeshError);
+  assert.ok(refused instanceof sdk.CallFailed && refused instanceof sdk.AspenError);
   assert.deepEqual([refused.name, refused.code], ["CallFailed", "no_name"]);
   assert.equal(refused.message, "errors.refuse: whom shall I greet?");
   assert.match(refused.stack, /^CallFailed: errors.refuse.*mesh\.test\.mjs/s);
@@ -233,7 +233,7 @@ test("programs of the command line take part", async () => {
 
 /** Has a program run in a process of its own, and expects that it ends well. */
 async function endsWell(text, out = "") {
-  const ended = await module(`import * as sdk from "@net-mesh/sdk";\n${text}`);
+  const ended = await module(`import * as sdk from "aspen-cluster";\n${text}`);
   assert.deepEqual(ended, { code: 0, out, error: "" });
 }
 
@@ -288,7 +288,7 @@ test("a worker has its own nodes, and can be ended at any time", async () => {
     import { Worker } from "node:worker_threads";
     const text = \`
       import { parentPort } from "node:worker_threads";
-      import { start } from "@net-mesh/sdk";
+      import { start } from "aspen-cluster";
       const node = await start();
       node.serve("worker", { echo: (value) => value });
       void node.subscribe("a").next();

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-export const FOLDER = mkdtempSync(join(tmpdir(), "net-mesh-"));
+export const FOLDER = mkdtempSync(join(tmpdir(), "aspen-"));
 process.on("exit", () => {
   try {
     rmSync(FOLDER, { recursive: true, force: true });

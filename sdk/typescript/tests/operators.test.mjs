@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
-import { Cluster, describe, NotFound, start } from "@net-mesh/sdk";
+import { Cluster, describe, NotFound, start } from "aspen-cluster";
 
 import { background, FOLDER, program, until } from "./nodes.mjs";
 

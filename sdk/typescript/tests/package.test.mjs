@@ -51,8 +51,8 @@ test("the programs of the README run", async () => {
 
 test("programs in CommonJS and those in modules share the package", async () => {
   const source = `
-    const { NotFound, start } = require("@net-mesh/sdk");
-    import("@net-mesh/sdk").then(async (sdk) => {
+    const { NotFound, start } = require("aspen-cluster");
+    import("aspen-cluster").then(async (sdk) => {
       const node = await start();
       const error = await node.client("a").call("b", 1, { timeoutMs: 1 }).catch((error) => error);
       console.log(sdk.start === start, error instanceof NotFound);
@@ -78,7 +78,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
   words.push("--noImplicitAny", "false", "--typeRoots", types, "--types", "node");
   const compile = (...files) => finished(compiler, [...words, ...files]);
   writeFileSync(join(here, "right.mts"), `
-    import { Cluster, type Entry, type Stream, start, takesStream, tool, Worker } from "@net-mesh/sdk";
+    import { Cluster, type Entry, type Stream, start, takesStream, tool, Worker } from "aspen-cluster";
     await using node = await start({ identity: "ann" });
     using service = node.serve("math", {
       total: takesStream(async (numbers: AsyncIterable<number>) => {
@@ -97,7 +97,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
     await worker.serve({ cluster: kv, signal: AbortSignal.timeout(half) });
   `);
   writeFileSync(join(here, "right.cts"), `
-    import { Cluster, type Node, start } from "@net-mesh/sdk";
+    import { Cluster, type Node, start } from "aspen-cluster";
     async function main(): Promise<void> {
       const node: Node = await start();
       const kv = await Cluster.connect("cluster-ticket.txt", { token: "app.token" });
@@ -111,7 +111,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
   const files = [...Object.keys(programs).map((name) => `${name}.mjs`), "right.mts", "right.cts"];
   assert.deepEqual(await compile(...files), { code: 0, out: "", error: "" });
   writeFileSync(join(here, "wrong.mts"), `
-    import { start } from "@net-mesh/sdk";
+    import { start } from "aspen-cluster";
     const node = await start({ storage: 1 });
     const name: number = node.identity;
   `);
@@ -122,7 +122,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
 test("records have the fields of the engine", () => {
   const surface = JSON.parse(readFileSync(join(sources, "../vectors/surface.json")));
   const fields = { ...surface.records, ...surface.jobs.records };
-  const require = createRequire(import.meta.resolve("@net-mesh/sdk"));
+  const require = createRequire(import.meta.resolve("aspen-cluster"));
   const text = readFileSync(require.resolve("./records.d.ts"), "utf8");
   for (const [name, names] of Object.entries(fields)) {
     const [, body] = text.match(new RegExp(`class ${name} [^{]*{(.*?)\\n}`, "s"));

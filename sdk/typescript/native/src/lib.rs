@@ -1,4 +1,4 @@
-//! The compiled part of the TypeScript package `@net-mesh/sdk`.
+//! The compiled part of the TypeScript package `aspen-cluster`.
 //!
 //! It lets JavaScript begin the operations of the engine's objects, and answers calls with functions of
 //! JavaScript. The classes that people use are written in TypeScript, in `../src`.

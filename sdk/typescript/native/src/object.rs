@@ -70,7 +70,7 @@ pub struct NativeObject {
 
 /// The error of an operation that panicked.
 fn fault() -> Error {
-    Error::new(ErrorKind::Internal, "a fault in @net-mesh/sdk ended this operation")
+    Error::new(ErrorKind::Internal, "a fault in aspen-cluster ended this operation")
         .with_hint("Please report it")
 }
 

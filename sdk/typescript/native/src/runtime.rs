@@ -14,7 +14,7 @@ pub(crate) fn handle() -> Result<Handle> {
     let start = || {
         Builder::new_multi_thread()
             .worker_threads(THREADS)
-            .thread_name("net-mesh")
+            .thread_name("aspen")
             .enable_all()
             .build()
     };

@@ -123,8 +123,8 @@ class Scenarios(unittest.TestCase):
             self.assertGreater(mesh.ask(0, f"mesh bench {identity} --time 300ms --in-flight {in_flight}")["calls_per_s"], 0)
 
     def test_scenario_21_typescript_reads_a_snapshot_of_the_tasks_of_python(self):
-        write = "from net_mesh import blocking\nwith blocking.start() as node: node.tasks.create('Grüße')"
-        read = """const node = await (await import("@net-mesh/sdk")).start();
+        write = "from aspen import blocking\nwith blocking.start() as node: node.tasks.create('Grüße')"
+        read = """const node = await (await import("aspen-cluster")).start();
                   console.log((await node.tasks.find()).map((task) => task.title).join());
                   process.exit();"""
         with Mesh(1) as mesh:

@@ -114,7 +114,7 @@ class Interrupted(BaseException):
 
 for _class in (Error, *Error.__subclasses__(), DoNotRetry, RunAgain, Interrupted):
     # Tracebacks show the name by which programs import it.
-    _class.__module__ = "net_mesh"
+    _class.__module__ = "aspen"
 
 
 class _Readable:

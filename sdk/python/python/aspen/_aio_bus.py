@@ -17,7 +17,7 @@ from ._types import BusEvent, BusPage
 class Bus:
     """Collects events from many producers, and stores them in batches. It needs no mesh.
 
-    Use it as ``async with net_mesh.Bus.start() as bus``. Queued events are lost unless the bus is closed.
+    Use it as ``async with aspen.Bus.start() as bus``. Queued events are lost unless the bus is closed.
     """
 
     def __init__(self, native: _native.Object) -> None:

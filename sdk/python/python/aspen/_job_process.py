@@ -179,7 +179,7 @@ class JobProcess:
     def run(self, make: MakeAttempt) -> NoReturn:
         """Runs the jobs that the worker sends, until the process is killed."""
         JobProcess.current, loop = self, None
-        threading.Thread(target=self._listen, name="net-mesh-listener", daemon=True).start()
+        threading.Thread(target=self._listen, name="aspen-listener", daemon=True).start()
         while True:
             attempt = make(*self._jobs.get())
             if attempt.is_async:

@@ -14,7 +14,7 @@ from ._tools import schema_of
 from ._typed import check, convert
 from ._types import Closed, Error, InvalidArgument
 
-log = logging.getLogger("net_mesh")
+log = logging.getLogger("aspen")
 
 #: The identity of the node that calls, while a function answers it.
 caller: contextvars.ContextVar[str] = contextvars.ContextVar("caller")

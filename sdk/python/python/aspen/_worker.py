@@ -38,7 +38,7 @@ def _check_number(name: str, value: Any, least: float, *, is_whole: bool = False
 class Worker:
     """Runs jobs with the functions that :meth:`job` registers::
 
-        worker = net_mesh.Worker(slots=4)
+        worker = aspen.Worker(slots=4)
 
         @worker.job("resize", retries=3, timeout=60)
         def resize(data): ...
@@ -293,7 +293,7 @@ class _Threads:
     def start(self, attempt: Attempt) -> None:
         if self._count < self._most:
             self._count += 1
-            threading.Thread(target=self._work, name=f"net-mesh-job-{self._count}", daemon=True).start()
+            threading.Thread(target=self._work, name=f"aspen-job-{self._count}", daemon=True).start()
         self._attempts.put(attempt)
 
     def _work(self) -> None:

@@ -1,9 +1,9 @@
-"""The compiled part of the package. Use the classes of ``net_mesh``."""
+"""The compiled part of the package. Use the classes of ``aspen``."""
 
 from typing import Any, Callable, Iterable
 
 class Object:
-    """Something with operations, which the classes of ``net_mesh`` call by name."""
+    """Something with operations, which the classes of ``aspen`` call by name."""
 
     def call(self, operation: str, *arguments: Any) -> Any:
         """Begins an operation, and returns something to await. Raises errors that are known at once."""

@@ -1,4 +1,4 @@
-"""The classes of net_mesh for programs without asyncio.
+"""The classes of aspen for programs without asyncio.
 
 Made of ``_aio_jobs.py`` by ``sdk/python/make-blocking``: change that file.
 """

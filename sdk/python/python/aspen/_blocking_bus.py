@@ -1,4 +1,4 @@
-"""The classes of net_mesh for programs without asyncio.
+"""The classes of aspen for programs without asyncio.
 
 Made of ``_aio_bus.py`` by ``sdk/python/make-blocking``: change that file.
 """
@@ -17,7 +17,7 @@ from ._types import BusEvent, BusPage
 class Bus:
     """Collects events from many producers, and stores them in batches. It needs no mesh.
 
-    Use it as ``with net_mesh.blocking.Bus.start() as bus``. Queued events are lost unless the bus is closed.
+    Use it as ``with aspen.blocking.Bus.start() as bus``. Queued events are lost unless the bus is closed.
     """
 
     def __init__(self, native: _native.Object) -> None:

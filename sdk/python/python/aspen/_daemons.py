@@ -109,7 +109,7 @@ def hosting(name: str, kind: Callable[[], Daemon]) -> _native.Function:
     """The function by which the engine uses daemons of a kind."""
     for method in ("process", "snapshot", "restore") if isinstance(kind, type) else ():
         if not callable(getattr(kind, method, None)):
-            raise InvalidArgument(f"the daemon {name} has no method {method}", "net_mesh.Daemon describes it")
+            raise InvalidArgument(f"the daemon {name} has no method {method}", "aspen.Daemon describes it")
     instances: Dict[int, _Instance] = {}
     try:
         loop: Optional[asyncio.AbstractEventLoop] = asyncio.get_running_loop()

@@ -2,21 +2,21 @@
  *
  * Rules for all functions
  *
- * - They return a status: NET_OK, or a negative one that says what the program can do. `net_last_error` says
+ * - They return a status: ASPEN_OK, or a negative one that says what the program can do. `aspen_last_error` says
  *   more.
  * - Names and other texts are UTF-8 and end with NUL. Data has a length, and may be NULL if that is 0.
  * - Outputs are zero if a function fails. What a function returns in them belongs to the program, which frees
- *   it with `net_bytes_free`, `net_text_free`, `net_event_free` or `net_entry_free`. It is fine to free zero.
+ *   it with `aspen_bytes_free`, `aspen_text_free`, `aspen_event_free` or `aspen_entry_free`. It is fine to free zero.
  * - Times are milliseconds. A negative time is no limit, unless a function says otherwise.
- * - A handle stands for an object until `net_close` or `net_free`. It is an error to use it later, and
+ * - A handle stands for an object until `aspen_close` or `aspen_free`. It is an error to use it later, and
  *   nothing else.
  * - All functions may be called on several threads at once, also with the same handle. They block only their
- *   own thread. `net_close` on another thread ends those that wait for the next item of a stream.
+ *   own thread. `aspen_close` on another thread ends those that wait for the next item of a stream.
  * - A process that was forked after the first use needs `exec` before it can use the library.
  *
  * Every operation
  *
- * The functions with types cover events, calls with one response, keys and locks. `net_do` and `net_begin` do
+ * The functions with types cover events, calls with one response, keys and locks. `aspen_do` and `aspen_begin` do
  * everything that the mesh can do, with encoded arguments: all operations are listed with their arguments in
  * sdk/vectors/surface.json. Arguments that are left out at the end have their defaults, as has nil. Times are
  * seconds there.
@@ -34,23 +34,23 @@
  *
  *   [0, number, result]                       an operation is done
  *   [1, number, status, message, hint, code]  an operation has failed
- *   [2, function, call, arguments]            a function is called: answer with `net_answer` or `net_refuse`
+ *   [2, function, call, arguments]            a function is called: answer with `aspen_answer` or `aspen_refuse`
  *   [3, call]                                 the caller has given up: no answer is needed
  *   [4, function]                             a function is not called any more
  */
 
 
-#ifndef NET_MESH_H
-#define NET_MESH_H
+#ifndef ASPEN_H
+#define ASPEN_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 /**
- * What a function returns. Failures are negative, and `net_last_error` says more about them.
+ * What a function returns. Failures are negative, and `aspen_last_error` says more about them.
  */
-enum net_status
+enum aspen_status
 #if defined(__cplusplus) || __STDC_VERSION__ >= 202311L
   : int32_t
 #endif // defined(__cplusplus) || __STDC_VERSION__ >= 202311L
@@ -58,68 +58,68 @@ enum net_status
     /**
      * It is done.
      */
-    NET_OK = 0,
+    ASPEN_OK = 0,
     /**
      * A stream has ended.
      */
-    NET_END = 1,
+    ASPEN_END = 1,
     /**
      * An operation continues, and its queue gets the result.
      */
-    NET_PENDING = 2,
+    ASPEN_PENDING = 2,
     /**
      * An argument is invalid: correct it.
      */
-    NET_INVALID_ARGUMENT = -1,
+    ASPEN_INVALID_ARGUMENT = -1,
     /**
      * What was named does not exist.
      */
-    NET_NOT_FOUND = -2,
+    ASPEN_NOT_FOUND = -2,
     /**
      * Another program uses or has changed it.
      */
-    NET_CONFLICT = -3,
+    ASPEN_CONFLICT = -3,
     /**
      * The program lacks a permission.
      */
-    NET_DENIED = -4,
+    ASPEN_DENIED = -4,
     /**
      * No answer came in time. The work may have been done.
      */
-    NET_TIMED_OUT = -5,
+    ASPEN_TIMED_OUT = -5,
     /**
      * The other side cannot be reached, or has too much to do: try again later.
      */
-    NET_UNAVAILABLE = -6,
+    ASPEN_UNAVAILABLE = -6,
     /**
      * The service answered with an error of its own, which `code` names.
      */
-    NET_CALL_FAILED = -7,
+    ASPEN_CALL_FAILED = -7,
     /**
      * The node, the connection or the handle is closed.
      */
-    NET_CLOSED = -8,
+    ASPEN_CLOSED = -8,
     /**
      * A fault of this library or of the system below it.
      */
-    NET_INTERNAL = -9,
+    ASPEN_INTERNAL = -9,
     /**
      * The server stopped or was lost during a call. The call may have run.
      */
-    NET_INTERRUPTED = -10,
+    ASPEN_INTERRUPTED = -10,
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L
-typedef enum net_status net_status;
+typedef enum aspen_status aspen_status;
 #else
-typedef int32_t net_status;
+typedef int32_t aspen_status;
 #endif // __STDC_VERSION__ >= 202311L
 #endif // __cplusplus
 
 /**
  * What happened to a key.
  */
-enum net_change
+enum aspen_change
 #if defined(__cplusplus) || __STDC_VERSION__ >= 202311L
   : int32_t
 #endif // defined(__cplusplus) || __STDC_VERSION__ >= 202311L
@@ -127,25 +127,25 @@ enum net_change
     /**
      * The entry is a key that is there.
      */
-    NET_SET = 0,
+    ASPEN_SET = 0,
     /**
      * The program or another deleted it.
      */
-    NET_DELETED = 1,
+    ASPEN_DELETED = 1,
     /**
      * Its time to live is over.
      */
-    NET_EXPIRED = 2,
+    ASPEN_EXPIRED = 2,
     /**
      * Its lease has ended.
      */
-    NET_REVOKED = 3,
+    ASPEN_REVOKED = 3,
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L
-typedef enum net_change net_change;
+typedef enum aspen_change aspen_change;
 #else
-typedef int32_t net_change;
+typedef int32_t aspen_change;
 #endif // __STDC_VERSION__ >= 202311L
 #endif // __cplusplus
 
@@ -156,7 +156,7 @@ typedef struct {
     /**
      * What the function returned.
      */
-    net_status status;
+    aspen_status status;
     /**
      * What failed, and why.
      */
@@ -169,7 +169,7 @@ typedef struct {
      * A stable word of the service or the cluster, such as `NO_QUORUM`, or an empty text.
      */
     const char *code;
-} net_error;
+} aspen_error;
 
 /**
  * Bytes that the library returns. A NUL follows them, so text can be printed as it is.
@@ -183,12 +183,12 @@ typedef struct {
      * How many there are, without the NUL.
      */
     size_t len;
-} net_bytes;
+} aspen_bytes;
 
 /**
  * Stands for a node, a stream or another object. 0 is none. Any thread may use it, also several at once.
  */
-typedef uint64_t net_handle;
+typedef uint64_t aspen_handle;
 
 /**
  * An event of a channel.
@@ -201,7 +201,7 @@ typedef struct {
     /**
      * What was published.
      */
-    net_bytes data;
+    aspen_bytes data;
     /**
      * The identity of the node that published it.
      */
@@ -214,30 +214,30 @@ typedef struct {
      * Events that the program missed before this one, because it was too slow or cut off.
      */
     uint64_t lost;
-} net_event;
+} aspen_event;
 
 /**
  * Answers a call: `request` is JSON text, and `caller` the identity of the node that calls. Both are there
  * until the function returns.
  *
- * It runs on a thread of its own, and may block. It answers with `net_respond` or `net_refuse`, also later
+ * It runs on a thread of its own, and may block. It answers with `aspen_respond` or `aspen_refuse`, also later
  * and on other threads.
  */
-typedef void (*net_handler)(void *context, net_handle call, const char *request, const char *caller);
+typedef void (*aspen_handler)(void *context, aspen_handle call, const char *request, const char *caller);
 
 /**
  * Frees the context of a handler.
  */
-typedef void (*net_release)(void *context);
+typedef void (*aspen_release)(void *context);
 
 /**
  * A key of the cluster with its value, or a change of it.
  */
 typedef struct {
     /**
-     * What happened to the key, for `net_watch`; `NET_SET` otherwise.
+     * What happened to the key, for `aspen_watch`; `ASPEN_SET` otherwise.
      */
-    net_change change;
+    aspen_change change;
     /**
      * The key.
      */
@@ -245,12 +245,12 @@ typedef struct {
     /**
      * The value. Its `data` is NULL if the key is gone.
      */
-    net_bytes value;
+    aspen_bytes value;
     /**
      * The revision that wrote this.
      */
     uint64_t revision;
-} net_entry;
+} aspen_entry;
 
 #ifdef __cplusplus
 extern "C" {
@@ -260,17 +260,17 @@ extern "C" {
  * Says why the last function that failed on this thread did so. The texts stay until the next failure on
  * this thread.
  */
-net_error net_last_error(void);
+aspen_error aspen_last_error(void);
 
 /**
  * Frees bytes that the library returned, and sets the structure to zero. NULL is fine.
  */
-void net_bytes_free(net_bytes *bytes);
+void aspen_bytes_free(aspen_bytes *bytes);
 
 /**
- * Frees a text that the library returned, and sets it to NULL: `net_text_free(&text)`.
+ * Frees a text that the library returned, and sets it to NULL: `aspen_text_free(&text)`.
  */
-void net_text_free(char **text);
+void aspen_text_free(char **text);
 
 /**
  * Ends what a handle stands for, then frees the handle. Everything that waits for it ends.
@@ -278,7 +278,7 @@ void net_text_free(char **text);
  * A node first delivers what was published, a lock is released, and a service stops. This takes 10 seconds
  * at most. The handle is free in any case, also if this returns an error.
  */
-net_status net_close(net_handle handle);
+aspen_status aspen_close(aspen_handle handle);
 
 /**
  * Frees a handle, and waits for nothing. What it stands for ends in the background, unless other objects
@@ -286,22 +286,22 @@ net_status net_close(net_handle handle);
  *
  * Returns an error if the handle is free already.
  */
-net_status net_free(net_handle handle);
+aspen_status aspen_free(aspen_handle handle);
 
 /**
  * Joins the mesh of this machine, or starts one. All texts may be NULL.
  *
  * With a name in `identity`, the node has the same identity in each run; only one program at a time can use
  * it. `config_dir` is the folder with the mesh secret, instead of `~/.config/net`. With a folder in
- * `storage`, the node stores logs and blobs for the mesh there. End the node with `net_close`, which
+ * `storage`, the node stores logs and blobs for the mesh there. End the node with `aspen_close`, which
  * delivers what was published.
  */
-net_status net_start(const char *identity, const char *config_dir, const char *storage, net_handle *node);
+aspen_status aspen_start(const char *identity, const char *config_dir, const char *storage, aspen_handle *node);
 
 /**
- * The node's identity, as other nodes see it. Free it with `net_text_free`.
+ * The node's identity, as other nodes see it. Free it with `aspen_text_free`.
  */
-net_status net_identity(net_handle node, char **identity);
+aspen_status aspen_identity(aspen_handle node, char **identity);
 
 /**
  * Publishes an event. `subscribers` may be NULL; it gets how many subscribers the event goes to.
@@ -309,36 +309,36 @@ net_status net_identity(net_handle node, char **identity);
  * The first event on a channel waits until the subscribers have joined: some tenths of a second, or two
  * seconds if no other program subscribes.
  */
-net_status net_publish(net_handle node,
+aspen_status aspen_publish(aspen_handle node,
                        const char *channel,
                        const void *data,
                        size_t data_len,
                        uint64_t *subscribers);
 
 /**
- * Subscribes to a channel, or to all channels below a name that ends with a slash. End it with `net_close`.
+ * Subscribes to a channel, or to all channels below a name that ends with a slash. End it with `aspen_close`.
  */
-net_status net_subscribe(net_handle node, const char *channel, net_handle *events);
+aspen_status aspen_subscribe(aspen_handle node, const char *channel, aspen_handle *events);
 
 /**
- * Waits for the next event, without end if `timeout_ms` is negative. Free the event with `net_event_free`.
+ * Waits for the next event, without end if `timeout_ms` is negative. Free the event with `aspen_event_free`.
  *
- * Returns `NET_END` after the last event, and `NET_TIMED_OUT` if none came in time.
+ * Returns `ASPEN_END` after the last event, and `ASPEN_TIMED_OUT` if none came in time.
  */
-net_status net_next_event(net_handle events, int64_t timeout_ms, net_event *event);
+aspen_status aspen_next_event(aspen_handle events, int64_t timeout_ms, aspen_event *event);
 
 /**
  * Frees what is in an event, and sets it to zero. NULL is fine.
  */
-void net_event_free(net_event *event);
+void aspen_event_free(aspen_event *event);
 
 /**
  * Calls a method of a service, at any node that serves it. Request and response are JSON text; a request
- * that is NULL is `null`. Free the response with `net_text_free`.
+ * that is NULL is `null`. Free the response with `aspen_text_free`.
  *
- * Returns `NET_TIMED_OUT` after `timeout_ms`, or after 30 seconds if that is negative.
+ * Returns `ASPEN_TIMED_OUT` after `timeout_ms`, or after 30 seconds if that is negative.
  */
-net_status net_call(net_handle node,
+aspen_status aspen_call(aspen_handle node,
                     const char *service,
                     const char *method,
                     const char *request,
@@ -352,48 +352,48 @@ net_status net_call(net_handle node,
  * `release` may be NULL. Otherwise it is called once with `context`, when no call needs that any more, also if
  * this function fails; not if the process ends before.
  */
-net_status net_serve(net_handle node,
+aspen_status aspen_serve(aspen_handle node,
                      const char *service,
                      const char *method,
-                     net_handler handler,
+                     aspen_handler handler,
                      void *context,
-                     net_release release,
-                     net_handle *service_handle);
+                     aspen_release release,
+                     aspen_handle *service_handle);
 
 /**
  * Answers a call with JSON text. The call is over then, also if `response` is invalid: its caller gets an
  * error.
  *
- * Returns `NET_CLOSED` if the call was answered before, or its caller gave up.
+ * Returns `ASPEN_CLOSED` if the call was answered before, or its caller gave up.
  */
-net_status net_respond(net_handle call, const char *response);
+aspen_status aspen_respond(aspen_handle call, const char *response);
 
 /**
- * Answers a call with an error: a status such as `NET_CALL_FAILED`, a stable word for programs or NULL, and
+ * Answers a call with an error: a status such as `ASPEN_CALL_FAILED`, a stable word for programs or NULL, and
  * what failed and why.
  */
-net_status net_refuse(net_handle call, int32_t status, const char *code, const char *message);
+aspen_status aspen_refuse(aspen_handle call, int32_t status, const char *code, const char *message);
 
 /**
- * Connects to a cluster. End the connection with `net_close`.
+ * Connects to a cluster. End the connection with `aspen_close`.
  *
  * `ticket` names the cluster. If it is NULL, `ASPEN_TICKET` counts, or else the cluster of this
  * machine. `token` is an access token, for a cluster that requires tokens. If it is NULL, `ASPEN_TOKEN`
  * counts. Both are texts, or files with them that only you can read.
  */
-net_status net_connect(const char *ticket, const char *token, net_handle *cluster);
+aspen_status aspen_connect(const char *ticket, const char *token, aspen_handle *cluster);
 
 /**
- * Reads the newest value of a key. Returns `NET_NOT_FOUND` if it is absent. Free the entry with
- * `net_entry_free`.
+ * Reads the newest value of a key. Returns `ASPEN_NOT_FOUND` if it is absent. Free the entry with
+ * `aspen_entry_free`.
  */
-net_status net_get(net_handle cluster, const char *key, net_entry *found);
+aspen_status aspen_get(aspen_handle cluster, const char *key, aspen_entry *found);
 
 /**
  * Sets a key, for `ttl_ms` milliseconds, or forever if that is negative. `revision` may be NULL; it gets the
  * revision of the write.
  */
-net_status net_set(net_handle cluster,
+aspen_status aspen_set(aspen_handle cluster,
                    const char *key,
                    const void *value,
                    size_t value_len,
@@ -403,13 +403,13 @@ net_status net_set(net_handle cluster,
 /**
  * Deletes a key. `was_there` may be NULL.
  */
-net_status net_delete(net_handle cluster, const char *key, bool *was_there);
+aspen_status aspen_delete(aspen_handle cluster, const char *key, bool *was_there);
 
 /**
  * Sets a key if it holds the expected value, or if it is absent and `expected` is NULL. `was_set` gets
  * whether it did.
  */
-net_status net_compare_and_swap(net_handle cluster,
+aspen_status aspen_compare_and_swap(aspen_handle cluster,
                                 const char *key,
                                 const void *expected,
                                 size_t expected_len,
@@ -418,91 +418,91 @@ net_status net_compare_and_swap(net_handle cluster,
                                 bool *was_set);
 
 /**
- * Reads the entries whose keys have a prefix, in order, with `net_next_entry`. An empty prefix means all keys.
+ * Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all keys.
  */
-net_status net_scan(net_handle cluster, const char *prefix, net_handle *entries);
+aspen_status aspen_scan(aspen_handle cluster, const char *prefix, aspen_handle *entries);
 
 /**
- * Watches the keys with a prefix, with `net_next_entry`: from the revision `since` on, or from now on if
+ * Watches the keys with a prefix, with `aspen_next_entry`: from the revision `since` on, or from now on if
  * that is 0.
  */
-net_status net_watch(net_handle cluster, const char *prefix, uint64_t since, net_handle *changes);
+aspen_status aspen_watch(aspen_handle cluster, const char *prefix, uint64_t since, aspen_handle *changes);
 
 /**
- * Waits for the next entry of `net_scan` or the next change of `net_watch`, without end if `timeout_ms` is
- * negative. Free it with `net_entry_free`.
+ * Waits for the next entry of `aspen_scan` or the next change of `aspen_watch`, without end if `timeout_ms` is
+ * negative. Free it with `aspen_entry_free`.
  *
- * Returns `NET_END` after the last one, and `NET_TIMED_OUT` if none came in time.
+ * Returns `ASPEN_END` after the last one, and `ASPEN_TIMED_OUT` if none came in time.
  */
-net_status net_next_entry(net_handle entries, int64_t timeout_ms, net_entry *found);
+aspen_status aspen_next_entry(aspen_handle entries, int64_t timeout_ms, aspen_entry *found);
 
 /**
  * Frees what is in an entry, and sets it to zero. NULL is fine.
  */
-void net_entry_free(net_entry *found);
+void aspen_entry_free(aspen_entry *found);
 
 /**
- * Waits for a lock, and renews it until `net_close` releases it. Waits without end if `timeout_ms` is
- * negative, and returns `NET_TIMED_OUT` if another program still holds it then.
+ * Waits for a lock, and renews it until `aspen_close` releases it. Waits without end if `timeout_ms` is
+ * negative, and returns `ASPEN_TIMED_OUT` if another program still holds it then.
  *
  * If this program dies, others get the lock after `ttl_ms`, or after 15 seconds if that is negative.
  */
-net_status net_lock(net_handle cluster, const char *name, int64_t ttl_ms, int64_t timeout_ms, net_handle *lock);
+aspen_status aspen_lock(aspen_handle cluster, const char *name, int64_t ttl_ms, int64_t timeout_ms, aspen_handle *lock);
 
 /**
- * Says whether a lock is still held. Returns `NET_CONFLICT` if it is lost: another program may hold it then.
+ * Says whether a lock is still held. Returns `ASPEN_CONFLICT` if it is lost: another program may hold it then.
  */
-net_status net_lock_check(net_handle lock);
+aspen_status aspen_lock_check(aspen_handle lock);
 
 /**
- * Makes a queue for `net_begin`. End it with `net_free`, which cancels what it waits for.
+ * Makes a queue for `aspen_begin`. End it with `aspen_free`, which cancels what it waits for.
  */
-net_status net_queue(net_handle *queue);
+aspen_status aspen_queue(aspen_handle *queue);
 
 /**
  * Begins any operation of any object. `arguments` is an encoded list; see "Every operation" at the top.
  *
- * Returns `NET_OK` with the encoded result if it is there at once. Otherwise returns `NET_PENDING`, and
+ * Returns `ASPEN_OK` with the encoded result if it is there at once. Otherwise returns `ASPEN_PENDING`, and
  * `queue` gets the result under `number`, which no other pending operation of the queue may have. The object
  * 0 has the operations `start` and `connect`.
  */
-net_status net_begin(net_handle queue,
+aspen_status aspen_begin(aspen_handle queue,
                      uint64_t number,
-                     net_handle object,
+                     aspen_handle object,
                      const char *operation,
                      const void *arguments,
                      size_t arguments_len,
-                     net_bytes *result);
+                     aspen_bytes *result);
 
 /**
  * Cancels a pending operation. Returns whether it did: if not, the queue has or had its result.
  */
-bool net_cancel(net_handle queue, uint64_t number);
+bool aspen_cancel(aspen_handle queue, uint64_t number);
 
 /**
  * Waits for messages of a queue: results of operations, and calls of functions. `messages` has one or
  * several, one after the other. Waits without end if `timeout_ms` is negative.
  */
-net_status net_queue_next(net_handle queue, int64_t timeout_ms, net_bytes *messages);
+aspen_status aspen_queue_next(aspen_handle queue, int64_t timeout_ms, aspen_bytes *messages);
 
 /**
- * Answers a call of a queue with an encoded value. `net_refuse` answers with an error.
+ * Answers a call of a queue with an encoded value. `aspen_refuse` answers with an error.
  */
-net_status net_answer(net_handle call, const void *result, size_t result_len);
+aspen_status aspen_answer(aspen_handle call, const void *result, size_t result_len);
 
 /**
  * Does any operation of any object, and waits for its encoded result. It is cancelled after `timeout_ms`,
- * unless that is negative. For arguments and objects see `net_begin`.
+ * unless that is negative. For arguments and objects see `aspen_begin`.
  */
-net_status net_do(net_handle object,
+aspen_status aspen_do(aspen_handle object,
                   const char *operation,
                   const void *arguments,
                   size_t arguments_len,
                   int64_t timeout_ms,
-                  net_bytes *result);
+                  aspen_bytes *result);
 
 #ifdef __cplusplus
 }  // extern "C"
 #endif  // __cplusplus
 
-#endif  /* NET_MESH_H */
+#endif  /* ASPEN_H */

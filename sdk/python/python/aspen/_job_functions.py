@@ -19,7 +19,7 @@ from ._serving import hint_of
 from ._typed import check, convert
 from ._types import DoNotRetry, Interrupted, InvalidArgument, RunAgain, Seconds, seconds_of
 
-log = logging.getLogger("net_mesh.worker")
+log = logging.getLogger("aspen.worker")
 
 Interruption = Literal["cancelled", "timeout", "replaced", "shutdown"]
 

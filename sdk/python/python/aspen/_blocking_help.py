@@ -15,7 +15,7 @@ _Opened = TypeVar("_Opened")
 
 _MOST_CALLS, _MOST_STREAMS = 64, 256
 #: Calls with one request and one response that functions answer at once; others wait.
-_THREADS = concurrent.futures.ThreadPoolExecutor(_MOST_CALLS, "net-mesh-call")
+_THREADS = concurrent.futures.ThreadPoolExecutor(_MOST_CALLS, "aspen-call")
 #: Calls with streams, which last as long as their callers like. Each has a thread; more are refused.
 _STREAMS = threading.BoundedSemaphore(_MOST_STREAMS)
 
@@ -23,7 +23,7 @@ _STREAMS = threading.BoundedSemaphore(_MOST_STREAMS)
 def _in_child() -> None:
     """A forked process has none of the threads of its parent."""
     global _THREADS, _STREAMS
-    _THREADS = concurrent.futures.ThreadPoolExecutor(_MOST_CALLS, "net-mesh-call")
+    _THREADS = concurrent.futures.ThreadPoolExecutor(_MOST_CALLS, "aspen-call")
     _STREAMS = threading.BoundedSemaphore(_MOST_STREAMS)
 
 

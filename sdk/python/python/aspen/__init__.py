@@ -2,14 +2,14 @@
 
 ::
 
-    async with net_mesh.start() as node:
+    async with aspen.start() as node:
         await node.publish("sensors/temperature", {"c": 21.5})
         answer = await node.client("greeter").call("hello", {"name": "Ann"})
 
-    async with net_mesh.Cluster.connect() as kv:
+    async with aspen.Cluster.connect() as kv:
         await kv.set("greeting", "hello")
 
-``net_mesh.blocking`` has the same classes for programs without asyncio.
+``aspen.blocking`` has the same classes for programs without asyncio.
 """
 
 from ._aio import (

@@ -1,11 +1,11 @@
-// Package netmesh has events, calls and shared state for programs on an encrypted mesh.
+// Package aspen has events, calls and shared state for programs on an encrypted mesh.
 //
-//	node, err := netmesh.Start(ctx)
+//	node, err := aspen.Start(ctx)
 //	defer node.Close()
 //	node.Publish(ctx, "sensors/temperature", map[string]float64{"c": 21.5})
 //	err = node.Client("greeter").Call(ctx, "hello", request, &response)
 //
-//	kv, err := netmesh.Connect(ctx)
+//	kv, err := aspen.Connect(ctx)
 //	defer kv.Close()
 //	kv.Set(ctx, "greeting", "hello")
 //
@@ -13,7 +13,7 @@
 // waiting goroutine holds no thread of the system.
 //
 // Events and values are sent as they are if they are strings or bytes, and as JSON otherwise.
-package netmesh
+package aspen
 
 import (
 	"bytes"
@@ -73,7 +73,7 @@ func encodeAll(values []any) ([]any, error) {
 func only[T any](options []T) T {
 	var chosen T
 	if len(options) > 1 {
-		panic(fmt.Sprintf("netmesh: pass one %T with all settings, not %d", chosen, len(options)))
+		panic(fmt.Sprintf("aspen: pass one %T with all settings, not %d", chosen, len(options)))
 	}
 	if len(options) == 1 {
 		chosen = options[0]

@@ -1,6 +1,6 @@
-"""The classes of net_mesh for programs without asyncio.
+"""The classes for asyncio.
 
-Made of ``_aio.py`` by ``sdk/python/make-blocking``: change that file.
+``blocking.py`` is made of this file by ``sdk/python/make-blocking``: what is written here works in both.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ import os
 from collections import deque
 from typing import (
     Any,
-    Iterable,
-    Iterator,
+    AsyncIterable,
+    AsyncIterator,
     Callable,
     Deque,
     Dict,
@@ -26,10 +26,10 @@ from typing import (
 )
 
 from . import _native
-from ._blocking_bus import Bus as Bus
-from ._blocking_jobs import Job as Job, Jobs as Jobs
-from ._blocking_operators import Aggregators as Aggregators, Operator as Operator
-from ._blocking_help import Lock, forget, keep, now, opening, serve
+from ._aio_bus import Bus as Bus
+from ._aio_jobs import Job as Job, Jobs as Jobs
+from ._aio_operators import Aggregators as Aggregators, Operator as Operator
+from ._async_help import Lock, Opening, forget, keep, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
 from ._serving import description_of, handler_of
@@ -63,10 +63,10 @@ def start(
     identity: Optional[str] = None,
     config_dir: Optional[_Path] = None,
     storage: Optional[_Path] = None,
-) -> Node:
+) -> Opening[Node]:
     """Joins the mesh of this machine, or starts one.
 
-    Use it as ``with net_mesh.blocking.start() as node``, or as ``node = net_mesh.start()``.
+    Use it as ``async with aspen.start() as node``, or as ``node = await aspen.start()``.
 
     With a name in ``identity``, the node has the same identity in each run; only one program at a time can use it.
     ``config_dir`` is the folder with the mesh secret, instead of ``~/.config/net``. With a folder in ``storage``,
@@ -76,14 +76,15 @@ def start(
     return opening(_start(identity, *folders))
 
 
-def _start(*terms: Optional[str]) -> Node:
-    return Node(_native.engine().call_blocking("start", *terms))
+async def _start(*terms: Optional[str]) -> Node:
+    return Node(await _native.engine().call("start", *terms))
 
 
-class Stream(Iterator[_Item], Generic[_Item]):
-    """Items for ``for``, as they come.
+class Stream(AsyncIterator[_Item], Generic[_Item]):
+    """Items for ``async for``, as they come.
 
-    A stream starts when it is made. ``with`` waits until it has started, and closes it at the end. 
+    A stream starts when it is made. ``async with`` waits until it has started, and closes it at the end. A reader
+    that is cancelled loses no item.
     """
 
     def __init__(
@@ -94,21 +95,21 @@ class Stream(Iterator[_Item], Generic[_Item]):
         self._fetching: Any = None
         self._is_over = False
 
-    def __iter__(self) -> Stream[_Item]:
+    def __aiter__(self) -> Stream[_Item]:
         return self
 
-    def __next__(self) -> _Item:
+    async def __anext__(self) -> _Item:
         while not self._items:
             if self._is_over:
-                raise StopIteration
+                raise StopAsyncIteration
             if self._fetching is None:
-                source = keep(self._starting)
+                source = await keep(self._starting)
                 if self._fetching is None:
-                    self._fetching = source.call_blocking("next", self._most)
+                    self._fetching = source.call("next", self._most)
             fetching = self._fetching
             # A reader that is cancelled here leaves the items to the next one.
             try:
-                items = keep(fetching)
+                items = await keep(fetching)
             except Exception:
                 self._fetching, self._is_over = None, True
                 raise
@@ -119,19 +120,19 @@ class Stream(Iterator[_Item], Generic[_Item]):
         item: _Item = self._items.popleft()
         return item if self._read is None else self._read(item)
 
-    def close(self) -> None:
-        """Ends the stream, and with it each ``for`` over it."""
+    async def close(self) -> None:
+        """Ends the stream, and with it each ``async for`` over it."""
         self._is_over = True
         self._items.clear()
-        source = keep(self._starting)
-        source.call_blocking("close")
+        source = await keep(self._starting)
+        await source.call("close")
 
-    def __enter__(self) -> Stream[_Item]:
-        keep(self._starting)
+    async def __aenter__(self) -> Stream[_Item]:
+        await keep(self._starting)
         return self
 
-    def __exit__(self, *_error: object) -> None:
-        self.close()
+    async def __aexit__(self, *_error: object) -> None:
+        await self.close()
 
     def __del__(self) -> None:
         forget(self._fetching)
@@ -140,43 +141,43 @@ class Stream(Iterator[_Item], Generic[_Item]):
 class Node:
     """A node of the mesh.
 
-    Use it as ``with net_mesh.blocking.start() as node``, which closes it at the end.
+    Use it as ``async with aspen.start() as node``, which closes it at the end.
     """
 
     def __init__(self, native: _native.Object) -> None:
         self._native = native
         #: The node's identity, as other nodes see it.
-        self.identity: str = now(native.call_blocking("identity"))
+        self.identity: str = now(native.call("identity"))
 
     @property
     def address(self) -> str:
         """Where a node of another machine can join this one: pass it to :meth:`connect` there."""
-        return now(self._native.call_blocking("address"))  # type: ignore[no-any-return]
+        return now(self._native.call("address"))  # type: ignore[no-any-return]
 
-    def connect(self, address: str) -> None:
+    async def connect(self, address: str) -> None:
         """Joins the mesh of a node by its address. Both need the same mesh secret."""
-        self._native.call_blocking("connect", address)
+        await self._native.call("connect", address)
 
     def members(self) -> List[Member]:
         """The nodes of the mesh that this one knows, itself included."""
-        return now(self._native.call_blocking("members"))  # type: ignore[no-any-return]
+        return now(self._native.call("members"))  # type: ignore[no-any-return]
 
-    def publish(self, channel: str, event: Any) -> int:
+    async def publish(self, channel: str, event: Any) -> int:
         """Publishes an event, and returns how many subscribers it goes to.
 
         ``str`` and ``bytes`` travel as they are, other values as JSON. The first event on a channel waits until
         the subscribers have joined: some tenths of a second, or two seconds if no other program subscribes.
         """
-        return self._native.call_blocking("publish", channel, encode(event))  # type: ignore[no-any-return]
+        return await self._native.call("publish", channel, encode(event))  # type: ignore[no-any-return]
 
-    def publish_many(self, channel: str, events: Sequence[Any]) -> int:
+    async def publish_many(self, channel: str, events: Sequence[Any]) -> int:
         """Publishes several events, faster than one by one."""
         payloads = _native.Payloads(events)
-        return self._native.call_blocking("publish_many", channel, payloads)  # type: ignore[no-any-return]
+        return await self._native.call("publish_many", channel, payloads)  # type: ignore[no-any-return]
 
     def subscribe(self, channel: str) -> Stream[Event]:
         """Subscribes to a channel, or to all channels below a name that ends with a slash."""
-        return Stream(self._native.call_blocking("subscribe", channel))
+        return Stream(self._native.call("subscribe", channel))
 
     def client(self, service: str, *, where: Optional[str] = None) -> Client:
         """A client of a service. With ``where``, such as ``gpu.memory_gb >= 40``, only such nodes answer."""
@@ -190,14 +191,14 @@ class Node:
         function gets it. The methods are served until the node is closed.
 
         A caller gets the errors of this package that a function raises, such as :class:`CallFailed`. All others
-        are an "internal error" for it, and their details go to the log ``net_mesh``.
+        are an "internal error" for it, and their details go to the log ``aspen``.
         """
         if not methods:
             raise InvalidArgument("a service needs at least one method", "Write serve(service, method=function)")
         handlers = {name: handler_of(f"{service}.{name}", function) for name, function in methods.items()}
         served = [(name, handler.shape, serve(handler)) for name, handler in handlers.items()]
         described = {name: found for name, handler in handlers.items() if (found := description_of(handler))}
-        return Service(now(self._native.call_blocking("serve", service, served, to_json(described))))
+        return Service(now(self._native.call("serve", service, served, to_json(described))))
 
     def serve_tools(self, *functions: Union[Tool, Callable[..., Any]]) -> Service:
         """Offers functions to the AI agents of the mesh. A node offers one set of tools.
@@ -206,57 +207,57 @@ class Node:
         """
         tools = [tool_of(function) for function in functions]
         offered = [(to_json(tool.parts()), serve(handler_of(tool.name, tool.call))) for tool in tools]
-        return Service(now(self._native.call_blocking("serve_tools", offered)))
+        return Service(now(self._native.call("serve_tools", offered)))
 
-    def tools(self, provider: Optional[str] = None) -> List[Dict[str, Any]]:
+    async def tools(self, provider: Optional[str] = None) -> List[Dict[str, Any]]:
         """The tools of all other nodes.
 
         With ``openai``, ``anthropic``, ``gemini`` or ``mcp``, each is written as that provider's API takes it.
         """
-        return self._native.call_blocking("tools", provider)  # type: ignore[no-any-return]
+        return await self._native.call("tools", provider)  # type: ignore[no-any-return]
 
-    def call_tool(self, name: str, arguments: Optional[Dict[str, Any]] = None) -> Any:
+    async def call_tool(self, name: str, arguments: Optional[Dict[str, Any]] = None) -> Any:
         """Calls a tool by the name that it has in a list of tools, and returns its result."""
-        return self._native.call_blocking("call_tool", name, to_json(arguments or {}))
+        return await self._native.call("call_tool", name, to_json(arguments or {}))
 
     def follow_tool(self, name: str, arguments: Optional[Dict[str, Any]] = None) -> Stream[Dict[str, Any]]:
         """Calls a tool, and returns what it tells meanwhile: its last event is ``result`` or ``error``."""
-        return Stream(self._native.call_blocking("follow_tool", name, to_json(arguments or {})))
+        return Stream(self._native.call("follow_tool", name, to_json(arguments or {})))
 
     def announce(self, *tags: str) -> None:
         """Tells the mesh what this program can do, in place of what it told before: ``gpu``, ``region=eu``."""
-        now(self._native.call_blocking("announce", tags))
+        now(self._native.call("announce", tags))
 
     def find(self, question: Optional[str] = None) -> List[Offer]:
         """The nodes that can do something, such as ``region=eu and gpu``; all nodes without a question."""
-        return now(self._native.call_blocking("find", question))  # type: ignore[no-any-return]
+        return now(self._native.call("find", question))  # type: ignore[no-any-return]
 
-    def log(self, name: str, *, replicas: Optional[int] = None) -> Log:
+    async def log(self, name: str, *, replicas: Optional[int] = None) -> Log:
         """A log by its name. It is created if it is missing, on three nodes or all if there are fewer."""
-        return Log(name, self._native.call_blocking("log", name, replicas))
+        return Log(name, await self._native.call("log", name, replicas))
 
-    def logs(self) -> List[str]:
+    async def logs(self) -> List[str]:
         """The names of all logs."""
-        return self._native.call_blocking("logs")  # type: ignore[no-any-return]
+        return await self._native.call("logs")  # type: ignore[no-any-return]
 
-    def remove_log(self, name: str) -> None:
+    async def remove_log(self, name: str) -> None:
         """Removes a log with all its events."""
-        self._native.call_blocking("remove_log", name)
+        await self._native.call("remove_log", name)
 
     @property
     def tasks(self) -> Tasks:
         """The tasks that the programs of the mesh share."""
-        return Tasks(now(self._native.call_blocking("tasks")))
+        return Tasks(now(self._native.call("tasks")))
 
     @property
     def memories(self) -> Memories:
         """What the agents of the mesh remember."""
-        return Memories(now(self._native.call_blocking("memories")))
+        return Memories(now(self._native.call("memories")))
 
     @property
     def blobs(self) -> Blobs:
         """The files and folders that nodes of the mesh store."""
-        return Blobs(now(self._native.call_blocking("blobs")))
+        return Blobs(now(self._native.call("blobs")))
 
     def host_daemons(self, *, timeout: Optional[float] = None, **kinds: Callable[[], Daemon]) -> Service:
         """Runs daemons of these kinds in this program, each with a class that :class:`Daemon` describes.
@@ -265,30 +266,30 @@ class Node:
         longer than ``timeout`` seconds, 30 by default, is a crash.
         """
         hosted = [(name, hosting(name, kind)) for name, kind in kinds.items()]
-        return Service(now(self._native.call_blocking("host_daemons", hosted, timeout)))
+        return Service(now(self._native.call("host_daemons", hosted, timeout)))
 
     @property
     def daemons(self) -> Daemons:
         """The daemons of the mesh: programs with a state, which move between nodes."""
-        return Daemons(now(self._native.call_blocking("daemons")))
+        return Daemons(now(self._native.call("daemons")))
 
-    def aggregators(self, address: str) -> Aggregators:
+    async def aggregators(self, address: str) -> Aggregators:
         """The summaries of subnets, through the aggregator that prints this address with ``--print-bootstrap``."""
-        return Aggregators(self._native.call_blocking("aggregators", address))
+        return Aggregators(await self._native.call("aggregators", address))
 
     def operator(self, identity: Optional[str] = None, *, program: Optional[_Path] = None) -> Operator:
         """The commands of operators, signed by an identity. ``program`` is ``aspen``, if ``PATH`` lacks it."""
-        return Operator(now(self._native.call_blocking("operator", identity, program and os.fspath(program))))
+        return Operator(now(self._native.call("operator", identity, program and os.fspath(program))))
 
-    def close(self, *, grace: Optional[float] = None) -> None:
+    async def close(self, *, grace: Optional[float] = None) -> None:
         """Finishes running calls within ``grace`` seconds, 10 by default, delivers events, and leaves the mesh."""
-        self._native.call_blocking("close", grace)
+        await self._native.call("close", grace)
 
-    def __enter__(self) -> Node:
+    async def __aenter__(self) -> Node:
         return self
 
-    def __exit__(self, *_error: object) -> None:
-        self.close()
+    async def __aexit__(self, *_error: object) -> None:
+        await self.close()
 
 
 class Service:
@@ -299,7 +300,7 @@ class Service:
 
     def close(self) -> None:
         """Stops serving. Calls under way finish."""
-        now(self._native.call_blocking("close"))
+        now(self._native.call("close"))
 
     def __enter__(self) -> Service:
         return self
@@ -321,12 +322,12 @@ class Client:
         self._node, self._service, self._where = node, service, where
 
     @overload
-    def call(
+    async def call(
         self, method: str, request: Any = None, *, timeout: Optional[float] = None, idempotent: bool = False
     ) -> Any: ...
 
     @overload
-    def call(
+    async def call(
         self,
         method: str,
         request: Any = None,
@@ -336,7 +337,7 @@ class Client:
         idempotent: bool = False,
     ) -> _Result: ...
 
-    def call(
+    async def call(
         self,
         method: str,
         request: Any = None,
@@ -352,7 +353,7 @@ class Client:
         """
         read = _reader(method, returns)
         options = (timeout, self._where, idempotent)
-        response = self._node.call_blocking("call", self._service, method, to_json(request), *options)
+        response = await self._node.call("call", self._service, method, to_json(request), *options)
         return response if read is None else read(response)
 
     @overload
@@ -364,53 +365,53 @@ class Client:
     def stream(self, method: str, request: Any = None, *, returns: Any = Any) -> Stream[Any]:
         """Calls a method with many responses, each of the type ``returns`` if you name one."""
         read = _reader(method, returns)
-        return Stream(self._node.call_blocking("call_stream", self._service, method, to_json(request), self._where), read=read)
+        return Stream(self._node.call("call_stream", self._service, method, to_json(request), self._where), read=read)
 
-    def upload(self, method: str) -> Upload:
+    async def upload(self, method: str) -> Upload:
         """Calls a method with many requests and one response."""
-        return Upload(self._node.call_blocking("upload", self._service, method, self._where))
+        return Upload(await self._node.call("upload", self._service, method, self._where))
 
     @overload
-    def duplex(self, method: str) -> Duplex[Any]: ...
+    async def duplex(self, method: str) -> Duplex[Any]: ...
 
     @overload
-    def duplex(self, method: str, *, returns: Type[_Result]) -> Duplex[_Result]: ...
+    async def duplex(self, method: str, *, returns: Type[_Result]) -> Duplex[_Result]: ...
 
-    def duplex(self, method: str, *, returns: Any = Any) -> Duplex[Any]:
+    async def duplex(self, method: str, *, returns: Any = Any) -> Duplex[Any]:
         """Calls a method with many requests and many responses, each of the type ``returns`` if you name one."""
-        sender, responses = self._node.call_blocking("duplex", self._service, method, self._where)
+        sender, responses = await self._node.call("duplex", self._service, method, self._where)
         return Duplex(sender, responses, read=_reader(method, returns))
 
 
 class Upload:
-    """A call with many requests. With ``with``, it is cancelled if the block fails."""
+    """A call with many requests. With ``async with``, it is cancelled if the block fails."""
 
     def __init__(self, native: _native.Object) -> None:
         self._native = native
 
-    def send(self, request: Any) -> None:
+    async def send(self, request: Any) -> None:
         """Sends a request, as soon as the server has space for it."""
-        self._native.call_blocking("send", to_json(request))
+        await self._native.call("send", to_json(request))
 
     @overload
-    def finish(self) -> Any: ...
+    async def finish(self) -> Any: ...
 
     @overload
-    def finish(self, *, returns: Type[_Result]) -> _Result: ...
+    async def finish(self, *, returns: Type[_Result]) -> _Result: ...
 
-    def finish(self, *, returns: Any = Any) -> Any:
+    async def finish(self, *, returns: Any = Any) -> Any:
         """Ends the requests, and returns the response: as the type ``returns`` if you name one."""
-        return convert(self._native.call_blocking("finish"), returns, "the response")
+        return convert(await self._native.call("finish"), returns, "the response")
 
-    def cancel(self) -> None:
+    async def cancel(self) -> None:
         """Gives the call up. Without effect once it is finished."""
-        self._native.call_blocking("cancel")
+        await self._native.call("cancel")
 
-    def __enter__(self) -> Upload:
+    async def __aenter__(self) -> Upload:
         return self
 
-    def __exit__(self, *_error: object) -> None:
-        self.cancel()
+    async def __aexit__(self, *_error: object) -> None:
+        await self.cancel()
 
 
 class Duplex(Stream[_Item]):
@@ -422,13 +423,13 @@ class Duplex(Stream[_Item]):
         super().__init__(responses, read=read)
         self._sender = sender
 
-    def send(self, request: Any) -> None:
+    async def send(self, request: Any) -> None:
         """Sends a request, as soon as the server has space for it."""
-        self._sender.call_blocking("send", to_json(request))
+        await self._sender.call("send", to_json(request))
 
-    def finish(self) -> None:
+    async def finish(self) -> None:
         """Ends the requests. Responses may follow."""
-        self._sender.call_blocking("finish")
+        await self._sender.call("finish")
 
 
 class Log:
@@ -437,29 +438,29 @@ class Log:
     def __init__(self, name: str, native: _native.Object) -> None:
         self.name, self._native = name, native
 
-    def append(self, event: Any) -> int:
+    async def append(self, event: Any) -> int:
         """Appends an event, and returns its number once most replicas have stored it."""
-        return self._native.call_blocking("append", encode(event))  # type: ignore[no-any-return]
+        return await self._native.call("append", encode(event))  # type: ignore[no-any-return]
 
-    def append_many(self, events: Sequence[Any]) -> int:
+    async def append_many(self, events: Sequence[Any]) -> int:
         """Appends several events, all or none, and returns the number of the first."""
-        return self._native.call_blocking("append_many", _native.Payloads(events))  # type: ignore[no-any-return]
+        return await self._native.call("append_many", _native.Payloads(events))  # type: ignore[no-any-return]
 
     def read(self, *, since: Optional[int] = None, last: Optional[int] = None) -> Stream[LogEvent]:
         """The events that are there now: from the number ``since`` on, the ``last`` ones, or all."""
-        return Stream(self._native.call_blocking("read", since, last))
+        return Stream(self._native.call("read", since, last))
 
     def tail(self, *, since: Optional[int] = None, last: Optional[int] = None) -> Stream[LogEvent]:
         """The events that are there, then each new one. ``last=0`` begins with the next event."""
-        return Stream(self._native.call_blocking("tail", since, last))
+        return Stream(self._native.call("tail", since, last))
 
-    def end(self) -> int:
+    async def end(self) -> int:
         """The number of the next event."""
-        return self._native.call_blocking("end")  # type: ignore[no-any-return]
+        return await self._native.call("end")  # type: ignore[no-any-return]
 
-    def trim(self, before: int) -> int:
+    async def trim(self, before: int) -> int:
         """Drops old events, and returns the number of the first that is left."""
-        return self._native.call_blocking("trim", before)  # type: ignore[no-any-return]
+        return await self._native.call("trim", before)  # type: ignore[no-any-return]
 
 
 class Tasks:
@@ -468,27 +469,27 @@ class Tasks:
     def __init__(self, native: _native.Object) -> None:
         self._native = native
 
-    def create(self, title: str) -> int:
+    async def create(self, title: str) -> int:
         """Creates a task, and returns its number."""
-        return self._native.call_blocking("create", title)  # type: ignore[no-any-return]
+        return await self._native.call("create", title)  # type: ignore[no-any-return]
 
-    def rename(self, id: int, title: str) -> None:
+    async def rename(self, id: int, title: str) -> None:
         """Changes the title."""
-        self._native.call_blocking("rename", id, title)
+        await self._native.call("rename", id, title)
 
-    def complete(self, id: int) -> None:
+    async def complete(self, id: int) -> None:
         """Marks a task as done."""
-        self._native.call_blocking("complete", id)
+        await self._native.call("complete", id)
 
-    def delete(self, id: int) -> None:
+    async def delete(self, id: int) -> None:
         """Deletes a task."""
-        self._native.call_blocking("delete", id)
+        await self._native.call("delete", id)
 
-    def get(self, id: int) -> Optional[Task]:
+    async def get(self, id: int) -> Optional[Task]:
         """A task, or ``None``."""
-        return self._native.call_blocking("get", id)  # type: ignore[no-any-return]
+        return await self._native.call("get", id)  # type: ignore[no-any-return]
 
-    def find(
+    async def find(
         self,
         title: Optional[str] = None,
         *,
@@ -498,11 +499,11 @@ class Tasks:
         limit: Optional[int] = None,
     ) -> List[Task]:
         """Tasks with a text in their title, that are done or not, by ``created``, ``newest`` or ``updated``."""
-        return self._native.call_blocking("find", title, done, order_by, offset, limit)  # type: ignore[no-any-return]
+        return await self._native.call("find", title, done, order_by, offset, limit)  # type: ignore[no-any-return]
 
     def changes(self) -> Stream[int]:
         """An item each time that tasks have changed."""
-        return Stream(self._native.call_blocking("changes"))
+        return Stream(self._native.call("changes"))
 
 
 class Memories:
@@ -511,31 +512,31 @@ class Memories:
     def __init__(self, native: _native.Object) -> None:
         self._native = native
 
-    def create(self, content: str, *, tags: Sequence[str] = (), source: str = "") -> int:
+    async def create(self, content: str, *, tags: Sequence[str] = (), source: str = "") -> int:
         """Stores a memory, and returns its number."""
-        return self._native.call_blocking("create", content, tags, source)  # type: ignore[no-any-return]
+        return await self._native.call("create", content, tags, source)  # type: ignore[no-any-return]
 
-    def retag(self, id: int, tags: Sequence[str]) -> None:
+    async def retag(self, id: int, tags: Sequence[str]) -> None:
         """Replaces the tags."""
-        self._native.call_blocking("retag", id, tags)
+        await self._native.call("retag", id, tags)
 
-    def pin(self, id: int) -> None:
+    async def pin(self, id: int) -> None:
         """Pins a memory."""
-        self._native.call_blocking("pin", id)
+        await self._native.call("pin", id)
 
-    def unpin(self, id: int) -> None:
+    async def unpin(self, id: int) -> None:
         """Unpins a memory."""
-        self._native.call_blocking("unpin", id)
+        await self._native.call("unpin", id)
 
-    def delete(self, id: int) -> None:
+    async def delete(self, id: int) -> None:
         """Deletes a memory."""
-        self._native.call_blocking("delete", id)
+        await self._native.call("delete", id)
 
-    def get(self, id: int) -> Optional[Memory]:
+    async def get(self, id: int) -> Optional[Memory]:
         """A memory, or ``None``."""
-        return self._native.call_blocking("get", id)  # type: ignore[no-any-return]
+        return await self._native.call("get", id)  # type: ignore[no-any-return]
 
-    def find(
+    async def find(
         self,
         text: Optional[str] = None,
         *,
@@ -548,11 +549,11 @@ class Memories:
     ) -> List[Memory]:
         """Memories with a text and with tags, by ``created``, ``newest`` or ``updated``."""
         terms = (text, all_tags, any_tag, pinned, order_by, offset, limit)
-        return self._native.call_blocking("find", *terms)  # type: ignore[no-any-return]
+        return await self._native.call("find", *terms)  # type: ignore[no-any-return]
 
     def changes(self) -> Stream[int]:
         """An item each time that memories have changed."""
-        return Stream(self._native.call_blocking("changes"))
+        return Stream(self._native.call("changes"))
 
 
 class Blobs:
@@ -564,41 +565,41 @@ class Blobs:
     def __init__(self, native: _native.Object) -> None:
         self._native = native
 
-    def put(self, name: str, data: Union[str, bytes], *, replicas: Optional[int] = None) -> str:
+    async def put(self, name: str, data: Union[str, bytes], *, replicas: Optional[int] = None) -> str:
         """Stores bytes, and returns their hash."""
-        return self._native.call_blocking("put", name, data, replicas)  # type: ignore[no-any-return]
+        return await self._native.call("put", name, data, replicas)  # type: ignore[no-any-return]
 
-    def put_file(self, name: str, path: _Path, *, replicas: Optional[int] = None) -> str:
+    async def put_file(self, name: str, path: _Path, *, replicas: Optional[int] = None) -> str:
         """Stores a file, and returns its hash."""
-        return self._native.call_blocking("put_file", name, os.fspath(path), replicas)  # type: ignore[no-any-return]
+        return await self._native.call("put_file", name, os.fspath(path), replicas)  # type: ignore[no-any-return]
 
-    def put_folder(self, name: str, path: _Path, *, replicas: Optional[int] = None) -> str:
+    async def put_folder(self, name: str, path: _Path, *, replicas: Optional[int] = None) -> str:
         """Stores a folder with all that is in it, and returns its hash."""
-        return self._native.call_blocking("put_folder", name, os.fspath(path), replicas)  # type: ignore[no-any-return]
+        return await self._native.call("put_folder", name, os.fspath(path), replicas)  # type: ignore[no-any-return]
 
-    def get(self, hash: str) -> bytes:
+    async def get(self, hash: str) -> bytes:
         """The bytes of a file."""
-        return self._native.call_blocking("get", hash)  # type: ignore[no-any-return]
+        return await self._native.call("get", hash)  # type: ignore[no-any-return]
 
-    def get_file(self, hash: str, path: _Path) -> int:
+    async def get_file(self, hash: str, path: _Path) -> int:
         """Writes a file to a new place, and returns its bytes. Continues where a call before was cut off."""
-        return self._native.call_blocking("get_file", hash, os.fspath(path))  # type: ignore[no-any-return]
+        return await self._native.call("get_file", hash, os.fspath(path))  # type: ignore[no-any-return]
 
-    def get_folder(self, hash: str, path: _Path) -> int:
+    async def get_folder(self, hash: str, path: _Path) -> int:
         """Writes a folder to a new place, and returns the number of its files."""
-        return self._native.call_blocking("get_folder", hash, os.fspath(path))  # type: ignore[no-any-return]
+        return await self._native.call("get_folder", hash, os.fspath(path))  # type: ignore[no-any-return]
 
-    def info(self, hash: str) -> Optional[Blob]:
+    async def info(self, hash: str) -> Optional[Blob]:
         """What nodes say of a file or folder, or ``None``."""
-        return self._native.call_blocking("info", hash)  # type: ignore[no-any-return]
+        return await self._native.call("info", hash)  # type: ignore[no-any-return]
 
-    def list(self) -> List[Blob]:
+    async def list(self) -> List[Blob]:
         """All files and folders."""
-        return self._native.call_blocking("list")  # type: ignore[no-any-return]
+        return await self._native.call("list")  # type: ignore[no-any-return]
 
-    def release(self, hash: str, name: Optional[str] = None) -> None:
+    async def release(self, hash: str, name: Optional[str] = None) -> None:
         """Releases a name of a file or folder, or all its names."""
-        self._native.call_blocking("release", hash, name)
+        await self._native.call("release", hash, name)
 
 
 class Daemons:
@@ -607,7 +608,7 @@ class Daemons:
     def __init__(self, native: _native.Object) -> None:
         self._native = native
 
-    def run(
+    async def run(
         self,
         name: str,
         program: str,
@@ -626,69 +627,69 @@ class Daemons:
         ``requires`` says what its node must have, as a question for :meth:`Node.find`. ``replicas`` share the events;
         events with equal values in the JSON field ``key`` go to the same replica. ``standbys`` keep the state ready.
         """
-        self._native.call_blocking("run", name, program, inputs, output, requires, replicas, standbys, key)
+        await self._native.call("run", name, program, inputs, output, requires, replicas, standbys, key)
 
-    def fork(self, parent: str, name: str, *, program: Optional[str] = None, output: Optional[str] = None) -> None:
+    async def fork(self, parent: str, name: str, *, program: Optional[str] = None, output: Optional[str] = None) -> None:
         """Starts a new daemon with the present state and the inputs of ``parent``."""
-        self._native.call_blocking("fork", parent, name, program, output)
+        await self._native.call("fork", parent, name, program, output)
 
-    def lineage(self, name: str) -> List[Dict[str, Any]]:
+    async def lineage(self, name: str) -> List[Dict[str, Any]]:
         """The ancestors of a fork, its parent first. An ancestor whose proof fails has a ``fault``."""
-        return self._native.call_blocking("lineage", name)  # type: ignore[no-any-return]
+        return await self._native.call("lineage", name)  # type: ignore[no-any-return]
 
-    def why(self, name: str) -> Dict[str, Any]:
+    async def why(self, name: str) -> Dict[str, Any]:
         """The ``reason`` why a daemon runs where it does, and the scores of the ``nodes``."""
-        return self._native.call_blocking("why", name)  # type: ignore[no-any-return]
+        return await self._native.call("why", name)  # type: ignore[no-any-return]
 
-    def scale(self, name: str, replicas: int, *, standbys: Optional[int] = None) -> None:
+    async def scale(self, name: str, replicas: int, *, standbys: Optional[int] = None) -> None:
         """Begins to change the number of replicas."""
-        self._native.call_blocking("scale", name, replicas, standbys)
+        await self._native.call("scale", name, replicas, standbys)
 
-    def skip(self, name: str, event: int) -> None:
+    async def skip(self, name: str, event: int) -> None:
         """Leaves out the event that :meth:`show` has as ``crashes_at``."""
-        self._native.call_blocking("skip", name, event)
+        await self._native.call("skip", name, event)
 
-    def rewind(self, name: str, *, to: Union[int, List[int]]) -> None:
+    async def rewind(self, name: str, *, to: Union[int, List[int]]) -> None:
         """Discards the state, and handles the events from ``to`` on again. A list has a number for each input."""
-        self._native.call_blocking("rewind", name, [to] if isinstance(to, int) else to)
+        await self._native.call("rewind", name, [to] if isinstance(to, int) else to)
 
-    def unpin(self, name: str) -> None:
+    async def unpin(self, name: str) -> None:
         """Lets the mesh choose the node of a daemon again, after :meth:`move`."""
-        self._native.call_blocking("unpin", name)
+        await self._native.call("unpin", name)
 
-    def start(self, name: str) -> None:
+    async def start(self, name: str) -> None:
         """Starts a daemon that was stopped, where it left off."""
-        self._native.call_blocking("start", name)
+        await self._native.call("start", name)
 
-    def stop(self, name: str) -> None:
+    async def stop(self, name: str) -> None:
         """Stops a daemon. Its state stays."""
-        self._native.call_blocking("stop", name)
+        await self._native.call("stop", name)
 
-    def update(self, name: str, program: str) -> None:
+    async def update(self, name: str, program: str) -> None:
         """Has another program continue with the state of a daemon."""
-        self._native.call_blocking("update", name, program)
+        await self._native.call("update", name, program)
 
-    def move(self, name: str, identity: str) -> None:
+    async def move(self, name: str, identity: str) -> None:
         """Moves a daemon to the node with an identity."""
-        self._native.call_blocking("move_to", name, identity)
+        await self._native.call("move_to", name, identity)
 
-    def remove(self, name: str) -> None:
+    async def remove(self, name: str) -> None:
         """Removes a daemon with its state."""
-        self._native.call_blocking("remove", name)
+        await self._native.call("remove", name)
 
-    def show(self, name: str) -> Dict[str, Any]:
+    async def show(self, name: str) -> Dict[str, Any]:
         """How a daemon is: its host, its phase, how far it has read, and its ``lag`` if that is known."""
-        return self._native.call_blocking("show", name)  # type: ignore[no-any-return]
+        return await self._native.call("show", name)  # type: ignore[no-any-return]
 
-    def list(self) -> List[Dict[str, Any]]:
+    async def list(self) -> List[Dict[str, Any]]:
         """All daemons, each as :meth:`show` has it."""
-        return self._native.call_blocking("list")  # type: ignore[no-any-return]
+        return await self._native.call("list")  # type: ignore[no-any-return]
 
 
 class Cluster:
     """A connection to a cluster: a consistent key-value store with locks, leases, queues and jobs.
 
-    Use it as ``with net_mesh.blocking.Cluster.connect() as kv``, which closes it at the end. In values, ``str`` and
+    Use it as ``async with aspen.Cluster.connect() as kv``, which closes it at the end. In values, ``str`` and
     ``bytes`` are stored as they are, others as JSON.
     """
 
@@ -696,7 +697,7 @@ class Cluster:
         self._native = native
 
     @staticmethod
-    def connect(ticket: Optional[str] = None, *, token: Optional[str] = None) -> Cluster:
+    def connect(ticket: Optional[str] = None, *, token: Optional[str] = None) -> Opening[Cluster]:
         """Connects to the cluster of the current context, or to the cluster that a ticket names.
 
         A cluster that requires access tokens needs a ``token``. ``ticket`` and ``token`` are texts, or files with
@@ -704,11 +705,11 @@ class Cluster:
         """
         return opening(_connect(ticket, token))
 
-    def get(self, key: str, *, revision: Optional[int] = None) -> Optional[Entry]:
+    async def get(self, key: str, *, revision: Optional[int] = None) -> Optional[Entry]:
         """The value of a key, or ``None``: the newest one, or the one at a revision."""
-        return self._native.call_blocking("get", key, revision)  # type: ignore[no-any-return]
+        return await self._native.call("get", key, revision)  # type: ignore[no-any-return]
 
-    def set(
+    async def set(
         self, key: str, value: Any, *, ttl: Optional[float] = None, lease: Optional[Lease] = None
     ) -> int:
         """Sets a key, and returns the revision of the write.
@@ -716,86 +717,86 @@ class Cluster:
         With ``ttl``, the key ends after so many seconds; with ``lease``, together with the lease.
         """
         lease_id = None if lease is None else lease.id
-        return self._native.call_blocking("set", key, encode(value), ttl, lease_id)  # type: ignore[no-any-return]
+        return await self._native.call("set", key, encode(value), ttl, lease_id)  # type: ignore[no-any-return]
 
-    def delete(self, key: str) -> bool:
+    async def delete(self, key: str) -> bool:
         """Deletes a key, and returns whether it was there."""
-        return self._native.call_blocking("delete", key)  # type: ignore[no-any-return]
+        return await self._native.call("delete", key)  # type: ignore[no-any-return]
 
-    def compare_and_swap(self, key: str, expected: Any, value: Any) -> bool:
+    async def compare_and_swap(self, key: str, expected: Any, value: Any) -> bool:
         """Sets a key if it holds the expected value, and returns whether it did.
 
         ``None`` expects that the key is absent.
         """
         expected = None if expected is None else encode(expected)
-        return self._native.call_blocking("compare_and_swap", key, expected, encode(value))  # type: ignore[no-any-return]
+        return await self._native.call("compare_and_swap", key, expected, encode(value))  # type: ignore[no-any-return]
 
     def scan(self, prefix: str = "") -> Stream[Entry]:
         """The entries whose keys have a prefix, in order."""
-        return Stream(self._native.call_blocking("scan", prefix))
+        return Stream(self._native.call("scan", prefix))
 
     def watch(self, prefix: str = "", *, since: Optional[int] = None, previous: bool = False) -> Stream[Change]:
         """The changes of keys that have a prefix, as they happen.
 
-        With ``since``, begins at that revision. Without it, begins with ``with``, or soon after this call.
+        With ``since``, begins at that revision. Without it, begins with ``async with``, or soon after this call.
         With ``previous``, changes say what the keys held before.
         """
-        return Stream(self._native.call_blocking("watch", prefix, since, previous))
+        return Stream(self._native.call("watch", prefix, since, previous))
 
     def transaction(self) -> Transaction:
         """Several reads and writes as one step."""
         return Transaction(self._native)
 
     def lock(self, name: str, *, ttl: float = 15.0, timeout: Optional[float] = None) -> Lock:
-        """A lock for ``with``.
+        """A lock for ``async with``.
 
         Raises :class:`TimedOut` if another program still holds it after ``timeout`` seconds. If this program dies,
         others get the lock after ``ttl`` seconds.
         """
         return Lock(self._native, name, ttl, timeout)
 
-    def lease(self, ttl: float) -> Lease:
+    async def lease(self, ttl: float) -> Lease:
         """A lease, for keys that end with this program: ``ttl`` seconds after it, if it dies."""
-        native = self._native.call_blocking("lease", float(ttl))
-        return Lease(native, native.call_blocking("id"))
+        native = await self._native.call("lease", float(ttl))
+        return Lease(native, await native.call("id"))
 
-    def node(self) -> Node:
+    async def node(self) -> Node:
         """A node that publishes, subscribes, serves and calls as far as the token allows. It ends with this connection."""
-        return Node(self._native.call_blocking("node"))
+        return Node(await self._native.call("node"))
 
     def queue(self, name: str) -> Queue:
         """A queue of work, which exists as soon as it has a message."""
-        return Queue(now(self._native.call_blocking("queue", name)))
+        return Queue(now(self._native.call("queue", name)))
 
     @property
     def jobs(self) -> Jobs:
         """The jobs of the cluster: submit them, wait for their results, and list them."""
-        return Jobs(now(self._native.call_blocking("jobs")))
+        return Jobs(now(self._native.call("jobs")))
 
-    def sql(self, query: str, *parameters: Any, partial: bool = False, timeout: Optional[float] = None) -> Rows:
+    async def sql(self, query: str, *parameters: Any, partial: bool = False, timeout: Optional[float] = None) -> Rows:
         """Runs one query. ``parameters`` are the values of ``$1``, ``$2`` and so on.
 
         With ``partial``, logs that cannot be read do not fail it, and :attr:`Rows.missing` names them.
         """
-        return Rows(self._native.call_blocking("sql", query, to_json(list(parameters)), partial, timeout))
+        return Rows(await self._native.call("sql", query, to_json(list(parameters)), partial, timeout))
 
     def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
         """The commands of operators, signed with a key file. ``program`` is ``aspen``, if ``PATH`` lacks it."""
-        return Operator(now(self._native.call_blocking("operator", key and os.fspath(key), program and os.fspath(program))))
+        return Operator(now(self._native.call("operator", key and os.fspath(key), program and os.fspath(program))))
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Ends the connection. Everything that waits for an answer fails."""
-        self._native.call_blocking("close")
+        await self._native.call("close")
 
-    def __enter__(self) -> Cluster:
+    async def __aenter__(self) -> Cluster:
         return self
 
-    def __exit__(self, *_error: object) -> None:
-        self.close()
+    async def __aexit__(self, *_error: object) -> None:
+        await self.close()
 
 
-def _connect(*terms: Optional[str]) -> Cluster:
-    return Cluster(_native.engine().call_blocking("connect", *terms))
+async def _connect(*terms: Optional[str]) -> Cluster:
+    return Cluster(await _native.engine().call("connect", *terms))
 
 
 class Transaction:
@@ -803,7 +804,7 @@ class Transaction:
 
     Steps are done if all conditions hold, those behind :meth:`otherwise` if not::
 
-        done = kv.transaction().if_value("stock", "3").set("stock", "2").otherwise().get("stock").commit()
+        done = await kv.transaction().if_value("stock", "3").set("stock", "2").otherwise().get("stock").commit()
     """
 
     def __init__(self, native: _native.Object) -> None:
@@ -853,40 +854,40 @@ class Transaction:
         self._steps = self._otherwise
         return self
 
-    def commit(self) -> Committed:
+    async def commit(self) -> Committed:
         """Does it."""
         steps = (self._conditions, self._then, self._otherwise)
-        return self._native.call_blocking("transact", *steps)  # type: ignore[no-any-return]
+        return await self._native.call("transact", *steps)  # type: ignore[no-any-return]
 
 
 class Lease:
-    """A lease that this program keeps. With ``with``, it ends with the block, and its keys with it."""
+    """A lease that this program keeps. With ``async with``, it ends with the block, and its keys with it."""
 
     def __init__(self, native: _native.Object, id: str) -> None:
         self._native, self.id = native, id
 
-    def lost(self) -> None:
+    async def lost(self) -> None:
         """Waits until the lease is lost, and then raises :class:`Conflict`."""
-        self._native.call_blocking("lost")
+        await self._native.call("lost")
 
-    def revoke(self) -> None:
+    async def revoke(self) -> None:
         """Ends the lease, and deletes its keys."""
-        self._native.call_blocking("revoke")
+        await self._native.call("revoke")
 
-    def __enter__(self) -> Lease:
+    async def __aenter__(self) -> Lease:
         return self
 
-    def __exit__(self, *_error: object) -> None:
-        self.revoke()
+    async def __aexit__(self, *_error: object) -> None:
+        await self.revoke()
 
 
 class Queue:
-    """A queue of work. ``for message in queue`` takes one message after the other: see :meth:`messages`."""
+    """A queue of work. ``async for message in queue`` takes one message after the other: see :meth:`messages`."""
 
     def __init__(self, native: _native.Object) -> None:
         self._native = native
 
-    def enqueue(
+    async def enqueue(
         self,
         data: Any,
         *,
@@ -900,7 +901,7 @@ class Queue:
         ``deduplication_id`` is ignored for five minutes.
         """
         terms = (encode(data), delay, group, deduplication_id)
-        return self._native.call_blocking("enqueue", *terms)  # type: ignore[no-any-return]
+        return await self._native.call("enqueue", *terms)  # type: ignore[no-any-return]
 
     def messages(self, *, visibility: Optional[float] = None) -> Stream[Message]:
         """Takes one message after the other. Work on several at once with several loops.
@@ -909,9 +910,9 @@ class Queue:
         that takes. If the program dies, others get the message after ``visibility`` seconds, 30 unless you say
         otherwise. Work inside the loop: after ``break``, nothing keeps the message, and others get it too.
         """
-        return Stream(self._native.call_blocking("messages", visibility), most=1)
+        return Stream(self._native.call("messages", visibility), most=1)
 
-    def dequeue(
+    async def dequeue(
         self, *, timeout: Optional[float] = None, visibility: Optional[float] = None
     ) -> Optional[Message]:
         """Waits for the next message. Returns ``None`` if none came within ``timeout`` seconds.
@@ -919,30 +920,30 @@ class Queue:
         Others get it after ``visibility`` seconds unless it is acknowledged by then: :meth:`extend` gives you more
         time. :meth:`messages` does so by itself.
         """
-        messages = self._native.call_blocking("dequeue", 1, timeout, visibility)
+        messages = await self._native.call("dequeue", 1, timeout, visibility)
         return messages[0] if messages else None
 
-    def acknowledge(self, message: Message) -> None:
+    async def acknowledge(self, message: Message) -> None:
         """Removes a message that is done."""
-        self._native.call_blocking("acknowledge", message.receipt)
+        await self._native.call("acknowledge", message.receipt)
 
-    def retry(
+    async def retry(
         self, message: Message, *, delay: Optional[float] = None, reason: Optional[str] = None
     ) -> None:
         """Gives a message back, to be delivered again."""
-        self._native.call_blocking("retry", message.receipt, delay, reason)
+        await self._native.call("retry", message.receipt, delay, reason)
 
-    def reject(self, message: Message, *, reason: Optional[str] = None) -> None:
+    async def reject(self, message: Message, *, reason: Optional[str] = None) -> None:
         """Moves a message to the dead letters."""
-        self._native.call_blocking("reject", message.receipt, reason)
+        await self._native.call("reject", message.receipt, reason)
 
-    def extend(self, message: Message, time: float) -> None:
+    async def extend(self, message: Message, time: float) -> None:
         """Keeps a message for so many seconds from now on."""
-        self._native.call_blocking("extend", message.receipt, time)
+        await self._native.call("extend", message.receipt, time)
 
-    def status(self) -> Dict[str, int]:
+    async def status(self) -> Dict[str, int]:
         """How many messages are ``ready``, ``delayed``, ``in_flight`` and ``dead``."""
-        return self._native.call_blocking("status")  # type: ignore[no-any-return]
+        return await self._native.call("status")  # type: ignore[no-any-return]
 
-    def __iter__(self) -> Stream[Message]:
+    def __aiter__(self) -> Stream[Message]:
         return self.messages()

@@ -57,4 +57,4 @@ async function grpc() {
   }
 }
 
-await { aspen: aspen, grpc }[library]();
+await { aspen, grpc }[library]();

@@ -37,7 +37,7 @@ def aspen():
         worker = aspen.Worker(PLACE)
         worker.job("empty")(empty)
         sys.exit(worker.run())
-    jobs = aspen.blocking.Cluster.connect(PLACE).jobs
+    jobs = aspen.blocking.connect(PLACE).jobs
     return (lambda number: jobs.submit("empty", number)), (lambda job: job.result(timeout=WAIT_TIMEOUT))
 
 

@@ -1,5 +1,7 @@
 //! Logs of the mesh: appends beside bare writes, three replicas beside JetStream, and folds.
 
+pub(crate) mod consumers;
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Read;
@@ -223,9 +225,8 @@ async fn publish(context: &async_nats::jetstream::Context, time: Duration) -> f6
     done as f64 / start.elapsed().as_secs_f64()
 }
 
-/// Single events to three processes, acknowledged by a majority.
-pub(crate) fn replicate(plan: &Plan) -> Outcome {
-    let runtime = runtime();
+/// Three nodes that store logs, each in a process.
+fn members() -> (Vec<Ended>, Vec<PeerAddr>) {
     let mut members = Vec::new();
     let mut addresses: Vec<String> = Vec::new();
     for seed in 1..=3 {
@@ -234,8 +235,14 @@ pub(crate) fn replicate(plan: &Plan) -> Outcome {
         members.push(Ended(member));
         addresses.push(line);
     }
+    (members, addresses.iter().map(|text| address(text)).collect())
+}
+
+/// Single events to three processes, acknowledged by a majority.
+pub(crate) fn replicate(plan: &Plan) -> Outcome {
+    let runtime = runtime();
+    let (_members, peers) = members();
     let (buffered, synced, (_cluster, context)) = runtime.block_on(async {
-        let peers: Vec<PeerAddr> = addresses.iter().map(|text| address(text)).collect();
         let logs = Logs::new(&node(9, &peers).await);
         let settings = Settings { keep_bytes: 1 << 30, ..Settings::replicas(3) };
         let quick = settings.clone().sync_after(Duration::from_millis(100));

@@ -137,7 +137,7 @@ pub(crate) fn python_publish(plan: &Plan) -> Outcome {
     let seconds = plan.round_time.as_secs_f64();
     python.ask("0.5");
     let events = vec![bytes::Bytes::from_static(&[0; 64]); 1_000];
-    runtime.block_on(publisher.publish_many("bench/rust", &events)).unwrap();
+    runtime.block_on(publisher.publish_with("bench/rust", &Default::default(), &events)).unwrap();
     let mut ours = Series::default();
     let mut base = Series::default();
     let mut n = 0;
@@ -153,7 +153,7 @@ pub(crate) fn python_publish(plan: &Plan) -> Outcome {
         let begun = std::time::Instant::now();
         runtime.block_on(async {
             while begun.elapsed() < plan.round_time {
-                publisher.publish_many("bench/rust", &events).await.unwrap();
+                publisher.publish_with("bench/rust", &Default::default(), &events).await.unwrap();
             }
         });
         let arrived = received.load(Ordering::Relaxed) - before;

@@ -304,16 +304,15 @@ aspen_status aspen_start(const char *identity, const char *config_dir, const cha
 aspen_status aspen_identity(aspen_handle node, char **identity);
 
 /**
- * Publishes an event. `subscribers` may be NULL; it gets how many subscribers the event goes to.
+ * Publishes an event. `subscribers` may be NULL; it gets how many subscribers have joined so far.
  *
- * The first event on a channel waits until the subscribers have joined: some tenths of a second, or two
- * seconds if no other program subscribes.
+ * A new channel keeps its first events for two seconds, for subscribers that have yet to hear of it.
  */
 aspen_status aspen_publish(aspen_handle node,
-                       const char *channel,
-                       const void *data,
-                       size_t data_len,
-                       uint64_t *subscribers);
+                           const char *channel,
+                           const void *data,
+                           size_t data_len,
+                           uint64_t *subscribers);
 
 /**
  * Subscribes to a channel, or to all channels below a name that ends with a slash. End it with `aspen_close`.
@@ -339,11 +338,11 @@ void aspen_event_free(aspen_event *event);
  * Returns `ASPEN_TIMED_OUT` after `timeout_ms`, or after 30 seconds if that is negative.
  */
 aspen_status aspen_call(aspen_handle node,
-                    const char *service,
-                    const char *method,
-                    const char *request,
-                    int64_t timeout_ms,
-                    char **response);
+                        const char *service,
+                        const char *method,
+                        const char *request,
+                        int64_t timeout_ms,
+                        char **response);
 
 /**
  * Answers the calls of a method of a service, from all nodes of the mesh, until `service_handle` or the node
@@ -353,12 +352,12 @@ aspen_status aspen_call(aspen_handle node,
  * this function fails; not if the process ends before.
  */
 aspen_status aspen_serve(aspen_handle node,
-                     const char *service,
-                     const char *method,
-                     aspen_handler handler,
-                     void *context,
-                     aspen_release release,
-                     aspen_handle *service_handle);
+                         const char *service,
+                         const char *method,
+                         aspen_handler handler,
+                         void *context,
+                         aspen_release release,
+                         aspen_handle *service_handle);
 
 /**
  * Answers a call with JSON text. The call is over then, also if `response` is invalid: its caller gets an
@@ -375,7 +374,7 @@ aspen_status aspen_respond(aspen_handle call, const char *response);
 aspen_status aspen_refuse(aspen_handle call, int32_t status, const char *code, const char *message);
 
 /**
- * Connects to a cluster. End the connection with `aspen_close`.
+ * Connects to a cluster. The handle is also a node for events and calls. End it with `aspen_close`.
  *
  * `ticket` names the cluster. If it is NULL, `ASPEN_TICKET` counts, or else the cluster of this
  * machine. `token` is an access token, for a cluster that requires tokens. If it is NULL, `ASPEN_TOKEN`
@@ -394,11 +393,11 @@ aspen_status aspen_get(aspen_handle cluster, const char *key, aspen_entry *found
  * revision of the write.
  */
 aspen_status aspen_set(aspen_handle cluster,
-                   const char *key,
-                   const void *value,
-                   size_t value_len,
-                   int64_t ttl_ms,
-                   uint64_t *revision);
+                       const char *key,
+                       const void *value,
+                       size_t value_len,
+                       int64_t ttl_ms,
+                       uint64_t *revision);
 
 /**
  * Deletes a key. `was_there` may be NULL.
@@ -410,17 +409,19 @@ aspen_status aspen_delete(aspen_handle cluster, const char *key, bool *was_there
  * whether it did.
  */
 aspen_status aspen_compare_and_swap(aspen_handle cluster,
-                                const char *key,
-                                const void *expected,
-                                size_t expected_len,
-                                const void *value,
-                                size_t value_len,
-                                bool *was_set);
+                                    const char *key,
+                                    const void *expected,
+                                    size_t expected_len,
+                                    const void *value,
+                                    size_t value_len,
+                                    bool *was_set);
 
 /**
  * Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all keys.
  */
-aspen_status aspen_scan(aspen_handle cluster, const char *prefix, aspen_handle *entries);
+aspen_status aspen_scan(aspen_handle cluster,
+                        const char *prefix,
+                        aspen_handle *entries);
 
 /**
  * Watches the keys with a prefix, with `aspen_next_entry`: from the revision `since` on, or from now on if
@@ -447,12 +448,29 @@ void aspen_entry_free(aspen_entry *found);
  *
  * If this program dies, others get the lock after `ttl_ms`, or after 15 seconds if that is negative.
  */
-aspen_status aspen_lock(aspen_handle cluster, const char *name, int64_t ttl_ms, int64_t timeout_ms, aspen_handle *lock);
+aspen_status aspen_lock(aspen_handle cluster,
+                        const char *name,
+                        int64_t ttl_ms,
+                        int64_t timeout_ms,
+                        aspen_handle *lock);
 
 /**
  * Says whether a lock is still held. Returns `ASPEN_CONFLICT` if it is lost: another program may hold it then.
  */
 aspen_status aspen_lock_check(aspen_handle lock);
+
+/**
+ * Does any operation of any object, such as `append` of a log. `sdk/vectors/surface.json` lists them.
+ *
+ * `arguments` is a JSON array; times are seconds. `result` may be NULL. Otherwise it gets JSON text: free it with
+ * `aspen_text_free`. In it, an object is the number of its new handle, and bytes are a string, or an array of
+ * numbers if they are not UTF-8. The operation is cancelled after `timeout_ms`, unless that is negative.
+ */
+aspen_status aspen_do_json(aspen_handle object,
+                           const char *operation,
+                           const char *arguments,
+                           int64_t timeout_ms,
+                           char **result);
 
 /**
  * Makes a queue for `aspen_begin`. End it with `aspen_free`, which cancels what it waits for.
@@ -467,12 +485,12 @@ aspen_status aspen_queue(aspen_handle *queue);
  * 0 has the operations `start` and `connect`.
  */
 aspen_status aspen_begin(aspen_handle queue,
-                     uint64_t number,
-                     aspen_handle object,
-                     const char *operation,
-                     const void *arguments,
-                     size_t arguments_len,
-                     aspen_bytes *result);
+                         uint64_t number,
+                         aspen_handle object,
+                         const char *operation,
+                         const void *arguments,
+                         size_t arguments_len,
+                         aspen_bytes *result);
 
 /**
  * Cancels a pending operation. Returns whether it did: if not, the queue has or had its result.
@@ -495,11 +513,11 @@ aspen_status aspen_answer(aspen_handle call, const void *result, size_t result_l
  * unless that is negative. For arguments and objects see `aspen_begin`.
  */
 aspen_status aspen_do(aspen_handle object,
-                  const char *operation,
-                  const void *arguments,
-                  size_t arguments_len,
-                  int64_t timeout_ms,
-                  aspen_bytes *result);
+                      const char *operation,
+                      const void *arguments,
+                      size_t arguments_len,
+                      int64_t timeout_ms,
+                      aspen_bytes *result);
 
 #ifdef __cplusplus
 }  // extern "C"

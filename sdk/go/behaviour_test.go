@@ -63,9 +63,12 @@ func method(of any, name string) (reflect.Value, error) {
 
 func member(of any, name string) any {
 	value := reflect.Indirect(reflect.ValueOf(of))
-	for i := 0; value.Kind() == reflect.Struct && i < value.NumField(); i++ {
-		if isNamed(value.Type().Field(i).Name, name) {
-			return value.Field(i).Interface()
+	if headers, areHeaders := of.(map[string]string); areHeaders {
+		return headers[name]
+	}
+	if value.Kind() == reflect.Struct {
+		if found := value.FieldByNameFunc(func(own string) bool { return isNamed(own, name) }); found.IsValid() {
+			return found.Interface()
 		}
 	}
 	found, err := method(of, name)
@@ -122,6 +125,13 @@ func fitted(value any, to reflect.Type) reflect.Value {
 			made.Index(i).Set(fitted(item, to.Elem()))
 		}
 		return made
+	}
+	if values, isMap := value.(map[string]any); isMap && to == reflect.TypeOf(map[string]string{}) {
+		texts := map[string]string{}
+		for name, text := range values {
+			texts[name] = text.(string)
+		}
+		return reflect.ValueOf(texts)
 	}
 	return given.Convert(to)
 }
@@ -342,12 +352,12 @@ func (s *stage) step(ctx context.Context, asked step) (any, error) {
 	case asked["leave"] != nil:
 		return nil, s.known[asked.text("leave")].(*Lock).Close()
 	case asked["serve"] != nil:
-		return s.known[asked.text("serve")].(*Node).Serve(asked.text("service"), s.methods())
+		return s.known[asked.text("serve")].(*Cluster).Serve(asked.text("service"), s.methods())
 	case asked["serve_tools"] != nil:
-		return s.known[asked.text("serve_tools")].(*Node).ServeTools(NewTool("add", "Adds two numbers.", add))
+		return s.known[asked.text("serve_tools")].(*Cluster).ServeTools(NewTool("add", "Adds two numbers.", add))
 	case asked["host_daemons"] != nil:
 		kinds := map[string]func() Daemon{"counter": func() Daemon { return &counter{} }}
-		return s.known[asked.text("host_daemons")].(*Node).HostDaemons(kinds)
+		return s.known[asked.text("host_daemons")].(*Cluster).HostDaemons(kinds)
 	case asked["cancelled"] != nil:
 		for s.cancelled.Load() == 0 {
 			if ctx.Err() != nil {
@@ -358,7 +368,7 @@ func (s *stage) step(ctx context.Context, asked step) (any, error) {
 		s.cancelled.Store(0)
 		return nil, nil
 	case asked["restart"] != nil:
-		if err := s.known[asked.text("restart")].(*Node).Close(); err != nil {
+		if err := s.known[asked.text("restart")].(*Cluster).Close(); err != nil {
 			return nil, err
 		}
 		return nil, s.start(ctx, asked.text("restart"))
@@ -491,6 +501,7 @@ func TestBehaviour(t *testing.T) {
 	kv, err := Connect(within(t))
 	must(t, err)
 	s.known["kv"] = kv
+	checkJobsAndTraces(t, kv)
 
 	var cases []struct {
 		Name  string
@@ -504,7 +515,7 @@ func TestBehaviour(t *testing.T) {
 			}
 		})
 	}
-	must(t, s.known["b"].(*Node).Close())
+	must(t, s.known["b"].(*Cluster).Close())
 
 	var surface struct {
 		Classes map[string]map[string][]string

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func pair(b *testing.B) (here, there *Node) {
+func pair(b *testing.B) (here, there *Cluster) {
 	var err error
 	if here, err = Start(context.Background()); err != nil {
 		b.Fatal(err)

@@ -26,6 +26,14 @@ func decode(value any, into any) error {
 	return nil
 }
 
+// decoded reads a result that is JSON.
+func decoded[T any](value any, err error) (result T, _ error) {
+	if err == nil {
+		err = decode(value, &result)
+	}
+	return result, err
+}
+
 // Call calls a method, and decodes its response into the variable that response points to, or ignores it if
 // that is nil. A call without a deadline in its context ends after 30 seconds.
 func (c *Client) Call(ctx context.Context, method string, request, response any) error {
@@ -33,7 +41,8 @@ func (c *Client) Call(ctx context.Context, method string, request, response any)
 	if err != nil {
 		return err
 	}
-	value, err := c.node.doUntil(ctx, "call", c.service, method, text, remaining(ctx), nil, c.idempotent)
+	trace := pairs(traced(ctx, nil))
+	value, err := c.node.doUntil(ctx, "call", c.service, method, text, remaining(ctx), nil, c.idempotent, trace)
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// Cluster is a connection to a cluster: a consistent key-value store with locks, leases and queues.
+// Cluster has everything that a program can use: the methods of Node, and keys, locks, queues, jobs and secrets. In a
+// mesh, a method that needs a cluster returns ErrUnavailable.
 type Cluster struct {
-	native *object
+	*Node
 	// held has the locks and leases. They end when they are forgotten, and a program may have no variable for
 	// them.
 	held *sync.Map
@@ -17,7 +18,7 @@ type Cluster struct {
 
 // ConnectOptions say which cluster to connect to.
 type ConnectOptions struct {
-	// Ticket is the text of a ticket, or a file with it that only you can read. Without it, Connect uses ASPEN_TICKET
+	// Ticket is the text of a ticket, or a file with it that only you can read. Without it, Connect uses ASPEN_LOGIN
 	// or the current context.
 	Ticket string
 	// Token is an access token, for a cluster that requires tokens: its text, or a file with it that only you can
@@ -32,13 +33,7 @@ func Connect(ctx context.Context, options ...ConnectOptions) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{native.(*object), &sync.Map{}}, nil
-}
-
-// Close ends the connection. Everything that waits for an answer fails.
-func (c *Cluster) Close() error {
-	_, err := c.native.now("close")
-	return err
+	return &Cluster{&Node{native.(*object)}, &sync.Map{}}, nil
 }
 
 // Entry is a key of the cluster and what it holds.
@@ -381,12 +376,23 @@ func (l *Lease) Revoke(ctx context.Context) error {
 	return err
 }
 
-// Node starts a node that publishes, subscribes, serves and calls as far as the token allows. It ends with this
-// connection.
-func (c *Cluster) Node(ctx context.Context) (*Node, error) {
-	native, err := c.native.do(ctx, "node")
+// SecretOptions say where a secret is.
+type SecretOptions struct {
+	// Mount is "secret", unless you set it.
+	Mount string
+}
+
+// Secret returns the fields of a secret. The token needs a policy that allows it.
+func (c *Cluster) Secret(ctx context.Context, path string, options ...SecretOptions) (map[string]any, error) {
+	return decoded[map[string]any](c.native.do(ctx, "secret", path, optional(only(options).Mount)))
+}
+
+// SetSecret writes a new version of a secret, and returns its number.
+func (c *Cluster) SetSecret(ctx context.Context, path string, fields any, options ...SecretOptions) (uint64, error) {
+	text, err := toJSON(fields)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	return &Node{native.(*object)}, nil
+	version, err := c.native.do(ctx, "set_secret", path, text, optional(only(options).Mount))
+	return numberOf(version), err
 }

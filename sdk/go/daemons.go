@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"time"
 )
 
 // InputEvent is an event of a log that a daemon reads.
@@ -18,11 +19,16 @@ type InputEvent struct {
 	// Sequence is its number in this log.
 	Sequence uint64
 	Data     Data
+	// Time is when it was appended.
+	Time    time.Time
+	Subject string
+	Headers map[string]string
+	Key     string
 }
 
 func inputEventOf(item any) InputEvent {
 	all := fieldsOf(item)
-	return InputEvent{all.number(), all.number(), all.data()}
+	return InputEvent{all.number(), all.number(), all.data(), all.time(), all.text(), all.headers(), all.text()}
 }
 
 // Daemon is a program with a state, which reads events of logs.
@@ -144,7 +150,7 @@ func explained(answer handler) handler {
 	}
 }
 
-// HostDaemons runs daemons of these kinds in this program. The node needs a storage folder. The program of such
+// HostDaemons runs daemons of these kinds in this program. A token needs daemon:KIND. The program of such
 // a daemon is "native:KIND".
 func (n *Node) HostDaemons(kinds map[string]func() Daemon) (*Service, error) {
 	hosted := make([]any, 0, len(kinds))

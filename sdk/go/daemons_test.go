@@ -28,7 +28,7 @@ func TestOnlyANamedErrorDropsAnEvent(t *testing.T) {
 	daemons, err := host.Daemons()
 	must(t, err)
 	must(t, daemons.Run(ctx, "picky", "native:picky", DaemonSettings{Inputs: []string{"in"}}))
-	input, err := host.Log(ctx, "in")
+	input, err := host.Log("in")
 	must(t, err)
 	for _, reason := range []string{"", "event 1 of in: a bug"} {
 		_, err = input.Append(ctx, "x")

@@ -99,7 +99,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func node(t *testing.T) *Node {
+func node(t *testing.T) *Cluster {
 	t.Helper()
 	started, err := Start(within(t))
 	must(t, err)

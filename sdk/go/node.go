@@ -2,10 +2,11 @@ package aspen
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
-// Node is a node of the mesh.
+// Node is the part of a Cluster that a mesh has too: events, calls, logs, files and daemons.
 type Node struct{ native *object }
 
 // StartOptions say which mesh a node joins, and as whom.
@@ -43,8 +44,16 @@ func lasting(time time.Duration) any {
 	return time
 }
 
+// moment returns a point in time as an argument, which is left out if it is zero.
+func moment(at time.Time) any {
+	if at.IsZero() {
+		return nil
+	}
+	return time.Duration(at.UnixNano())
+}
+
 // Start joins the mesh of this machine, or starts one. The context is only for the start.
-func Start(ctx context.Context, options ...StartOptions) (*Node, error) {
+func Start(ctx context.Context, options ...StartOptions) (*Cluster, error) {
 	chosen := only(options)
 	native, err := engine.do(
 		ctx, "start", optional(chosen.Identity), optional(chosen.ConfigDir), optional(chosen.Storage),
@@ -52,7 +61,7 @@ func Start(ctx context.Context, options ...StartOptions) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{native.(*object)}, nil
+	return &Cluster{&Node{native.(*object)}, &sync.Map{}}, nil
 }
 
 // Identity returns the node's identity, as other nodes see it.
@@ -106,24 +115,33 @@ type Event struct {
 	// Sequence is its number among the events of this publisher on this channel.
 	Sequence uint64
 	// Lost counts the events that the program missed before this one, because it was too slow or cut off.
-	Lost uint64
+	Lost    uint64
+	Subject string
+	Headers map[string]string
 }
 
 func eventOf(item any) Event {
 	all := fieldsOf(item)
-	return Event{all.text(), all.data(), all.text(), all.number(), all.number()}
+	return Event{all.text(), all.data(), all.text(), all.number(), all.number(), all.text(), all.headers()}
 }
 
-// Publish publishes an event, and returns how many subscribers it goes to.
+// PublishOptions say what an event has beside its data.
+type PublishOptions struct {
+	// Subject is what subscribers filter by, such as orders.eu.new.
+	Subject string
+	Headers map[string]string
+}
+
+// Publish publishes an event, and returns how many subscribers have joined the channel so far.
 //
-// The first event on a channel waits until the subscribers have joined: some tenths of a second, or two
-// seconds if no other program subscribes.
-func (n *Node) Publish(ctx context.Context, channel string, event any) (int, error) {
+// A new channel keeps its first events for two seconds, for subscribers that have yet to hear of it.
+func (n *Node) Publish(ctx context.Context, channel string, event any, options ...PublishOptions) (int, error) {
+	chosen := only(options)
 	data, err := encode(event)
 	if err != nil {
 		return 0, err
 	}
-	subscribers, err := n.native.do(ctx, "publish", channel, data)
+	subscribers, err := n.native.do(ctx, "publish", channel, data, metadata(ctx, chosen.Subject, "", chosen.Headers))
 	return int(numberOf(subscribers)), err
 }
 
@@ -133,14 +151,23 @@ func (n *Node) PublishMany(ctx context.Context, channel string, events ...any) (
 	if err != nil {
 		return 0, err
 	}
-	subscribers, err := n.native.do(ctx, "publish_many", channel, encoded)
+	subscribers, err := n.native.do(ctx, "publish_many", channel, encoded, metadata(ctx, "", "", nil))
 	return int(numberOf(subscribers)), err
+}
+
+// SubscribeOptions say which events a subscriber gets.
+type SubscribeOptions struct {
+	// Subject is a filter, in which * matches one word, and a final > matches the rest.
+	Subject string
+	// Group has the subscribers with the same group and filter share the events.
+	Group string
 }
 
 // Subscribe subscribes to a channel, or to all channels below a name that ends with a slash. The context is
 // only for the beginning: Close ends the stream.
-func (n *Node) Subscribe(ctx context.Context, channel string) (*Stream[Event], error) {
-	events, err := n.native.do(ctx, "subscribe", channel)
+func (n *Node) Subscribe(ctx context.Context, channel string, options ...SubscribeOptions) (*Stream[Event], error) {
+	chosen := only(options)
+	events, err := n.native.do(ctx, "subscribe", channel, optional(chosen.Subject), optional(chosen.Group))
 	return streamOf(events, err, sure(eventOf))
 }
 
@@ -171,7 +198,7 @@ func (n *Node) Find(question string) ([]Offer, error) {
 	}), err
 }
 
-// Close finishes running calls within ten seconds, delivers events, and leaves the mesh.
+// Close finishes running calls within ten seconds, delivers events, and disconnects.
 func (n *Node) Close() error {
 	_, err := n.native.now("close")
 	return err

@@ -44,6 +44,9 @@ func protect(shared handler, ctx context.Context, arguments []any) (value any, e
 	if len(arguments) > 1 {
 		ctx = context.WithValue(ctx, callerKey{}, arguments[1])
 	}
+	if len(arguments) > 3 {
+		ctx = ExtractTrace(ctx, (&fields{arguments[3]}).headers())
+	}
 	return shared(ctx, arguments)
 }
 

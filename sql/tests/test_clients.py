@@ -110,11 +110,11 @@ class Clients(Case):
 
     def test_own_packages(self):
         query = "'SELECT key FROM kv WHERE key = $1'"
-        python = f"from aspen.blocking import Cluster\nwith Cluster.connect() as c: print(c.sql({query}, 'app/01'))"
+        python = f"from aspen.blocking import connect\nwith connect() as c: print(c.sql({query}, 'app/01'))"
         self.assertEqual(self.it.run(PROGRAMS.parent / "sdk-python/venv/bin/python", "-c", python), "[{'key': 'app/01'}]\n")
-        python = "from aspen.blocking import Cluster\ntry: Cluster.connect().sql('SELECT $1', 2**64)\nexcept Exception as error: print(error)"
+        python = "from aspen.blocking import connect\ntry: connect().sql('SELECT $1', 2**64)\nexcept Exception as error: print(error)"
         self.assertIn("Pass it as text", self.it.run(PROGRAMS.parent / "sdk-python/venv/bin/python", "-c", python))
         (self.it.home / "node_modules").symlink_to(PROGRAMS.parent / "sdk-typescript/node_modules")
-        script = f"""import {{ Cluster }} from 'aspen-cluster';
-            const c = await Cluster.connect(); console.log((await c.sql({query}, ['app/01'])).rows); await c.close();"""
+        script = f"""import {{ connect }} from 'aspen-cluster';
+            const c = await connect(); console.log((await c.sql({query}, ['app/01'])).rows); await c.close();"""
         self.assertEqual(self.it.run("node", "--input-type=module", "-e", script), "[ { key: 'app/01' } ]\n")

@@ -120,6 +120,13 @@ pub(super) const EVENTS: &[Measurement] = &[
         run: Run::Code(logs::replicate),
     },
     Measurement {
+        name: "log-consume",
+        about: "4 consumers acknowledge events of 256 bytes, with three replicas",
+        goal: Goal::RatioAtLeast(1.5),
+        needs: &["nats"],
+        run: Run::Code(logs::consumers::run),
+    },
+    Measurement {
         name: "fold-apply",
         about: "events from a log on disk into a state",
         goal: Goal::AtLeast(2_000_000.0),

@@ -7,11 +7,11 @@ use net_sdk::{Error, ErrorKind, Value};
 
 use crate::handles::{aspen_handle, returned};
 use crate::memory::{
-    bytes, free_text, aspen_bytes, aspen_bytes_free, optional_out, optional_text, out, text,
+    aspen_bytes, aspen_bytes_free, bytes, free_text, optional_out, optional_text, out, text,
 };
 use crate::node::{Fields, next, record_of};
 use crate::runtime::{begin, limit, run, seconds, wait};
-use crate::status::{entry, aspen_status};
+use crate::status::{aspen_status, entry};
 
 /// What happened to a key.
 #[repr(i32)]
@@ -41,7 +41,7 @@ pub struct aspen_entry {
     pub revision: u64,
 }
 
-/// Connects to a cluster. End the connection with `aspen_close`.
+/// Connects to a cluster. The handle is also a node for events and calls. End it with `aspen_close`.
 ///
 /// `ticket` names the cluster. If it is NULL, `ASPEN_TICKET` counts, or else the cluster of this
 /// machine. `token` is an access token, for a cluster that requires tokens. If it is NULL, `ASPEN_TOKEN`
@@ -168,7 +168,8 @@ pub unsafe extern "C" fn aspen_compare_and_swap(
     })
 }
 
-/// Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all keys.
+/// Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all
+/// keys.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn aspen_scan(
     cluster: aspen_handle,

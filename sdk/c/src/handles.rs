@@ -12,7 +12,7 @@ use net_sdk::{Error, ErrorKind, Object, Value};
 use crate::queue::Queue;
 use crate::runtime;
 use crate::serving::Reply;
-use crate::status::{entry, invalid, aspen_status};
+use crate::status::{aspen_status, entry, invalid};
 
 /// Stands for a node, a stream or another object. 0 is none. Any thread may use it, also several at once.
 pub type aspen_handle = u64;

@@ -25,6 +25,8 @@ mod serving;
 
 mod cluster;
 
+mod json;
+
 mod queue;
 
 mod encoding;

@@ -7,10 +7,10 @@ use net_sdk::{Error, ErrorKind, Value};
 
 use crate::handles::{self, aspen_handle, returned};
 use crate::memory::{
-    bytes, free_text, json, aspen_bytes, new_text, optional_out, optional_text, out, text,
+    aspen_bytes, bytes, free_text, json, new_text, optional_out, optional_text, out, text,
 };
 use crate::runtime::{begin, limit, run, seconds, wait};
-use crate::status::{entry, invalid, aspen_status};
+use crate::status::{aspen_status, entry, invalid};
 
 /// An event of a channel.
 #[repr(C)]
@@ -125,7 +125,10 @@ pub unsafe extern "C" fn aspen_start(
 
 /// The node's identity, as other nodes see it. Free it with `aspen_text_free`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn aspen_identity(node: aspen_handle, identity: *mut *mut c_char) -> aspen_status {
+pub unsafe extern "C" fn aspen_identity(
+    node: aspen_handle,
+    identity: *mut *mut c_char,
+) -> aspen_status {
     entry(|| {
         // SAFETY: see the rules for pointers in the header.
         let identity = unsafe { out(identity, "identity") }?;
@@ -137,10 +140,9 @@ pub unsafe extern "C" fn aspen_identity(node: aspen_handle, identity: *mut *mut 
     })
 }
 
-/// Publishes an event. `subscribers` may be NULL; it gets how many subscribers the event goes to.
+/// Publishes an event. `subscribers` may be NULL; it gets how many subscribers have joined so far.
 ///
-/// The first event on a channel waits until the subscribers have joined: some tenths of a second, or two
-/// seconds if no other program subscribes.
+/// A new channel keeps its first events for two seconds, for subscribers that have yet to hear of it.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn aspen_publish(
     node: aspen_handle,

@@ -20,7 +20,7 @@ use crate::handles::{self, Entry, aspen_handle};
 use crate::memory::{self, aspen_bytes, slice, text};
 use crate::runtime;
 use crate::serving::Reply;
-use crate::status::{entry, fault, invalid, aspen_status, status_of};
+use crate::status::{aspen_status, entry, fault, invalid, status_of};
 
 /// Messages that a reader gets at once.
 const MOST: usize = 1024;

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::handles::{self, Entry, aspen_handle, returned};
 use crate::memory::{json, optional_text, out, text};
 use crate::runtime;
-use crate::status::{c_text, entry, invalid, kind_of, aspen_status};
+use crate::status::{aspen_status, c_text, entry, invalid, kind_of};
 
 type CallResult = Result<Value, Error>;
 
@@ -172,7 +172,10 @@ pub unsafe extern "C" fn aspen_serve(
 ///
 /// Returns `ASPEN_CLOSED` if the call was answered before, or its caller gave up.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn aspen_respond(call: aspen_handle, response: *const c_char) -> aspen_status {
+pub unsafe extern "C" fn aspen_respond(
+    call: aspen_handle,
+    response: *const c_char,
+) -> aspen_status {
     entry(|| {
         let call = handles::take_call(call)?;
         // SAFETY: see the rules for pointers in the header.

@@ -42,7 +42,7 @@ def greet(person: Person, job: aspen.JobContext) -> Greeting:
 
 
 async def main() -> None:
-    async with aspen.start(identity="ann") as node, aspen.Cluster.connect(token="app.token") as kv:
+    async with aspen.start(identity="ann") as node, aspen.connect(token="app.token") as kv:
         node.serve("greeter", hello=hello, total=total)
         node.serve_tools(add)
         greeter = node.client("greeter")
@@ -75,7 +75,7 @@ async def main() -> None:
 
 
 def plain() -> None:
-    with aspen.blocking.start() as node, aspen.blocking.Cluster.connect() as kv:
+    with aspen.blocking.start() as node, aspen.blocking.connect() as kv:
         print(node.client("greeter").call("hello", Person("Bob"), returns=Greeting)["text"])
         for message in kv.queue("mail").messages(visibility=5):
             print(message.text)

@@ -349,7 +349,7 @@ class Behaviour(unittest.IsolatedAsyncioTestCase):
                     await steps.start(name)
                 else:
                     await asyncio.to_thread(steps.start, name)
-            connected = steps.package.Cluster.connect()
+            connected = steps.package.connect()
             steps.known["kv"] = await connected if isinstance(steps, AsyncSteps) else connected
             for case in CASES:
                 for step in case["steps"]:

@@ -25,7 +25,7 @@ def tearDownModule():
 class ClusterTest(MeshTest):
     async def asyncSetUp(self):
         self.be_patient()
-        self.kv = await self.enter(await aspen.Cluster.connect())
+        self.kv = await self.enter(await aspen.connect())
 
 
 class Keys(ClusterTest):
@@ -91,7 +91,7 @@ class Keys(ClusterTest):
         self.assertTrue(await self.kv.compare_and_swap("films/2", film, "cut"))
 
     async def test_bad_tickets_and_keys_are_refused(self):
-        for wrong in [aspen.Cluster.connect("nothing"), self.kv.get("")]:
+        for wrong in [aspen.connect("nothing"), self.kv.get("")]:
             with self.assertRaises(aspen.InvalidArgument):
                 await wrong
 
@@ -107,20 +107,20 @@ class Tokens(MeshTest):
 
     async def test_a_cluster_that_requires_tokens_accepts_programs_with_one(self):
         with self.assertRaises(aspen.Denied) as refused:
-            await aspen.Cluster.connect(self.ticket)
+            await aspen.connect(self.ticket)
         self.assertIn("ASPEN_TOKEN", refused.exception.hint)
-        async with aspen.Cluster.connect(self.ticket, token=self.token) as kv:
+        async with aspen.connect(self.ticket, token=self.token) as kv:
             await kv.set("greeting", "hello" * 300_000)
             async with kv.lock("deploy"):
                 self.assertEqual((await kv.get("greeting")).text, "hello" * 300_000)
         os.environ.update(ASPEN_TICKET=self.ticket, ASPEN_TOKEN=Path(self.token).read_text())
         self.addCleanup(os.environ.pop, "ASPEN_TICKET")
         self.addCleanup(os.environ.pop, "ASPEN_TOKEN")
-        kv = await aspen.Cluster.connect()
+        kv = await aspen.connect()
         self.assertTrue(await kv.delete("greeting"))
         await kv.close()
         with self.assertRaises(aspen.InvalidArgument):
-            await aspen.Cluster.connect(token="nothing")
+            await aspen.connect(token="nothing")
 
 
 class Queues(ClusterTest):

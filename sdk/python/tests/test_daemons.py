@@ -57,6 +57,19 @@ node.daemons.run("count", "native:count", inputs=["in"], output="out")
 threading.Event().wait()
 """
 
+STOPPED_CONSUMER = """
+import asyncio, signal, aspen
+async def main():
+    async with aspen.start() as node:
+        async for message in node.log("in").consume("g"):
+            print("busy", flush=True)
+            signal.raise_signal(signal.SIGTERM)
+            await asyncio.sleep(0.2)
+            await message.ack()
+        await asyncio.Event().wait()
+aspen.run(main())
+"""
+
 
 class Daemons(unittest.TestCase):
     def setUp(self):
@@ -88,6 +101,25 @@ class Daemons(unittest.TestCase):
             self.node.close()
         self.host(Count, "x")
         self.assertEqual(self.outputs(501)[-1], "501")
+
+    def test_a_daemon_sees_metadata_and_shares_no_state_with_its_class(self):
+        class Seen(Count):
+            seen = []
+
+            def process(self, event):
+                self.seen.append([event.value, event.subject, event.key, event.time > 0])
+                return {"seen": self.seen}
+
+        self.host(Seen, 7)
+        self.node.log("in").append("7", subject="a.b", key=1)
+        self.assertEqual(json.loads(self.outputs(2)[1])["seen"], [[7, None, None, True], ["7", "a.b", "1", True]])
+        self.assertEqual(Seen.seen, [])
+
+    def test_run_finishes_the_message_of_a_consumer_after_sigterm(self):
+        self.host(Count, "a", "b")
+        with Program(sys.executable, "-c", STOPPED_CONSUMER, ready="busy") as consumer:
+            self.assertEqual(consumer.process.wait(WAIT_TIMEOUT), 0)
+        self.assertEqual(self.node.log("in").consumers()[0]["position"], 1)
 
     def test_ctrl_c_ends_a_busy_host_and_drops_nothing(self):
         class Echo(Count):

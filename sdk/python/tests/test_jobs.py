@@ -40,7 +40,7 @@ class Size:
 class JobTest(MeshTest):
     async def asyncSetUp(self):
         self.be_patient()
-        self.cluster = await self.enter(await aspen.Cluster.connect())
+        self.cluster = await self.enter(await aspen.connect())
         self.jobs = self.cluster.jobs
         # Failures are expected here.
         aspen._job_functions.log.disabled = True
@@ -87,7 +87,7 @@ class JobTest(MeshTest):
 class Functions(JobTest):
     async def test_the_example_runs_jobs_of_a_blocking_program(self):
         worker = self.process(EXAMPLE)
-        with aspen.blocking.Cluster.connect() as cluster:
+        with aspen.blocking.connect() as cluster:
             job = cluster.jobs.submit("resize", {"width": 200})
             self.assertEqual(job.result(timeout=WAIT_TIMEOUT), {"width": 200, "height": 150})
             self.assertEqual(job.logs(), "resizing to 200\n")
@@ -365,12 +365,12 @@ class Tokens(MeshTest):
         for denied in (worker("resize", works), worker("mail.send", submits)):
             with self.assertRaises(aspen.Denied):
                 await self.soon(denied.serve())
-        async with aspen.Cluster.connect(self.ticket, token=works) as cluster:
+        async with aspen.connect(self.ticket, token=works) as cluster:
             with self.assertRaises(aspen.Denied):
                 await cluster.jobs.submit("mail.send")
         allowed = worker("mail.send", works)
         serving = asyncio.ensure_future(allowed.serve())
-        async with aspen.Cluster.connect(self.ticket, token=submits) as cluster:
+        async with aspen.connect(self.ticket, token=submits) as cluster:
             job = await cluster.jobs.submit("mail.send", "a" * 2_000_000)
             self.assertTrue(await job.result(timeout=WAIT_TIMEOUT) == "A" * 2_000_000)
         # An idle worker stops although the cluster is gone, and does not use its grace time.

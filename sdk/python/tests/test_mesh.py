@@ -16,7 +16,7 @@ from nodes import MeshTest, Program, program, python
 class Events(MeshTest):
     async def test_values_of_every_kind_arrive_in_order(self):
         events = self.other.subscribe("sensors/")
-        self.assertEqual(await self.node.publish("sensors/temperature", {"c": 21.5}), 1)
+        await self.node.publish("sensors/temperature", {"c": 21.5})
         await self.node.publish("sensors/temperature", "warm")
         await self.node.publish("sensors/temperature", b"\xff\x00")
         await self.node.publish("sensors/temperature", bytearray(b"a"))

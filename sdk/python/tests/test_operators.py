@@ -72,15 +72,15 @@ class Operators(unittest.TestCase):
         start = [program("aspen"), "init", "--host", "127.0.0.79", "--data-dir", str(self.folder / "data")]
         with Program(*start, ready="aspen-login-") as member:
             login = next(word for word in member.line.split() if word.startswith("aspen-login-"))
-            with blocking.Cluster.connect(login) as cluster:
+            with blocking.connect(login) as cluster:
                 admin = cluster.operator(self.folder / "key", program=program("aspen"))
                 self.check(admin)
                 shop = admin.run("token", "create", "shop", capability=["serve:shop.", "call:shop."], login=True)
-            with blocking.Cluster.connect(shop["login"]) as cluster:
+            with blocking.connect(shop["login"]) as cluster:
                 with self.assertRaises(aspen.Denied):
                     cluster.operator(program=program("aspen")).freeze("not mine")
-                cluster.node().serve("shop", price=lambda _: 3)
-                self.assertEqual(cluster.node().client("shop", where="cpu_cores >= 1").call("price"), 3)
+                cluster.serve("shop", price=lambda _: 3)
+                self.assertEqual(cluster.client("shop", where="cpu_cores >= 1").call("price"), 3)
 
     def test_aggregators_obey_their_operators(self):
         with blocking.start(identity="ops") as node, blocking.start() as other:

@@ -51,7 +51,7 @@ def act(what, job):
         if job.attempt == 1:
             job.log("ids:", subprocess.Popen(["sleep", "3600"], start_new_session=True).pid)
             raise OSError("no")
-        with aspen.blocking.Cluster.connect() as cluster:
+        with aspen.blocking.connect() as cluster:
             return is_gone(cluster.jobs.get(job.id).logs().split("ids:")[1].split()[0])
     if what == "spin":
         job.log("spinning")
@@ -76,7 +76,7 @@ def act(what, job):
         child.join()
         return child.exitcode
     if what == "connect":
-        with aspen.blocking.Cluster.connect() as cluster:
+        with aspen.blocking.connect() as cluster:
             return cluster.jobs.get(job.id).status().status
     if what == "again":
         if job.attempt == 1:
@@ -240,14 +240,14 @@ def greet():
         print(client.client(f"echo{os.getpid()}").call("echo", "hello"), flush=True)
 
 greet()
-with aspen.blocking.Cluster.connect() as cluster, aspen.blocking.start() as node:
+with aspen.blocking.connect() as cluster, aspen.blocking.start() as node:
     cluster.set("fork", "parent")
     if not os.fork():
         try:
             cluster.get("fork")
         except aspen.Closed as error:
             print(error.hint)
-        with aspen.blocking.Cluster.connect() as own:
+        with aspen.blocking.connect() as own:
             own.set("fork", "child")
         greet()
         sys.exit()

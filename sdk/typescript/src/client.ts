@@ -2,6 +2,7 @@
 
 import { type NativeObject, run } from "./engine.js";
 import { Stream, stream } from "./stream.js";
+import { span } from "./tracing.js";
 import { seconds, toJson, type WaitOptions } from "./values.js";
 
 /** How a method is called. */
@@ -28,7 +29,9 @@ export class Client {
   /** Calls a method, and returns its response. */
   async call<T = any>(method: string, request: unknown = null, options: CallOptions = {}): Promise<T> {
     const values = [this.#service, method, toJson(request), seconds(options.timeoutMs), this.#where, options.idempotent];
-    return await run<T>(this.#node, "call", values, options);
+    return await span("CLIENT", `${this.#service}.${method}`, (trace) =>
+      run<T>(this.#node, "call", [...values, trace && Object.entries(trace)], options),
+    );
   }
 
   /** Calls a method with many responses. */

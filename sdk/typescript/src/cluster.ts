@@ -3,7 +3,7 @@
 import { engine, type NativeObject, now, run } from "./engine.js";
 import { Jobs } from "./jobs.js";
 import { Lease, Lock } from "./lock.js";
-import { type Node, opened } from "./node.js";
+import { Node } from "./node.js";
 import { Operator } from "./operators.js";
 import { Queue } from "./queue.js";
 import type { Change, Entry } from "./records.js";
@@ -53,27 +53,45 @@ export interface LockOptions extends WaitOptions {
   timeoutMs?: number;
 }
 
+/** Which mesh a node joins, and as whom. */
+export interface StartOptions extends WaitOptions {
+  /** A name: the node then has the same identity in each run. Only one program at a time can use it. */
+  identity?: string;
+  /** The folder with the mesh secret, instead of `~/.config/net`. */
+  configDir?: Path;
+  /** A folder in which the node stores logs and blobs for the mesh. */
+  storage?: Path;
+}
+
 /**
- * A connection to a cluster: a consistent key-value store with locks, leases, queues and jobs.
+ * Connects to the cluster of `ASPEN_LOGIN`, or to the cluster or mesh of the current context.
  *
- * In values, text and bytes are stored as they are, others as JSON.
+ * `ticket` is a login or a ticket, or a file with it that only you can read. `ASPEN_TICKET`, `ASPEN_TOKEN` and
+ * `ASPEN_CONTEXT` count, as for the command line.
  */
-export class Cluster implements AsyncDisposable {
+export async function connect(ticket?: string | null, options: ConnectOptions = {}): Promise<Cluster> {
+  return new Cluster(await run(engine, "connect", [ticket, options.token], options));
+}
+
+/** Joins the mesh of this machine, or starts one. */
+export async function start(options: StartOptions = {}): Promise<Cluster> {
+  const values = [options.identity, pathOf(options.configDir), pathOf(options.storage)];
+  return new Cluster(await run(engine, "start", values, options));
+}
+
+/**
+ * Everything that a program can use: the methods of `Node`, and keys, locks, queues, jobs and secrets.
+ *
+ * In a mesh, a method that needs a cluster fails with `Unavailable`. In values, text and bytes are stored as they
+ * are, others as JSON.
+ */
+export class Cluster extends Node {
   readonly #native: NativeObject;
 
   /** @internal */
   constructor(native: NativeObject) {
+    super(native);
     this.#native = native;
-  }
-
-  /**
-   * Connects to the cluster of the current context, or to the cluster that a ticket names.
-   *
-   * `ticket` is the text of a ticket, or a file with it that only you can read. Without a ticket or a token,
-   * `ASPEN_TICKET` and `ASPEN_TOKEN` count, as for `aspen`.
-   */
-  static async connect(ticket?: string | null, options: ConnectOptions = {}): Promise<Cluster> {
-    return new Cluster(await run(engine, "connect", [ticket, options.token], options));
   }
 
   /** The value of a key, or `null`: the newest one, or the one at a revision. */
@@ -134,7 +152,7 @@ export class Cluster implements AsyncDisposable {
    * Waits until no other program holds a lock, and holds it until it is released. {@link withLock} releases it
    * by itself.
    */
-  async lock(name: string, options: LockOptions = {}): Promise<Lock> {
+  async lock(name: string | number, options: LockOptions = {}): Promise<Lock> {
     const values = [name, seconds(options.ttlMs), seconds(options.timeoutMs)];
     return new Lock(await run(this.#native, "lock", values, options));
   }
@@ -145,7 +163,7 @@ export class Cluster implements AsyncDisposable {
    * If the lock is lost meanwhile, fails with `Conflict` at once: another program may hold the lock then. The
    * function sees that in `lock.signal`.
    */
-  async withLock<T>(name: string, run: (lock: Lock) => T, options?: LockOptions): Promise<Awaited<T>> {
+  async withLock<T>(name: string | number, run: (lock: Lock) => T, options?: LockOptions): Promise<Awaited<T>> {
     const lock = await this.lock(name, options);
     const lost = new Promise<never>((_, reject) => {
       lock.signal.addEventListener("abort", () => reject(lock.signal.reason));
@@ -167,9 +185,14 @@ export class Cluster implements AsyncDisposable {
     return new Lease(await run(this.#native, "lease", [seconds(ttlMs)], options));
   }
 
-  /** A node that publishes, subscribes, serves and calls as far as the token allows. It ends with this connection. */
-  async node(options?: WaitOptions): Promise<Node> {
-    return opened(await run(this.#native, "node", [], options));
+  /** The fields of a secret. The token needs a policy that allows it. */
+  async secret(path: string, options: WaitOptions & { mount?: string } = {}): Promise<Record<string, any>> {
+    return await run(this.#native, "secret", [path, options.mount], options);
+  }
+
+  /** Writes a new version of a secret, and returns its number. */
+  async setSecret(path: string, fields: object, options: WaitOptions & { mount?: string } = {}): Promise<number> {
+    return await run<number>(this.#native, "set_secret", [path, toJson(fields), options.mount], options);
   }
 
   /** A queue of work, which exists as soon as it has a message. */
@@ -192,17 +215,8 @@ export class Cluster implements AsyncDisposable {
     return { ...answer, rows: answer.rows.map((row) => Object.fromEntries(answer.columns.map((name, at) => [name, row[at]]))) };
   }
 
-  /** The commands of operators, signed with a key file. `program` is `aspen`, if `PATH` lacks it. */
-  operator(options: { key?: Path; program?: Path } = {}): Operator {
-    return new Operator(now(this.#native, "operator", pathOf(options.key), pathOf(options.program)));
-  }
-
-  /** Ends the connection. Everything that waits for an answer fails. */
-  async close(): Promise<void> {
-    await run(this.#native, "close");
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
+  /** The commands of operators, signed with a key file, or by an identity of a mesh. `program` is `aspen`. */
+  operator(options: { key?: Path; identity?: string; program?: Path } = {}): Operator {
+    return new Operator(now(this.#native, "operator", pathOf(options.key) ?? options.identity, pathOf(options.program)));
   }
 }

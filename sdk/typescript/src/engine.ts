@@ -111,6 +111,11 @@ function make(name: string, fields: any): unknown {
   return error;
 }
 
+/** A call can arrive after its function was released, while the connection closes. */
+function refuse(call: Incoming): void {
+  call.fail("Closed", "the program is closing", "CLOSED");
+}
+
 /** Takes messages of the engine: for each a kind, a number and a value. */
 function deliver(messages: any[]): void {
   for (let index = 0; index < messages.length; index += 3) {
@@ -121,7 +126,7 @@ function deliver(messages: any[]): void {
         waiting.get(number)?.(value);
         break;
       case 1:
-        functions.get(value[0])!(incoming(number), value.slice(1));
+        (functions.get(value[0]) ?? refuse)(incoming(number), value.slice(1));
         break;
       case 2:
         calls.get(number)?.onGivenUp();

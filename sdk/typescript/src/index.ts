@@ -6,7 +6,7 @@
  * await node.publish("sensors/temperature", { c: 21.5 });
  * const answer = await node.client("greeter").call("hello", { name: "Ann" });
  *
- * const kv = await Cluster.connect();
+ * const kv = await connect();
  * await kv.set("greeting", "hello");
  * ```
  */
@@ -16,6 +16,7 @@ export { Blobs, type PutOptions } from "./blobs.js";
 export { Bus, type BusFilter, type BusOptions, type BusPage, type BusStats } from "./bus.js";
 export { type CallOptions, Client, Duplex, Upload } from "./client.js";
 export { Cluster, type ConnectOptions, type LockOptions, type SetOptions, type SqlOptions, type SqlResult } from "./cluster.js";
+export { connect, start, type StartOptions } from "./cluster.js";
 export { type Daemon, type DaemonOptions, Daemons, type DaemonStatus, DropEvent } from "./daemons.js";
 export {
   CallFailed,
@@ -33,8 +34,9 @@ export {
 } from "./errors.js";
 export { Job, JobFailed, type JobPolicy, Jobs, type ListJobsOptions, type SubmitOptions } from "./jobs.js";
 export { Lease, Lock } from "./lock.js";
-export { Log, type ReadOptions } from "./log.js";
-export { Node, start, type StartOptions } from "./node.js";
+export { Delivery, Log } from "./log.js";
+export type { AppendOptions, ConsumeOptions, DeadLetter, GroupStatus, PublishOptions, ReadOptions } from "./log.js";
+export { Node } from "./node.js";
 export { type ListOptions, Memories, type MemoryOptions, Tasks } from "./notes.js";
 export { type AggregatorGroup, Aggregators, type CommandOptions, Operator } from "./operators.js";
 export { type DequeueOptions, type EnqueueOptions, type MessagesOptions, Queue, type QueueStatus } from "./queue.js";

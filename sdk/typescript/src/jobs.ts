@@ -4,6 +4,7 @@ import { type NativeObject, run } from "./engine.js";
 import { InvalidArgument, AspenError } from "./errors.js";
 import type { JobInfo, JobStatus, Priority } from "./records.js";
 import { type Stream, stream } from "./stream.js";
+import { span } from "./tracing.js";
 import { seconds, toJson, type WaitOptions } from "./values.js";
 
 /** How often and how long a job is tried. */
@@ -35,13 +36,13 @@ export interface SubmitOptions extends JobPolicy, WaitOptions {
   /** If one of them fails or is cancelled, this job fails (the default), is cancelled (`skip`) or runs. */
   ifFailed?: "fail" | "skip" | "continue";
   /** While the cluster keeps a job of this type with this key, you get that job instead. */
-  idempotencyKey?: string;
+  idempotencyKey?: string | number;
   /** Jobs of one type with the same key run one at a time, in order. */
-  orderKey?: string;
+  orderKey?: string | number;
   /** If a job with the order key is unfinished, you get that job instead. */
   skipIfBusy?: boolean;
   /** Jobs of one type with the same key share the limit of `aspen job limit --per-key`. */
-  limitKey?: string;
+  limitKey?: string | number;
 }
 
 /** Which jobs are listed. */
@@ -92,7 +93,9 @@ export class Jobs {
     const after = (options.after ?? []).map((job) => (job instanceof Job ? job.id : job));
     const terms = [...start, tags, after, ifFailed, idempotencyKey, orderKey, skipIfBusy, options.limitKey];
     const values = [jobType, toJson(data), policyOf(options), priority, ...terms];
-    const [id, admission] = await run<[string, Job["admission"]]>(this.native, "submit", values, options);
+    const [id, admission] = await span("PRODUCER", `submit ${jobType}`, (trace) =>
+      run<[string, Job["admission"]]>(this.native, "submit", [...values, trace?.["traceparent"]], options),
+    );
     return new Job(this.native, id, admission);
   }
 

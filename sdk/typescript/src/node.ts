@@ -1,28 +1,19 @@
 /** Nodes of the mesh. */
 
 import { Blobs } from "./blobs.js";
-import { Client } from "./client.js";
+import { type CallOptions, Client } from "./client.js";
 import { type Daemon, Daemons, hosting } from "./daemons.js";
-import { engine, type NativeObject, now, run } from "./engine.js";
+import { type NativeObject, now, run } from "./engine.js";
 import { InvalidArgument } from "./errors.js";
-import { Log } from "./log.js";
+import { Log, type PublishOptions } from "./log.js";
 import { Memories, Tasks } from "./notes.js";
-import { Aggregators, Operator } from "./operators.js";
+import { Aggregators } from "./operators.js";
 import type { Event, Member, Offer } from "./records.js";
 import { descriptions, type Handler, serveFunction, Service } from "./serving.js";
 import { type Stream, stream } from "./stream.js";
 import { partsOf, type Tool } from "./tools.js";
-import { encode, type Path, pathOf, seconds, toJson, type WaitOptions } from "./values.js";
-
-/** Which mesh a node joins, and as whom. */
-export interface StartOptions extends WaitOptions {
-  /** A name: the node then has the same identity in each run. Only one program at a time can use it. */
-  identity?: string;
-  /** The folder with the mesh secret, instead of `~/.config/net`. */
-  configDir?: Path;
-  /** A folder in which the node stores logs and blobs for the mesh. */
-  storage?: Path;
-}
+import { metadata, span } from "./tracing.js";
+import { checkNames, encode, seconds, toJson, type WaitOptions } from "./values.js";
 
 /** The nodes that were not closed yet. */
 const open = new Set<WeakRef<Node>>();
@@ -34,23 +25,8 @@ function closeAll(): void {
   open.clear();
 }
 
-/** Joins the mesh of this machine, or starts one. */
-export async function start(options: StartOptions = {}): Promise<Node> {
-  const values = [options.identity, pathOf(options.configDir), pathOf(options.storage)];
-  return opened(await run(engine, "start", values, options));
-}
-
-/** @internal A node that delivers its events before the program ends. */
-export function opened(native: NativeObject): Node {
-  const node = new Node(native);
-  if (open.size === 0 && !process.listeners("beforeExit").includes(closeAll)) {
-    process.on("beforeExit", closeAll);
-  }
-  return node;
-}
-
 /**
- * A node of the mesh.
+ * The part of a `Cluster` that a mesh has too: events, calls, logs, files and daemons.
  *
  * The process runs as long as the node serves something or an operation is under way. Then the node closes,
  * unless the program has closed it.
@@ -65,6 +41,9 @@ export class Node implements AsyncDisposable {
   constructor(native: NativeObject) {
     this.#native = native;
     this.identity = now(native, "identity");
+    if (!process.listeners("beforeExit").includes(closeAll)) {
+      process.on("beforeExit", closeAll);
+    }
     open.add(this.#reference);
   }
 
@@ -84,23 +63,45 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Publishes an event, and returns how many subscribers it goes to.
+   * Publishes an event, and returns how many subscribers have joined the channel so far.
    *
-   * Text and bytes travel as they are, other values as JSON. The first event on a channel waits until the
-   * subscribers have joined: some tenths of a second, or two seconds if no other program subscribes.
+   * Text and bytes travel as they are, other values as JSON. A new channel keeps its first events for two seconds,
+   * for subscribers that have yet to hear of it.
    */
-  async publish(channel: string, event: unknown, options?: WaitOptions): Promise<number> {
-    return await run<number>(this.#native, "publish", [channel, encode(event)], options);
+  async publish(channel: string, event: unknown, options: PublishOptions = {}): Promise<number> {
+    return await this.#publish("publish", channel, encode(event), options);
   }
 
   /** Publishes several events, faster than one by one. */
-  async publishMany(channel: string, events: readonly unknown[], options?: WaitOptions): Promise<number> {
-    return await run<number>(this.#native, "publish_many", [channel, events.map(encode)], options);
+  async publishMany(channel: string, events: readonly unknown[], options: PublishOptions = {}): Promise<number> {
+    return await this.#publish("publish_many", channel, events.map(encode), options);
   }
 
-  /** Subscribes to a channel, or to all channels below a name that ends with a slash. */
-  subscribe(channel: string, options?: WaitOptions): Stream<Event> {
-    return stream<Event>(this.#native, "subscribe", [channel], options);
+  #publish(operation: string, channel: string, data: unknown, options: PublishOptions): Promise<number> {
+    checkNames(options, ["subject", "headers", "signal"]);
+    return span("PRODUCER", "publish", (trace) =>
+      run<number>(this.#native, operation, [channel, data, metadata(options, trace)], options),
+    );
+  }
+
+  /**
+   * Subscribes to a channel, or to all channels below a name that ends with a slash.
+   *
+   * In the filter `subject`, `*` matches one word, and a final `>` matches the rest. Subscribers with the same `group`
+   * and filter share the events.
+   */
+  subscribe(channel: string, options: WaitOptions & { subject?: string; group?: string } = {}): Stream<Event> {
+    checkNames(options, ["subject", "group", "signal"]);
+    return stream<Event>(this.#native, "subscribe", [channel, options.subject, options.group], options);
+  }
+
+  /** Calls a method by its full name, such as `payments.charge`, and returns its response. */
+  async call<T = any>(method: string, request: unknown = null, options?: CallOptions): Promise<T> {
+    const dot = method.lastIndexOf(".");
+    if (dot < 1) {
+      throw new InvalidArgument(`"${method}" names no service`, { hint: "Write SERVICE.METHOD" });
+    }
+    return await this.client(method.slice(0, dot)).call<T>(method.slice(dot + 1), request, options);
   }
 
   /** A client of a service. With `where`, such as `gpu.memory_gb >= 40`, only such nodes answer. */
@@ -165,9 +166,13 @@ export class Node implements AsyncDisposable {
     return now(this.#native, "find", question);
   }
 
-  /** A log by its name. It is created if it is missing, on three nodes or all if there are fewer. */
-  async log(name: string, options: WaitOptions & { replicas?: number } = {}): Promise<Log> {
-    return new Log(name, await run(this.#native, "log", [name, options.replicas], options));
+  /**
+   * A log by its name. Its first use creates it: by default with 3 replicas, and to keep its events for ever.
+   * `keepMs` also changes a log that exists.
+   */
+  log(name: string, options: { replicas?: number; keepMs?: number } = {}): Log {
+    checkNames(options, ["replicas", "keepMs"]);
+    return new Log(name, now(this.#native, "log", name, options.replicas, seconds(options.keepMs)));
   }
 
   /** The names of all logs. */
@@ -196,7 +201,7 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Runs daemons of these kinds in this program, each with a class like `Daemon`. The node needs a `storage` folder.
+   * Runs daemons of these kinds in this program, each with a class like `Daemon`. A token needs `daemon:KIND`.
    * The program of such a daemon is `native:KIND`.
    */
   hostDaemons(kinds: Readonly<Record<string, new () => Daemon>>, options: { timeoutMs?: number } = {}): Service {
@@ -214,12 +219,7 @@ export class Node implements AsyncDisposable {
     return new Aggregators(await run(this.#native, "aggregators", [address], options));
   }
 
-  /** The commands of operators, signed by an identity. `program` is `aspen`, if `PATH` lacks it. */
-  operator(options: { identity?: string; program?: Path } = {}): Operator {
-    return new Operator(now(this.#native, "operator", options.identity, pathOf(options.program)));
-  }
-
-  /** Finishes running calls within `graceMs`, 10 seconds by default, delivers events, and leaves the mesh. */
+  /** Finishes running calls within `graceMs`, 10 seconds by default, delivers events, and disconnects. */
   async close(options: { graceMs?: number } = {}): Promise<void> {
     open.delete(this.#reference);
     await run(this.#native, "close", [seconds(options.graceMs)]);

@@ -1,5 +1,11 @@
 /** What operations return: plain objects with typed fields. */
 
+import { isUtf8 } from "node:buffer";
+
+import type { Headers } from "./tracing.js";
+
+const NO_HEADERS: Headers = Object.freeze({});
+
 /** Bytes with two ways to read them. */
 abstract class Data {
   /** The bytes as text. */
@@ -11,8 +17,34 @@ abstract class Data {
   }
 }
 
+/** The data of an event. */
+abstract class EventData extends Data {
+  abstract readonly data: Buffer;
+
+  get text(): string {
+    return this.data.toString();
+  }
+}
+
+/** The data of a log's event. */
+abstract class LogData extends EventData {
+  abstract readonly headers: Headers;
+
+  /** The data as a JSON value. Other data comes as text, or else as bytes. */
+  get value(): any {
+    if (this.headers["Content-Type"] === "text/plain") {
+      return this.text;
+    }
+    try {
+      return isUtf8(this.data) ? this.json() : this.data;
+    } catch {
+      return this.text;
+    }
+  }
+}
+
 /** An event of a channel. */
-export class Event extends Data {
+export class Event extends EventData {
   constructor(
     readonly channel: string,
     /** What was published. */
@@ -23,12 +55,11 @@ export class Event extends Data {
     readonly sequence: number,
     /** Events that the program missed before this one, because it was too slow or cut off. */
     readonly lost: number,
+    /** Such as `orders.eu.new`. */
+    readonly subject: string | null = null,
+    readonly headers: Headers = NO_HEADERS,
   ) {
     super();
-  }
-
-  get text(): string {
-    return this.data.toString();
   }
 }
 
@@ -161,36 +192,40 @@ export class JobInfo {
 }
 
 /** An event of a log. */
-export class LogEvent extends Data {
+export class LogEvent extends LogData {
   constructor(
     /** Its number, from 0 without gaps. */
     readonly sequence: number,
     /** When it was appended. */
     readonly time: Date,
     readonly data: Buffer,
+    /** Events before this one that the log dropped before they were read. */
+    readonly lost: number,
+    /** Such as `orders.eu.new`. */
+    readonly subject: string | null = null,
+    readonly headers: Headers = NO_HEADERS,
+    /** A consumer group handles events with the same key in order. */
+    readonly key: string | null = null,
   ) {
     super();
-  }
-
-  get text(): string {
-    return this.data.toString();
   }
 }
 
 /** An event of a log that a daemon reads. */
-export class InputEvent extends Data {
+export class InputEvent extends LogData {
   constructor(
     /** Which of the daemon's logs, from 0 in the order of its settings. */
     readonly input: number,
     /** Its number in this log. */
     readonly sequence: number,
     readonly data: Buffer,
+    /** When it was appended. */
+    readonly time: Date,
+    readonly subject: string | null = null,
+    readonly headers: Headers = NO_HEADERS,
+    readonly key: string | null = null,
   ) {
     super();
-  }
-
-  get text(): string {
-    return this.data.toString();
   }
 }
 
@@ -264,7 +299,8 @@ function date(seconds: number): Date {
 
 /** Makes records of their fields, by the names that the engine has for them. @internal */
 export const records: Record<string, (...fields: any[]) => object> = {
-  Event: (channel, data, publisher, sequence, lost) => new Event(channel, data, publisher, sequence, lost),
+  Event: (channel, data, publisher, sequence, lost, subject, headers) =>
+    new Event(channel, data, publisher, sequence, lost, subject, headers),
   Entry: (key, value, revision) => new Entry(key, value, revision),
   Change: (kind, key, value, revision, previous) => new Change(kind, key, value, revision, previous),
   Committed: (succeeded, results, revision) => new Committed(succeeded, results, revision),
@@ -274,8 +310,10 @@ export const records: Record<string, (...fields: any[]) => object> = {
       id, type, status, priority, tags, attempts, percent, message, error, worker,
       date(created), started === null ? null : date(started), finished === null ? null : date(finished),
     ),
-  LogEvent: (sequence, time, data) => new LogEvent(sequence, date(time), data),
-  InputEvent: (input, sequence, data) => new InputEvent(input, sequence, data),
+  LogEvent: (sequence, time, data, lost, subject, headers, key) =>
+    new LogEvent(sequence, date(time), data, lost, subject, headers, key),
+  InputEvent: (input, sequence, data, time, subject, headers, key) =>
+    new InputEvent(input, sequence, data, date(time), subject, headers, key),
   Task: (id, title, done, created, updated) => new Task(id, title, done, date(created), date(updated)),
   Memory: (id, content, tags, source, pinned, created, updated) =>
     new Memory(id, content, tags, source, pinned, date(created), date(updated)),

@@ -3,6 +3,7 @@
 import { type Incoming, isOfEngine, type NativeObject, now, run, type Shared, share } from "./engine.js";
 import { InvalidArgument, AspenError } from "./errors.js";
 import { Stream } from "./stream.js";
+import { span } from "./tracing.js";
 
 /** What a function knows of the call that it answers. */
 export interface Call {
@@ -103,13 +104,14 @@ async function answer(
   values: any[],
   isPrivate: boolean,
 ): Promise<void> {
-  const [request, caller = "", sender] = values;
+  const [request, caller = "", sender = null, trace = {}] = values;
   const context = new Context(caller);
   call.onGivenUp = () => context.giveUp();
   try {
     const given = takers.has(handler) ? new Stream(request) : request;
-    const result = handler(given, context);
-    if (sender !== undefined) {
+    const work = (): unknown => handler(given, context);
+    const result = isPrivate || sender !== null ? work() : span("SERVER", name, work, trace);
+    if (sender !== null) {
       await sendAll(result as AsyncIterable<unknown>, sender, context);
       call.answer("null");
       return;

@@ -7,6 +7,9 @@ import type { WaitOptions } from "./values.js";
 /** Items that a stream gets at once. */
 const MOST = 1024;
 
+/** Converts an item of the engine. @internal */
+type Reader<T> = (item: any, source: NativeObject) => T;
+
 /**
  * Items for `for await`, as they come.
  *
@@ -16,6 +19,7 @@ export class Stream<T> implements AsyncIterableIterator<T>, AsyncDisposable {
   readonly #source: Promise<NativeObject>;
   readonly #signal: AbortSignal | undefined;
   readonly #most: number;
+  readonly #read: Reader<T> | undefined;
   readonly #abort = (): void => {
     this.#isAborted = true;
     void this.close();
@@ -27,12 +31,13 @@ export class Stream<T> implements AsyncIterableIterator<T>, AsyncDisposable {
   #isAborted = false;
 
   /** @internal */
-  constructor(source: NativeObject | Promise<NativeObject>, { signal }: WaitOptions = {}, most = MOST) {
+  constructor(source: NativeObject | Promise<NativeObject>, { signal }: WaitOptions = {}, most = MOST, read?: Reader<T>) {
     this.#source = Promise.resolve(source);
     // Readers see the error. Without a reader, it does not end the process.
     this.#source.catch(() => {});
     this.#signal = signal;
     this.#most = most;
+    this.#read = read;
     onAbort(signal, this.#abort);
   }
 
@@ -57,11 +62,12 @@ export class Stream<T> implements AsyncIterableIterator<T>, AsyncDisposable {
 
   async #fetch(): Promise<void> {
     try {
-      const items = await run<T[]>(await this.#source, "next", [this.#most]);
+      const [source, read] = [await this.#source, this.#read];
+      const items = await run<T[]>(source, "next", [this.#most]);
       if (items.length === 0) {
         this.#end();
       } else if (!this.#isOver) {
-        this.#items = items;
+        this.#items = read === undefined ? items : items.map((item) => read(item, source));
         this.#position = 0;
       }
     } finally {
@@ -106,6 +112,7 @@ export function stream<T>(
   values: readonly unknown[],
   options: WaitOptions = {},
   most?: number,
+  read?: Reader<T>,
 ): Stream<T> {
-  return new Stream<T>(begin<NativeObject>(object, operation, values, options), options, most);
+  return new Stream<T>(begin<NativeObject>(object, operation, values, options), options, most, read);
 }

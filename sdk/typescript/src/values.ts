@@ -10,6 +10,14 @@ export interface WaitOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** Refuses a mistyped option, which would otherwise be ignored. @internal */
+export function checkNames(options: object, known: readonly string[]): void {
+  const name = Object.keys(options).find((name) => !known.includes(name));
+  if (name !== undefined) {
+    throw new InvalidArgument(`unknown option ${name}`, { hint: `Use ${known.join(", ")}` });
+  }
+}
+
 /** A file or folder. */
 export type Path = string | URL;
 

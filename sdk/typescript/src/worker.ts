@@ -1,19 +1,20 @@
 /** Workers: programs that run jobs. */
 
 import { Attempt, type JobFunction } from "./attempt.js";
-import { Cluster } from "./cluster.js";
+import { type Cluster, connect } from "./cluster.js";
 import { type NativeObject, now, run } from "./engine.js";
 import { Conflict, InvalidArgument } from "./errors.js";
 import { type JobPolicy, policyOf } from "./jobs.js";
 import { isGenerator } from "./serving.js";
 import { offAbort, onAbort } from "./signal.js";
-import { seconds, type WaitOptions } from "./values.js";
+import { span } from "./tracing.js";
+import { checkNames, seconds, type WaitOptions } from "./values.js";
 
 /** How a worker connects, and how much it takes. */
 export interface WorkerOptions {
-  /** As for `Cluster.connect`. */
+  /** As for `connect`. */
   ticket?: string;
-  /** As for `Cluster.connect`. */
+  /** As for `connect`. */
   token?: string;
   /** Jobs that it runs at the same time. Default: 1. */
   slots?: number;
@@ -39,11 +40,9 @@ const EXIT_MS = 1000;
 
 /** Checks whole numbers against their least values. An option without one may be anything. */
 function checkOptions(options: object, least: Record<string, number | null>): void {
+  checkNames(options, Object.keys(least));
   for (const [name, value] of Object.entries(options)) {
-    const limit = least[name];
-    if (limit === undefined) {
-      throw new InvalidArgument(`unknown option ${name}`, { hint: `Use ${Object.keys(least).join(", ")}` });
-    }
+    const limit = least[name] ?? null;
     if (limit !== null && value !== undefined && !(Number.isInteger(value) && value >= limit)) {
       throw new InvalidArgument(`${name} must be a whole number from ${limit} on, and is ${String(value)}`);
     }
@@ -156,7 +155,7 @@ export class Worker {
     let own: Cluster | undefined;
     this.#isServing = true;
     try {
-      cluster ??= own = await Cluster.connect(ticket, { token, signal });
+      cluster ??= own = await connect(ticket, { token, signal });
       signal?.throwIfAborted();
       const terms = [offers, slots, name, seconds(leaseMs), seconds(graceMs)];
       const native = (this.#native = now<NativeObject>(cluster.jobs.native, "work", ...terms));
@@ -176,13 +175,15 @@ export class Worker {
     }
     onAbort(signal, abort);
     try {
-      type Next = [NativeObject, string, string, number, Buffer, number] | null;
+      type Next = [NativeObject, string, string, number, Buffer, number, string | null] | null;
       for (let next: Next; (next = await run<Next>(native, "next")); ) {
-        const [running, id, jobType, attempt, data, scheduled] = next;
+        const [running, id, jobType, attempt, data, scheduled, traceparent] = next;
         this.#running += 1;
         const { handler } = this.#functions.get(jobType)!;
+        const traced: JobFunction = (...given) =>
+          span("CONSUMER", `run ${jobType}`, () => handler(...given), traceparent === null ? {} : { traceparent });
         const scheduledAt = new Date(Math.round(1000 * scheduled));
-        void new Attempt(running, id, attempt, scheduledAt).run(handler, data).finally(() => (this.#running -= 1));
+        void new Attempt(running, id, attempt, scheduledAt).run(traced, data).finally(() => (this.#running -= 1));
       }
     } finally {
       offAbort(signal, abort);

@@ -89,7 +89,7 @@ before(async () => {
   cluster = await background(program("aspen"), ["dev"], "Ctrl-C stops");
   await start("a");
   await start("b");
-  known.kv = await sdk.Cluster.connect();
+  known.kv = await sdk.connect();
 });
 after(async () => {
   await Promise.all([known.a?.close(), known.b?.close(), cluster?.stop()]);

@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { Closed, Cluster, Conflict, InvalidArgument, NotFound, TimedOut } from "aspen-cluster";
+import { Closed, connect, Conflict, InvalidArgument, NotFound, TimedOut } from "aspen-cluster";
 import { background, finished, program, soon } from "./nodes.mjs";
 
 let cluster;
 let kv;
 before(async () => {
-  await assert.rejects(Cluster.connect(), NotFound);
+  await assert.rejects(connect(), NotFound);
   cluster = await background(program("aspen"), ["dev"], "Ctrl-C stops");
-  kv = await Cluster.connect();
+  kv = await connect();
 });
 after(async () => {
   await kv?.close();
@@ -104,9 +104,9 @@ test("values have any size", async () => {
 });
 
 test("use after close is an error", async () => {
-  await assert.rejects(Cluster.connect("nothing"), InvalidArgument);
-  await assert.rejects(Cluster.connect(null, { token: "nothing" }), InvalidArgument);
-  const closed = await Cluster.connect();
+  await assert.rejects(connect("nothing"), InvalidArgument);
+  await assert.rejects(connect(null, { token: "nothing" }), InvalidArgument);
+  const closed = await connect();
   const waiting = (await closed.watch().started()).next();
   await closed.close();
   assert.equal((await soon(waiting)).done, true);

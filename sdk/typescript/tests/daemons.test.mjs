@@ -26,11 +26,11 @@ test("an exception is a crash, DropEvent drops, and the state keeps its types", 
   context.after(() => host.close());
   host.hostDaemons({ count: Count });
   const { daemons } = host;
-  await (await host.log("in")).appendMany(["a", "junk", "bug"]);
+  await host.log("in").appendMany(["a", "junk", "bug"]);
   await daemons.run("count", "native:count", { inputs: ["in"], output: "out" });
   await until(async () => (await daemons.show("count")).crashes_at === 2);
   hasBug = false;
-  const out = await host.log("out");
+  const out = host.log("out");
   await until(async () => (await out.end()) === 2);
   assert.equal((await daemons.show("count")).dropped, 1);
   await daemons.rewind("count", { to: 2 });

@@ -7,7 +7,7 @@ import { after, before, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import {
-  Closed, Cluster, Conflict, Denied, InvalidArgument, JobFailed, NotFound, RunAgain, TimedOut, Worker,
+  Closed, connect, Conflict, Denied, InvalidArgument, JobFailed, NotFound, RunAgain, TimedOut, Worker,
 } from "aspen-cluster";
 import { background, finished, FOLDER, program, soon } from "./nodes.mjs";
 
@@ -19,7 +19,7 @@ before(async () => {
   // Failures are expected here.
   mock.method(console, "error", () => {});
   node = await background(program("aspen"), ["dev"], "Ctrl-C stops");
-  cluster = await Cluster.connect();
+  cluster = await connect();
   jobs = cluster.jobs;
 });
 after(async () => {
@@ -253,7 +253,7 @@ test("aborting serve gives jobs back, and a closed connection ends it", async ()
   controller.abort();
   await assert.rejects(soon(serving), { name: "AbortError" });
   assert.equal((await job.status()).status, "pending");
-  const other = await Cluster.connect();
+  const other = await connect();
   const closed = assert.rejects(soon(worker.serve({ cluster: other })), Closed);
   await logged(job, "attempt 2");
   await other.close();
@@ -274,7 +274,7 @@ test("workers and submitters have rights of their own", async (t) => {
   await assert.rejects(soon(worker("mail.send", submits).serve()), Denied);
   const allowed = worker("mail.send", works);
   const serving = allowed.serve();
-  const submitter = await Cluster.connect(ticket, { token: submits });
+  const submitter = await connect(ticket, { token: submits });
   await assert.rejects(submitter.jobs.submit("resize"), Denied);
   assert.equal(await soon((await submitter.jobs.submit("mail.send", "a")).result()), "A");
   allowed.stop();

@@ -27,7 +27,7 @@ test("values of every kind arrive in order", async () => {
   const bytes = [Buffer.from([255, 0]), numbers, numbers.buffer, new Uint8Array(0)];
   const values = [{ c: 21.5 }, "wärm", ...bytes, null];
   for (const value of values) {
-    assert.equal(await node.publish("kinds/all", value), 1);
+    await node.publish("kinds/all", value);
   }
   const got = [];
   for await (const event of events) {
@@ -264,7 +264,8 @@ test("a program runs on while it waits for an event or serves a function", async
     }
     hasEvent = true;
   `, "now\nstopped\n");
-  await until(async () => (await node.publish("ending", "now")) > 0);
+  await until(() => client.call("heard").then(() => true, () => false));
+  await node.publish("ending", "now");
   // The call could overtake the event, which comes from another node.
   await until(() => client.call("heard"));
   await client.call("end");

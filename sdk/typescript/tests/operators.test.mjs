@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
-import { Cluster, describe, NotFound, start } from "aspen-cluster";
+import { connect, describe, NotFound, start } from "aspen-cluster";
 
 import { background, FOLDER, program, until } from "./nodes.mjs";
 
@@ -18,7 +18,7 @@ after(async () => {
 
 test("an operator repairs a member of a cluster", async (context) => {
   context.after((await background(program("aspen"), ["dev"], "Ctrl-C stops")).stop);
-  const cluster = await Cluster.connect();
+  const cluster = await connect();
   const operator = cluster.operator({ program: program("aspen") });
   await until(async () => (await operator.health()).status === "healthy");
   assert.ok((await operator.overview()).nodes.length > 0);
@@ -78,7 +78,7 @@ test("a daemon is forked, explained and scaled", async (context) => {
   context.after(() => host.close());
   host.hostDaemons({ echo: Echo });
   const { daemons } = host;
-  await (await host.log("words")).append("a");
+  await host.log("words").append("a");
   await daemons.run("echo", "native:echo", { inputs: ["words"], output: "said" });
   await until(async () => (await daemons.show("echo")).lag === 0);
   await daemons.fork("echo", "trial", { output: "tried" });

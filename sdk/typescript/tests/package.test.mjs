@@ -78,7 +78,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
   words.push("--noImplicitAny", "false", "--typeRoots", types, "--types", "node");
   const compile = (...files) => finished(compiler, [...words, ...files]);
   writeFileSync(join(here, "right.mts"), `
-    import { Cluster, type Entry, type Stream, start, takesStream, tool, Worker } from "aspen-cluster";
+    import { connect, type Entry, type Stream, start, takesStream, tool, Worker } from "aspen-cluster";
     await using node = await start({ identity: "ann" });
     using service = node.serve("math", {
       total: takesStream(async (numbers: AsyncIterable<number>) => {
@@ -89,7 +89,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
     });
     node.serveTools(tool({ name: "add", description: "Adds." }, ({ a, b }: { a: number; b: number }) => a + b));
     const total: number = await (await node.client("math").upload<number>("total")).finish();
-    const kv = await Cluster.connect();
+    const kv = await connect();
     const entries: Stream<Entry> = kv.scan();
     await kv.withLock("a", async (lock): Promise<number> => lock.fencingToken + total);
     const worker = new Worker({ slots: 2 }).job("half", { retries: 1 }, (n: number, job) => n / 2 + job.attempt);
@@ -97,10 +97,10 @@ test("the types accept the programs, and refuse wrong ones", async () => {
     await worker.serve({ cluster: kv, signal: AbortSignal.timeout(half) });
   `);
   writeFileSync(join(here, "right.cts"), `
-    import { Cluster, type Node, start } from "aspen-cluster";
+    import { connect, type Node, start } from "aspen-cluster";
     async function main(): Promise<void> {
       const node: Node = await start();
-      const kv = await Cluster.connect("cluster-ticket.txt", { token: "app.token" });
+      const kv = await connect("cluster-ticket.txt", { token: "app.token" });
       const answer = await node.client("greeter").call<{ text: string }>("hello", { name: "Ann" });
       for await (const message of kv.queue("mail").messages({ visibilityMs: 5000 })) {
         await kv.set(answer.text, message.data);

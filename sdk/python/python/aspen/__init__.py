@@ -1,13 +1,12 @@
-"""Events, calls and shared state for programs on an encrypted mesh.
+"""Keys, locks, queues, jobs, secrets, calls, events, logs, files and daemons of an Aspen cluster or mesh.
 
 ::
 
-    async with aspen.start() as node:
-        await node.publish("sensors/temperature", {"c": 21.5})
-        answer = await node.client("greeter").call("hello", {"name": "Ann"})
-
-    async with aspen.Cluster.connect() as kv:
-        await kv.set("greeting", "hello")
+    async with aspen.connect() as cluster:
+        await cluster.log("orders").append({"user": "ann"}, id="order-1")
+        async for message in cluster.log("orders").consume("billing"):
+            await cluster.call("payments.charge", message.value)
+            await message.ack()
 
 ``aspen.blocking`` has the same classes for programs without asyncio.
 """
@@ -19,6 +18,7 @@ from ._aio import (
     Client,
     Cluster,
     Daemons,
+    Delivery,
     Duplex,
     Job,
     Jobs,
@@ -33,11 +33,13 @@ from ._aio import (
     Tasks,
     Transaction,
     Upload,
+    connect,
     start,
 )
 from ._async_help import Lock
 from ._daemons import Daemon, DropEvent
 from ._job_functions import JobContext
+from ._running import run
 from ._serving import caller, describe, takes_stream
 from ._sql import Rows
 from ._tools import Tool, tool
@@ -93,6 +95,7 @@ __all__ = [
     "Daemon",
     "Daemons",
     "DropEvent",
+    "Delivery",
     "Denied",
     "DoNotRetry",
     "Duplex",
@@ -134,7 +137,9 @@ __all__ = [
     "Upload",
     "Worker",
     "caller",
+    "connect",
     "describe",
+    "run",
     "start",
     "takes_stream",
     "tool",

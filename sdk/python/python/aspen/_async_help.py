@@ -8,6 +8,7 @@ from typing import Any, Coroutine, Generator, Optional, TypeVar
 
 from . import _native
 from ._serving import Handler, caller
+from ._tracing import span
 from ._types import Closed, Conflict, Error
 
 _Opened = TypeVar("_Opened")
@@ -79,13 +80,13 @@ def serve(handler: Handler) -> _native.Function:
     """Has a function answer calls on this event loop, or in a thread if it may block."""
     loop = asyncio.get_running_loop()
 
-    def answer(reply: Any, request: Any, identity: str = "", sender: Any = None) -> asyncio.Task[None]:
-        return loop.create_task(_answer(handler, reply, request, identity, sender))
+    def answer(reply: Any, request: Any, identity: str = "", sender: Any = None, trace: Any = None) -> Any:
+        return loop.create_task(_answer(handler, reply, request, identity, sender, trace))
 
     return _native.Function(answer, True)
 
 
-async def _answer(handler: Handler, reply: Any, request: Any, identity: str, sender: Any) -> None:
+async def _answer(handler: Handler, reply: Any, request: Any, identity: str, sender: Any, trace: Any) -> None:
     from ._aio import Stream
 
     function = handler.function
@@ -95,16 +96,17 @@ async def _answer(handler: Handler, reply: Any, request: Any, identity: str, sen
             request = Stream(request, read=handler.read)
         else:
             request = handler.read(request)
-        if sender is not None:
-            await _send_all(handler, function(request), sender)
-            result = None
-        elif inspect.iscoroutinefunction(function):
-            result = await function(request)
-        else:
-            # It may block: the loop has other work.
-            result = await asyncio.to_thread(function, request)
-            if inspect.isawaitable(result):
-                result = await result
+        with span("SERVER", handler.name, trace or {}):
+            if sender is not None:
+                await _send_all(handler, function(request), sender)
+                result = None
+            elif inspect.iscoroutinefunction(function):
+                result = await function(request)
+            else:
+                # It may block: the loop has other work.
+                result = await asyncio.to_thread(function, request)
+                if inspect.isawaitable(result):
+                    result = await result
         reply.ok(handler.response(result))
     except Exception as error:
         handler.fail(reply, error)

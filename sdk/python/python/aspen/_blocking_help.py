@@ -9,6 +9,7 @@ from typing import Any, Optional, TypeVar
 
 from . import _native
 from ._serving import Handler, caller
+from ._tracing import span
 from ._types import Conflict, Error
 
 _Opened = TypeVar("_Opened")
@@ -52,8 +53,8 @@ def forget(_result: Any) -> None:
 def serve(handler: Handler) -> _native.Function:
     """Has a function answer calls in threads."""
 
-    def answer(reply: Any, request: Any, identity: str = "", sender: Any = None) -> Any:
-        call = (handler, reply, request, identity, sender)
+    def answer(reply: Any, request: Any, identity: str = "", sender: Any = None, trace: Any = None) -> Any:
+        call = (handler, reply, request, identity, sender, trace)
         if handler.shape == "unary":
             return _THREADS.submit(_answer, *call)
         if not _STREAMS.acquire(blocking=False):
@@ -83,7 +84,7 @@ def _answer_stream(*call: Any) -> None:
         _STREAMS.release()
 
 
-def _answer(handler: Handler, reply: Any, request: Any, identity: str, sender: Any) -> None:
+def _answer(handler: Handler, reply: Any, request: Any, identity: str, sender: Any, trace: Any) -> None:
     from .blocking import Stream
 
     caller.set(identity)
@@ -92,11 +93,12 @@ def _answer(handler: Handler, reply: Any, request: Any, identity: str, sender: A
             request = Stream(request, read=handler.read)
         else:
             request = handler.read(request)
-        result = handler.function(request)
-        if sender is not None:
-            for response in result:
-                sender.call_blocking("send", handler.response(response))
-            result = None
+        with span("SERVER", handler.name, trace or {}):
+            result = handler.function(request)
+            if sender is not None:
+                for response in result:
+                    sender.call_blocking("send", handler.response(response))
+                result = None
         reply.ok(handler.response(result))
     except Exception as error:
         handler.fail(reply, error)

@@ -10,6 +10,7 @@ from typing import Any, Literal, Optional, Sequence, Type, TypeVar, Union, overl
 
 from . import blocking, _native
 from ._json import from_json, to_json
+from ._tracing import span
 from ._typed import check, convert
 from ._types import JobFailed, JobInfo, JobStatus, Seconds
 
@@ -39,10 +40,10 @@ class Jobs:
         tags: Sequence[str] = (),
         after: Sequence[Union[Job, str]] = (),
         if_failed: Literal["fail", "skip", "continue"] = "fail",
-        idempotency_key: Optional[str] = None,
-        order_key: Optional[str] = None,
+        idempotency_key: Union[str, int, None] = None,
+        order_key: Union[str, int, None] = None,
         skip_if_busy: bool = False,
-        limit_key: Optional[str] = None,
+        limit_key: Union[str, int, None] = None,
     ) -> Job:
         """Stores a job with JSON data, and returns it. Spans of time are seconds or ``timedelta``.
 
@@ -60,7 +61,9 @@ class Jobs:
         start = (delay, None if at is None else at.timestamp())
         awaited = [job.id if isinstance(job, Job) else job for job in after]
         terms = (*start, tags, awaited, if_failed, idempotency_key, order_key, skip_if_busy, limit_key)
-        id, admission = self._native.call_blocking("submit", job_type, to_json(data), policy, priority, *terms)
+        with span("PRODUCER", f"submit {job_type}") as trace:
+            job = (job_type, to_json(data), policy, priority, *terms, trace.get("traceparent"))
+            id, admission = self._native.call_blocking("submit", *job)
         return Job(self._native, id, admission)
 
     def schedule(

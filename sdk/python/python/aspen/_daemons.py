@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import collections.abc
 import concurrent.futures
+import contextlib
+import copy
 import ctypes
 import inspect
 import queue
@@ -14,6 +17,7 @@ from typing import Any, Callable, Dict, Iterator, Optional, Protocol
 from . import _native, _state
 from ._json import to_json
 from ._serving import log
+from ._tracing import span
 from ._types import InvalidArgument
 
 
@@ -43,6 +47,20 @@ class DropEvent(Exception):
 
 async def _resolve(result: Any) -> Any:
     return [output async for output in result] if inspect.isasyncgen(result) else await result
+
+
+def _create(kind: Callable[[], Daemon]) -> Daemon:
+    """A new instance with its own copies of the class's collections. Shared ones would count replayed events twice."""
+    daemon = kind()
+    own = getattr(daemon, "__dict__", {})
+    mutable = (collections.abc.MutableMapping, collections.abc.MutableSequence, collections.abc.MutableSet)
+    for name in dir(type(daemon)):
+        value = getattr(type(daemon), name, None)
+        if isinstance(value, mutable) and name not in own and not name.startswith("__"):
+            # What cannot be copied, such as a connection, is no state.
+            with contextlib.suppress(TypeError):
+                own[name] = copy.deepcopy(value)
+    return daemon
 
 
 class _Instance:
@@ -81,13 +99,14 @@ class _Instance:
 
     def _call(self, operation: str, argument: Any) -> Any:
         if self._daemon is None:
-            self._daemon = self._kind()
+            self._daemon = _create(self._kind)
         if operation == "snapshot":
             return to_json(_state.encode(self._wait(self._daemon.snapshot())))
         if operation == "restore":
             self._wait(self._daemon.restore(_state.decode(argument)))
             return None
-        result = self._wait(self._daemon.process(argument))
+        with span("CONSUMER", f"daemon {self._name}", argument.headers):
+            result = self._wait(self._daemon.process(argument))
         if type(result) in (list, tuple) or isinstance(result, Iterator):
             return _native.Payloads(result)
         return _native.Payloads([] if result is None else [result])

@@ -16,6 +16,7 @@ from . import _native
 from ._job_output import copied_to
 from ._json import from_json, to_json
 from ._serving import hint_of
+from ._tracing import span
 from ._typed import check, convert
 from ._types import DoNotRetry, Interrupted, InvalidArgument, RunAgain, Seconds, seconds_of
 
@@ -151,8 +152,16 @@ class Attempt:
     """One run of a function."""
 
     def __init__(
-        self, function: JobFunction, native: _native.Object, id: str, number: int, data: bytes, scheduled: float
+        self,
+        function: JobFunction,
+        native: _native.Object,
+        id: str,
+        number: int,
+        data: bytes,
+        scheduled: float,
+        traceparent: Optional[str],
     ) -> None:
+        self._trace = {"traceparent": traceparent} if traceparent else {}
         self._function, self._native, self._data = function, native, data
         self._context = JobContext(native, id, number, scheduled)
         self.id, self.is_async = id, function.is_async
@@ -192,6 +201,7 @@ class Attempt:
     @contextlib.contextmanager
     def _surroundings(self) -> Iterator[None]:
         with contextlib.ExitStack() as stack:
+            stack.enter_context(span("CONSUMER", f"run {self._context.job_type}", self._trace))
             stack.enter_context(copied_to(lambda text: self._native.call("log", encoded(text))))
             for around in self._function.around:
                 # It cannot swallow an exception: the job would have no result.

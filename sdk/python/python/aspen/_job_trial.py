@@ -26,5 +26,5 @@ class _Job:
 
 def trial(make: MakeAttempt, job_type: str, data: Any) -> Any:
     """The result of the first attempt of the first job of a type."""
-    attempt = make(_Job(), [f"{job_type}-1", job_type, 1, to_json(data), time.time()])
+    attempt = make(_Job(), [f"{job_type}-1", job_type, 1, to_json(data), time.time(), None])
     return from_json(attempt.result(), "the result")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import json
-from typing import Any, Dict, List, Literal, NamedTuple, Optional, Type, TypeVar, Union, overload
+from typing import Any, Dict, List, Literal, Mapping, NamedTuple, Optional, Type, TypeVar, Union, overload
 
 _T = TypeVar("_T")
 #: A span of time. A number is seconds.
@@ -147,6 +147,33 @@ class _Readable:
         return None if data is None else convert(value, type, "the data")
 
 
+class _Valued(_Readable):
+    """Events of logs."""
+
+    __slots__ = ()
+
+    @property
+    def value(self) -> Any:
+        """The data as a JSON value. Other data comes as text, or else as bytes."""
+        try:
+            is_text = getattr(self, "headers").get("Content-Type") == "text/plain"
+            return self.text if is_text else json.loads(self.text)
+        except UnicodeDecodeError:
+            return getattr(self, self._field)
+        except ValueError:
+            return self.text
+
+
+class _NoHeaders(Dict[str, str]):
+    """All events without headers share it. Unlike a mapping proxy, it can be pickled."""
+
+    def __setitem__(self, name: str, value: str) -> None:
+        raise TypeError("the headers of an event cannot be changed")
+
+
+_NO_HEADERS = _NoHeaders()
+
+
 class _Event(NamedTuple):
     channel: str
     #: What was published.
@@ -157,6 +184,9 @@ class _Event(NamedTuple):
     sequence: int
     #: Events that the program missed before this one, because it was too slow or cut off.
     lost: int
+    #: Such as ``orders.eu.new``.
+    subject: Optional[str] = None
+    headers: Mapping[str, str] = _NO_HEADERS
 
 
 class Event(_Event, _Readable):
@@ -259,9 +289,16 @@ class _LogEvent(NamedTuple):
     #: When it was appended, as :func:`time.time` has it.
     time: float
     data: bytes
+    #: Events before this one that the log dropped before they were read.
+    lost: int
+    #: Such as ``orders.eu.new``.
+    subject: Optional[str] = None
+    headers: Mapping[str, str] = _NO_HEADERS
+    #: A consumer group handles events with the same key in order.
+    key: Optional[str] = None
 
 
-class LogEvent(_LogEvent, _Readable):
+class LogEvent(_LogEvent, _Valued):
     """An event of a log."""
 
     __slots__ = ()
@@ -273,9 +310,14 @@ class _InputEvent(NamedTuple):
     #: Its number in this log.
     sequence: int
     data: bytes
+    #: When it was appended, in Unix seconds.
+    time: float = 0.0
+    subject: Optional[str] = None
+    headers: Mapping[str, str] = _NO_HEADERS
+    key: Optional[str] = None
 
 
-class InputEvent(_InputEvent, _Readable):
+class InputEvent(_InputEvent, _Valued):
     """An event of a log that a daemon reads."""
 
     __slots__ = ()

@@ -13,8 +13,8 @@ import signal
 import threading
 from typing import Any, Callable, ContextManager, Dict, List, Optional, Set, Tuple, TypeVar
 
-from . import _native, _signals
-from ._aio import Cluster
+from . import _native, _running, _signals
+from ._aio import Cluster, connect
 from ._job_functions import Attempt, JobContext, JobFunction, job_function, log, stack_of
 from ._job_output import capturing
 from ._job_process import JobProcess
@@ -45,7 +45,7 @@ class Worker:
 
         worker.run()
 
-    It runs ``slots`` jobs at the same time. ``ticket`` and ``token`` are those of :meth:`Cluster.connect`. When the
+    It runs ``slots`` jobs at the same time. ``ticket`` and ``token`` are those of :func:`connect`. When the
     worker stops, its jobs have ``grace`` seconds to finish. If it dies, other workers get its jobs after ``lease``
     seconds. ``name`` is for people; the default is the machine and the process id.
 
@@ -187,6 +187,10 @@ class Worker:
         elif native := self._native:
             native.call("stop", self._stops > 1)
 
+    @property
+    def _is_busy(self) -> bool:
+        return self._is_serving
+
     async def _serve(self, cluster: Optional[Cluster], handlers: Optional[_signals.Handlers]) -> None:
         """Handles signals if it gets the program's ``handlers``."""
         if not self._functions:
@@ -194,6 +198,7 @@ class Worker:
         if self._is_serving:
             raise Conflict("the worker runs already", "Use more slots to run more jobs at the same time")
         self._is_serving = True
+        _running.tasks.add(self)
         try:
             async with contextlib.AsyncExitStack() as stack:
                 if self._captures:
@@ -204,7 +209,7 @@ class Worker:
                     processes = Processes(self._attempt, self._jobs_per_process, self.stop)
                     stack.push_async_callback(processes.close)
                 if cluster is None:
-                    cluster = await stack.enter_async_context(Cluster.connect(self._ticket, token=self._token))
+                    cluster = await stack.enter_async_context(connect(self._ticket, token=self._token))
                 if handlers:
                     stack.enter_context(self._stop_on_signals(handlers))
                 offers = list(self._policies.items())
@@ -213,6 +218,7 @@ class Worker:
                 if processes and processes.failure:
                     raise processes.failure
         finally:
+            _running.tasks.discard(self)
             self._is_serving, self._native, self._stops = False, None, 0
 
     async def _work(self, native: Any, processes: Optional[Processes]) -> None:
@@ -231,8 +237,8 @@ class Worker:
         log.info("worker %s has stopped", name)
 
     def _attempt(self, running: Any, values: List[Any]) -> Attempt:
-        id, job_type, number, data, scheduled = values
-        return Attempt(self._functions[job_type], running, id, number, data, scheduled)
+        id, job_type, number, data, scheduled, traceparent = values
+        return Attempt(self._functions[job_type], running, id, number, data, scheduled, traceparent)
 
     async def _take(self, native: Any) -> None:
         tasks: Set[asyncio.Task[None]] = set()

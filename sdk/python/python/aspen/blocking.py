@@ -6,15 +6,11 @@ Made of ``_aio.py`` by ``sdk/python/make-blocking``: change that file.
 from __future__ import annotations
 
 import os
-from collections import deque
+import sys
 from typing import (
     Any,
-    Iterable,
-    Iterator,
     Callable,
-    Deque,
     Dict,
-    Generic,
     List,
     Optional,
     Sequence,
@@ -25,16 +21,19 @@ from typing import (
     overload,
 )
 
-from . import _native
+from . import _native, _running
 from ._blocking_bus import Bus as Bus
 from ._blocking_jobs import Job as Job, Jobs as Jobs
+from ._blocking_logs import Delivery as Delivery, Log as Log
 from ._blocking_operators import Aggregators as Aggregators, Operator as Operator
-from ._blocking_help import Lock, forget, keep, now, opening, serve
+from ._blocking_streams import Stream as Stream
+from ._blocking_help import Lock, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
 from ._serving import description_of, handler_of
 from ._sql import Rows
 from ._tools import Tool, tool_of
+from ._tracing import TRACING, Headers, metadata, span
 from ._typed import check, convert
 from ._types import (
     Blob,
@@ -43,19 +42,32 @@ from ._types import (
     Entry,
     Event,
     InvalidArgument,
-    LogEvent,
     Member,
     Memory,
     Message,
     Offer,
+    Seconds,
     Task,
 )
 
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 _Path = Union[str, "os.PathLike[str]"]
-#: Items that a stream gets at once.
-_MOST = 1024
+
+
+def connect(ticket: Optional[str] = None, *, token: Optional[str] = None) -> Cluster:
+    """Connects to the cluster of ``ASPEN_LOGIN``, or to the cluster or mesh of the current context.
+
+    Use it as ``with aspen.blocking.connect() as cluster``, or as ``cluster = aspen.connect()``.
+
+    ``ticket`` is a login or a ticket, and ``token`` replaces its token. Both are texts, or files with them that only
+    you can read. ``ASPEN_TICKET``, ``ASPEN_TOKEN`` and ``ASPEN_CONTEXT`` count, as for the command line.
+    """
+    return opening(_connect(ticket, token))
+
+
+def _connect(*terms: Optional[str]) -> Cluster:
+    return Cluster(_native.engine().call_blocking("connect", *terms))
 
 
 def start(
@@ -63,7 +75,7 @@ def start(
     identity: Optional[str] = None,
     config_dir: Optional[_Path] = None,
     storage: Optional[_Path] = None,
-) -> Node:
+) -> Cluster:
     """Joins the mesh of this machine, or starts one.
 
     Use it as ``with aspen.blocking.start() as node``, or as ``node = aspen.start()``.
@@ -76,72 +88,12 @@ def start(
     return opening(_start(identity, *folders))
 
 
-def _start(*terms: Optional[str]) -> Node:
-    return Node(_native.engine().call_blocking("start", *terms))
-
-
-class Stream(Iterator[_Item], Generic[_Item]):
-    """Items for ``for``, as they come.
-
-    A stream starts when it is made. ``with`` waits until it has started, and closes it at the end. 
-    """
-
-    def __init__(
-        self, starting: Any, *, read: Optional[Callable[[Any], _Item]] = None, most: int = _MOST
-    ) -> None:
-        self._starting, self._read, self._most = starting, read, most
-        self._items: Deque[Any] = deque()
-        self._fetching: Any = None
-        self._is_over = False
-
-    def __iter__(self) -> Stream[_Item]:
-        return self
-
-    def __next__(self) -> _Item:
-        while not self._items:
-            if self._is_over:
-                raise StopIteration
-            if self._fetching is None:
-                source = keep(self._starting)
-                if self._fetching is None:
-                    self._fetching = source.call_blocking("next", self._most)
-            fetching = self._fetching
-            # A reader that is cancelled here leaves the items to the next one.
-            try:
-                items = keep(fetching)
-            except Exception:
-                self._fetching, self._is_over = None, True
-                raise
-            if self._fetching is fetching:
-                self._fetching = None
-                self._items.extend(items)
-                self._is_over = not items
-        item: _Item = self._items.popleft()
-        return item if self._read is None else self._read(item)
-
-    def close(self) -> None:
-        """Ends the stream, and with it each ``for`` over it."""
-        self._is_over = True
-        self._items.clear()
-        source = keep(self._starting)
-        source.call_blocking("close")
-
-    def __enter__(self) -> Stream[_Item]:
-        keep(self._starting)
-        return self
-
-    def __exit__(self, *_error: object) -> None:
-        self.close()
-
-    def __del__(self) -> None:
-        forget(self._fetching)
+def _start(*terms: Optional[str]) -> Cluster:
+    return Cluster(_native.engine().call_blocking("start", *terms))
 
 
 class Node:
-    """A node of the mesh.
-
-    Use it as ``with aspen.blocking.start() as node``, which closes it at the end.
-    """
+    """The part of a :class:`Cluster` that a mesh has too: events, calls, logs, files and daemons."""
 
     def __init__(self, native: _native.Object) -> None:
         self._native = native
@@ -161,22 +113,48 @@ class Node:
         """The nodes of the mesh that this one knows, itself included."""
         return now(self._native.call_blocking("members"))  # type: ignore[no-any-return]
 
-    def publish(self, channel: str, event: Any) -> int:
-        """Publishes an event, and returns how many subscribers it goes to.
+    def publish(self, channel: str, event: Any, *, subject: Optional[str] = None, headers: Headers = None) -> int:
+        """Publishes an event, and returns how many subscribers have joined the channel so far.
 
-        ``str`` and ``bytes`` travel as they are, other values as JSON. The first event on a channel waits until
-        the subscribers have joined: some tenths of a second, or two seconds if no other program subscribes.
+        ``str`` and ``bytes`` travel as they are, other values as JSON. A new channel keeps its first events for two
+        seconds, for subscribers that have yet to hear of it.
         """
-        return self._native.call_blocking("publish", channel, encode(event))  # type: ignore[no-any-return]
+        if subject is None and headers is None and TRACING not in sys.modules:
+            return self._native.call_blocking("publish", channel, encode(event))  # type: ignore[no-any-return]
+        with span("PRODUCER", "publish") as trace:
+            terms = (channel, encode(event), metadata(subject, None, headers, trace))
+            return self._native.call_blocking("publish", *terms)  # type: ignore[no-any-return]
 
-    def publish_many(self, channel: str, events: Sequence[Any]) -> int:
+    def publish_many(
+        self, channel: str, events: Sequence[Any], *, subject: Optional[str] = None, headers: Headers = None
+    ) -> int:
         """Publishes several events, faster than one by one."""
-        payloads = _native.Payloads(events)
-        return self._native.call_blocking("publish_many", channel, payloads)  # type: ignore[no-any-return]
+        with span("PRODUCER", "publish") as trace:
+            terms = (channel, _native.Payloads(events), metadata(subject, None, headers, trace))
+            return self._native.call_blocking("publish_many", *terms)  # type: ignore[no-any-return]
 
-    def subscribe(self, channel: str) -> Stream[Event]:
-        """Subscribes to a channel, or to all channels below a name that ends with a slash."""
-        return Stream(self._native.call_blocking("subscribe", channel))
+    def subscribe(self, channel: str, *, subject: Optional[str] = None, group: Optional[str] = None) -> Stream[Event]:
+        """Subscribes to a channel, or to all channels below a name that ends with a slash.
+
+        In the filter ``subject``, ``*`` matches one word, and a final ``>`` matches the rest. Subscribers with the
+        same ``group`` and filter share the events.
+        """
+        return Stream(self._native.call_blocking("subscribe", channel, subject, group))
+
+    def call(
+        self,
+        method: str,
+        request: Any = None,
+        *,
+        returns: Any = Any,
+        timeout: Optional[float] = None,
+        idempotent: bool = False,
+    ) -> Any:
+        """Calls a method by its full name, such as ``payments.charge``. See :meth:`Client.call`."""
+        service, _, name = method.rpartition(".")
+        if not service:
+            raise InvalidArgument(f"{method!r} names no service", "Write SERVICE.METHOD")
+        return self.client(service).call(name, request, returns=returns, timeout=timeout, idempotent=idempotent)
 
     def client(self, service: str, *, where: Optional[str] = None) -> Client:
         """A client of a service. With ``where``, such as ``gpu.memory_gb >= 40``, only such nodes answer."""
@@ -231,9 +209,12 @@ class Node:
         """The nodes that can do something, such as ``region=eu and gpu``; all nodes without a question."""
         return now(self._native.call_blocking("find", question))  # type: ignore[no-any-return]
 
-    def log(self, name: str, *, replicas: Optional[int] = None) -> Log:
-        """A log by its name. It is created if it is missing, on three nodes or all if there are fewer."""
-        return Log(name, self._native.call_blocking("log", name, replicas))
+    def log(self, name: str, *, replicas: Optional[int] = None, keep: Optional[Seconds] = None) -> Log:
+        """A log by its name. Its first use creates it: with 3 ``replicas``, and to ``keep`` its events for ever.
+
+        ``keep`` also changes a log that exists.
+        """
+        return Log(name, now(self._native.call_blocking("log", name, replicas, keep)))
 
     def logs(self) -> List[str]:
         """The names of all logs."""
@@ -261,7 +242,7 @@ class Node:
     def host_daemons(self, *, timeout: Optional[float] = None, **kinds: Callable[[], Daemon]) -> Service:
         """Runs daemons of these kinds in this program, each with a class that :class:`Daemon` describes.
 
-        The node needs a ``storage`` folder. The program of such a daemon is ``native:KIND``. A method that takes
+        The program of such a daemon is ``native:KIND``, and a token needs ``daemon:KIND``. A method that takes
         longer than ``timeout`` seconds, 30 by default, is a crash.
         """
         hosted = [(name, hosting(name, kind)) for name, kind in kinds.items()]
@@ -276,19 +257,10 @@ class Node:
         """The summaries of subnets, through the aggregator that prints this address with ``--print-bootstrap``."""
         return Aggregators(self._native.call_blocking("aggregators", address))
 
-    def operator(self, identity: Optional[str] = None, *, program: Optional[_Path] = None) -> Operator:
-        """The commands of operators, signed by an identity. ``program`` is ``aspen``, if ``PATH`` lacks it."""
-        return Operator(now(self._native.call_blocking("operator", identity, program and os.fspath(program))))
-
     def close(self, *, grace: Optional[float] = None) -> None:
-        """Finishes running calls within ``grace`` seconds, 10 by default, delivers events, and leaves the mesh."""
-        self._native.call_blocking("close", grace)
-
-    def __enter__(self) -> Node:
-        return self
-
-    def __exit__(self, *_error: object) -> None:
-        self.close()
+        """Finishes running calls within ``grace`` seconds, 10 by default, delivers events, and disconnects."""
+        with _running.Closing():
+            self._native.call_blocking("close", grace)
 
 
 class Service:
@@ -352,7 +324,9 @@ class Client:
         """
         read = _reader(method, returns)
         options = (timeout, self._where, idempotent)
-        response = self._node.call_blocking("call", self._service, method, to_json(request), *options)
+        with span("CLIENT", f"{self._service}.{method}") as trace:
+            headers = list(trace.items())
+            response = self._node.call_blocking("call", self._service, method, to_json(request), *options, headers)
         return response if read is None else read(response)
 
     @overload
@@ -429,37 +403,6 @@ class Duplex(Stream[_Item]):
     def finish(self) -> None:
         """Ends the requests. Responses may follow."""
         self._sender.call_blocking("finish")
-
-
-class Log:
-    """A log of the mesh: events that nodes keep on disk and every program can follow."""
-
-    def __init__(self, name: str, native: _native.Object) -> None:
-        self.name, self._native = name, native
-
-    def append(self, event: Any) -> int:
-        """Appends an event, and returns its number once most replicas have stored it."""
-        return self._native.call_blocking("append", encode(event))  # type: ignore[no-any-return]
-
-    def append_many(self, events: Sequence[Any]) -> int:
-        """Appends several events, all or none, and returns the number of the first."""
-        return self._native.call_blocking("append_many", _native.Payloads(events))  # type: ignore[no-any-return]
-
-    def read(self, *, since: Optional[int] = None, last: Optional[int] = None) -> Stream[LogEvent]:
-        """The events that are there now: from the number ``since`` on, the ``last`` ones, or all."""
-        return Stream(self._native.call_blocking("read", since, last))
-
-    def tail(self, *, since: Optional[int] = None, last: Optional[int] = None) -> Stream[LogEvent]:
-        """The events that are there, then each new one. ``last=0`` begins with the next event."""
-        return Stream(self._native.call_blocking("tail", since, last))
-
-    def end(self) -> int:
-        """The number of the next event."""
-        return self._native.call_blocking("end")  # type: ignore[no-any-return]
-
-    def trim(self, before: int) -> int:
-        """Drops old events, and returns the number of the first that is left."""
-        return self._native.call_blocking("trim", before)  # type: ignore[no-any-return]
 
 
 class Tasks:
@@ -685,24 +628,12 @@ class Daemons:
         return self._native.call_blocking("list")  # type: ignore[no-any-return]
 
 
-class Cluster:
-    """A connection to a cluster: a consistent key-value store with locks, leases, queues and jobs.
+class Cluster(Node):
+    """Everything that a program can use: the methods of :class:`Node`, and keys, locks, queues, jobs and secrets.
 
-    Use it as ``with aspen.blocking.Cluster.connect() as kv``, which closes it at the end. In values, ``str`` and
-    ``bytes`` are stored as they are, others as JSON.
+    :func:`connect` and :func:`start` return it. In a mesh, a method that needs a cluster raises :class:`Unavailable`.
+    In values, ``str`` and ``bytes`` are stored as they are, others as JSON.
     """
-
-    def __init__(self, native: _native.Object) -> None:
-        self._native = native
-
-    @staticmethod
-    def connect(ticket: Optional[str] = None, *, token: Optional[str] = None) -> Cluster:
-        """Connects to the cluster of the current context, or to the cluster that a ticket names.
-
-        A cluster that requires access tokens needs a ``token``. ``ticket`` and ``token`` are texts, or files with
-        them that only you can read. Without them, ``ASPEN_TICKET`` and ``ASPEN_TOKEN`` count, as for ``aspen``.
-        """
-        return opening(_connect(ticket, token))
 
     def get(self, key: str, *, revision: Optional[int] = None) -> Optional[Entry]:
         """The value of a key, or ``None``: the newest one, or the one at a revision."""
@@ -746,22 +677,18 @@ class Cluster:
         """Several reads and writes as one step."""
         return Transaction(self._native)
 
-    def lock(self, name: str, *, ttl: float = 15.0, timeout: Optional[float] = None) -> Lock:
+    def lock(self, name: Union[str, int], *, ttl: float = 15.0, timeout: Optional[float] = None) -> Lock:
         """A lock for ``with``.
 
         Raises :class:`TimedOut` if another program still holds it after ``timeout`` seconds. If this program dies,
         others get the lock after ``ttl`` seconds.
         """
-        return Lock(self._native, name, ttl, timeout)
+        return Lock(self._native, str(name) if isinstance(name, int) else name, ttl, timeout)
 
     def lease(self, ttl: float) -> Lease:
         """A lease, for keys that end with this program: ``ttl`` seconds after it, if it dies."""
         native = self._native.call_blocking("lease", float(ttl))
         return Lease(native, native.call_blocking("id"))
-
-    def node(self) -> Node:
-        """A node that publishes, subscribes, serves and calls as far as the token allows. It ends with this connection."""
-        return Node(self._native.call_blocking("node"))
 
     def queue(self, name: str) -> Queue:
         """A queue of work, which exists as soon as it has a message."""
@@ -772,6 +699,14 @@ class Cluster:
         """The jobs of the cluster: submit them, wait for their results, and list them."""
         return Jobs(now(self._native.call_blocking("jobs")))
 
+    def secret(self, path: str, *, mount: Optional[str] = None) -> Dict[str, Any]:
+        """The fields of a secret. The token needs a policy that allows it."""
+        return self._native.call_blocking("secret", path, mount)  # type: ignore[no-any-return]
+
+    def set_secret(self, path: str, fields: Dict[str, Any], *, mount: Optional[str] = None) -> int:
+        """Writes a new version of a secret, and returns its number."""
+        return self._native.call_blocking("set_secret", path, to_json(fields), mount)  # type: ignore[no-any-return]
+
     def sql(self, query: str, *parameters: Any, partial: bool = False, timeout: Optional[float] = None) -> Rows:
         """Runs one query. ``parameters`` are the values of ``$1``, ``$2`` and so on.
 
@@ -780,22 +715,17 @@ class Cluster:
         return Rows(self._native.call_blocking("sql", query, to_json(list(parameters)), partial, timeout))
 
     def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
-        """The commands of operators, signed with a key file. ``program`` is ``aspen``, if ``PATH`` lacks it."""
-        return Operator(now(self._native.call_blocking("operator", key and os.fspath(key), program and os.fspath(program))))
+        """The commands of operators, signed with a key file or, in a mesh, by an identity.
 
-    def close(self) -> None:
-        """Ends the connection. Everything that waits for an answer fails."""
-        self._native.call_blocking("close")
+        ``program`` is ``aspen``, if ``PATH`` lacks it.
+        """
+        return Operator(now(self._native.call_blocking("operator", key and os.fspath(key), program and os.fspath(program))))
 
     def __enter__(self) -> Cluster:
         return self
 
     def __exit__(self, *_error: object) -> None:
         self.close()
-
-
-def _connect(*terms: Optional[str]) -> Cluster:
-    return Cluster(_native.engine().call_blocking("connect", *terms))
 
 
 class Transaction:

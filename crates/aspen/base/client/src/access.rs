@@ -3,11 +3,12 @@
 //! These services know the client's node identity, but no tokens. So the client shows its token in a request,
 //! and repeats the request before the grant expires. If the member fails, the client tries the other members.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::cluster::GetMembers;
 use aspen_api::{ApiError, ErrorCode, Request};
-use net_types::{NodeId, PeerAddr};
+use net_types::{NodeId, PeerAddr, lock};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -18,6 +19,8 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// What a member lets this client do, for as long as this lives.
 pub struct Access {
+    client: Client,
+    address: Arc<Mutex<PeerAddr>>,
     member: watch::Receiver<NodeId>,
     renewal: JoinHandle<()>,
 }
@@ -54,7 +57,15 @@ impl Access {
         let asked = AccessRequest { client: client.clone(), request, ttl_ms };
         let (first, ttl) = asked.open().await?;
         let (tell, member) = watch::channel(first.entity_id.node_id());
-        Ok(Self { member, renewal: net_task::spawn(asked.keep(first, ttl, tell)) })
+        let address = Arc::new(Mutex::new(first));
+        let renewal = net_task::spawn(asked.keep(address.clone(), ttl, tell));
+        Ok(Self { client: client.clone(), address, member, renewal })
+    }
+
+    /// Sends a request to the present member.
+    pub async fn send<R: Request>(&self, request: R) -> Result<R::Reply, ApiError> {
+        let member = lock(&self.address).clone();
+        self.client.send_to(&member, request).await
     }
 
     /// The member now.
@@ -99,8 +110,14 @@ impl<R: Request + Clone> AccessRequest<R> {
     }
 
     /// Renews the access, and gets it from another member if that fails.
-    async fn keep(self, mut member: PeerAddr, mut ttl: Duration, tell: watch::Sender<NodeId>) {
+    async fn keep(
+        self,
+        address: Arc<Mutex<PeerAddr>>,
+        mut ttl: Duration,
+        tell: watch::Sender<NodeId>,
+    ) {
         loop {
+            let member = lock(&address).clone();
             let node = member.entity_id.node_id();
             let pause = tokio::time::sleep(ttl / 3);
             if self.client.node().while_alive(node, pause).await.is_some()
@@ -110,8 +127,9 @@ impl<R: Request + Clone> AccessRequest<R> {
                 continue;
             }
             match self.open().await {
-                Ok(next) => {
-                    (member, ttl) = next;
+                Ok((member, renewed)) => {
+                    ttl = renewed;
+                    lock(&address).clone_from(&member);
                     tell.send_replace(member.entity_id.node_id());
                 }
                 Err(error) => {

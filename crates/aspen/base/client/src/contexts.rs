@@ -59,8 +59,8 @@ pub enum Choice {
 }
 
 impl Choice {
-    /// Takes the first of: `ticket`, `context`, `ASPEN_TICKET`, `ASPEN_CONTEXT`, and the current context. A
-    /// blank text is an error.
+    /// Takes the first of: `ticket`, `context`, `ASPEN_TICKET`, `ASPEN_LOGIN`, `ASPEN_CONTEXT`, and the current
+    /// context. A blank text is an error.
     pub fn find(ticket: Option<&str>, context: Option<&str>) -> Result<Self, Failure> {
         Self::given(ticket, context)?.or_else(|| Context::current().map(Self::Context)).ok_or_else(|| {
             Failure::not_connected(
@@ -77,6 +77,7 @@ impl Choice {
             (ticket.map(str::to_owned), "--ticket", true),
             (context.map(str::to_owned), "--context", false),
             (variable("ASPEN_TICKET"), "ASPEN_TICKET", true),
+            (variable("ASPEN_LOGIN"), "ASPEN_LOGIN", true),
             (variable("ASPEN_CONTEXT"), "ASPEN_CONTEXT", false),
         ];
         let first = sources
@@ -94,6 +95,17 @@ impl Choice {
         }
         let context = Context::existing(&given).map_err(|it| Failure::usage(it.message))?;
         Ok(Some(Self::Context(context)))
+    }
+
+    /// The file with the ticket, if a node may have written it.
+    pub fn ticket_file(&self) -> Option<PathBuf> {
+        match self {
+            // It may be the ticket itself.
+            Self::Ticket { given, .. } => {
+                Some(PathBuf::from(given.trim())).filter(|it| it.is_file())
+            }
+            Self::Context(context) => (!context.is_saved()).then(|| context.file().to_owned()),
+        }
     }
 
     /// Reads the ticket and the token. Call it again to see changes of their file.

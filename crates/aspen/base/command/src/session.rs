@@ -3,7 +3,7 @@
 //! Invariant: a command uses one cluster or mesh from start to end, even if the current context changes.
 
 use std::cell::OnceCell;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use aspen_api::cluster::{ClusterMember, GetMembers, with_member_names};
@@ -203,14 +203,8 @@ impl Session {
         let context_file = target.context.as_ref().map(|context| context.file().to_owned());
         let source = TokenSource {
             token: token.as_ref().map(Token::to_text),
-            token_file: typed.map(PathBuf::from).or(context_file.clone()),
-            ticket_file: match &choice {
-                // It may be the ticket itself.
-                Choice::Ticket { given, .. } => {
-                    Some(Path::new(given.trim()).to_owned()).filter(|it| it.is_file())
-                }
-                Choice::Context(context) => context_file.filter(|_| !context.is_saved()),
-            },
+            token_file: typed.map(PathBuf::from).or(context_file),
+            ticket_file: choice.ticket_file(),
         };
         let file = TokenFile::of(&target.ticket.cluster_id)
             .filter(|_| token.is_none() && own.uses_saved_token);

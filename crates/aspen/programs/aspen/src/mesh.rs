@@ -25,6 +25,7 @@ async fn run(session: &Session, arguments: MeshArguments) -> Result<Outcome, Fai
     let paths = session.paths(&context)?;
     let printer = session.printer();
     let on_start = || {
+        net_commands::otlp::start();
         if given.is_some() {
             return;
         }

@@ -116,6 +116,7 @@ fn set_up(prepare: impl Future<Output = Result<Setup, RunError>>) -> ExitCode {
 }
 
 fn serve(settings: Settings, setup: Option<Setup>) -> ExitCode {
+    net_commands::otlp::start();
     let Some(pool) = runtime(
         Builder::new_multi_thread().worker_threads(pool_threads()).thread_name("aspen-pool"),
     ) else {

@@ -11,11 +11,10 @@ use aspen_api::{
 };
 use aspen_blobs::{Hold, large};
 use aspen_client::{Choice, Client, ClientOptions, Pages, Target, token_from};
-use aspen_roster::Program;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
-use net_sdk::{Error, ErrorKind, Node, Operator, WeakNode};
+use net_sdk::{Error, ErrorKind, Operator};
 use net_types::{Guard, lock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -44,7 +43,6 @@ struct Inner {
     closing: Mutex<Option<Shared<BoxFuture<'static, ()>>>>,
     /// Leases that languages hold: they end when they are revoked or the connection is closed.
     leases: Mutex<BTreeMap<u64, Arc<Lease>>>,
-    nodes: Mutex<Vec<WeakNode>>,
     login: Login,
 }
 
@@ -52,6 +50,7 @@ struct Inner {
 struct Login {
     given: Option<String>,
     ticket: ClusterTicket,
+    ticket_file: Option<std::path::PathBuf>,
     token: Option<SecretText>,
 }
 
@@ -133,6 +132,7 @@ impl Cluster {
         let login = Login {
             given: given.clone(),
             ticket: ticket.clone(),
+            ticket_file: Choice::find(given.as_deref(), None).ok().and_then(|it| it.ticket_file()),
             token: token.as_ref().map(|token| token.to_text()),
         };
         let token = token.map(|token| token.record().clone());
@@ -148,7 +148,6 @@ impl Cluster {
                 is_closed,
                 closing: Mutex::default(),
                 leases: Mutex::default(),
-                nodes: Mutex::default(),
                 login,
             }),
         };
@@ -165,30 +164,24 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a node that publishes, subscribes, serves and calls, as far as the token allows. It ends with
-    /// this connection.
-    #[net_task::boxed]
-    pub async fn node(&self) -> Result<Node, Error> {
-        let program = Program::join(self.client()).await.map_err(of_cluster)?;
-        // The node keeps the connection, which follows changes of the mesh secret.
-        let mesh = program.node().clone();
-        let kept = self.clone();
-        let node = Node::restricted(
-            &mesh,
-            Box::new(move || {
-                let _kept = &kept;
-                program.refusal().map(of_cluster)
-            }),
-        );
-        let mut nodes = lock(&self.inner.nodes);
-        nodes.retain(|node| node.upgrade().is_some());
-        nodes.push(node.downgrade());
-        Ok(node)
+    /// The token of this connection. A cluster without tokens takes Vault's token, or that of its first node.
+    pub(crate) fn secrets_token(&self) -> Option<SecretText> {
+        let Login { token, ticket_file, .. } = &self.inner.login;
+        let of_node = || {
+            std::fs::read_to_string(
+                ticket_file.as_ref()?.with_file_name(aspen_secrets::ROOT_TOKEN_FILE),
+            )
+            .ok()
+        };
+        let other = || {
+            Some(SecretText::new(setting(None, "VAULT_TOKEN").or_else(of_node)?.trim().to_owned()))
+        };
+        token.clone().or_else(other)
     }
 
     /// Runs `aspen` with the token of this connection. `key` is the file with the key of an operator.
     pub(crate) fn operator(&self, key: Option<String>, program: Option<String>) -> Operator {
-        let Login { given, ticket, token } = &self.inner.login;
+        let Login { given, ticket, token, .. } = &self.inner.login;
         // The ticket may be newer by now, and the user may have switched to another cluster.
         let newer = find_cluster(given.as_deref())
             .ok()
@@ -204,7 +197,8 @@ impl Cluster {
         Operator { program, options: Vec::new(), environment, health: ["cluster", "health"] }
     }
 
-    pub(crate) fn client(&self) -> &Client {
+    /// The client underneath, for [`jobs`](crate::jobs) and for any other request.
+    pub fn client(&self) -> &Client {
         &self.inner.client
     }
 
@@ -338,8 +332,6 @@ impl Cluster {
     }
 
     async fn end(&self) {
-        let nodes: Vec<_> = lock(&self.inner.nodes).iter().filter_map(WeakNode::upgrade).collect();
-        join_all(nodes.iter().map(Node::close)).await;
         let leases = std::mem::take(&mut *self.leases());
         let revoked = join_all(leases.values().map(|lease| lease.revoke()));
         // Without an answer, the leases end by themselves.

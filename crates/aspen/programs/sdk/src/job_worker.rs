@@ -135,7 +135,7 @@ impl JobWorker {
         Ok(Self { control, jobs: jobs.into(), stuck: stuck_jobs.into(), _work: work })
     }
 
-    /// The next job with its id, type, attempt, data and scheduled time; nothing once the worker has stopped.
+    /// The next job with its id, type, attempt, data, scheduled time and trace; nothing after the stop.
     async fn next(&self) -> Result<Option<Vec<Value>>, Error> {
         let mut jobs = self.jobs.lock().await;
         while let Some(running) = jobs.recv().await.transpose()? {
@@ -147,6 +147,7 @@ impl JobWorker {
                 let id = job.id.to_string();
                 let job_type = job.id.job_type.to_string();
                 let scheduled = job.scheduled_ms as f64 / 1_000.0;
+                let traceparent = job.options.traceparent.clone().into();
                 let attempt = u64::from(job.attempts).into();
                 return Ok(Some(vec![
                     running.into(),
@@ -155,6 +156,7 @@ impl JobWorker {
                     attempt,
                     data.into(),
                     scheduled.into(),
+                    traceparent,
                 ]));
             }
         }

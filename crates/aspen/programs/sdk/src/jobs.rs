@@ -7,22 +7,24 @@ use std::time::Duration;
 use aspen_api::Request;
 use aspen_jobs::limits::{MAX_JOB_DEPENDENCIES, MAX_JOB_KEY_BYTES, MAX_JOB_TAGS, MAX_JOB_WAIT};
 use aspen_jobs::requests::{CancelJob, GetJob, ListJobs, ReadJobLog, RemoveJob, RetryJob};
-use aspen_jobs::work::Offer;
 use aspen_jobs::{
-    IfFailed, InvalidName, Job, JobId, JobOptions, JobStatus, NewJob, Policy, Priority, Start,
-    shortened,
+    IfFailed, InvalidName, Job, JobId, JobOptions, JobStatus, Priority, Start, shortened,
 };
 use aspen_schedules::{Missed, Overlap, RemoveSchedule, ScheduleSpec};
-use aspen_worker::{Link, WorkerOptions, retry};
+use aspen_worker::{Link, retry};
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
-use net_sdk::{Argument, Error, ErrorKind, Items, Json, Value, operations, record};
+use net_sdk::{Argument, Error, ErrorKind, Items, Json, Label, Value, operations, record};
 
 use crate::Cluster;
 use crate::cluster::invalid;
 use crate::job_worker::JobWorker;
 use crate::queue::ms;
 use crate::schedules;
+
+pub use aspen_jobs::work::{Offer, Outcome};
+pub use aspen_jobs::{NewJob, Policy};
+pub use aspen_worker::{Task, Worker, WorkerOptions, submit, wait};
 
 /// The jobs of a cluster.
 pub(crate) struct Jobs(pub(crate) Cluster);
@@ -124,8 +126,8 @@ fn chosen<T: Copy>(
     })
 }
 
-fn job_key(text: Option<String>) -> Result<Option<String>, Error> {
-    match text {
+fn job_key(text: Option<Label>) -> Result<Option<String>, Error> {
+    match text.map(|label| label.0) {
         Some(text) if text.len() > MAX_JOB_KEY_BYTES => {
             Err(invalid(format!("the key of a job has at most {MAX_JOB_KEY_BYTES} bytes")))
         }
@@ -158,7 +160,7 @@ impl Jobs {
 
     /// The finished job and its result.
     async fn wait(&self, id: JobId, timeout: Option<Duration>) -> Result<Vec<Value>, Error> {
-        let finished = self.0.answer(aspen_worker::wait(self.0.client(), id.clone()));
+        let finished = self.0.answer(wait(self.0.client(), id.clone()));
         let finished = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), finished).await;
         let details = finished.map_err(|_| {
             Error::new(ErrorKind::TimedOut, format!("the job {id} did not finish in time"))
@@ -225,10 +227,11 @@ operations! {
             tags: Vec<String>,
             after: Vec<String>,
             if_failed: Option<String>,
-            idempotency_key: Option<String>,
-            order_key: Option<String>,
+            idempotency_key: Option<Label>,
+            order_key: Option<Label>,
             skip_if_busy: bool,
-            limit_key: Option<String>,
+            limit_key: Option<Label>,
+            traceparent: Option<Label>,
         ) => {
             let priority = chosen("priority", priority, Priority::ALL, Priority::name)?;
             let if_failed = chosen("if_failed", if_failed, IfFailed::ALL, IfFailed::name)?;
@@ -242,6 +245,7 @@ operations! {
                     tags: names("tags", &tags, MAX_JOB_TAGS)?,
                     order_key: job_key(order_key)?,
                     limit_key: job_key(limit_key)?,
+                    traceparent: job_key(traceparent)?,
                 },
                 start: start(delay, at)?,
                 after: names("dependencies", &after, MAX_JOB_DEPENDENCIES)?,
@@ -250,7 +254,7 @@ operations! {
                 should_skip_if_busy: skip_if_busy,
                 team: None,
             };
-            let admitted = jobs.0.answer(aspen_worker::submit(jobs.0.client(), job)).await?;
+            let admitted = jobs.0.answer(submit(jobs.0.client(), job)).await?;
             Ok(vec![admitted.id.to_string(), admitted.admission.name().to_owned()])
         };
         wait(id: String, timeout: Option<Duration>) => jobs.wait(name(&id)?, timeout).await;

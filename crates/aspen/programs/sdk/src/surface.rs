@@ -15,8 +15,8 @@ use crate::jobs::{JobInfo, Jobs};
 use crate::queue::EnqueueOptions;
 use crate::transaction::{Condition, Step};
 use crate::{
-    Change, Cluster, Committed, Entry, Lease, Lock, LockOptions, Message, Queue, Scan, Watch,
-    Worker,
+    Change, Cluster, Committed, Entry, Handle, Lease, Lock, LockOptions, Message, Queue, Scan,
+    Watch, Worker,
 };
 
 record! {
@@ -27,7 +27,7 @@ record! {
 /// Classes, and records with their fields.
 pub type Surface = (Vec<&'static Class>, Vec<(&'static str, &'static [&'static str])>);
 
-/// What the operation `Cluster.jobs` leads to. The packages for Python and TypeScript have it.
+/// What the operation `Cluster.jobs` leads to.
 pub fn job_surface() -> Surface {
     (vec![Jobs::CLASS, JobWorker::CLASS, RunningJob::CLASS], vec![(JobInfo::NAME, JobInfo::FIELDS)])
 }
@@ -35,7 +35,8 @@ pub fn job_surface() -> Surface {
 /// What all languages see.
 pub fn surface() -> Surface {
     let (mut classes, mut records) = net_sdk::surface();
-    classes.extend([Engine::CLASS, Cluster::CLASS, Held::CLASS, Lease::CLASS, Queue::CLASS]);
+    classes.retain(|class| *class != Node::CLASS);
+    classes.extend([Engine::CLASS, &crate::handle::CLASS, Held::CLASS, Lease::CLASS, Queue::CLASS]);
     records.extend([
         (Entry::NAME, Entry::FIELDS),
         (Change::NAME, Change::FIELDS),
@@ -53,12 +54,11 @@ pub struct Engine {
 }
 
 impl Engine {
-    async fn start(&self, options: StartOptions) -> Result<Arc<Node>, Error> {
-        let node = Node::start(options).await?;
+    fn add(&self, node: Handle) -> Arc<Handle> {
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         nodes.retain(|node| node.upgrade().is_some());
         nodes.push(node.downgrade());
-        Ok(Arc::new(node))
+        Arc::new(node)
     }
 
     /// Closes the nodes that were started here. For the end of a part of a program, such as a worker.
@@ -81,11 +81,11 @@ operations! {
             tokio::task::yield_now().await;
             let config_dir = config_dir.map(Into::into);
             let storage = storage.map(Into::into);
-            engine.start(StartOptions { identity, config_dir, storage }).await
+            Ok(engine.add(Handle::start(StartOptions { identity, config_dir, storage }).await?))
         };
         connect(ticket: Option<String>, token: Option<String>) => {
             tokio::task::yield_now().await;
-            Cluster::connect(ticket.as_deref(), token.as_deref()).await.map(Arc::new)
+            Ok(engine.add(Handle::connect(ticket.as_deref(), token.as_deref()).await?))
         };
     }
 }
@@ -119,9 +119,9 @@ operations! {
         transact(conditions: Vec<Condition>, then: Vec<Step>, otherwise: Vec<Step>) => {
             kv.transact(conditions, then, otherwise).await
         };
-        lock(name: String, ttl: Option<Duration>, timeout: Option<Duration>) => {
+        lock(name: net_sdk::Label, ttl: Option<Duration>, timeout: Option<Duration>) => {
             let ttl = ttl.unwrap_or(LockOptions::default().ttl);
-            kv.lock(&name, LockOptions { ttl, timeout }).await.map(held)
+            kv.lock(&name.0, LockOptions { ttl, timeout }).await.map(held)
         };
         lease(ttl: Duration) => {
             let lease = Arc::new(kv.lease(ttl).await?);
@@ -129,16 +129,15 @@ operations! {
             Ok(lease)
         };
         queue(name: String) => kv.queue(&name).map(Arc::new);
-        node() => kv.node().await.map(Arc::new);
+        secret(path: String, mount: Option<String>) => Ok(Json::from(&kv.secret(&path, mount.as_deref()).await?));
+        set_secret(path: String, fields: Json, mount: Option<String>) => {
+            kv.set_secret(&path, fields.parse()?, mount.as_deref()).await
+        };
         operator(key: Option<String>, program: Option<String>) => Ok(Arc::new(kv.operator(key, program)));
         sql(query: String, parameters: Json, partial: Option<bool>, timeout: Option<Duration>) => {
             kv.sql(query, &parameters, partial == Some(true), timeout).await
         };
         jobs() => Ok(Arc::new(Jobs(Cluster::clone(&kv))));
-        close() => {
-            kv.close().await;
-            Ok(())
-        };
     }
 }
 

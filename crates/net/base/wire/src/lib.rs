@@ -9,6 +9,7 @@
 mod address;
 mod close;
 mod codec;
+pub mod envelope;
 mod event;
 mod handshake;
 mod header;
@@ -62,6 +63,7 @@ pub fn decode_anything(bytes: &[u8]) {
     let _ = StreamOpen::decode(&mut Reader::new(bytes));
     let _ = EventIter::new(u16::MAX, bytes).count();
     let _ = EventMeta::decode(bytes);
+    let _ = envelope::open(bytes.to_vec().into());
     let _ = Hello::decode_init(bytes);
     let _ = Hello::decode_response(bytes);
     let _ = InitPacket::split(bytes);

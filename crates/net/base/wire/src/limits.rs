@@ -45,3 +45,10 @@ const _: () =
 /// Maximum number of response chunks that a caller may allow in flight. A chunk that arrives alone costs 56
 /// bytes beside its own.
 pub const MAX_CALL_WINDOW_CHUNKS: u32 = 65_536;
+
+/// Maximum size in bytes of an event's subject, of its key, and of the name of a header.
+pub const MAX_EVENT_LABEL_BYTES: usize = 255;
+/// Maximum number of headers of an event. They count for the event's size.
+pub const MAX_EVENT_HEADERS: usize = 64;
+/// Maximum size in bytes of the value of such a header.
+pub const MAX_EVENT_HEADER_BYTES: usize = 8 << 10;

@@ -18,6 +18,10 @@ pub trait MeshDaemon: Send + 'static {
     /// [`DaemonError::DropEvent`] continues with the next event.
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError>;
 
+    /// Is told the time of the next event in Unix milliseconds, and its `net_wire::envelope` without data. Only
+    /// a type in a program is told so, and no module.
+    fn on_metadata(&mut self, _time_ms: u64, _envelope: &[u8]) {}
+
     /// Returns the whole state as bytes, less than 128 MiB.
     fn snapshot(&self) -> Vec<u8>;
 

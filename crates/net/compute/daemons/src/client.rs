@@ -48,8 +48,14 @@ impl Daemons {
         time: Duration,
     ) -> DaemonsResult<A> {
         let client = self.node.client(CONTROL).at(node).deadline(time);
-        let answer =
-            self.node.while_alive(node, client.call::<Q, DaemonsResult<A>>(method, request)).await;
+        let call =
+            || self.node.while_alive(node, client.call::<Q, DaemonsResult<A>>(method, request));
+        let answer = match call().await {
+            Some(Ok(Err(DaemonsError::Denied(_)))) if self.gate.renew().await == Ok(true) => {
+                call().await
+            }
+            answer => answer,
+        };
         match answer {
             Some(Ok(answer)) => answer,
             Some(Err(error)) => Err(DaemonsError::Unavailable(error.explanation())),

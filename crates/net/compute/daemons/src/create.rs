@@ -22,8 +22,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Refuses what is no program.
 pub(crate) async fn check(world: &NodeWorld, caller: NodeId, program: &str) -> DaemonsResult<()> {
-    if program.starts_with(NATIVE) {
-        return Ok(());
+    if let Some(kind) = program.strip_prefix(NATIVE) {
+        // Another team's program must not get events from this caller.
+        let is_built_in = world.kinds().iter().any(|own| own == kind);
+        return if is_built_in { Ok(()) } else { world.check(caller, crate::Intent::Daemon(kind)) };
     }
     Ok(world.modules.start(world, program, Some(caller)).await.map(drop)?)
 }

@@ -94,9 +94,11 @@ impl<L: Journal> Reader<L> {
 
     /// The next event, unless a gap comes first.
     fn pop(&mut self, input: u32) -> Option<Input> {
-        let Event { seq, data, .. } = self.ready.pop_front_if(|event| event.seq == self.next)?;
+        let Event { seq, time, data, metadata, .. } =
+            self.ready.pop_front_if(|event| event.seq == self.next)?;
         self.next = seq + 1;
-        Some(Input { input, sequence: seq, data })
+        let envelope = metadata.map(|it| it.wrap(Default::default())).unwrap_or_default();
+        Some(Input { input, sequence: seq, data, time_ms: time.0, envelope })
     }
 
     /// Continues at a later number.

@@ -45,6 +45,7 @@ mod probe;
 mod program;
 mod protocol;
 mod record;
+mod remote;
 mod replicas;
 mod rewind;
 mod server;
@@ -64,6 +65,7 @@ pub use net_wasm::run_compiler;
 pub use node::Factory;
 pub use placement::{Avoided, NodeScore, Placement};
 pub use protocol::{DaemonInfo, DaemonsError, NewDaemon, NewFork, Progress};
+pub use remote::{attach, hosting_nodes};
 pub use server::{DaemonHost, HostOptions};
 
 /// Whether a name of a blob keeps the program or the state of a daemon.

@@ -25,3 +25,14 @@ pub const MAX_REPORTED_NODES: usize = 256;
 pub const MAX_WEIGHED_INPUTS: usize = 4;
 /// Maximum number of nodes that each node pings to learn whether it is slow.
 pub const MAX_LANDMARKS: usize = 7;
+
+/// Maximum number of attachments of clients to one node. A client has one for each of its kinds.
+pub const MAX_ATTACHED_CLIENTS: usize = 1_024;
+/// Maximum number of different kinds that they offer. The node announces each kind.
+pub const MAX_REMOTE_KINDS: usize = 64;
+/// Bytes of events in one call of such a client, beyond one event.
+pub const MAX_REMOTE_STEP_BYTES: usize = 4 << 20;
+/// Maximum size in bytes of its answer, which is one message. So this limits its state too.
+pub const MAX_REMOTE_ANSWER_BYTES: usize = 15 << 20;
+/// Maximum time of such a call, which holds a thread of the node. Clients have shorter timeouts.
+pub const MAX_REMOTE_CALL_TIME: std::time::Duration = std::time::Duration::from_secs(3_600);

@@ -92,6 +92,10 @@ struct Lines(Mutex<Vec<String>>);
 const MAX_LINES: usize = 100;
 
 impl net_wasm::Host for Lines {
+    fn is_deterministic(&self) -> bool {
+        true
+    }
+
     fn log(&self, _: Level, text: &str) {
         let mut lines = lock(&self.0);
         if lines.len() < MAX_LINES {

@@ -35,7 +35,12 @@ pub(crate) const NATIVE: &str = "native:";
 
 /// The method by which a node says that it has a kind of daemon.
 pub(crate) fn native(kind: &str) -> String {
-    format!("native-{kind}")
+    // Rights often end with a slash, which the names of methods cannot have.
+    if kind.contains('/') {
+        format!("native_{:x}", net_crypto::channel_hash(kind).0)
+    } else {
+        format!("native-{kind}")
+    }
 }
 
 /// Makes a daemon.
@@ -51,6 +56,7 @@ pub(crate) struct Parts {
     pub(crate) blobs: Blobs,
     /// Empty once the node runs no daemons any more: what makes them may hold much.
     pub(crate) natives: Mutex<BTreeMap<String, Factory>>,
+    pub(crate) clients: Mutex<crate::remote::Clients>,
     pub(crate) modules: Modules,
     pub(crate) fork_lock: tokio::sync::Mutex<()>,
     pub(crate) cpu: Mutex<CpuMeter>,
@@ -89,6 +95,7 @@ impl From<LogsError> for Fault {
             LogsError::NotFound { .. } | LogsError::Replaced { .. } => Self::Missing,
             LogsError::Name(_)
             | LogsError::Denied(_)
+            | LogsError::NoGroup { .. }
             | LogsError::Exists { .. }
             | LogsError::TooLarge { .. }
             | LogsError::Settings(_) => Self::Final(error.to_string()),
@@ -199,6 +206,7 @@ impl NodeWorld {
             logs: logs.clone(),
             blobs: blobs.clone(),
             natives: Mutex::new(options.natives),
+            clients: Mutex::default(),
             modules: Modules::new(options.cache),
             admission: options.admission,
             teams: options.teams,
@@ -303,9 +311,12 @@ impl World for NodeWorld {
     async fn start(&self, program: &str) -> Result<Box<dyn Program>, Fault> {
         if let Some(kind) = program.strip_prefix(NATIVE) {
             let native = lock(&self.natives).get(kind).cloned();
-            let native =
-                native.ok_or_else(|| Fault::Final(format!("this node has no daemon {kind:?}")))?;
-            return Ok(Box::new(Native(native())));
+            if let Some(native) = native {
+                return Ok(Box::new(Native(native())));
+            }
+            let remote = lock(&self.clients).start(kind);
+            return remote
+                .ok_or_else(|| Fault::Final(format!("no program hosts the kind {kind:?} here")));
         }
         self.modules.start(self, program, None).await
     }

@@ -11,11 +11,14 @@ use net_daemon::{Control, DaemonError, Event, Health, MeshDaemon};
 use crate::limits::MAX_EVENT_OUTPUT_BYTES;
 
 /// An event with its input.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Input {
     pub(crate) input: u32,
     pub(crate) sequence: u64,
     pub(crate) data: Bytes,
+    pub(crate) time_ms: u64,
+    /// Its subject, key and headers; empty without any.
+    pub(crate) envelope: Bytes,
 }
 
 impl Input {
@@ -137,10 +140,13 @@ impl Native {
 impl Program for Native {
     fn process(&mut self, events: &[Input]) -> Result<Results, Crash> {
         self.guarded(|daemon| {
-            let process = |input: &Input| match net_daemon::process(daemon, &input.event()) {
-                Ok(outputs) => Ok(Ok(outputs.into_iter().map(Bytes::from).collect())),
-                Err(DaemonError::DropEvent(reason)) => Ok(Err(reason)),
-                Err(DaemonError::Crash(reason)) => Err(Crash(reason)),
+            let process = |input: &Input| {
+                daemon.on_metadata(input.time_ms, &input.envelope);
+                match net_daemon::process(daemon, &input.event()) {
+                    Ok(outputs) => Ok(Ok(outputs.into_iter().map(Bytes::from).collect())),
+                    Err(DaemonError::DropEvent(reason)) => Ok(Err(reason)),
+                    Err(DaemonError::Crash(reason)) => Err(Crash(reason)),
+                }
             };
             events.iter().map(process).collect()
         })?

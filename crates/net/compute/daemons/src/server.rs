@@ -29,7 +29,7 @@ use crate::protocol::{
 };
 use crate::status::{list, show};
 use crate::supervisor::{Seen, Supervisor};
-use crate::{Admission, Intent, Interventions};
+use crate::{Admission, Intent, Interventions, remote};
 
 /// Time for daemons to leave a node that stops.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -251,6 +251,10 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
     let service = on(service, world, ("show", of_daemon), async |world, _, daemon: DaemonName| {
         exists(&world, &daemon).await?;
         show(&world, &daemon).await
+    });
+    let attaching = world.clone();
+    let service = service.duplex(remote::ATTACH, move |context: CallContext, answers, calls| {
+        remote::serve(attaching.clone(), context.peer, answers, calls)
     });
     let listing = world.clone();
     let service = service.unary("list", move |context: CallContext, (): ()| {

@@ -16,7 +16,9 @@ use wasmtime::{Config, EngineWeak, InstanceAllocationStrategy, PoolingAllocation
 use crate::cache::Cache;
 use crate::compile_queue::CompilerPermit;
 use crate::compiler::compile;
-use crate::limits::{MAX_WASM_REJECTED_MODULES, WASM_REJECTION_TIME, WASM_TICK};
+use crate::limits::{
+    MAX_WASM_REJECTED_MODULES, MAX_WASM_TABLE_ELEMENTS, WASM_REJECTION_TIME, WASM_TICK,
+};
 use crate::{CompilerOptions, EngineOptions, Module, WasmError};
 
 /// Compiles modules and runs them. A process needs one; copies are cheap and share everything.
@@ -92,6 +94,14 @@ impl Engine {
             let limit = MAX_WASM_MODULE_BYTES;
             return Err(WasmError::TooLarge { what: "the module", found, limit });
         }
+        // The binary format has its layer behind the version: 0 for a module, 1 for a component.
+        if matches!(bytes, [0, b'a', b's', b'm', _, _, 1, 0, ..]) {
+            return Err(WasmError::BadModule(
+                "it is a component, and nodes run only core modules. Build it for wasip1 and not for wasip2. Run \
+                 daemons in Python or JavaScript with host_daemons of their SDKs"
+                    .to_owned(),
+            ));
+        }
         let cached = self.cache.as_ref().and_then(|cache| cache.get(bytes));
         if let Some(Ok(module)) = cached.map(|code| code.load(&self.engine)) {
             return Module::new(module).map(Some);
@@ -161,6 +171,8 @@ pub(crate) fn settings() -> Config {
 fn pooled(instances: u32) -> Config {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_core_instances(instances).total_memories(instances).total_tables(instances);
+    // Go puts every function of a program into its table.
+    pool.table_elements(MAX_WASM_TABLE_ELEMENTS);
     let mut config = settings();
     config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
     config

@@ -19,6 +19,11 @@ pub trait Host: Send + Sync + 'static {
         Reply::unknown(function)
     }
 
+    /// Whether WASI gives the module a fixed clock and a fixed seed, because its calls are repeated elsewhere.
+    fn is_deterministic(&self) -> bool {
+        false
+    }
+
     /// Whether calls are to end at once. The engine asks while a call runs, about every 10 ms.
     fn is_ended(&self) -> bool {
         false

@@ -6,7 +6,7 @@ use wasmtime::{Caller, ExternType, InstancePre, Linker, Memory, Val};
 use crate::limits::MAX_WASM_DATA_BYTES;
 use crate::module::signature;
 use crate::state::{State, log_text, range};
-use crate::{Level, WasmError};
+use crate::{Level, WasmError, wasi};
 
 const MODULE: &str = "aspen";
 
@@ -28,6 +28,7 @@ pub(crate) fn link(module: &wasmtime::Module) -> Result<InstancePre<State>, Wasm
         };
         let found = signature(&ty);
         let is_known = match name {
+            _ if from == wasi::MODULE => found.ends_with(") -> i32") || found == "(i32)",
             _ if from != MODULE => false,
             "log" => found == "(i32, i32, i32)",
             "result_read" => found == "(i32, i32) -> i32",
@@ -38,11 +39,12 @@ pub(crate) fn link(module: &wasmtime::Module) -> Result<InstancePre<State>, Wasm
         }
         if !["log", "result_read"].contains(&name) {
             let function = name.to_owned();
+            let answer = if from == MODULE { call } else { wasi::call };
             let call = move |caller: Caller<'_, State>, arguments: &[Val], results: &mut [Val]| {
-                results[0] = Val::I32(call(caller, &function, arguments)?);
+                results.fill(Val::I32(answer(caller, &function, arguments)?));
                 Ok(())
             };
-            linker.func_new(MODULE, name, ty, call).map_err(fault)?;
+            linker.func_new(from, name, ty, call).map_err(fault)?;
         }
     }
     linker.instantiate_pre(module).map_err(fault)
@@ -56,7 +58,7 @@ fn is_pairs(signature: &str) -> bool {
         || (params.split(", ").all(|ty| ty == "i32") && params.split(", ").count() % 2 == 0)
 }
 
-fn memory(caller: &mut Caller<'_, State>) -> Result<Memory, WasmError> {
+pub(crate) fn memory(caller: &mut Caller<'_, State>) -> Result<Memory, WasmError> {
     if let Some(memory) = caller.data().memory {
         return Ok(memory);
     }

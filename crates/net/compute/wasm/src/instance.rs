@@ -46,6 +46,10 @@ impl Instance {
         begin(&mut store, &limits);
         let started = linked.instantiate(&mut store);
         let instance = started.map_err(|error| explain(&store, "start", &limits, error))?;
+        if let Ok(initialize) = instance.get_typed_func::<(), ()>(&mut store, "_initialize") {
+            let done = initialize.call(&mut store, ());
+            done.map_err(|error| explain(&store, "_initialize", &limits, error))?;
+        }
         let version = instance.get_typed_func::<(), i32>(&mut store, "aspen_abi_version");
         let version = version.and_then(|version| version.call(&mut store, ()));
         let found =

@@ -50,10 +50,13 @@
 //! address and length and returns an `i32`. The latter go to [`Host::call`]; they return the length of a
 //! [`Reply`], and `result_read(address, len) -> i32` copies it into the module's memory.
 //!
-//! Invariants: a module reaches nothing but its [`Host`]; every address and length from it is checked before
-//! use; no module causes a panic here. Loading and calling block, so async code does both on a thread for
-//! blocking work. Equal calls of equal modules give equal results on all machines, as far as the host's replies
-//! are equal.
+//! It may also import WASI Preview 1 for clocks, random numbers and output, but gets no file and no socket. Its
+//! export `_initialize` runs first, if it has one.
+//!
+//! Invariants: a module reaches nothing else but its [`Host`]; every address and length from it is checked
+//! before use; no module causes a panic here. Loading and calling block, so async code does both on a thread
+//! for blocking work. With a [deterministic](Host::is_deterministic) host, equal calls of equal modules give
+//! equal results on all machines.
 //!
 //! # Features
 //!
@@ -82,6 +85,8 @@ mod no_runtime;
 mod options;
 #[cfg(feature = "runtime")]
 mod state;
+#[cfg(feature = "runtime")]
+mod wasi;
 
 #[cfg(feature = "runtime")]
 pub use compiler::child::{is_available, run_compiler};

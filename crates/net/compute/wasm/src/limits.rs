@@ -53,3 +53,7 @@ pub const MAX_WASM_ERROR_BYTES: usize = 1 << 10;
 pub const MAX_WASM_REJECTED_MODULES: usize = 1_024;
 /// Time for which such a module is rejected without another attempt.
 pub const WASM_REJECTION_TIME: Duration = Duration::from_secs(600);
+/// Maximum number of buffers or subscriptions in one call of a WASI function.
+pub const MAX_WASI_LIST_ITEMS: u32 = 1_024;
+/// Maximum number of elements of the table of an instance, with 8 bytes each.
+pub const MAX_WASM_TABLE_ELEMENTS: usize = 65_536;

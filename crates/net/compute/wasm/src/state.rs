@@ -8,6 +8,7 @@ use net_types::limits::MAX_WASM_LOG_BYTES;
 use wasmtime::{Memory, ResourceLimiter};
 
 use crate::limits::WASM_LOGS_PER_SEC;
+use crate::wasi::Wasi;
 use crate::{Host, Level, WasmError};
 
 pub(crate) struct State {
@@ -23,6 +24,7 @@ pub(crate) struct State {
     pub(crate) ends: Option<Instant>,
     max_memory: usize,
     logs: LogRate,
+    wasi: Option<Wasi>,
 }
 
 struct LogRate {
@@ -40,8 +42,13 @@ impl State {
             was_refused: false,
             ends: None,
             max_memory,
+            wasi: None,
             logs: LogRate { since: Instant::now(), messages: 0 },
         }
+    }
+
+    pub(crate) fn wasi(&mut self) -> &mut Wasi {
+        self.wasi.get_or_insert_with(|| Wasi::new(self.host.is_deterministic()))
     }
 
     /// Whether the present call must end.

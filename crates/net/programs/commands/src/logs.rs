@@ -3,6 +3,7 @@
 //! The command sends all requests to the running node, which finds the replicas.
 
 mod args;
+mod groups;
 mod nodes;
 mod recover;
 mod replicas;
@@ -11,8 +12,9 @@ use std::io::{IsTerminal, stdin};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-pub use args::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
+pub use args::{AppendLog, CreateLog, KeepEvents, LogCommand, RecoverLog, TailLog};
 use bytes::Bytes;
+pub use groups::{ConsumeLog, GroupCommand, GroupName};
 use net_redex::limits::MAX_LOG_EVENT_BYTES;
 use net_redex::{Event, Log, LogSummary, Logs, LogsError, Position, ReplicaReport, Settings};
 use serde_json::json;
@@ -72,6 +74,9 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
                 appended.map_err(|failure| while_unreachable(&what, failure))
             }
             LogCommand::Tail(options) => tail(&logs, options, printer).await,
+            LogCommand::Consume(options) => groups::consume(&logs, options, printer).await,
+            LogCommand::Consumers { log } => groups::list(&logs.open(log).await?, printer).await,
+            LogCommand::Group(command) => groups::run(&logs, command, printer).await,
             LogCommand::Ls { prefix } => ls(&logs, prefix, printer).await,
             LogCommand::Show { log: Some(log) } => show(&logs, log, printer).await,
             LogCommand::Show { log: None } => nodes::status(&logs, printer).await,
@@ -83,7 +88,14 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
                 let first = logs.open(log).await?.trim(*before).await?;
                 printer.record(&json!({ "log": log, "first": first }))
             }
-            LogCommand::Set { log, replicas } => {
+            LogCommand::Set { log, replicas, retention, keep_all } => {
+                let limits =
+                    [retention.keep_events, retention.keep_bytes, retention.keep.map(millis)];
+                let [events, bytes, age_ms] = limits.map(|limit| limit.or(keep_all.then_some(0)));
+                if events.or(bytes).or(age_ms).is_some() {
+                    logs.set_retention(log, net_redex::Retention { events, bytes, age_ms }).await?;
+                }
+                let Some(replicas) = replicas else { return Ok(()) };
                 replicas::set(&logs, log, (*replicas).into(), printer).await
             }
             LogCommand::Move { log, from, to } => {
@@ -104,8 +116,8 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
             }
         }
     };
-    if matches!(command, LogCommand::Append(_)) {
-        // It says itself what it has appended.
+    if matches!(command, LogCommand::Append(_) | LogCommand::Consume(_)) {
+        // They have work to do after a signal.
         return done.await;
     }
     tokio::select! {
@@ -162,9 +174,9 @@ async fn create(logs: &Logs, options: &CreateLog, printer: &Printer) -> Result<(
     let settings = Settings {
         replicas: options.replicas.unwrap_or_default().into(),
         min_in_sync: options.min_in_sync.unwrap_or_default().into(),
-        keep_events: options.keep_events.unwrap_or_default(),
-        keep_bytes: options.keep_bytes.unwrap_or_default(),
-        keep_ms: options.keep.map_or(0, millis),
+        keep_events: options.retention.keep_events.unwrap_or_default(),
+        keep_bytes: options.retention.keep_bytes.unwrap_or_default(),
+        keep_ms: options.retention.keep.map_or(0, millis),
         sync_ms: options.sync.map_or(0, millis),
     };
     let log = logs.create(&options.log, settings).await?;
@@ -196,11 +208,15 @@ async fn open_or_create(logs: &Logs, name: &str, printer: &Printer) -> Result<Lo
 }
 
 async fn append(logs: &Logs, options: &AppendLog, printer: &Printer) -> Result<(), Failure> {
+    if options.id.is_some() && options.events.is_empty() && options.file.is_none() {
+        return Err(Failure::usage("--id needs the events as arguments, or --file"));
+    }
+    let metadata = options.metadata.with_key(options.key.clone())?;
     let log = open_or_create(logs, &options.log, printer).await?;
     let mut first = None;
     let mut count = 0;
     let mut send = async |events: Vec<Bytes>| {
-        let new = log.append_batch(events).await?;
+        let new = log.append_with(&metadata, options.id.as_deref(), events).await?;
         first.get_or_insert(new.first);
         count += new.next - new.first;
         Ok::<(), Failure>(())
@@ -284,6 +300,9 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
             printer.note(&format!("the log was recovered, and has no events {first} to {last}"));
         }
         expected = Some(event.seq + 1);
+        if !options.subject.matches(event.metadata.as_deref()) {
+            continue;
+        }
         if !print_event(&event, printer)? {
             break;
         }
@@ -294,7 +313,8 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
 
 fn print_event(event: &Event, printer: &Printer) -> Result<bool, Failure> {
     let Event { seq, time, data, .. } = event;
-    let value = json!({ "seq": seq, "time_ms": time.0, "event": text_or_base64(data) });
+    let mut value = json!({ "seq": seq, "time_ms": time.0, "event": text_or_base64(data) });
+    crate::metadata::add_to(&mut value, event.metadata.as_deref());
     printer.event(data, &value)
 }
 

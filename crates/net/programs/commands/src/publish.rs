@@ -62,6 +62,7 @@ pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Resul
     let config = ChannelConfig::new(&options.channel).map_err(|e| Failure::usage(e.to_string()))?;
     let file = options.file.as_ref().map(|path| read_file(path, MAX_CHANNEL_EVENT_BYTES));
     let file = file.transpose()?;
+    let metadata = options.metadata.with_key(None)?;
     let publisher = mesh.node.publisher(config).map_err(|error| match error {
         RegisterError::NoRight(_) => Failure::new(Exit::Denied, error.to_string()),
         RegisterError::Taken(_) | RegisterError::TooMany => Failure::other(error.to_string()),
@@ -70,7 +71,9 @@ pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Resul
     let mut last = Published::default();
     let mut send = async |event: &[u8]| {
         publisher.ready().await;
-        last = publisher.publish(event).map_err(|error| Failure::usage(error.to_string()))?;
+        last = publisher
+            .publish_with(&metadata, &[event.to_vec().into()])
+            .map_err(|error| Failure::usage(error.to_string()))?;
         count += 1;
         Ok::<(), Failure>(())
     };
@@ -143,11 +146,14 @@ pub async fn subscribe(mesh: &Mesh, options: &Subscribe, printer: &Printer) -> R
                 stopped = &mut stopped => {
                     stopped?;
                     events.stop();
-                    return finish(&mut events, left, printer).await;
+                    return finish(&mut events, options, left, printer).await;
                 }
                 item = events.next() => item,
             };
             let Some(item) = item else { break };
+            if is_filtered(&item, options) {
+                continue;
+            }
             left = left.map(|left| left - u64::from(matches!(item, Item::Event { .. })));
             if !show(&item, printer)? {
                 break;
@@ -164,6 +170,7 @@ pub async fn subscribe(mesh: &Mesh, options: &Subscribe, printer: &Printer) -> R
 /// Prints what publishers count as received, although the subscription has ended.
 async fn finish(
     events: &mut Subscription,
+    options: &Subscribe,
     mut left: Option<u64>,
     printer: &Printer,
 ) -> Result<(), Failure> {
@@ -171,6 +178,7 @@ async fn finish(
         && let Ok(Some(item)) = tokio::time::timeout(LAST_EVENTS, events.next()).await
     {
         match item {
+            _ if is_filtered(&item, options) => continue,
             Item::Event { .. } => left = left.map(|left| left - 1),
             Item::Lost { .. } => {}
             Item::Joined { .. } | Item::Left { .. } | Item::Refused { .. } => continue,
@@ -182,16 +190,21 @@ async fn finish(
     Ok(())
 }
 
+fn is_filtered(item: &Item, options: &Subscribe) -> bool {
+    matches!(item, Item::Event { metadata, .. } if !options.subject.matches(metadata.as_deref()))
+}
+
 /// Prints an item. Returns false if the reader of stdout has ended.
 fn show(item: &Item, printer: &Printer) -> Result<bool, Failure> {
     match item {
-        Item::Event { publisher, channel, sequence, payload, is_again } => {
+        Item::Event { publisher, channel, sequence, payload, metadata, is_again } => {
             let mut value = json!({
                 "publisher": publisher.node_id().to_string(),
                 "channel": channel.to_string(),
                 "sequence": sequence,
                 "event": text_or_base64(payload),
             });
+            crate::metadata::add_to(&mut value, metadata.as_deref());
             if *is_again {
                 value["again"] = json!(true);
             }

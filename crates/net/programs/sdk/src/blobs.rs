@@ -10,7 +10,7 @@ use net_types::QuotaExceeded;
 use tokio::time::Instant;
 
 use crate::calls::PROVIDER_TIME;
-use crate::{Error, ErrorKind, Node, operations, record};
+use crate::{BlobAccess, Error, ErrorKind, Node, Use, operations, record};
 
 /// A file or folder that nodes store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,26 +81,29 @@ fn options(name: &str, replicas: Option<usize>) -> KeepOptions {
 /// The blobs of the mesh, as languages hold them.
 pub(crate) struct OpenBlobs(pub(crate) Node);
 
-impl OpenBlobs {
-    /// Through a node that stores blobs, as soon as one is known.
-    async fn blobs(&self) -> Result<Blobs, Error> {
+impl Node {
+    /// The files of the mesh or of the cluster: to read them, to store them, or to list and remove them.
+    #[net_task::boxed]
+    pub async fn blobs(&self, purpose: Use) -> Result<BlobAccess, Error> {
         // Reading files must not begin in the thread that calls.
         tokio::task::yield_now().await;
-        if let Some(blobs) = self.0.own_blobs() {
-            self.0.mesh()?;
-            return Ok(blobs);
+        if let Some(backend) = self.backend()? {
+            return backend.blobs(purpose).await;
         }
-        self.0.full_mesh()?;
-        self.0.heard(Instant::now() + PROVIDER_TIME, Blobs::find).await?.ok_or_else(|| {
+        let find = |mesh: &_| self.own_blobs().or_else(|| Blobs::find(mesh));
+        let blobs = self.heard(Instant::now() + PROVIDER_TIME, find).await?.ok_or_else(|| {
             Error::new(ErrorKind::Unavailable, "no node of the mesh stores blobs").with_hint(
                 "Start one with `aspen mesh start`, or give this program a storage folder",
             )
-        })
+        })?;
+        Ok(Box::new(Arc::new(blobs)))
     }
+}
 
+impl OpenBlobs {
     async fn get(&self, blob: &str) -> Result<Bytes, Error> {
         let mut data = Vec::new();
-        self.blobs().await?.get(hash(blob)?, &mut data).await?;
+        self.0.blobs(Use::Read).await?.get(hash(blob)?, &mut data).await?;
         Ok(data.into())
     }
 
@@ -110,7 +113,7 @@ impl OpenBlobs {
         path: &str,
         copies: Option<usize>,
     ) -> Result<String, Error> {
-        let blobs = self.blobs().await?;
+        let blobs = self.0.blobs(Use::Append).await?;
         let file = std::fs::File::open(path).map_err(|error| {
             Error::new(ErrorKind::InvalidArgument, format!("cannot read {path}: {error}"))
         })?;
@@ -123,40 +126,34 @@ operations! {
     "Blobs": OpenBlobs as blobs {
         put(name: String, data: Bytes, replicas: Option<usize>) => {
             let options = options(&name, replicas);
-            Ok(blobs.blobs().await?.put(Cursor::new(data), &options).await?.hash.to_string())
+            Ok(blobs.0.blobs(Use::Append).await?.put(Cursor::new(data), &options).await?.hash.to_string())
         };
         put_file(name: String, path: String, replicas: Option<usize>) => {
             blobs.put_file(&name, &path, replicas).await
         };
         put_folder(name: String, path: String, replicas: Option<usize>) => {
             let options = options(&name, replicas);
-            let sent = blobs.blobs().await?.put_folder(Path::new(&path), Some(&options)).await?;
+            let sent = blobs.0.blobs(Use::Append).await?.put_folder(Path::new(&path), Some(&options)).await?;
             Ok(sent.hash.to_string())
         };
         get(hash: String) => blobs.get(&hash).await;
         get_file(hash: String, path: String) => {
-            Ok(blobs.blobs().await?.get_file(self::hash(&hash)?, Path::new(&path)).await?)
+            Ok(blobs.0.blobs(Use::Read).await?.get_file(self::hash(&hash)?, Path::new(&path)).await?)
         };
         get_folder(hash: String, path: String) => {
             let hash = self::hash(&hash)?;
-            Ok(blobs.blobs().await?.get_folder(hash, Path::new(&path), false).await?.0)
+            Ok(blobs.0.blobs(Use::Read).await?.get_folder(hash, Path::new(&path), false).await?.0)
         };
         info(hash: String) => {
-            Ok(blobs.blobs().await?.info(self::hash(&hash)?).await?.map(Blob::from))
+            Ok(blobs.0.blobs(Use::Read).await?.info(self::hash(&hash)?).await?.map(Blob::from))
         };
         list() => {
-            let (found, _) = blobs.blobs().await?.list().await?;
+            let (found, _) = blobs.0.blobs(Use::Remove).await?.list().await?;
             Ok(found.into_iter().map(Blob::from).collect::<Vec<_>>())
         };
         release(hash: String, name: Option<String>) => {
-            blobs.blobs().await?.release(self::hash(&hash)?, name.as_deref()).await?;
+            blobs.0.blobs(Use::Remove).await?.release(self::hash(&hash)?, name.as_deref()).await?;
             Ok(())
         };
-    }
-}
-
-impl Node {
-    pub(crate) fn open_blobs(&self) -> Arc<OpenBlobs> {
-        Arc::new(OpenBlobs(self.clone()))
     }
 }

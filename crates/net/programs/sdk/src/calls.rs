@@ -27,6 +27,7 @@ pub(crate) const PROVIDER_TIME: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of different words for refusals that one program may use.
 const MAX_CODES: usize = 256;
+const TRACE_HEADERS: [&str; 3] = ["traceparent", "tracestate", "baggage"];
 
 /// Calls the methods of a service at any node that serves it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -36,6 +37,7 @@ pub struct Client {
     timeout: Duration,
     only: Option<Arc<Predicate>>,
     is_idempotent: bool,
+    trace: Vec<(String, Vec<u8>)>,
 }
 
 /// A call, as its handler gets it.
@@ -45,6 +47,8 @@ pub struct Incoming {
     pub caller: EntityId,
     /// The request, as JSON text.
     pub request: Bytes,
+    /// The caller's W3C headers `traceparent`, `tracestate` and `baggage`.
+    pub trace: Vec<(String, String)>,
 }
 
 /// The response as JSON text, or why there is none. An error's code reaches the caller.
@@ -73,6 +77,13 @@ impl Client {
     #[must_use]
     pub fn idempotent(self, is_idempotent: bool) -> Self {
         Self { is_idempotent, ..self }
+    }
+
+    /// Makes calls part of a trace: takes the W3C headers `traceparent`, `tracestate` and `baggage`.
+    #[must_use]
+    pub fn with_trace(self, headers: Vec<(String, String)>) -> Self {
+        let trace = headers.into_iter().filter(|(name, _)| TRACE_HEADERS.contains(&&**name));
+        Self { trace: trace.map(|(name, value)| (name, value.into())).collect(), ..self }
     }
 
     /// Calls only nodes that meet a condition, such as `gpu.memory_gb >= 40`.
@@ -104,7 +115,12 @@ impl Client {
         loop {
             self.find(mesh, &name, end).await?;
             let deadline = end.saturating_duration_since(Instant::now());
-            let call = CallOptions { deadline, codec: Codec::Json, ..CallOptions::default() };
+            let call = CallOptions {
+                deadline,
+                codec: Codec::Json,
+                headers: self.trace.clone(),
+                ..CallOptions::default()
+            };
             let mut options = AnyOptions { call, only: self.only.clone(), ..AnyOptions::default() };
             options.plan.is_idempotent = self.is_idempotent;
             let error = match mesh.call_any(&name, request.clone(), &options).await {
@@ -197,7 +213,11 @@ async fn answer(
         let text = format!("the request is not valid JSON: {error}");
         return Err(RpcFailure::new(Status::TYPED_BAD_REQUEST, "bad_request", text));
     }
-    handler(Incoming { caller: context.entity, request }).await.map_err(failure_of)
+    let trace = context.headers.iter().filter(|(name, _)| TRACE_HEADERS.contains(&&**name));
+    let trace = trace
+        .map(|(name, value)| (name.clone(), String::from_utf8_lossy(value).into_owned()))
+        .collect();
+    handler(Incoming { caller: context.entity, request, trace }).await.map_err(failure_of)
 }
 
 impl Node {
@@ -208,8 +228,9 @@ impl Node {
         end: Instant,
         look: impl Fn(&MeshNode) -> Option<T>,
     ) -> Result<Option<T>, Error> {
+        let Ok(mesh) = tokio::time::timeout_at(end, self.entered()).await else { return Ok(None) };
         let end = end.min(Instant::now() + PROVIDER_TIME);
-        Ok(tokio::time::timeout_at(end, self.mesh()?.until(look)).await.ok())
+        Ok(tokio::time::timeout_at(end, mesh?.until(look)).await.ok())
     }
 
     /// A client of a service, such as `greeter` with its method `hello`.
@@ -220,6 +241,7 @@ impl Node {
             timeout: DEFAULT_CALL_DEADLINE,
             only: None,
             is_idempotent: false,
+            trace: Vec::new(),
         }
     }
 

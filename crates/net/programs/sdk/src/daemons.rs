@@ -8,7 +8,6 @@
 //! - An instance has one call at a time, unless that call has timed out.
 //! - Every failure is a crash, also that of a program that stops. Only the code [`DROP_EVENT`] drops an event.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,27 +20,22 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::calls::PROVIDER_TIME;
+use crate::collections::seconds;
 use crate::limits::DAEMON_CALL_TIMEOUT;
-use crate::node::Task;
 use crate::serving::{Serving, json_of};
-use crate::{Argument, Error, ErrorKind, Function, Json, Node, Value, operations, record};
+use crate::{
+    Argument, Error, ErrorKind, Function, Json, Node, Record, Value, metadata, operations,
+};
 
 /// The code of the error by which `process` drops its event.
 const DROP_EVENT: &str = "DROP_EVENT";
 
-/// An event of a log that a daemon reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InputEvent {
-    /// Which of the daemon's logs, from 0 in the order of its settings.
-    pub input: u64,
-    /// Its number in this log.
-    pub sequence: u64,
-    /// What was appended.
-    pub data: Bytes,
-}
+/// The record for an event of a log that a daemon reads.
+pub(crate) struct InputEvent;
 
-record! {
-    InputEvent { input, sequence, data }
+impl Record for InputEvent {
+    const NAME: &str = "InputEvent";
+    const FIELDS: &[&str] = &["input", "sequence", "data", "time", "subject", "headers", "key"];
 }
 
 impl From<DaemonsError> for Error {
@@ -63,12 +57,20 @@ struct Foreign {
     number: u64,
     runtime: Handle,
     timeout: Duration,
+    /// The last fields of the next event.
+    metadata: Vec<Value>,
 }
 
 impl Foreign {
     fn new(function: Arc<dyn Function>, runtime: Handle, timeout: Duration) -> Self {
         static LAST: AtomicU64 = AtomicU64::new(0);
-        Self { function, number: LAST.fetch_add(1, Ordering::Relaxed), runtime, timeout }
+        Self {
+            function,
+            number: LAST.fetch_add(1, Ordering::Relaxed),
+            runtime,
+            timeout,
+            metadata: Vec::new(),
+        }
     }
 
     fn work(&self, operation: &str, argument: Value) -> crate::Work {
@@ -105,11 +107,17 @@ fn outputs_of(value: Value) -> Option<Vec<Bytes>> {
 }
 
 impl MeshDaemon for Foreign {
+    fn on_metadata(&mut self, time_ms: u64, envelope: &[u8]) {
+        let (found, _) = net_wire::envelope::open(Bytes::copy_from_slice(envelope));
+        self.metadata = vec![seconds(time_ms).into()];
+        self.metadata.extend(metadata::fields(found.as_deref()));
+    }
+
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError> {
-        let input = event.input.into();
         let data = Bytes::copy_from_slice(event.data);
-        let event = InputEvent { input, sequence: event.sequence, data };
-        let outputs = outputs_of(self.call("process", event.into())?);
+        let mut fields = vec![u64::from(event.input).into(), event.sequence.into(), data.into()];
+        fields.append(&mut self.metadata);
+        let outputs = outputs_of(self.call("process", Value::Record(InputEvent::NAME, fields))?);
         let outputs = outputs.ok_or("process() must return or yield text, bytes or JSON")?;
         outputs.into_iter().for_each(|output| out.send(output));
         Ok(())
@@ -137,39 +145,32 @@ impl Drop for Foreign {
 }
 
 /// The daemons of the mesh, as languages hold them.
-pub(crate) struct OpenDaemons(Node);
+pub(crate) struct OpenDaemons(pub(crate) Node);
 
 impl OpenDaemons {
-    /// Through a node that runs daemons, as soon as one is known.
-    async fn daemons(&self) -> Result<Daemons, Error> {
-        self.0.full_mesh()?;
-        self.0.heard(Instant::now() + PROVIDER_TIME, Daemons::find).await?.ok_or_else(|| {
-            Error::new(ErrorKind::Unavailable, "no node of the mesh runs daemons").with_hint(
-                "Start one with `aspen mesh start`, or host a kind of daemon in this program",
-            )
-        })
-    }
-
     /// Creates a daemon. One with the same settings continues: a program that starts again asks for it again.
     async fn run(&self, name: &str, new: NewDaemon) -> Result<(), Error> {
-        let daemons = self.daemons().await?;
+        let daemons = self.0.daemons().await?;
         match daemons.run(name, new.clone()).await {
             Err(DaemonsError::Exists(_)) if daemons.show(name).await?.settings == new => Ok(()),
+            Err(error @ DaemonsError::Exists(_)) => Err(Error::from(error).with_hint(format!(
+                "Its settings differ: see `aspen daemon show {name}`. Use another name and output, or remove it"
+            ))),
             done => Ok(done.map(drop)?),
         }
     }
 
     /// Finds the identities of nodes by their numbers.
     fn identities(&self) -> impl Fn(u64) -> String {
-        let offers = self.0.mesh().map(net_node::MeshNode::offers).unwrap_or_default();
+        let offers = self.0.full_mesh().map(net_node::MeshNode::offers).unwrap_or_default();
         move |node| {
             let known = offers.iter().find(|(id, _)| id.0 == node);
-            known.map_or_else(|| node.to_string(), |(_, known)| known.entity.to_string())
+            known.map_or_else(|| NodeId(node).to_string(), |(_, known)| known.entity.to_string())
         }
     }
 
     async fn why(&self, name: &str) -> Result<Json, Error> {
-        let found = self.daemons().await?.why(name).await?;
+        let found = self.0.daemons().await?.why(name).await?;
         let mut shown = serde_json::json!(found);
         let identity = self.identities();
         shown["host"] = found.host.map(&identity).into();
@@ -220,46 +221,46 @@ operations! {
             own.run(&name, NewDaemon { program, inputs, output, requires, replicas, standbys, key }).await
         };
         fork(parent: String, name: String, program: Option<String>, output: Option<String>) => {
-            own.daemons().await?.fork(&name, NewFork { parent, program, output }).await.map_err(Error::from)
+            own.0.daemons().await?.fork(&name, NewFork { parent, program, output }).await.map_err(Error::from)
         };
         lineage(name: String) => {
-            let ancestors = own.daemons().await?.lineage(&name).await?;
+            let ancestors = own.0.daemons().await?.lineage(&name).await?;
             Ok(Json::from(&serde_json::json!(ancestors)))
         };
         why(name: String) => own.why(&name).await;
         scale(name: String, replicas: u32, standbys: Option<u32>) => {
-            own.daemons().await?.scale(&name, replicas, standbys).await.map_err(Error::from)
+            own.0.daemons().await?.scale(&name, replicas, standbys).await.map_err(Error::from)
         };
-        skip(name: String, event: u64) => own.daemons().await?.skip(&name, event).await.map_err(Error::from);
-        rewind(name: String, to: Vec<u64>) => own.daemons().await?.rewind(&name, to).await.map_err(Error::from);
-        unpin(name: String) => own.daemons().await?.unpin(&name).await.map_err(Error::from);
+        skip(name: String, event: u64) => own.0.daemons().await?.skip(&name, event).await.map_err(Error::from);
+        rewind(name: String, to: Vec<u64>) => own.0.daemons().await?.rewind(&name, to).await.map_err(Error::from);
+        unpin(name: String) => own.0.daemons().await?.unpin(&name).await.map_err(Error::from);
         start(name: String) => {
-            own.daemons().await?.start(&name).await?;
+            own.0.daemons().await?.start(&name).await?;
             Ok(())
         };
         stop(name: String) => {
-            own.daemons().await?.stop(&name).await?;
+            own.0.daemons().await?.stop(&name).await?;
             Ok(())
         };
         update(name: String, program: String) => {
-            own.daemons().await?.update(&name, &program).await?;
+            own.0.daemons().await?.update(&name, &program).await?;
             Ok(())
         };
         move_to(name: String, identity: String) => {
             let node = own.node_of(&identity)?;
-            own.daemons().await?.move_to(&name, node).await?;
+            own.0.daemons().await?.move_to(&name, node).await?;
             Ok(())
         };
         remove(name: String) => {
-            own.daemons().await?.remove(&name).await?;
+            own.0.daemons().await?.remove(&name).await?;
             Ok(())
         };
         show(name: String) => {
-            let shown = own.daemons().await?.show(&name).await?;
+            let shown = own.0.daemons().await?.show(&name).await?;
             Ok(Json::from(&own.shown(&shown)))
         };
         list() => {
-            let listed = own.daemons().await?.list().await?;
+            let listed = own.0.daemons().await?.list().await?;
             let listed = listed.iter().map(|daemon| own.shown(daemon));
             Ok(Json::from(&serde_json::Value::Array(listed.collect())))
         };
@@ -267,32 +268,33 @@ operations! {
 }
 
 impl Node {
-    pub(crate) fn daemons(&self) -> Result<OpenDaemons, Error> {
-        self.mesh()?;
-        Ok(OpenDaemons(self.clone()))
+    /// The daemons of the mesh or of the cluster.
+    #[net_task::boxed]
+    pub async fn daemons(&self) -> Result<Daemons, Error> {
+        if let Some(backend) = self.backend()? {
+            return Ok(Daemons::through(backend.node(), backend.gate().await?));
+        }
+        self.heard(Instant::now() + PROVIDER_TIME, Daemons::find).await?.ok_or_else(|| {
+            Error::new(ErrorKind::Unavailable, "no node of the mesh runs daemons").with_hint(
+                "Start one with `aspen mesh start`, or give the program that hosts them a storage folder",
+            )
+        })
     }
 
-    /// Runs daemons of these kinds on this node, which must store logs and blobs.
-    pub(crate) fn host_daemons(
+    /// Runs daemons of these kinds with the classes of a language.
+    pub(crate) fn host_classes(
         &self,
         kinds: Vec<(String, Arc<dyn Function>)>,
         timeout: Option<Duration>,
     ) -> Result<Arc<Serving>, Error> {
-        let mesh = self.full_mesh()?;
-        let host = self.host().ok_or_else(|| {
-            let message = "a node that runs daemons must store logs and blobs";
-            Error::new(ErrorKind::InvalidArgument, message)
-                .with_hint("Start it with a storage folder")
-        })?;
         let timeout = timeout.unwrap_or(DAEMON_CALL_TIMEOUT);
         let runtime = Handle::current();
         let factory = |function: Arc<dyn Function>| -> Factory {
             let runtime = runtime.clone();
             Arc::new(move || Box::new(Foreign::new(function.clone(), runtime.clone(), timeout)))
         };
-        let natives: BTreeMap<_, _> =
-            kinds.into_iter().map(|(kind, function)| (kind, factory(function))).collect();
-        let daemons = host.run_daemons(mesh, natives)?;
-        Ok(Serving::start(self, Task::Daemons(daemons)))
+        self.host_kinds(
+            kinds.into_iter().map(|(kind, function)| (kind, factory(function))).collect(),
+        )
     }
 }

@@ -10,7 +10,8 @@ use crate::{Function, Value, Work};
 
 /// Time for callers to hear that a node has withdrawn its methods. Until then the node declines their calls,
 /// and they try another node. After the end of a session, they could not tell whether a call has begun.
-const WITHDRAWAL_TIME: Duration = Duration::from_millis(200);
+/// A node announces its offer once a second at most.
+const WITHDRAWAL_TIME: Duration = Duration::from_millis(1_300);
 
 /// The running calls of a node.
 #[derive(Default)]

@@ -12,17 +12,22 @@
 //! - Application code never runs on the node's driver task.
 
 mod aggregators;
+mod backend;
 mod blobs;
 mod calls;
+mod collections;
+mod consumers;
 mod daemons;
 mod drain;
 mod error;
 mod events;
 mod hardware;
+mod hosting;
 mod items;
 pub mod limits;
 mod logs;
 mod mesh;
+mod metadata;
 mod neighbours;
 mod node;
 mod object;
@@ -34,19 +39,22 @@ mod surface;
 mod tools;
 mod value;
 
+pub use backend::{Backend, BlobAccess};
 pub use blobs::Blob;
 pub use calls::{Client, Handler, HandlerResult, Incoming, Served};
-pub use daemons::InputEvent;
+pub use collections::{Memory, Task};
 pub use error::{Error, ErrorKind};
 pub use events::{Event, Subscription};
 pub use items::Items;
-pub use logs::{LogEvent, Memory, Task};
 pub use mesh::{Member, Offer};
-pub use node::{Node, Refusal, StartOptions, WeakNode, close_all};
+pub use net_node::{EventHeader, Metadata};
+pub use net_redex::consumers::{ConsumeOptions, GroupOptions, Outcome};
+pub use net_redex::{Log, Position, Use};
+pub use node::{Node, StartOptions, WeakNode, close_all};
 #[doc(hidden)]
 pub use object::{Arguments, refused, unknown};
 pub use object::{Class, Function, Listed, Object, Operation, Work};
 pub use operator::Operator;
 pub use owned::owned;
 pub use surface::{OPERATOR_CLASSES, surface};
-pub use value::{Argument, Json, Record, Value};
+pub use value::{Argument, Json, Label, Record, Value};

@@ -16,3 +16,9 @@ pub const MAX_COMMAND_ERROR_BYTES: usize = 64 << 10;
 pub const DAEMON_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Default time for the running calls of a node that closes.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of logs that a node keeps open, a few hundred bytes each. Others are looked up again.
+pub const MAX_OPEN_LOGS: usize = 4_096;
+/// Bytes of events that a new channel keeps for subscribers on their way. Further events wait for them.
+pub const MAX_EARLY_BYTES: usize = 256 << 10;
+/// Maximum number of nodes to which a program offers a kind of daemon.
+pub const MAX_DAEMON_HOSTS: usize = 7;

@@ -1,91 +1,43 @@
-//! The SDK's operations for logs, and for the task and memory collections that are stored in logs.
+//! The SDK's operations for logs. A handle is only a name: its log is opened, or created, when it is used.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, stream};
-use net_db::{
-    Changes, DbError, Memory as Row, MemoryQuery, NetDb, Order, Task as TaskRow, TaskQuery,
-};
+use futures_util::future::{BoxFuture, ready};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use net_node::{ChannelName, Metadata, SubjectFilter};
+use net_redex::consumers::{ConsumeOptions, GroupOptions};
 use net_redex::{Log, LogsError, Position, Settings, Tail};
 use net_types::QuotaExceeded;
 
-use crate::{Error, ErrorKind, Items, Node, operations, record};
+use crate::collections::seconds;
+use crate::consumers::OpenConsumer;
+use crate::limits::MAX_OPEN_LOGS;
+use crate::{Error, ErrorKind, Items, Json, Node, Record, Value, metadata, operations};
 
-/// An event of a log.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LogEvent {
-    /// Its number, from 0. Only a recovery of the log leaves a gap.
-    pub sequence: u64,
-    /// When it was appended, in seconds since 1970.
-    pub time: f64,
-    /// What was appended.
-    pub data: Bytes,
+/// Time between two attempts of a reader that starts during an outage.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const NO_STORAGE: &str = "TOO_FEW_NODES";
+
+/// The logs that a node has opened, by name and by the retention that was asked for.
+pub(crate) type OpenLogs = BTreeMap<(String, u64), Log>;
+
+/// An event, and the number of events before it that were trimmed unread.
+pub(crate) struct LogEvent(pub(crate) net_redex::Event, pub(crate) u64);
+
+impl Record for LogEvent {
+    const NAME: &str = "LogEvent";
+    const FIELDS: &[&str] = &["sequence", "time", "data", "lost", "subject", "headers", "key"];
 }
 
-/// Something to do.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Task {
-    /// Its number, from 1.
-    pub id: u64,
-    /// The title.
-    pub title: String,
-    /// Whether it is done.
-    pub done: bool,
-    /// When it was created, in seconds since 1970.
-    pub created: f64,
-    /// When it changed last.
-    pub updated: f64,
-}
-
-/// Something that agents remember.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Memory {
-    /// Its number, from 1.
-    pub id: u64,
-    /// The text.
-    pub content: String,
-    /// Words to find it by.
-    pub tags: Vec<String>,
-    /// Where it comes from.
-    pub source: String,
-    /// Whether it is pinned.
-    pub pinned: bool,
-    /// When it was created, in seconds since 1970.
-    pub created: f64,
-    /// When it changed last.
-    pub updated: f64,
-}
-
-record! {
-    LogEvent { sequence, time, data }
-    Task { id, title, done, created, updated }
-    Memory { id, content, tags, source, pinned, created, updated }
-}
-
-fn seconds(ms: u64) -> f64 {
-    ms as f64 / 1000.0
-}
-
-impl From<&TaskRow> for Task {
-    fn from(row: &TaskRow) -> Self {
-        let created = seconds(row.created_ms);
-        let updated = seconds(row.updated_ms);
-        Self { id: row.id, title: row.title.clone(), done: row.done, created, updated }
-    }
-}
-
-impl From<&Row> for Memory {
-    fn from(row: &Row) -> Self {
-        Self {
-            id: row.id,
-            content: row.content.clone(),
-            tags: row.tags.clone(),
-            source: row.source.clone(),
-            pinned: row.pinned,
-            created: seconds(row.created_ms),
-            updated: seconds(row.updated_ms),
-        }
+impl From<LogEvent> for Value {
+    fn from(LogEvent(event, lost): LogEvent) -> Self {
+        let mut fields =
+            vec![event.seq.into(), seconds(event.time.0).into(), event.data.into(), lost.into()];
+        fields.extend(metadata::fields(event.metadata.as_deref()));
+        Self::Record(LogEvent::NAME, fields)
     }
 }
 
@@ -95,19 +47,26 @@ impl From<LogsError> for Error {
             LogsError::Name(_) | LogsError::Settings(_) | LogsError::TooLarge { .. } => {
                 (ErrorKind::InvalidArgument, "")
             }
-            LogsError::NotFound { .. } => (ErrorKind::NotFound, ""),
+            LogsError::NotFound { .. } | LogsError::NoGroup { .. } => (ErrorKind::NotFound, ""),
+            LogsError::Denied(text) if text.contains(" may not ") => (
+                ErrorKind::Denied,
+                "Check the token: it needs log-read:NAME, log-write:NAME or log-full:NAME, and consume:NAME for groups",
+            ),
             LogsError::Denied(_) => (ErrorKind::Denied, ""),
             LogsError::Exists { .. }
             | LogsError::Moved { .. }
             | LogsError::Lost { .. }
             | LogsError::Replaced { .. } => (ErrorKind::Conflict, ""),
-            LogsError::Timeout(_) | LogsError::Uncertain(_) => {
-                (ErrorKind::TimedOut, "The events may have been appended: read the log")
-            }
-            LogsError::TooFewNodes { .. } => (
-                ErrorKind::Unavailable,
-                "`aspen mesh start` starts a node that stores logs, and so does a program that gives a storage folder",
+            LogsError::Timeout(_) | LogsError::Uncertain(_) => (
+                ErrorKind::TimedOut,
+                "The events may have been appended. Give them an id, which makes a retry safe",
             ),
+            LogsError::TooFewNodes { .. } => {
+                let hint = "`aspen mesh start` starts a node that stores logs, and so does a program that gives a storage folder";
+                return Self::new(ErrorKind::Unavailable, error.to_string())
+                    .with_code(NO_STORAGE)
+                    .with_hint(hint);
+            }
             LogsError::Storage(_) => (ErrorKind::Internal, ""),
             LogsError::QuotaExceeded(text) => {
                 return Self::new(ErrorKind::Denied, text).with_code(QuotaExceeded::CODE);
@@ -123,185 +82,207 @@ impl From<LogsError> for Error {
     }
 }
 
-impl From<DbError> for Error {
-    fn from(error: DbError) -> Self {
-        let kind = match error {
-            DbError::Log(error) => return error.into(),
-            DbError::NotFound { .. } => ErrorKind::NotFound,
-            DbError::Timeout { .. } => ErrorKind::TimedOut,
-            DbError::Invalid(_) | DbError::WrongLog => ErrorKind::InvalidArgument,
-            DbError::TooManyWaiters => ErrorKind::Unavailable,
-            DbError::Stopped { .. } | DbError::Skipped(_) | DbError::Snapshot(_) => {
-                ErrorKind::Internal
+pub(crate) fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Where a reader begins: at an event, so many before the end, at a Unix time, or at the first that is kept.
+fn position(
+    since: Option<u64>,
+    last: Option<u64>,
+    time: Option<Duration>,
+) -> Result<Position, Error> {
+    match (since, last, time) {
+        (Some(since), None, None) => Ok(Position::Event(since)),
+        (None, Some(last), None) => Ok(Position::Last(last)),
+        (None, None, Some(time)) => Ok(Position::Time(millis(time))),
+        (None, None, None) => Ok(Position::Start),
+        _ => Err(Error::new(ErrorKind::InvalidArgument, "give only one of since and last")),
+    }
+}
+
+/// A log, as languages hold it.
+pub(crate) struct OpenLog {
+    node: Node,
+    name: String,
+    settings: Settings,
+}
+
+type LogWork<'a, T> = BoxFuture<'a, Result<T, LogsError>>;
+
+impl OpenLog {
+    pub(crate) fn new(
+        node: &Node,
+        name: &str,
+        replicas: Option<usize>,
+        keep: Option<Duration>,
+    ) -> Result<Self, Error> {
+        let name = ChannelName::new(name).map_err(LogsError::from)?.to_string();
+        let settings =
+            keep.into_iter().fold(Settings::replicas(replicas.unwrap_or(0)), Settings::keep);
+        Ok(Self { node: node.clone(), name, settings })
+    }
+
+    /// Does something with the log; again if another log has its name by now.
+    async fn with<'a, T>(&self, work: impl Fn(Log) -> LogWork<'a, T>) -> Result<T, Error> {
+        let log = self.node.log_with(&self.name, &self.settings).await?;
+        match work(log.clone()).await {
+            // A member knows no rights for the id of a removed log.
+            Err(
+                error @ (LogsError::NotFound { .. }
+                | LogsError::Replaced { .. }
+                | LogsError::Denied(_)),
+            ) => {
+                self.node.open_logs().retain(|_, known| known.id() != log.id());
+                let new = self.node.log_with(&self.name, &self.settings).await?;
+                Ok(if new.id() == log.id() { Err(error) } else { work(new).await }?)
             }
-        };
-        Self::new(kind, error.to_string())
+            done => Ok(done?),
+        }
+    }
+
+    /// The same for a reader, which waits for the end of an outage.
+    async fn waiting<'a, T>(&self, work: impl Fn(Log) -> LogWork<'a, T>) -> Result<T, Error> {
+        loop {
+            match self.with(&work).await {
+                // A mesh without any storage is no outage.
+                Err(error)
+                    if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::TimedOut)
+                        && error.code != NO_STORAGE => {}
+                done => return done,
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn existing(&self) -> Result<Log, Error> {
+        Ok(self.node.logs().await?.open(&self.name).await?)
+    }
+
+    async fn append(
+        &self,
+        events: Vec<Bytes>,
+        metadata: &Metadata,
+        id: Option<&str>,
+    ) -> Result<u64, Error> {
+        let events = &events;
+        Ok(self
+            .with(|log| async move { log.append_with(metadata, id, events.clone()).await }.boxed())
+            .await?
+            .first)
+    }
+
+    /// The events of a reader that expects the event `next`.
+    fn items(&self, tail: Tail, mut next: Option<u64>, filter: SubjectFilter) -> Arc<Items> {
+        let mut lost = 0;
+        let events = tail.err_into().try_filter_map(move |event| {
+            lost +=
+                next.replace(event.seq + 1).map_or(0, |next| event.follows.saturating_sub(next));
+            let is_wanted = filter.matches(event.metadata.as_deref());
+            ready(Ok(is_wanted.then(|| LogEvent(event, std::mem::take(&mut lost)))))
+        });
+        Items::new(events.take_until(self.node.closed()))
     }
 }
-
-/// Where a reader begins: at an event, so many before the end, or at the first that is kept.
-fn position(since: Option<u64>, last: Option<u64>) -> Position {
-    match (since, last) {
-        (Some(since), _) => Position::Event(since),
-        (None, Some(last)) => Position::Last(last),
-        (None, None) => Position::Start,
-    }
-}
-
-fn events(tail: Tail) -> Arc<Items> {
-    let event = |event: net_redex::Event| LogEvent {
-        sequence: event.seq,
-        time: seconds(event.time.0),
-        data: event.data,
-    };
-    Items::new(stream::unfold(tail, move |mut tail| async move {
-        let next = tail.next().await?;
-        Some((next.map(event).map_err(Error::from), tail))
-    }))
-}
-
-/// A log of the mesh, as languages hold it.
-pub(crate) struct OpenLog(pub(crate) Log);
 
 operations! {
-    "Log": OpenLog as log {
-        append(event: Bytes) => Ok(log.0.append(event).await?);
-        append_many(events: Vec<Bytes>) => Ok(log.0.append_batch(events).await?.first);
-        read(since: Option<u64>, last: Option<u64>) => {
-            Ok(events(log.0.read(position(since, last)).await?))
+    "Log": OpenLog as own {
+        append(event: Bytes, metadata: Metadata, id: Option<String>) => {
+            own.append(vec![event], &metadata, id.as_deref()).await
         };
-        tail(since: Option<u64>, last: Option<u64>) => Ok(events(log.0.tail(position(since, last))));
-        end() => Ok(log.0.end().await?);
-        trim(before: u64) => Ok(log.0.trim(before).await?);
+        append_many(events: Vec<Bytes>, metadata: Metadata, id: Option<String>) => {
+            own.append(events, &metadata, id.as_deref()).await
+        };
+        read(since: Option<u64>, last: Option<u64>, time: Option<Duration>, subject: Option<String>) => {
+            let filter = subject.unwrap_or_default().parse()?;
+            let from = position(since, last, time)?;
+            let tail = own.with(|log| async move { log.read(from).await }.boxed()).await?;
+            Ok(own.items(tail, since, filter))
+        };
+        tail(since: Option<u64>, last: Option<u64>, time: Option<Duration>, subject: Option<String>) => {
+            let filter = subject.unwrap_or_default().parse()?;
+            let from = position(since, last, time)?;
+            // A fixed number makes sure that a new connection skips no event.
+            let from = if since.is_some() { Position::Last(0) } else { from };
+            let open = |log: Log| async move { Ok((log.sequence_at(from).await?, log)) }.boxed();
+            let (found, log) = own.waiting(open).await?;
+            let next = since.unwrap_or(found);
+            Ok(own.items(log.tail_through_outages(next), Some(next), filter))
+        };
+        end() => own.with(|log| async move { log.end().await }.boxed()).await;
+        trim(before: u64) => Ok(own.existing().await?.trim(before).await?);
+        consume(
+            group: String,
+            since: Option<u64>,
+            last: Option<u64>,
+            time: Option<Duration>,
+            subject: Option<String>,
+            ack_timeout: Option<Duration>,
+            max_attempts: Option<u32>,
+            backoff: Option<Duration>,
+            max_backoff: Option<Duration>,
+        ) => {
+            let [backoff_ms, max_backoff_ms] = [backoff, max_backoff].map(|it| it.map(millis));
+            // A program without a filter expects all events.
+            let subject = Some(subject.unwrap_or_default());
+            let options = &ConsumeOptions {
+                group: GroupOptions { subject, max_attempts, backoff_ms, max_backoff_ms },
+                start: position(since, last, time)?,
+                ack_timeout: ack_timeout.unwrap_or(ConsumeOptions::default().ack_timeout),
+            };
+            let group = &group;
+            let join = |log: Log| async move { log.consume(group, options.clone()).await }.boxed();
+            Ok(OpenConsumer::new(&own.node, own.waiting(join).await?))
+        };
+        consumers() => Ok(Json::from(&serde_json::json!(own.existing().await?.groups().await?)));
+        reset_group(group: String, since: Option<u64>, time: Option<Duration>) => {
+            Ok(own.existing().await?.reset_group(&group, position(since, None, time)?).await?)
+        };
+        remove_group(group: String) => Ok(own.existing().await?.remove_group(&group).await?);
+        dead_letters(group: String) => {
+            Ok(Json::from(&serde_json::json!(own.existing().await?.dead_letters(&group).await?)))
+        };
+        retry_dead_letters(group: String, sequence: Option<u64>) => {
+            Ok(own.existing().await?.retry_dead_letters(&group, sequence).await?)
+        };
     }
 }
 
 impl Node {
-    /// A log by its name, which is created if it is missing, with so many replicas.
-    pub(crate) async fn log(&self, name: &str, replicas: Option<u64>) -> Result<OpenLog, Error> {
-        self.mesh()?;
-        let settings =
-            replicas.map_or_else(Settings::default, |count| Settings::replicas(count as usize));
-        Ok(OpenLog(self.logs()?.open_or_create(name, settings).await?))
+    /// A log by its name. It is created if it is missing.
+    #[net_task::boxed]
+    pub async fn log(&self, name: &str) -> Result<Log, Error> {
+        self.log_with(name, &Settings::default()).await
     }
 
-    pub(crate) async fn log_names(&self) -> Result<Vec<String>, Error> {
-        self.mesh()?;
-        Ok(self.logs()?.names().await?)
-    }
-}
-
-fn order(name: Option<&str>) -> Result<Order, Error> {
-    match name {
-        None | Some("created") => Ok(Order::Created),
-        Some("newest") => Ok(Order::CreatedDown),
-        Some("updated") => Ok(Order::Updated),
-        Some(other) => {
-            let error = Error::new(ErrorKind::InvalidArgument, format!("no order {other:?}"));
-            Err(error.with_hint("Use created, newest or updated"))
+    #[net_task::boxed]
+    async fn log_with(&self, name: &str, settings: &Settings) -> Result<Log, Error> {
+        let logs = self.logs().await?;
+        let key = (name.to_owned(), settings.keep_ms);
+        if let Some(known) = self.open_logs().get(&key) {
+            return Ok(known.clone());
         }
-    }
-}
-
-/// The numbers after the last event of a collection, each time that it has changed.
-fn told(changes: Changes) -> impl Stream<Item = Result<u64, Error>> + Send + 'static {
-    stream::unfold(changes, |mut changes| async { Some((Ok(changes.next().await?), changes)) })
-}
-
-/// The tasks of the mesh. A read sees everything that any node wrote before.
-pub(crate) struct OpenTasks(pub(crate) Arc<NetDb>);
-
-operations! {
-    "Tasks": OpenTasks as db {
-        create(title: String) => Ok(db.0.tasks().await?.create(&title).await?.id);
-        rename(id: u64, title: String) => {
-            db.0.tasks().await?.rename(id, &title).await?;
-            Ok(())
-        };
-        complete(id: u64) => {
-            db.0.tasks().await?.complete(id).await?;
-            Ok(())
-        };
-        delete(id: u64) => {
-            db.0.tasks().await?.delete(id).await?;
-            Ok(())
-        };
-        get(id: u64) => {
-            let tasks = db.0.tasks().await?;
-            tasks.refresh().await?;
-            Ok(tasks.find_unique(id).map(|task| Task::from(&*task)))
-        };
-        find(
-            title: Option<String>,
-            done: Option<bool>,
-            order_by: Option<String>,
-            offset: Option<usize>,
-            limit: Option<usize>,
-        ) => {
-            let order = order(order_by.as_deref())?;
-            let tasks = db.0.tasks().await?;
-            tasks.refresh().await?;
-            let query = TaskQuery { done, title, order, offset: offset.unwrap_or(0), limit };
-            Ok(tasks.find_many(&query).iter().map(|task| Task::from(&**task)).collect::<Vec<_>>())
-        };
-        changes() => Ok(Items::new(told(db.0.tasks().await?.changes())));
-    }
-}
-
-/// The memories of the mesh. A read sees everything that any node wrote before.
-pub(crate) struct OpenMemories(pub(crate) Arc<NetDb>);
-
-operations! {
-    "Memories": OpenMemories as db {
-        create(content: String, tags: Option<Vec<String>>, source: Option<String>) => {
-            let tags = tags.unwrap_or_default();
-            let source = source.unwrap_or_default();
-            Ok(db.0.memories().await?.create(&content, &tags, &source).await?.id)
-        };
-        retag(id: u64, tags: Vec<String>) => {
-            db.0.memories().await?.retag(id, &tags).await?;
-            Ok(())
-        };
-        pin(id: u64) => {
-            db.0.memories().await?.pin(id).await?;
-            Ok(())
-        };
-        unpin(id: u64) => {
-            db.0.memories().await?.unpin(id).await?;
-            Ok(())
-        };
-        delete(id: u64) => {
-            db.0.memories().await?.delete(id).await?;
-            Ok(())
-        };
-        get(id: u64) => {
-            let memories = db.0.memories().await?;
-            memories.refresh().await?;
-            Ok(memories.find_unique(id).map(|memory| Memory::from(&*memory)))
-        };
-        find(
-            text: Option<String>,
-            all_tags: Option<Vec<String>>,
-            any_tag: Option<Vec<String>>,
-            pinned: Option<bool>,
-            order_by: Option<String>,
-            offset: Option<usize>,
-            limit: Option<usize>,
-        ) => {
-            let query = MemoryQuery {
-                text,
-                all_tags: all_tags.unwrap_or_default(),
-                any_tag: any_tag.unwrap_or_default(),
-                pinned,
-                order: order(order_by.as_deref())?,
-                offset: offset.unwrap_or(0),
-                limit,
-            };
-            let memories = db.0.memories().await?;
-            memories.refresh().await?;
-            let found = memories.find_many(&query);
-            Ok(found.iter().map(|memory| Memory::from(&**memory)).collect::<Vec<_>>())
-        };
-        changes() => Ok(Items::new(told(db.0.memories().await?.changes())));
+        let log = match logs.open(name).await {
+            Err(missing @ LogsError::NotFound { .. }) => {
+                match logs.open_or_create(name, settings.clone()).await {
+                    // A token that only reads.
+                    Err(LogsError::Denied(_)) => Err(missing),
+                    created => created,
+                }
+            }
+            found => found,
+        }?;
+        if settings.keep_ms > 0
+            && let Ok(status) = log.status().await
+            && status.log.manifest.settings.keep_ms != settings.keep_ms
+        {
+            let age_ms = Some(settings.keep_ms);
+            logs.set_retention(name, net_redex::Retention { age_ms, ..Default::default() }).await?;
+        }
+        let mut open = self.open_logs();
+        if open.len() >= MAX_OPEN_LOGS {
+            open.pop_first();
+        }
+        Ok(open.entry(key).or_insert(log).clone())
     }
 }

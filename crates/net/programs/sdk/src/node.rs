@@ -1,12 +1,12 @@
-//! [`Node`]: the mesh node of an SDK program, with its start options and shutdown.
+//! [`Node`]: the mesh node of an SDK program, and its shutdown.
 //!
 //! Invariants:
 //! - A node stops on [`Node::close`], or when it and all objects made from it are dropped.
 //! - Before it stops, it finishes its running calls, and delivers its events to all responsive subscribers.
 
+mod start;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv6Addr;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
@@ -14,37 +14,25 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
 use net_blobs::Blobs;
-use net_crypto::load_or_create;
 use net_daemons::DaemonHost;
 use net_db::NetDb;
-use net_host::machine::{Claim, Machine, MachineError, MachineSettings, new_seed};
-use net_host::{Host, HostError, HostOptions};
+use net_host::Host;
+use net_host::machine::{Claim, Machine, MachineError, MachineSettings};
 use net_mesh_tools::MeshTools;
-use net_node::{EntityId, EntityKeypair, MeshConfig, MeshNode, NodeId};
-use net_redex::{Logs, StorageOptions};
+use net_node::{EntityId, MeshNode, NodeId};
+use net_redex::Logs;
 use net_types::{Guard, lock};
 use tokio::runtime::Handle;
+use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinHandle;
 
+pub use self::start::StartOptions;
 use crate::drain::RunningCalls;
 use crate::events::Channel;
 use crate::hardware::Hardware;
 use crate::limits::DRAIN_TIMEOUT;
-use crate::neighbours::Neighbours;
-use crate::{Error, ErrorKind};
-
-/// Which mesh a node joins, and as whom.
-#[derive(Clone, Debug, Default)]
-pub struct StartOptions {
-    /// Name of the identity to use. It is created if it is missing, and stays the same between runs. Without
-    /// a name, the node has an identity of its own that ends with it.
-    pub identity: Option<String>,
-    /// Folder with the mesh secret and identities. Without it, `NET_CONFIG_DIR`, or else `~/.config/net`.
-    pub config_dir: Option<PathBuf>,
-    /// Folder in which this node stores logs and blobs for the mesh. It also has the node's identity, unless
-    /// one is named. Without it, the node stores nothing, and uses what others store.
-    pub storage: Option<PathBuf>,
-}
+use crate::logs::OpenLogs;
+use crate::{Backend, Error, ErrorKind};
 
 /// Something that a node does until it is closed.
 pub(crate) enum Task {
@@ -79,62 +67,6 @@ impl Kept {
     }
 }
 
-impl From<MachineError> for Error {
-    fn from(error: MachineError) -> Self {
-        let kind = match error {
-            MachineError::NoFolder | MachineError::NoSecret(_) => ErrorKind::NotFound,
-            MachineError::Settings { .. } | MachineError::Name(_) => ErrorKind::InvalidArgument,
-            MachineError::File { ref source, .. }
-                if source.kind() == std::io::ErrorKind::PermissionDenied =>
-            {
-                ErrorKind::Denied
-            }
-            MachineError::File { .. }
-            | MachineError::Key(_)
-            | MachineError::Secret { .. }
-            | MachineError::Changing => ErrorKind::Internal,
-        };
-        Self::new(kind, error.to_string())
-    }
-}
-
-/// The keys of an identity, which no other program uses meanwhile.
-fn claim_identity(machine: &Machine, name: &str) -> Result<(EntityKeypair, Option<Claim>), Error> {
-    let keys = machine.load_identity(name)?.keypair;
-    let claim = machine.claim(&format!("{name}.lock"))?.ok_or_else(|| {
-        let message = format!("another program uses the identity {name:?}");
-        Error::new(ErrorKind::Conflict, message).with_hint("Choose another name")
-    })?;
-    Ok((keys, Some(claim)))
-}
-
-impl From<HostError> for Error {
-    fn from(error: HostError) -> Self {
-        match error {
-            HostError::Logs(error) => error.into(),
-            HostError::Blobs(error) => error.into(),
-            HostError::Daemons(error) => error.into(),
-            HostError::Mark(_) | HostError::Questions(_) => {
-                Self::new(ErrorKind::Internal, error.to_string())
-            }
-        }
-    }
-}
-
-/// What this node stores. Programs may end soon, so that they get no logs or blobs of others.
-async fn store(mesh: &MeshNode, folder: &Path, secret: &Path) -> Result<Host, Error> {
-    let logs = StorageOptions { is_steady: false, ..StorageOptions::default() };
-    let secret = Some(secret.to_owned());
-    let blobs = net_blobs::StorageOptions { is_steady: false, ..Default::default() };
-    let options = HostOptions { logs, blobs, secret, ..HostOptions::default() };
-    let mut host = Host::open(mesh, folder, options).await?;
-    host.show(mesh, |_| true, net_host::health::HealthOptions::default())?;
-    Ok(host)
-}
-
-/// Tells why a cluster has ended a node, if it has.
-pub type Refusal = Box<dyn Fn() -> Option<Error> + Send + Sync>;
-
 /// A node of the mesh, as a program holds it. Clones are the same node.
 #[derive(Clone)]
 pub struct Node {
@@ -153,9 +85,12 @@ struct Inner {
     /// The node of a cluster has none.
     machine: OnceLock<Machine>,
     stored: Option<Host>,
-    /// Only a restricted node has it.
-    refusal: Option<Refusal>,
-    logs: Logs,
+    backend: Option<Arc<dyn Backend>>,
+    logs: OnceCell<Logs>,
+    open_logs: Mutex<OpenLogs>,
+    has_drained: watch::Sender<bool>,
+    /// Each task of [`Node::before_close`] holds a receiver.
+    last_tasks: watch::Sender<()>,
     db: OnceLock<Arc<NetDb>>,
     other_tools: OnceLock<MeshTools>,
     is_closed: AtomicBool,
@@ -191,12 +126,19 @@ pub async fn close_all() {
     join_all(open.map(|node| async move { node.close_within(Duration::ZERO).await })).await;
 }
 
+impl Inner {
+    /// A cluster's connection ends its own node.
+    fn owns_mesh(&self) -> bool {
+        self.backend.as_ref().is_none_or(|it| it.node().node_id() != self.mesh.node_id())
+    }
+}
+
 impl Drop for Inner {
     fn drop(&mut self) {
         if let Some(neighbours) = lock(&self.neighbours).take() {
             neighbours.abort();
         }
-        if !self.is_closed.load(Ordering::Relaxed) {
+        if !self.is_closed.load(Ordering::Relaxed) && self.owns_mesh() {
             let mesh = self.mesh.clone();
             self.runtime.spawn(async move { mesh.shutdown().await });
         }
@@ -204,53 +146,17 @@ impl Drop for Inner {
 }
 
 impl Node {
-    /// Joins the mesh of this machine. If no node runs here, starts the mesh; other programs then find it
-    /// through this one. Runs on the present tokio runtime.
-    #[net_task::boxed]
-    pub async fn start(options: StartOptions) -> Result<Self, Error> {
-        let machine = Machine::find(options.config_dir, MachineSettings::default())?;
-        let (identity, claim) = match (&options.identity, &options.storage) {
-            (None, Some(storage)) => (identity_of(storage)?, None),
-            (Some(name), _) => claim_identity(&machine, name)?,
-            (None, None) => (EntityKeypair::from_seed(new_seed()), None),
-        };
-        let is_first = machine.running().is_empty();
-        let secret = machine.secret(is_first)?;
-        let config = MeshConfig::new(identity, secret, (Ipv6Addr::UNSPECIFIED, 0).into());
-        // The nodes of other machines are found through that of this one, or else on the local network.
-        let config = MeshConfig { discovers: true, calls_on_lan: is_first, ..config };
-        let mesh = MeshNode::bind(config)
-            .map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
-        let stored = match &options.storage {
-            Some(folder) => Some(store(&mesh, folder, machine.secret_file()).await?),
-            None => None,
-        };
-        let node = Self::new(&mesh, stored, claim, None);
-        node.inner.machine.get_or_init(|| machine.clone());
-        let followed = mesh.clone();
-        let secrets = machine.clone();
-        net_task::spawn(async move {
-            secrets.follow_secret(&followed, |text| tracing::info!("{text}")).await;
-        });
-        let mut neighbours = Neighbours::new(mesh, machine);
-        neighbours.join().await?;
-        *lock(&node.inner.neighbours) = Some(net_task::spawn(neighbours.follow()));
-        if node.inner.stored.is_some() {
-            node.is_needed();
-        }
-        Ok(node)
-    }
-
-    /// The node of a program that a cluster has let in for events, calls and tools.
-    pub fn restricted(mesh: &MeshNode, refusal: Refusal) -> Self {
-        Self::new(mesh, None, None, Some(refusal))
+    /// The node of a program with a token. `mesh` is its node for events and calls, or else that of the
+    /// backend.
+    pub fn of_cluster(mesh: &MeshNode, backend: Arc<dyn Backend>) -> Self {
+        Self::new(mesh, None, None, Some(backend))
     }
 
     fn new(
         mesh: &MeshNode,
         stored: Option<Host>,
         claim: Option<Claim>,
-        refusal: Option<Refusal>,
+        backend: Option<Arc<dyn Backend>>,
     ) -> Self {
         let logs = stored.as_ref().map_or_else(|| Logs::new(mesh), |own| own.logs().logs().clone());
         let node = Self {
@@ -264,8 +170,11 @@ impl Node {
                 hardware: Mutex::default(),
                 machine: OnceLock::new(),
                 stored,
-                refusal,
-                logs,
+                logs: OnceCell::new_with(backend.is_none().then_some(logs)),
+                backend,
+                open_logs: Mutex::default(),
+                has_drained: watch::Sender::default(),
+                last_tasks: watch::Sender::default(),
                 db: OnceLock::new(),
                 other_tools: OnceLock::new(),
                 is_closed: AtomicBool::new(false),
@@ -306,18 +215,52 @@ impl Node {
         }
     }
 
-    pub(crate) fn refusal(&self) -> Option<Error> {
-        self.inner.refusal.as_ref()?()
-    }
-
-    /// The same for work that needs the mesh secret.
-    pub(crate) fn full_mesh(&self) -> Result<&MeshNode, Error> {
-        if self.inner.refusal.is_some() {
-            let message = "the node of a cluster has only events, calls and tools";
-            let hint = "Use aspen for the cluster's members, logs, files and daemons";
-            return Err(Error::new(ErrorKind::Denied, message).with_hint(hint));
+    /// The same, once the program of a cluster knows the other programs.
+    pub(crate) async fn entered(&self) -> Result<&MeshNode, Error> {
+        if let Some(backend) = self.backend()? {
+            backend.entered().await?;
         }
         self.mesh()
+    }
+
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.inner.backend.as_ref()?.enter().err()
+    }
+
+    /// The cluster, if the node is in one. Fails if the node is closed.
+    pub(crate) fn backend(&self) -> Result<Option<&Arc<dyn Backend>>, Error> {
+        if self.is_closed() { Err(Error::closed()) } else { Ok(self.inner.backend.as_ref()) }
+    }
+
+    /// The mesh node for work that needs the mesh secret.
+    pub(crate) fn full_mesh(&self) -> Result<&MeshNode, Error> {
+        if self.backend()?.is_some() {
+            let message = "this needs a mesh, and the program is connected to a cluster";
+            return Err(
+                Error::new(ErrorKind::Unavailable, message).with_hint("Join a mesh with start()")
+            );
+        }
+        self.mesh()
+    }
+
+    /// Runs a task for which [`Node::close`] waits. The task gets a future that ends when the node closes.
+    pub(crate) fn before_close<F>(&self, task: impl FnOnce(BoxFuture<'static, ()>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let running = self.inner.last_tasks.subscribe();
+        let task = task(self.closed());
+        self.inner.runtime.spawn(task.map(|()| drop(running)));
+    }
+
+    /// Ends when the node is closed or dropped, after its running calls.
+    pub(crate) fn closed(&self) -> BoxFuture<'static, ()> {
+        let mut has_drained = self.inner.has_drained.subscribe();
+        Box::pin(async move { drop(has_drained.wait_for(|it| *it).await) })
+    }
+
+    pub(crate) fn open_logs(&self) -> Guard<'_, OpenLogs> {
+        lock(&self.inner.open_logs)
     }
 
     /// The channels that this node publishes, by name.
@@ -366,8 +309,14 @@ impl Node {
         lock(&self.inner.kept)
     }
 
-    pub(crate) fn logs(&self) -> Result<&Logs, Error> {
-        self.full_mesh().map(|_| &self.inner.logs)
+    /// The logs of the mesh or of the cluster.
+    pub async fn logs(&self) -> Result<&Logs, Error> {
+        let backend = self.backend()?;
+        let open = async || {
+            let backend = backend.ok_or_else(Error::closed)?;
+            Ok(Logs::through(backend.node(), backend.gate().await?))
+        };
+        self.inner.logs.get_or_try_init(open).await
     }
 
     /// What this node stores, if it stores something.
@@ -382,7 +331,8 @@ impl Node {
 
     /// The tasks and memories of the mesh.
     pub(crate) fn db(&self) -> Result<Arc<NetDb>, Error> {
-        let logs = self.logs()?;
+        self.full_mesh()?;
+        let logs = self.inner.logs.get().ok_or_else(Error::closed)?;
         let db = || Arc::new(NetDb::new(logs, &self.identity()));
         Ok(self.inner.db.get_or_init(db).clone())
     }
@@ -424,27 +374,18 @@ impl Node {
         join_all(kept.work.into_values().map(Task::end)).await;
         let _ = tokio::time::timeout(grace, self.calls().drain()).await;
         self.inner.is_closed.store(true, Ordering::Relaxed);
+        self.inner.has_drained.send_replace(true);
+        self.inner.last_tasks.closed().await;
         if let Some(stored) = &self.inner.stored {
             stored.stop().await;
         }
-        let left = self.inner.mesh.shutdown().await;
+        let left = if self.inner.owns_mesh() { self.inner.mesh.shutdown().await.bytes } else { 0 };
         lock(&self.inner.channels).clear();
         drop(lock(&self.inner.identity).take());
         let itself = lock(&self.inner.needed).take();
         drop(itself);
-        left.bytes
+        left
     }
-}
-
-/// The identity of a node that stores something: others know by it who has what.
-fn identity_of(storage: &Path) -> Result<EntityKeypair, Error> {
-    let broken = |error: &dyn std::fmt::Display| {
-        let message = format!("cannot use the storage folder {}: {error}", storage.display());
-        Error::new(ErrorKind::Internal, message)
-    };
-    std::fs::create_dir_all(storage).map_err(|error| broken(&error))?;
-    let found = load_or_create(&storage.join("identity.key"), new_seed);
-    found.map(|found| found.keypair).map_err(|error| broken(&error))
 }
 
 impl std::fmt::Debug for Node {

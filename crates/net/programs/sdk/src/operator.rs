@@ -170,7 +170,11 @@ impl Node {
         let mut options = vec!["--config-dir".into(), self.machine()?.folder().into()];
         options.extend(identity.map(|name| OsString::from(format!("--identity={name}"))));
         let program = program.unwrap_or_else(|| "aspen".to_owned());
-        let environment = vec![("ASPEN_CONTEXT", Some("mesh".to_owned())), ("ASPEN_TICKET", None)];
+        let environment = vec![
+            ("ASPEN_CONTEXT", Some("mesh".to_owned())),
+            ("ASPEN_TICKET", None),
+            ("ASPEN_LOGIN", None),
+        ];
         Ok(Operator { program, options, environment, health: ["mesh", "health"] })
     }
 }

@@ -1,7 +1,8 @@
 //! Serves RPC methods of all four shapes with functions of the SDK's language.
 //!
 //! A function gets the request, or an object with all requests, then the identity of the caller and, for a
-//! method with many responses, an object that sends them.
+//! method with many responses, an object that sends them. A traced call has its W3C
+//! headers as a fourth argument.
 //!
 //! Invariant: a method is served until it or its node is closed, even if the language drops its handle.
 
@@ -65,7 +66,14 @@ const SERVICES: &str = "services";
 
 fn unary(function: Arc<dyn Function>) -> Handler {
     Arc::new(move |call| {
-        let work = function.call(vec![Value::Json(call.request), call.caller.to_string().into()]);
+        let mut arguments = vec![Value::Json(call.request), call.caller.to_string().into()];
+        if !call.trace.is_empty() {
+            arguments.extend([
+                Value::Null,
+                Json::from(&call.trace.into_iter().collect::<Tree>()).into(),
+            ]);
+        }
+        let work = function.call(arguments);
         Box::pin(async move { Ok(json_of(work.await?)?.0) })
     })
 }

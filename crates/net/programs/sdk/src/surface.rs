@@ -8,19 +8,17 @@ use futures_util::stream;
 
 use crate::aggregators::Aggregators;
 use crate::blobs::OpenBlobs;
-use crate::daemons::OpenDaemons;
+use crate::collections::{OpenMemories, OpenTasks};
+use crate::consumers::OpenConsumer;
+use crate::daemons::{InputEvent, OpenDaemons};
 use crate::limits::DRAIN_TIMEOUT;
-use crate::logs::{OpenLog, OpenMemories, OpenTasks};
+use crate::logs::{LogEvent, OpenLog};
 use crate::serving::Serving;
 use crate::streaming::{Sender, Uploading};
 use crate::{
-    Blob, Class, Client, Error, Event, Function, InputEvent, Items, Json, Listed, LogEvent, Member,
-    Memory, Node, Offer, Operator, Record, Subscription, Task, Value, operations, record,
+    Blob, Class, Client, Error, Event, Function, Items, Json, Listed, Member, Memory, Metadata,
+    Node, Offer, Operator, Record, Subscription, Task, Value, operations,
 };
-
-record! {
-    Event { channel, data, publisher, sequence, lost }
-}
 
 impl From<net_node::EntityId> for Value {
     fn from(identity: net_node::EntityId) -> Self {
@@ -47,11 +45,15 @@ operations! {
         connect(address: String) => node.connect(&address).await.map(drop);
         members() => node.members();
 
-        publish(channel: String, event: Bytes) => node.publish(&channel, &event).await;
-        publish_many(channel: String, events: Vec<Bytes>) => {
-            node.publish_many(&channel, &events).await
+        publish(channel: String, event: Bytes, metadata: Metadata) => {
+            node.publish_with(&channel, &metadata, &[event]).await
         };
-        subscribe(channel: String) => node.subscribe(&channel).await.map(events);
+        publish_many(channel: String, events: Vec<Bytes>, metadata: Metadata) => {
+            node.publish_with(&channel, &metadata, &events).await
+        };
+        subscribe(channel: String, subject: Option<String>, group: Option<String>) => {
+            node.subscribe_with(&channel, subject.as_deref(), group.as_deref()).await.map(events)
+        };
 
         call(
             service: String,
@@ -60,8 +62,10 @@ operations! {
             timeout: Option<Duration>,
             only: Option<String>,
             idempotent: Option<bool>,
+            trace: Option<Vec<(String, String)>>,
         ) => {
             let client = timeout.into_iter().fold(node.client_for(&service, only)?, Client::with_timeout);
+            let client = client.with_trace(trace.unwrap_or_default());
             client.idempotent(idempotent == Some(true)).call(&method, request.0).await.map(Json)
         };
         call_stream(service: String, method: String, request: Json, only: Option<String>) => {
@@ -91,20 +95,26 @@ operations! {
         announce(tags: Vec<String>) => node.announce(&tags);
         find(question: Option<String>) => node.find(question.as_deref());
 
-        log(name: String, replicas: Option<u64>) => node.log(&name, replicas).await.map(Arc::new);
-        logs() => node.log_names().await;
+        log(name: String, replicas: Option<usize>, keep: Option<Duration>) => {
+            OpenLog::new(&node, &name, replicas, keep).map(Arc::new)
+        };
+        logs() => {
+            let mut names = node.logs().await?.names().await?;
+            names.retain(|name| !name.starts_with("sys/"));
+            Ok(names)
+        };
         remove_log(name: String) => {
-            node.logs()?.remove(&name).await?;
+            node.logs().await?.remove(&name).await?;
             Ok(())
         };
         tasks() => Ok(Arc::new(OpenTasks(node.db()?)));
         memories() => Ok(Arc::new(OpenMemories(node.db()?)));
-        blobs() => Ok(node.open_blobs());
+        blobs() => Ok(Arc::new(OpenBlobs(Node::clone(&node))));
 
         host_daemons(kinds: Vec<(String, Arc<dyn Function>)>, timeout: Option<Duration>) => {
-            node.host_daemons(kinds, timeout)
+            node.host_classes(kinds, timeout)
         };
-        daemons() => node.daemons().map(Arc::new);
+        daemons() => Ok(Arc::new(OpenDaemons(Node::clone(&node))));
 
         aggregators(address: String) => node.aggregators(&address).await.map(Arc::new);
         operator(identity: Option<String>, program: Option<String>) => {
@@ -133,6 +143,7 @@ pub fn surface() -> (Vec<&'static Class>, Vec<(&'static str, &'static [&'static 
         Uploading::CLASS,
         Serving::CLASS,
         OpenLog::CLASS,
+        OpenConsumer::CLASS,
         OpenTasks::CLASS,
         OpenMemories::CLASS,
         OpenBlobs::CLASS,

@@ -58,7 +58,9 @@ impl Node {
         &self,
         tools: Vec<(Json, Arc<dyn Function>)>,
     ) -> Result<Arc<Serving>, Error> {
-        let tools = tools.into_iter().map(|(parts, function)| Ok(tool(parts.parse()?, function)));
+        let tools = tools
+            .into_iter()
+            .map(|(parts, function)| Ok(tool(parts.parse()?, self.calls().track(function))));
         let tools = LocalTools::new(tools.collect::<Result<Vec<_>, Error>>()?);
         let tools =
             tools.map_err(|error| Error::new(ErrorKind::InvalidArgument, error.to_string()))?;
@@ -73,6 +75,7 @@ impl Node {
     }
 
     async fn heard_tools(&self) -> Result<Vec<Arc<ToolDescriptor>>, Error> {
+        self.entered().await?;
         let host = self.mesh_tools()?;
         if let Some(looked) = host.changed(0) {
             looked.await;

@@ -189,6 +189,9 @@ pub trait Argument: Sized {
     fn read(value: Value) -> Option<Self>;
 }
 
+/// A name that may be a whole number, as ids often are.
+pub struct Label(pub String);
+
 /// JSON text, as a result that languages decode or as an argument.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Json(pub Bytes);
@@ -237,6 +240,9 @@ argument! {
     usize, "a whole number from 0 on": Value::Int(value) => usize::try_from(value).ok();
     i64, "a whole number": Value::Int(value) => Some(value);
     String, "text": Value::Text(value) => Some(value);
+    Label, "text or a whole number":
+        Value::Text(value) => Some(Self(value)),
+        Value::Int(value) => Some(Self(value.to_string()));
     Bytes, "text or bytes":
         Value::Bytes(value) | Value::Json(value) => Some(value),
         Value::Text(value) => Some(value.into());

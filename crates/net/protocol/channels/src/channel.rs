@@ -19,7 +19,7 @@ use net_types::{ChannelHash, Instant};
 use net_wire::limits::{HEADER_BYTES, MAX_PAYLOAD_BYTES};
 
 use crate::frame::{Chain, FrameBuilder};
-use crate::limits::{CHANNEL_OFFLINE_RETENTION, MAX_CHANNEL_QUEUE_BYTES};
+use crate::limits::{CHANNEL_HISTORY, CHANNEL_OFFLINE_RETENTION, MAX_CHANNEL_QUEUE_BYTES};
 use crate::links::{OWN_SESSION, StreamKey};
 use crate::missed::Missed;
 use crate::queue::{Queue, Queued};
@@ -49,6 +49,8 @@ pub(crate) struct Channel {
     open: FrameBuilder,
     /// When the first event of the open frame was published.
     opened: Instant,
+    /// The end of [`ChannelConfig::join_window`].
+    new_until: Instant,
     chain: Option<Chain>,
     queue: Queue,
     readers: Vec<Reader>,
@@ -76,7 +78,12 @@ pub(crate) struct Channel {
 }
 
 impl Channel {
-    pub(crate) fn new(config: ChannelConfig, epoch: u64, keys: &EntityKeypair) -> Self {
+    pub(crate) fn new(
+        now: Instant,
+        config: ChannelConfig,
+        epoch: u64,
+        keys: &EntityKeypair,
+    ) -> Self {
         let chain = config.is_causal.then(|| Chain {
             keys: keys.clone(),
             channel: config.name.hash(),
@@ -88,6 +95,7 @@ impl Channel {
             sequence: 0,
             open: FrameBuilder::new(config.is_causal),
             opened: Instant::ZERO,
+            new_until: now + config.join_window.min(CHANNEL_HISTORY),
             chain,
             queue: Queue::default(),
             readers: Vec::new(),
@@ -95,7 +103,7 @@ impl Channel {
             present: 0,
             refused: 0,
             frame_bytes: FIRST_FRAME_BYTES,
-            keeps_sent: false,
+            keeps_sent: !config.join_window.is_zero(),
             is_left: false,
             aged: 0,
             charged: 0,
@@ -159,6 +167,7 @@ impl Channel {
     /// here.
     pub(crate) fn join(
         &mut self,
+        now: Instant,
         id: ReaderId,
         member: Member,
         left_at: Option<u64>,
@@ -172,7 +181,9 @@ impl Channel {
             (ReaderId::Group(_), Some(group)) => group,
             (id, known) => {
                 let next = left_at.filter(|_| may_resume).map(|sequence| self.queue.find(sequence));
-                let next = next.unwrap_or(self.queue.end());
+                let is_early = now < self.new_until && left_at.is_none();
+                let next =
+                    next.unwrap_or(if is_early { self.queue.start() } else { self.queue.end() });
                 let sequence = self.queue.get(next).map_or(self.sequence, |frame| frame.first);
                 let left_at = left_at.or(known.map(|reader| reader.sequence));
                 self.missed.add(left_at.unwrap_or(sequence)..sequence);
@@ -292,7 +303,7 @@ impl Channel {
     }
 
     /// Forgets what subscribers had read at the last call, and those that were cut off long ago; called in
-    /// intervals of [`CHANNEL_HISTORY`](crate::limits::CHANNEL_HISTORY).
+    /// intervals of [`CHANNEL_HISTORY`].
     pub(crate) fn age(&mut self, now: Instant, unread: impl Fn(StreamKey) -> usize) {
         let mut remote = self.readers.iter().filter(|reader| reader.is_remote_subscriber());
         let has_any = remote.any(|reader| !reader.members.is_empty());

@@ -54,6 +54,9 @@ pub struct ChannelConfig {
     pub is_causal: bool,
     /// The tokens by which this node may publish, for subscribers that ask for them.
     pub chain: Option<TokenChain>,
+    /// A subscriber that joins within this time after the channel opens begins with its first event. So the
+    /// publisher need not wait until subscribers have heard of the channel. At most 30 seconds count.
+    pub join_window: Duration,
 }
 
 impl ChannelConfig {
@@ -69,6 +72,7 @@ impl ChannelConfig {
             lifetime: None,
             is_causal: false,
             chain: None,
+            join_window: Duration::ZERO,
         })
     }
 

@@ -123,7 +123,9 @@ impl Publishing {
         }
         let epoch = work.cx.random();
         let name = config.name.clone();
-        self.channels.insert(hash, Channel::new(config, epoch, &self.keys));
+        let now = work.cx.now();
+        self.channels.insert(hash, Channel::new(now, config, epoch, &self.keys));
+        self.reschedule(hash, now);
         self.names.insert(name.clone());
         self.is_changed = true;
         let asks: Vec<SubscribeRequest> =

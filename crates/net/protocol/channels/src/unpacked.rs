@@ -3,8 +3,11 @@
 //!
 //! Invariants: items keep the order in which they were received. An expired event is reported as lost.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use net_types::{EntityId, Instant};
+use net_wire::envelope::{self, Metadata};
 
 use crate::history::Histories;
 use crate::{ChannelName, Delivery, Events, History, Reason, Source};
@@ -23,6 +26,8 @@ pub enum Item {
         /// What was published. It keeps the memory of the packet that it came in, up to 8 KiB: copy what is
         /// kept for long.
         payload: Bytes,
+        /// Its subject and headers, if it has any.
+        metadata: Option<Arc<Metadata>>,
         /// Whether another member of the queue group was given it before, and left without saying that it is
         /// done.
         is_again: bool,
@@ -105,7 +110,8 @@ impl Unpacked {
         };
         let channel = source.channel.clone();
         let is_again = events.is_redelivery();
-        Some(Item::Event { publisher, channel, sequence, payload, is_again })
+        let (metadata, payload) = envelope::open(payload);
+        Some(Item::Event { publisher, channel, sequence, payload, metadata, is_again })
     }
 
     /// What came of causal channels, and whether it is proved.

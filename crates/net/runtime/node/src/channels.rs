@@ -17,6 +17,7 @@ use net_channels::{
 };
 use net_types::limits::MAX_CHANNEL_EVENT_BYTES;
 use net_types::{ChannelHash, Instant};
+use net_wire::envelope::{self, Metadata};
 use tokio::sync::mpsc;
 
 use crate::MeshNode;
@@ -63,11 +64,30 @@ impl Publisher {
     #[inline]
     pub fn publish(&self, event: impl AsRef<[u8]>) -> Result<Published, PublishError> {
         let event = event.as_ref();
+        if envelope::is_marked(event) {
+            return self.publish_many(&[Bytes::copy_from_slice(event)]);
+        }
         self.act(|channels, now| channels.publish(now, self.channel, event))
     }
 
     /// Queues several events; all of them, or none if one is too long.
     pub fn publish_many(&self, events: &[Bytes]) -> Result<Published, PublishError> {
+        if events.iter().any(|event| envelope::is_marked(event)) {
+            return self.publish_with(&Metadata::default(), events);
+        }
+        self.queue(events)
+    }
+
+    /// The same with a subject and headers for each event. They must pass [`Metadata::validate`].
+    pub fn publish_with(
+        &self,
+        metadata: &Metadata,
+        events: &[Bytes],
+    ) -> Result<Published, PublishError> {
+        self.queue(&events.iter().map(|event| metadata.wrap(event.clone())).collect::<Vec<_>>())
+    }
+
+    fn queue(&self, events: &[Bytes]) -> Result<Published, PublishError> {
         let too_long = events.iter().map(Bytes::len).find(|len| *len > MAX_CHANNEL_EVENT_BYTES);
         if let Some(len) = too_long {
             return Err(PublishError::TooLarge { len });

@@ -40,6 +40,7 @@ mod relayed;
 mod serve;
 mod shared;
 mod socket;
+pub mod spans;
 mod state;
 mod stop_signals;
 mod stream;
@@ -93,3 +94,4 @@ pub use net_rpc::{
     ServiceName, ServiceNameError, Shape, Status, TraceContext,
 };
 pub use net_types::{EntityId, NodeId, PeerAddr, SubnetPath, Visibility};
+pub use net_wire::envelope::{EventHeader, InvalidMetadata, Metadata, SubjectFilter};

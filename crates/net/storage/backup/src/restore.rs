@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use futures_util::stream::iter;
 use futures_util::{StreamExt, TryStreamExt};
 use net_blobs::{BlobError, BlobHash, Blobs, KeepOptions, children_of};
+use net_redex::consumers::state_log;
 use net_redex::{Entry, Log, Logs, LogsError, Settings};
 use net_types::Progress;
 use tokio::sync::Semaphore;
@@ -185,11 +186,13 @@ impl Restore {
     async fn fill(&self, log: &Log, saved: &SavedLog, has_gap: bool) -> Result<()> {
         let mut at = self.end_of(log, saved).await?;
         let mut last = None;
+        let mut has_trimmed_events = false;
         for chunk in &saved.chunks {
             if chunk.end >= at {
                 let mut entries = self.entries(chunk).await?;
                 last = entries.last().cloned();
                 entries.retain(|entry| entry.end() > at.max(saved.first));
+                has_trimmed_events |= entries.first().is_some_and(|it| it.first() < saved.first);
                 for batch in batches(&entries) {
                     at = log.import(at, batch).await?;
                 }
@@ -202,6 +205,9 @@ impl Restore {
                 Err(LogsError::Storage(_)) if log.end().await? == saved.end && at == saved.end => {}
                 done => drop(done?),
             }
+        }
+        if has_trimmed_events && !log.name().starts_with("sys/") {
+            log.trim(saved.first).await?;
         }
         Ok(())
     }
@@ -254,8 +260,30 @@ impl Restore {
             let log =
                 logs.open_or_create(new, Settings { replicas, ..old.settings.clone() }).await?;
             self.fill(&log, &saved, false).await?;
+            self.groups(logs, &log, &saved).await?;
         }
         Ok((saved.first, saved.end))
+    }
+
+    /// Gives a restored log its consumer groups, unless it has some already.
+    async fn groups(&self, logs: &Logs, log: &Log, saved: &SavedLog) -> Result<()> {
+        let old = state_log(&saved.manifest.id);
+        let all = self.saved_logs().await?;
+        let Some(state) = all.iter().find(|it| it.manifest.name == old) else { return Ok(()) };
+        let new = logs.open_or_create(&state_log(log.id()), Settings::default()).await?;
+        match self.fill(&new, state, false).await {
+            Err(BackupError::Exists(_)) => return Ok(()),
+            filled => filled?,
+        }
+        // The state may be newer than the saved events. New events will get the numbers between.
+        for group in log.groups().await?.iter().filter(|it| it.next > saved.end) {
+            log.reset_group(
+                &group.group,
+                net_redex::Position::Event(group.position.min(saved.end)),
+            )
+            .await?;
+        }
+        Ok(())
     }
 
     /// Restores all blobs and logs on the first node of a new mesh, before it runs daemons.

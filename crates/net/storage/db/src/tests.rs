@@ -14,7 +14,7 @@ use crate::*;
 
 fn event(seq: u64, dispatch: u8, body: &[u8]) -> Event {
     let data = encode(dispatch, OriginHash(5), body);
-    Event { seq, follows: seq, time: UnixMillis(1_000 + seq), data }
+    Event { seq, follows: seq, time: UnixMillis(1_000 + seq), data, metadata: None }
 }
 
 /// Changes of tasks, some of which are of tasks that are gone, or are none.

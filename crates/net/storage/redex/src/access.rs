@@ -14,6 +14,8 @@ use crate::{EntryStamp, Logs, LogsError};
 pub enum Use {
     /// Read it.
     Read,
+    /// Take and acknowledge its events in consumer groups, and change these groups.
+    Consume,
     /// Append to it, or create it.
     Append,
     /// Drop events of it, or all of it.
@@ -33,6 +35,7 @@ impl fmt::Display for Intent<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log(Use::Read, log) => write!(f, "read the log {log:?}"),
+            Self::Log(Use::Consume, log) => write!(f, "consume the log {log:?}"),
             Self::Log(Use::Append, log) => write!(f, "append to the log {log:?}"),
             Self::Log(Use::Remove, log) => write!(f, "remove events of the log {log:?}"),
             Self::Store => f.write_str("store logs with this one"),

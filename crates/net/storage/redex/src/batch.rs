@@ -3,6 +3,7 @@
 //! ```text
 //! first sequence LEB128 · time LEB128, Unix milliseconds · id of the append [16] · count LEB128
 //!   · unused numbers since the previous event LEB128 · unused numbers since the log began LEB128
+//!   · floor LEB128, if the count has the flag 2^17
 //!   · for each event: bytes LEB128, bytes
 //! ```
 //!
@@ -25,6 +26,9 @@ pub(crate) type AppendId = [u8; 16];
 /// Numbers that a recovery leaves unused at least: more than any replica was behind.
 const GAP: u64 = 1_000_000;
 
+const HAS_FLOOR: u64 = 1 << 17;
+const _: () = assert!((MAX_LOG_BATCH_EVENTS as u64) < HAS_FLOOR);
+
 /// The header before the events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
@@ -39,6 +43,8 @@ pub(crate) struct Head {
     pub(crate) follows: u64,
     /// Numbers below `first` that recoveries have left unused.
     pub(crate) unused: u64,
+    /// Events before this number are trimmed, even if their entry stays for its other events.
+    pub(crate) floor: u64,
 }
 
 impl Head {
@@ -64,7 +70,7 @@ impl Head {
 
     /// The head of the next entry.
     pub(crate) fn then(&self, time: UnixMillis, id: AppendId, count: u64) -> Self {
-        Self { first: self.next(), time, id, count, follows: self.end(), unused: self.unused }
+        Self { first: self.next(), time, id, count, follows: self.end(), ..*self }
     }
 
     /// This head as the first one after a recovery.
@@ -79,9 +85,12 @@ impl Head {
         put_varint(self.first, &mut out);
         put_varint(self.time.0, &mut out);
         out.extend_from_slice(&self.id);
-        put_varint(events.len() as u64, &mut out);
+        put_varint(events.len() as u64 | if self.floor > 0 { HAS_FLOOR } else { 0 }, &mut out);
         put_varint(self.first - self.follows, &mut out);
         put_varint(self.unused, &mut out);
+        if self.floor > 0 {
+            put_varint(self.floor, &mut out);
+        }
         events.iter().for_each(|event| event.put_bounded(&mut out));
         out.into()
     }
@@ -90,13 +99,20 @@ impl Head {
         let first = u64::take(input)?;
         let time = UnixMillis(u64::take(input)?);
         let id = input.array()?;
-        let count = input.count("events", MAX_LOG_BATCH_EVENTS)? as u64;
+        let flagged = u64::take(input)?;
+        let count = flagged & !HAS_FLOOR;
         let gap = u64::take(input)?;
         let unused = u64::take(input)?;
-        if first.checked_add(count).is_none() || gap > unused || unused > first {
+        let floor = if flagged == count { 0 } else { u64::take(input)? };
+        if count > MAX_LOG_BATCH_EVENTS as u64
+            || floor > first
+            || first.checked_add(count).is_none()
+            || gap > unused
+            || unused > first
+        {
             return Err(DecodeError::BadValue("sequence"));
         }
-        Ok(Self { first, time, id, count, follows: first - gap, unused })
+        Ok(Self { first, time, id, count, follows: first - gap, unused, floor })
     }
 
     /// Reads what is before the events alone.
@@ -127,12 +143,15 @@ mod tests {
     fn bytes_are_pinned() {
         let time = UnixMillis(5);
         let id = [7; 16];
-        let head = Head { first: 300, time, id, count: 2, follows: 297, unused: 4 };
+        let head = Head { first: 300, time, id, count: 2, follows: 297, unused: 4, floor: 0 };
         let events = [Bytes::from_static(b"ab"), Bytes::new()];
         let bytes = head.encode(&events);
         assert_eq!(&bytes[..], b"\xac\x02\x05\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x02\x03\x04\x02ab\x00");
         assert_eq!(Head::decode(&bytes), Ok(head));
         assert_eq!(decode(&bytes), Ok((head, events.to_vec())));
+        let trim = Head { count: 0, floor: 9, ..head };
+        assert_eq!(&trim.encode(&[])[19..], b"\x80\x80\x08\x03\x04\x09");
+        assert_eq!(Head::decode(&trim.encode(&[])), Ok(trim));
     }
 
     proptest! {

@@ -1,6 +1,6 @@
 //! Errors of log operations. Nodes send these errors to each other.
 
-use net_node::{NameError, RpcError};
+use net_node::{InvalidMetadata, NameError, RpcError};
 use net_types::{Exit, Failure, QuotaExceeded};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -16,6 +16,16 @@ pub enum LogsError {
     NotFound {
         /// The name.
         name: String,
+    },
+    /// The log has no consumer group of this name.
+    #[error(
+        "the log {log:?} has no consumer group {group:?}. List them with: aspen log consumers {log}"
+    )]
+    NoGroup {
+        /// The log.
+        log: String,
+        /// The group.
+        group: String,
     },
     /// There is a log of this name.
     #[error("the log {name:?} already exists")]
@@ -115,6 +125,15 @@ pub enum LogsError {
 }
 
 impl LogsError {
+    /// Whether the same request can succeed once nodes are back, or have free space again.
+    pub fn is_outage(&self) -> bool {
+        self.is_transient()
+            || matches!(
+                self,
+                Self::TooFewNodes { have: 0, .. } | Self::Uncertain(_) | Self::DiskFull
+            )
+    }
+
     /// Whether another replica, or the same one a moment later, may do what was asked.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(
@@ -144,6 +163,12 @@ impl From<NameError> for LogsError {
     }
 }
 
+impl From<InvalidMetadata> for LogsError {
+    fn from(error: InvalidMetadata) -> Self {
+        Self::Settings(error.to_string())
+    }
+}
+
 impl From<QuotaExceeded> for LogsError {
     fn from(error: QuotaExceeded) -> Self {
         Self::QuotaExceeded(error.0)
@@ -158,7 +183,7 @@ impl From<LogsError> for Failure {
         }
         let exit = match error {
             LogsError::Name(_) | LogsError::Settings(_) | LogsError::TooLarge { .. } => Exit::Usage,
-            LogsError::NotFound { .. } => Exit::NotFound,
+            LogsError::NotFound { .. } | LogsError::NoGroup { .. } => Exit::NotFound,
             LogsError::Denied(_) => Exit::Denied,
             LogsError::QuotaExceeded(text) => return QuotaExceeded(text).into(),
             LogsError::Exists { .. } | LogsError::Moved { .. } => Exit::Exists,

@@ -2,9 +2,12 @@
 //!
 //! So a short-lived client, such as a command, needs to know only this node.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use net_node::{RpcFailure, RpcSender};
+use net_node::{RpcFailure, RpcSender, spans};
+use net_wire::envelope;
 
 use crate::names::NAMES;
 use crate::protocol::{Append, Follow, LogsResult, Page};
@@ -31,7 +34,19 @@ pub(crate) async fn append_here(
     if handle.leads() && handle.manifest().name == NAMES {
         check_closing(logs, &append.events).await?;
     }
-    handle.append(append).await
+    if !spans::is_enabled() || !handle.leads() {
+        return handle.append(append).await;
+    }
+    let mut traced: Vec<_> =
+        append.events.iter().filter_map(|it| envelope::open(it.clone()).0).collect();
+    traced.dedup();
+    let start = SystemTime::now();
+    let appended = handle.append(append).await;
+    for parent in traced.iter().filter_map(|metadata| metadata.header("traceparent")) {
+        let error = appended.as_ref().err().map(ToString::to_string);
+        spans::record(parent, format!("store {}", handle.manifest().name), start, error);
+    }
+    appended
 }
 
 /// The future is boxed because the check itself asks the list of names.

@@ -28,6 +28,7 @@ mod admin;
 mod balance;
 mod batch;
 mod compare;
+pub mod consumers;
 mod dataset;
 mod error;
 mod export;
@@ -68,12 +69,14 @@ pub use admin::{ADMIN_LOG, Authority, EntryCheck, EntryStamp, NOTES_LOG, ReadAut
 pub use dataset::{NO_LEADER, gone_node};
 pub use error::LogsError;
 pub use export::{Entries, Entry};
-pub use gate::Gate;
+pub use gate::{Gate, Renewal};
 pub use log::{Appended, Log};
 pub use logs::Logs;
 pub use manifest::{Manifest, Settings};
 pub use name_store::{NameChanges, NameStore};
-pub use names::{Change as NameChange, Eviction, Listed, NAMES as NAMES_LOG, ReplicaPolicy};
+pub use names::{
+    Change as NameChange, Eviction, Listed, NAMES as NAMES_LOG, ReplicaPolicy, Retention,
+};
 pub use net_scrub::ScrubStatus;
 pub use new_mesh::{claim_new_mesh, is_new_mesh, mark_new_mesh};
 pub use protocol::{LogSummary, Position, ReplicaReport, Report};

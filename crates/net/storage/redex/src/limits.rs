@@ -13,7 +13,7 @@ pub const MAX_LOG_EVENT_BYTES: usize = 8 << 20;
 /// Maximum number of events that are appended together.
 pub const MAX_LOG_BATCH_EVENTS: usize = 65_536;
 /// Number of bytes up to which concurrent appends of one program share an entry, with one byte more for each
-/// event. Trims drop whole entries.
+/// event.
 pub const MAX_GROUPED_BYTES: usize = 64 << 10;
 const _: () = assert!(MAX_GROUPED_BYTES <= MAX_LOG_BATCH_EVENTS);
 /// Maximum number of logs that one node holds; each has a task and about 16 KiB of memory beside its newest
@@ -55,3 +55,30 @@ pub const MAX_REPORTED_LOGS: usize = 256;
 pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
 /// Maximum pause after a move, and so the longest time for which a leader can reserve a node.
 pub const MAX_MOVE_PAUSE: Duration = Duration::from_secs(3_600);
+
+/// Maximum number of consumer groups of one log.
+pub const MAX_GROUPS: usize = 256;
+/// Maximum size in bytes of a group's name.
+pub const MAX_GROUP_NAME_BYTES: usize = 128;
+/// Maximum number of consumers of one group.
+pub const MAX_GROUP_MEMBERS: usize = 1_024;
+/// Maximum number of events that a group has read and not finished, with about 200 bytes each.
+pub const MAX_UNACKNOWLEDGED: usize = 16_384;
+/// A group with so many dead letters takes no new events, until some are retried or dropped.
+pub const MAX_DEAD_LETTERS: usize = 10_000;
+/// Maximum size in bytes of the reason for a dead letter; the rest is cut off.
+pub const MAX_REASON_BYTES: usize = 200;
+/// Maximum number of rows of a group.
+pub const MAX_GROUP_ROWS: usize = MAX_UNACKNOWLEDGED + MAX_DEAD_LETTERS;
+// The snapshot of a group is one event.
+const _: () = assert!(MAX_GROUP_ROWS * (MAX_REASON_BYTES + 64) < MAX_LOG_EVENT_BYTES);
+/// Maximum number of events that a consumer gets at once.
+pub const MAX_FETCH_EVENTS: usize = 2_048;
+/// Maximum number of bytes of these events, beyond the last one.
+pub const MAX_FETCH_BYTES: usize = 1 << 20;
+/// Bytes of undelivered events that a group keeps in memory. Consumers read other events from the log.
+pub const GROUP_CACHE_BYTES: usize = 4 << 20;
+/// Maximum number of requests that wait for the groups of one log.
+pub const MAX_WAITING_GROUP_REQUESTS: usize = 1_024;
+/// After this silence, the events of a consumer go to the other consumers of its group.
+pub const CONSUMER_LEASE: Duration = Duration::from_secs(10);

@@ -1,8 +1,9 @@
 //! [`Log`], the client's handle for one log: append, read, follow and trim.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use net_wire::envelope::{self, Metadata};
 use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
 
@@ -32,11 +33,19 @@ pub struct Log {
     name: Arc<str>,
     id: Arc<str>,
     grouping: Arc<Grouping>,
+    /// The log with the state of its consumer groups, once it was found.
+    pub(crate) groups: Arc<Mutex<Option<Log>>>,
 }
 
 impl Log {
     pub(crate) fn new(logs: Logs, name: String, id: String) -> Self {
-        Self { logs, name: name.into(), id: id.into(), grouping: Arc::default() }
+        Self {
+            logs,
+            name: name.into(),
+            id: id.into(),
+            grouping: Arc::default(),
+            groups: Arc::default(),
+        }
     }
 
     /// The name.
@@ -77,7 +86,35 @@ impl Log {
     /// [`LogsError::Timeout`] and [`LogsError::Uncertain`] they may have been appended or not.
     ///
     /// Concurrent appends through clones of this value may share an entry, and then fail together.
-    pub async fn append_batch(&self, events: Vec<Bytes>) -> Result<Appended, LogsError> {
+    pub async fn append_batch(&self, mut events: Vec<Bytes>) -> Result<Appended, LogsError> {
+        events.iter_mut().for_each(envelope::escape);
+        self.append_grouped(events).await
+    }
+
+    /// The same with a subject, a key and headers for each event, and perhaps with an id.
+    ///
+    /// If one of the last 65,536 appends had the same `id`, nothing is appended, and the caller gets the answer
+    /// of that append. After a restart, a replica knows the ids in the newest 16,384 appends or 8 MiB.
+    pub async fn append_with(
+        &self,
+        metadata: &Metadata,
+        id: Option<&str>,
+        events: Vec<Bytes>,
+    ) -> Result<Appended, LogsError> {
+        metadata.validate()?;
+        let events = events.into_iter().map(|event| metadata.wrap(event)).collect();
+        match id {
+            None => self.append_grouped(events).await,
+            // Most likely an unset variable, which would drop all events but the first.
+            Some("") => Err(LogsError::Settings("the id of the event is empty".to_owned())),
+            Some(id) => {
+                let hash = blake3::derive_key("net-append-id-v1", id.as_bytes());
+                self.logs.append(self.to_append(std::array::from_fn(|at| hash[at]), events)).await
+            }
+        }
+    }
+
+    async fn append_grouped(&self, events: Vec<Bytes>) -> Result<Appended, LogsError> {
         let send = |events| self.send(events);
         // A system log rejects some events for their contents, which must not fail the events of others.
         if events.is_empty() || is_system(&self.name) {
@@ -102,7 +139,7 @@ impl Log {
     pub async fn append_at(&self, at: u64, events: Vec<Bytes>) -> Result<Appended, LogsError> {
         let mut id = AppendId::default();
         OsRng.fill_bytes(&mut id);
-        self.logs.append(Append { at: Some(at), ..self.to_append(id, events) }).await
+        self.append_once(id, at, events).await
     }
 
     /// Does so with an id that the caller has chosen: of several appends with one id, on whatever nodes, one is
@@ -111,14 +148,37 @@ impl Log {
         &self,
         id: [u8; 16],
         at: u64,
-        events: Vec<Bytes>,
+        mut events: Vec<Bytes>,
     ) -> Result<Appended, LogsError> {
+        events.iter_mut().for_each(envelope::escape);
         self.logs.append(Append { at: Some(at), ..self.to_append(id, events) }).await
     }
 
     /// Follows the log: first the events that are there, then each new one, with no gap between.
     pub fn tail(&self, from: Position) -> Tail {
         Tail::new(self.logs.clone(), self.to_follow(from, None))
+    }
+
+    /// Follows the log from a sequence number on, and waits through outages of any length.
+    pub fn tail_through_outages(&self, next: u64) -> Tail {
+        Tail::through_outages(self.logs.clone(), self.to_follow(Position::Event(next), None))
+    }
+
+    /// The sequence number of the first event at or after a position, or the end of the log.
+    #[net_task::boxed]
+    pub async fn sequence_at(&self, position: Position) -> Result<u64, LogsError> {
+        let end = self.end().await?;
+        match position {
+            Position::Last(0) => Ok(end),
+            Position::Event(event) if event > end => Err(LogsError::Settings(format!(
+                "the log {} ends at {end}, before {event}",
+                self.name
+            ))),
+            _ => {
+                let first = self.read_until(position, end).next().await.transpose()?;
+                Ok(first.map_or(end, |event| event.seq))
+            }
+        }
     }
 
     /// Follows the log for a reader whose state has the events before `next`. If a recovery has lost some of
@@ -146,8 +206,7 @@ impl Log {
         self.logs.append(append).await.map(|appended| appended.next)
     }
 
-    /// Drops events before one; returns the first that is left. Events that were appended together go together,
-    /// and the last ones stay until others follow. Whole segments of the files are freed.
+    /// Drops the events before one; returns the first that is left. Whole segments of the files are freed.
     #[net_task::boxed]
     pub async fn trim(&self, before: u64) -> Result<u64, LogsError> {
         let log = self.name.to_string();

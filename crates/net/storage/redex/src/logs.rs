@@ -227,12 +227,22 @@ impl Logs {
         method: &str,
         request: &Q,
     ) -> LogsResult<A> {
-        let node = gate.node();
-        // It waits for others as long as usual, and then says what is wrong.
-        let client = self.client(node).deadline(self.max_wait.max(DEFAULT_TIMEOUT) + ANSWER_TIME);
-        let answer = gate.while_at(node, ask(&client, method, request)).await;
-        let lost = || LogsError::Unreachable(format!("the node {node} was lost. Try again"));
-        answer.unwrap_or_else(|| Err(lost()))
+        let mut is_renewed = false;
+        loop {
+            let node = gate.node();
+            // It waits for others as long as usual, and then says what is wrong.
+            let client =
+                self.client(node).deadline(self.max_wait.max(DEFAULT_TIMEOUT) + ANSWER_TIME);
+            let Some(answer) = gate.while_at(node, ask(&client, method, request)).await else {
+                return Err(LogsError::Unreachable(format!("the node {node} was lost. Try again")));
+            };
+            match answer {
+                Err(LogsError::Denied(_)) if !is_renewed && gate.renew().await? => {
+                    is_renewed = true;
+                }
+                answer => return answer,
+            }
+        }
     }
 
     /// Asks it for something that can be asked again.
@@ -398,6 +408,11 @@ impl Logs {
             self.decide(registry, &what, &removed).await?;
         }
         self.forget(&id);
+        let groups = crate::consumers::state_log(&id);
+        if registry.names().get(&groups).is_some() {
+            // A state that stays costs only space: no later log has this id.
+            let _ = self.remove(&groups).await;
+        }
         let members: Vec<NodeId> = log.manifest.members().collect();
         match self.remove_from(&id, &members).await {
             0 => Err(LogsError::Unreachable(format!("no replica of {name:?} answers"))),
@@ -474,6 +489,9 @@ impl Logs {
             }
             Command::SetReplicas { log, replicas } => {
                 self.set_replicas(&log, replicas).await.map(|()| 0)
+            }
+            Command::SetRetention { log, retention } => {
+                self.set_retention(&log, retention).await.map(|()| 0)
             }
             Command::Move { log, from, to } => {
                 self.move_replica(&log, NodeId(from), NodeId(to)).await.map(|()| 0)

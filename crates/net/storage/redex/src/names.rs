@@ -48,6 +48,20 @@ pub struct ReplicaPolicy {
     /// Nodes that are to have no replica for a while.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evictions: Vec<Eviction>,
+    /// The limits that replace those of the manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
+}
+
+/// New limits for the events that a log keeps. `None` leaves a limit as it is, and 0 removes it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    /// The number of events.
+    pub events: Option<u64>,
+    /// Their bytes.
+    pub bytes: Option<u64>,
+    /// Their age, in milliseconds.
+    pub age_ms: Option<u64>,
 }
 
 /// A node that is to give up its replica of a log.
@@ -136,6 +150,17 @@ pub(crate) struct Names {
 }
 
 impl Names {
+    /// The settings of a log with its present retention.
+    pub(crate) fn settings_of(&self, log: &Manifest) -> crate::Settings {
+        let new =
+            self.by_id(&log.id).and_then(|it| it.policy.as_ref()?.retention).unwrap_or_default();
+        let mut settings = log.settings.clone();
+        settings.keep_events = new.events.unwrap_or(settings.keep_events);
+        settings.keep_bytes = new.bytes.unwrap_or(settings.keep_bytes);
+        settings.keep_ms = new.age_ms.unwrap_or(settings.keep_ms);
+        settings
+    }
+
     /// Takes a change that was made at a time.
     pub(crate) fn apply(&mut self, change: Change, time: UnixMillis) {
         self.changes += 1;

@@ -12,7 +12,7 @@ use net_placement::Topology;
 
 use crate::limits::MAX_LOG_REPLICAS;
 use crate::logs::{USUAL_REPLICAS, name_of};
-use crate::names::{Change, Eviction, Listed, ReplicaPolicy};
+use crate::names::{Change, Eviction, Listed, ReplicaPolicy, Retention};
 use crate::plan::Presence;
 use crate::protocol::{Command, JOIN, LogsResult};
 use crate::registry::Registry;
@@ -101,14 +101,40 @@ impl Logs {
     #[net_task::boxed]
     pub async fn set_replicas(&self, name: &str, replicas: usize) -> Result<(), LogsError> {
         let command = Command::SetReplicas { log: name_of(name)?, replicas };
-        self.make_policy(name, command, |log, _, nodes| {
+        self.make_policy(name, command, |log, ReplicaPolicy { retention, .. }, nodes| {
             Settings { replicas, ..log.settings.clone() }.check()?;
             let have = log.members().filter(|node| !nodes.contains(node)).count() + nodes.len();
             match replicas {
                 0 => Err(LogsError::Settings("a log needs at least 1 replica".to_owned())),
                 need if need > have => Err(LogsError::TooFewNodes { have, need }),
-                _ => Ok(ReplicaPolicy { replicas: Some(replicas), ..ReplicaPolicy::default() }),
+                _ => Ok(ReplicaPolicy {
+                    replicas: Some(replicas),
+                    retention,
+                    ..ReplicaPolicy::default()
+                }),
             }
+        })
+        .await
+    }
+
+    /// Changes which events a log keeps. Its leader applies that within ten seconds.
+    #[net_task::boxed]
+    pub async fn set_retention(&self, name: &str, new: Retention) -> Result<(), LogsError> {
+        let command = Command::SetRetention { log: name_of(name)?, retention: new };
+        self.make_policy(name, command, |log, policy, _| {
+            if log.name.starts_with("sys/") || log.name.starts_with(crate::admin::HISTORIES) {
+                return Err(LogsError::Denied(format!(
+                    "the mesh decides itself what {} keeps",
+                    log.name
+                )));
+            }
+            let old = policy.retention.unwrap_or_default();
+            let retention = Retention {
+                events: new.events.or(old.events),
+                bytes: new.bytes.or(old.bytes),
+                age_ms: new.age_ms.or(old.age_ms),
+            };
+            Ok(ReplicaPolicy { retention: Some(retention), ..policy })
         })
         .await
     }

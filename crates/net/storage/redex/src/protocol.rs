@@ -198,6 +198,7 @@ pub(crate) enum Command {
     Remove { log: String },
     Trim { log: String, before: u64 },
     SetReplicas { log: String, replicas: usize },
+    SetRetention { log: String, retention: crate::Retention },
     Move { log: String, from: u64, to: u64 },
 }
 

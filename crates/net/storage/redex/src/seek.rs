@@ -55,7 +55,12 @@ pub(crate) fn start<D: Completion>(log: &Log<D>) -> u64 {
 
 /// The sequence number from which on no event was dropped.
 pub(crate) fn first_event<D: Completion>(log: &Log<D>) -> Result<u64, LogsError> {
-    Ok(head(log, start(log))?.map_or(0, |head| head.follows))
+    Ok(head(log, start(log))?.map_or(0, |head| head.follows).max(floor(log)?))
+}
+
+/// The newest [`Head::floor`].
+pub(crate) fn floor<D: Completion>(log: &Log<D>) -> Result<u64, LogsError> {
+    Ok(head_before(log, log.last().map_or(0, |id| id.index + 1))?.map_or(0, |head| head.floor))
 }
 
 /// The head of the entry before a position, if the log has that entry.
@@ -76,7 +81,9 @@ pub(crate) fn next_event<D: Completion>(log: &Log<D>, position: u64) -> Result<u
 
 /// How many events the log keeps before a position.
 pub(crate) fn count_events<D: Completion>(log: &Log<D>, position: u64) -> Result<u64, LogsError> {
-    let dropped = head(log, start(log))?.map_or(0, |head| head.total() - head.count);
+    let floor = floor(log)?;
+    let kept = |head: &Head| head.count.min(head.next().saturating_sub(floor));
+    let dropped = head(log, start(log))?.map_or(0, |head| head.total() - kept(&head));
     Ok(head_before(log, position)?.map_or(0, |head| head.total().saturating_sub(dropped)))
 }
 
@@ -121,26 +128,30 @@ pub(crate) fn since<D: Completion>(log: &Log<D>, end: u64, time: u64) -> Result<
     search(log, start(log), end, |head| head.time.0 < time)
 }
 
-/// The position before which `settings` drop all entries.
+/// The position before which `settings` drop all entries, and the first event that they keep.
 pub(crate) fn expired<D: Completion>(
     log: &Log<D>,
     end: u64,
     settings: &Settings,
     now: UnixMillis,
-) -> Result<u64, LogsError> {
+) -> Result<(u64, u64), LogsError> {
     let first = start(log);
     let mut position = first;
+    let mut event = 0;
     if settings.keep_bytes > 0 {
         position = position.max(log.newest_within(settings.keep_bytes));
     }
     if settings.keep_events > 0 {
-        position = position.max(newest(log, end, settings.keep_events)?.0);
+        let newest = newest(log, end, settings.keep_events)?;
+        position = position.max(newest.0);
+        event = newest.1;
     }
     if settings.keep_ms > 0 {
         let oldest = now.0.saturating_sub(settings.keep_ms);
         let most = first + (end.saturating_sub(first) / AGE_DIVISOR).max(1);
         let by_age = search(log, first, end, |head| head.time.0 < oldest)?;
         position = position.max(by_age.min(most));
+        event = event.max(next_event(log, by_age.min(most))?);
     }
-    Ok(position.min(end))
+    Ok((position.min(end), event))
 }

@@ -16,12 +16,13 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::access::{Guard, Intent, Use};
+use crate::consumers::{self, Coordinators};
 use crate::protocol::{
     Append, Command, Entries, Follow, GREET, Greeting, HOLD, HostReplica, Inspect, JOIN, LIST,
     LOGS, LogsResult, Page, REPLICATE, Recover, STORAGE, Takeover, Trim,
 };
 use crate::registry::Home;
-use crate::store::{Store, run_blocking};
+use crate::store::{Store, id_bytes, run_blocking};
 use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway};
 
 /// Maximum number of logs in one answer.
@@ -33,6 +34,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 struct Parts {
     store: Arc<Store>,
     guard: Guard,
+    coordinators: Coordinators,
 }
 
 impl Parts {
@@ -48,7 +50,8 @@ pub(crate) fn start(
     guard: Guard,
     is_steady: bool,
 ) -> Result<Vec<Served>, ServeError> {
-    let parts = Arc::new(Parts { store: store.clone(), guard });
+    let parts =
+        Arc::new(Parts { store: store.clone(), guard, coordinators: Coordinators::default() });
     let hold = |service, method| {
         on(service, &parts, method, of_replicas, async |parts, caller, hold: HostReplica| {
             parts.logs().follow_list_of(caller, &hold.manifest).await?;
@@ -66,7 +69,7 @@ pub(crate) fn start(
     });
     let joining = hold(node.service(STORAGE), JOIN);
     let joining = if is_steady { joining } else { joining.unlisted() };
-    let others = for_users(node.service(LOGS), &parts);
+    let others = for_consumers(for_users(node.service(LOGS), &parts), &parts);
     let others = for_upkeep(for_members(others, &parts), &parts);
     Ok(vec![storage.start()?, joining.start()?, others.unlisted().start()?])
 }
@@ -139,9 +142,10 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
         });
     let command = |guard: &Guard, caller, command: &Command| match command {
         Command::Create { log, .. } => guard.check(caller, Intent::Log(Use::Append, log)),
-        Command::Remove { log } | Command::Trim { log, .. } | Command::SetReplicas { log, .. } => {
-            guard.check_log(caller, log, Use::Remove)
-        }
+        Command::Remove { log }
+        | Command::Trim { log, .. }
+        | Command::SetReplicas { log, .. }
+        | Command::SetRetention { log, .. } => guard.check_log(caller, log, Use::Remove),
         Command::Move { .. } => guard.check(caller, Intent::Store),
     };
     let service = on(service, parts, "command", command, async |parts, caller, it: Command| {
@@ -155,6 +159,9 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
             }
             Command::SetReplicas { log, replicas } => {
                 (log, ["set", "set"], format!(" to {replicas} replicas"))
+            }
+            Command::SetRetention { log, .. } => {
+                (log, ["set", "set"], " to another retention".into())
             }
             Command::Move { log, from, to } => {
                 (log, ["move", "moved"], format!(" from {} to {}", NodeId(from), NodeId(to)))
@@ -203,7 +210,13 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
                     parts.guard.check(context.peer, Intent::Store)
                 }
             };
-            match check() {
+            // A node that has just started may not know the log yet, and a removed log is not forbidden.
+            let is_unknown = is_routed && parts.logs().name_of(&id).is_none() && check().is_err();
+            let mut known = Ok(());
+            if is_unknown && parts.guard.check_log(context.peer, &follow.log, Use::Read).is_ok() {
+                known = parts.logs().resolve(&follow.log).await.map(drop);
+            }
+            match known.and_then(|()| check()) {
                 Ok(()) => gateway::follow(&parts.store, parts.logs(), follow, pages, check).await,
                 Err(error) => {
                     let refusal: LogsResult<Page> = Err(error);
@@ -211,6 +224,23 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
                 }
             }
         }
+    })
+}
+
+/// The method for consumer groups.
+fn for_consumers(service: Service, parts: &Arc<Parts>) -> Service {
+    let check = |guard: &Guard, caller, request: &consumers::Request| {
+        if !request.is_routed {
+            guard.check_replica(caller)
+        } else if id_bytes(&request.log).is_some() {
+            guard.check_id(caller, &request.log_id, request.action.right())
+        } else {
+            // The node then checks that this name has the id. So a removed log is missing, and not forbidden.
+            guard.check(caller, Intent::Log(request.action.right(), &request.log))
+        }
+    };
+    on(service, parts, consumers::METHOD, check, async |parts, _, request: consumers::Request| {
+        parts.coordinators.serve(parts.logs(), request).await
     })
 }
 

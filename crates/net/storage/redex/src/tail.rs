@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use futures_core::Stream;
 use futures_util::stream::unfold;
 use net_node::{NodeId, RpcError, RpcStream};
 use net_types::{UnixMillis, lock};
+use net_wire::envelope::{self, Metadata};
 use tokio::time::Instant;
 
 use crate::loads::READER_BYTES;
@@ -29,6 +31,8 @@ use crate::{ADMIN_LOG, LogsError, batch, gateway};
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time after which a reader hears that no replica answers.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A refusal within this time after a renewal of the access is final.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 /// Attempts after which the replicas are searched again: other nodes may have taken the log.
 const ATTEMPTS_PER_SEARCH: u32 = 5;
 /// Round trips that differ by less are equal, and the leader is read then: it has each event first.
@@ -46,6 +50,8 @@ pub struct Event {
     pub time: UnixMillis,
     /// What was appended.
     pub data: Bytes,
+    /// Its subject, key and headers, if it has any.
+    pub metadata: Option<Arc<Metadata>>,
 }
 
 /// Where pages come from.
@@ -85,9 +91,13 @@ pub(crate) struct Pages {
     attempts: u32,
     /// When the first of these attempts failed.
     failing_since: Option<Instant>,
+    /// When the gate last renewed the access.
+    renewed: Option<Instant>,
     has_read: bool,
     /// Whether the own node had no replica when the source was chosen.
     lacked_replica: bool,
+    /// Whether the reader waits for the end of an outage, however long that takes.
+    outlasts_outages: bool,
 }
 
 impl Pages {
@@ -100,8 +110,10 @@ impl Pages {
             source: None,
             attempts: 0,
             failing_since: None,
+            renewed: None,
             has_read: false,
             lacked_replica: false,
+            outlasts_outages: false,
         }
     }
 
@@ -177,7 +189,9 @@ impl Pages {
                         // The gate has applied the timeout. A reader that is under way waits for the log's
                         // return.
                         Ok(Err(error @ LogsError::Unreachable(_)))
-                            if self.logs.gate.is_some() && !self.has_read =>
+                            if self.logs.gate.is_some()
+                                && !self.has_read
+                                && !self.outlasts_outages =>
                         {
                             return Err(error);
                         }
@@ -227,7 +241,26 @@ impl Pages {
         } else {
             error
         };
-        if !error.is_transient() || is_over {
+        let error = match (&error, &self.logs.gate) {
+            (LogsError::Denied(_), Some(gate))
+                if self.renewed.is_none_or(|at| at.elapsed() > RENEWAL_PAUSE) =>
+            {
+                match gate.renew().await {
+                    Ok(true) => {
+                        self.renewed = Some(Instant::now());
+                        return Ok(());
+                    }
+                    renewed => renewed.err().unwrap_or(error),
+                }
+            }
+            _ => error,
+        };
+        let may_wait = if self.outlasts_outages {
+            error.is_outage()
+        } else {
+            error.is_transient() && !is_over
+        };
+        if !may_wait {
             self.logs.forget(log_id);
             return Err(error);
         }
@@ -254,7 +287,14 @@ pub struct Tail {
 
 impl Tail {
     pub(crate) fn new(logs: Logs, follow: Follow) -> Self {
-        let pages = Pages::new(logs, follow);
+        Self::of(Pages::new(logs, follow))
+    }
+
+    pub(crate) fn through_outages(logs: Logs, follow: Follow) -> Self {
+        Self::of(Pages { outlasts_outages: true, ..Pages::new(logs, follow) })
+    }
+
+    fn of(pages: Pages) -> Self {
         let pages = unfold(pages, async |mut pages| {
             let page = pages.next().await.transpose()?;
             Some((page, pages))
@@ -280,7 +320,8 @@ impl Tail {
             let events = (head.first..).zip(events).filter(|(seq, _)| *seq >= page.from);
             self.ready.extend(events.map(|(seq, data)| {
                 let follows = if seq == head.first { head.follows } else { seq };
-                Event { seq, follows, time: head.time, data }
+                let (metadata, data) = envelope::open(data);
+                Event { seq, follows, time: head.time, data, metadata }
             }));
         }
         Ok(())

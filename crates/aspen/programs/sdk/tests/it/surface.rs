@@ -21,15 +21,14 @@ fn described((classes, records): aspen_sdk::Surface) -> Value {
 fn the_list_of_operations_is_up_to_date() {
     let mut all = described(aspen_sdk::surface());
     let mut jobs = described(aspen_sdk::job_surface());
-    // Only some languages have jobs, so they stand apart.
+    // Each language has its own tests for jobs, so they stand apart.
     let entry = all["classes"]["Cluster"].as_object_mut().unwrap().remove("jobs").unwrap();
     jobs["classes"]["Cluster"] = json!({ "jobs": entry });
     all["jobs"] = jobs;
     all["bus"] = described((net_sdk_bus::CLASSES.into(), Vec::new()));
     all["operators"] = described((net_sdk::OPERATOR_CLASSES.into(), Vec::new()));
     for (class, names) in [
-        ("Node", "aggregators operator"),
-        ("Cluster", "operator sql"),
+        ("Cluster", "aggregators operator sql"),
         ("Daemons", "fork lineage rewind scale skip unpin why"),
     ] {
         for name in names.split(' ') {

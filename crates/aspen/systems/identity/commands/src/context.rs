@@ -126,7 +126,7 @@ pub(super) fn failed(context: &Context, error: &std::io::Error) -> Failure {
 /// Adds a warning if a variable of the environment beats the current context.
 pub(super) fn with_override(outcome: Outcome) -> Outcome {
     let is_set = |name: &&str| std::env::var(name).is_ok_and(|value| !value.trim().is_empty());
-    match ["ASPEN_TICKET", "ASPEN_CONTEXT"].into_iter().find(is_set) {
+    match ["ASPEN_TICKET", "ASPEN_LOGIN", "ASPEN_CONTEXT"].into_iter().find(is_set) {
         Some(name) => outcome.and_note(&format!(
             "warning: {name} is set, so commands use it and not the current context"
         )),

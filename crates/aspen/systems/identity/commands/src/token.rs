@@ -41,7 +41,7 @@ The cluster lists the tokens that it signs, and warns before they expire. It doe
 
 Examples:
   aspen token create billing --capability read:billing/
-  aspen token create dashboard --role viewer --login       one text for ASPEN_TICKET, with the token in it
+  aspen token create dashboard --role viewer --login       one text for ASPEN_LOGIN, with the token in it
   aspen token create --key-file data/node_key --capability admin --expires-in 1h")]
     Create {
         /// The name of the program.

@@ -135,6 +135,8 @@ record! {
         pub order_key: Option<String> [MAX_JOB_KEY_BYTES],
         /// Jobs of one type with the same key share the type's [limit for each key](crate::Rules::per_key).
         pub limit_key: Option<String> [MAX_JOB_KEY_BYTES],
+        /// The W3C `traceparent` of the span that has submitted it.
+        pub traceparent: Option<String> [MAX_JOB_KEY_BYTES],
     }
 
     /// A job to submit.

@@ -125,6 +125,7 @@ impl Runner {
         let outputs = files.expect(&shell, self.options.limits.archive).map_err(failed)?;
         shell.env.extend(secrets.clone());
         shell.env.insert("ASPEN_JOB_ID".to_owned(), job.id.to_string());
+        shell.env.extend(job.options.traceparent.clone().map(|it| ("TRACEPARENT".to_owned(), it)));
         shell.env.insert("ASPEN_ATTEMPT".to_owned(), job.attempts.to_string());
         let scheduled = net_clock::date(UnixMillis(job.scheduled_ms));
         shell.env.insert(

@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_api::cluster::{Done, HealthReason, QuotaUsage};
 use aspen_api::codec::Wire;
@@ -310,6 +311,17 @@ impl JobService {
             workers.take(job_table, team, take, sender);
         })?;
         let taken = self.wait((&caller, id), wait_ms, answer).await?;
+        for AssignedJob { job, .. } in &taken {
+            if let Some(parent) = &job.options.traceparent {
+                let due = UNIX_EPOCH + Duration::from_millis(job.due_ms.max(job.created_ms));
+                net_node::spans::record(
+                    parent,
+                    format!("wait for worker {}", job.id.job_type),
+                    due,
+                    None,
+                );
+            }
+        }
         Ok(Assignments { jobs: self.with_values(taken).await? })
     }
 

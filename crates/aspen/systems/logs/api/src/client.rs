@@ -1,11 +1,12 @@
 //! The client for a cluster's logs and daemons.
 
 use std::ops::Deref;
+use std::sync::Arc;
 
-use aspen_api::ApiError;
+use aspen_api::{ApiError, ErrorCode};
 use aspen_client::{Access, Client};
 use net_daemons::Daemons;
-use net_redex::{Gate, Logs};
+use net_redex::{Gate, Logs, LogsError};
 
 use crate::{Intent, OpenLogs};
 
@@ -14,7 +15,7 @@ use crate::{Intent, OpenLogs};
 pub struct ClusterLogs {
     logs: Logs,
     daemons: Daemons,
-    access: Access,
+    gate: Gate,
 }
 
 impl Deref for ClusterLogs {
@@ -32,12 +33,23 @@ impl ClusterLogs {
     #[net_task::boxed]
     pub async fn open(client: &Client, wants: Vec<Intent>) -> Result<Self, ApiError> {
         let wants = wants.into_iter().map(Intent::in_lower_case).collect();
-        let access = Access::open(client, OpenLogs { wants }, |opened| opened.ttl_ms).await?;
-        let node = client.node();
-        let gate = Gate::from(access.members());
-        let logs = Logs::through(node, gate.clone());
-        let daemons = Daemons::through(node, gate);
-        Ok(Self { logs, daemons, access })
+        let request = OpenLogs { wants };
+        let access = Arc::new(Access::open(client, request.clone(), |opened| opened.ttl_ms).await?);
+        let gate = Gate::from(access.members()).with_renewal(Arc::new(move || {
+            let access = access.clone();
+            let request = request.clone();
+            Box::pin(async move {
+                access.send(request).await.map(drop).map_err(|error| match error.code {
+                    ErrorCode::Unauthorized | ErrorCode::Forbidden => {
+                        LogsError::Denied(error.message)
+                    }
+                    _ => LogsError::Unreachable(error.message),
+                })
+            })
+        }));
+        let logs = Logs::through(client.node(), gate.clone());
+        let daemons = Daemons::through(client.node(), gate.clone());
+        Ok(Self { logs, daemons, gate })
     }
 
     /// The daemons of the cluster.
@@ -45,8 +57,8 @@ impl ClusterLogs {
         &self.daemons
     }
 
-    /// The member that gets the requests, and its fallbacks.
+    /// The member that gets the requests, and its fallbacks. The access lasts as long as the gate.
     pub fn gate(&self) -> Gate {
-        self.access.members().into()
+        self.gate.clone()
     }
 }

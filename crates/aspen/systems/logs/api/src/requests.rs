@@ -1,5 +1,6 @@
 //! The requests about the logs and daemons of a cluster.
 
+use aspen_api::service::Caller;
 use aspen_api::{Kind, Needs, Prefix, Right, Role, Scope, choice, family, record, request};
 
 use crate::limits::MAX_WANTS;
@@ -35,6 +36,20 @@ choice! {
         /// Everything, such as moving all daemons away from a member. The token must be one of an
         /// administrator.
         Operate {} = 5,
+        /// Take part in the consumer groups of logs, and change them. It counts only together with `Read`.
+        Consume {
+            /// The start of the logs' names.
+            prefix: Prefix,
+        } = 6,
+        /// All that the token allows, except `Operate`.
+        Allowed {} = 7,
+        /// The part of a list that the token allows. It is refused if there can be no such part.
+        List {
+            /// The start of the names.
+            prefix: Prefix,
+            /// Whether daemons are listed, and not logs.
+            of_daemons: bool,
+        } = 8,
     }
 }
 
@@ -75,23 +90,75 @@ fn needs(wants: &[Intent]) -> Needs<'_> {
     if wants.contains(&Intent::Operate {}) {
         return Needs::Admin("operate logs and daemons");
     }
-    Needs::Rights(wants.iter().filter_map(right).collect())
+    Needs::Rights(
+        wants
+            .iter()
+            .filter_map(right)
+            .map(|(role, scope, name)| Right::role(role, scope, name))
+            .collect(),
+    )
 }
 
 /// The right that a request needs beside a valid token.
-fn right(want: &Intent) -> Option<Right<'_>> {
+fn right(want: &Intent) -> Option<(Role, Scope, &str)> {
     let (role, scope, prefix) = match want {
         Intent::Read { prefix } => (Role::Read, Scope::Logs, prefix),
         Intent::Write { prefix } => (Role::Write, Scope::Logs, prefix),
         Intent::Remove { prefix } => (Role::Admin, Scope::Logs, prefix),
         Intent::Daemons { prefix } => (Role::Write, Scope::Daemons, prefix),
-        Intent::Operate {} => return None,
+        Intent::Consume { prefix } => (Role::Write, Scope::Consume, prefix),
+        Intent::Operate {} | Intent::Allowed {} | Intent::List { .. } => return None,
     };
     // A prefix that is no text needs the right over all names.
-    Some(Right::role(role, scope, prefix.as_text().unwrap_or_default()))
+    Some((role, scope, prefix.as_text().unwrap_or_default()))
 }
 
 impl Intent {
+    /// What this stands for with the rights of a caller.
+    pub fn resolve(self, caller: &Caller) -> Vec<Self> {
+        match self {
+            Self::Allowed {} => Self::allowed_for(caller),
+            Self::List { prefix: under, of_daemons } => {
+                let is_listed = |want: &Self| match (want, of_daemons) {
+                    (Self::Read { prefix }, false) | (Self::Daemons { prefix }, true) => {
+                        prefix.as_bytes().starts_with(under.as_bytes())
+                    }
+                    _ => false,
+                };
+                Self::allowed_for(caller).into_iter().filter(is_listed).collect()
+            }
+            other => vec![other],
+        }
+    }
+
+    fn allowed_for(caller: &Caller) -> Vec<Self> {
+        let each = |prefix: Prefix| {
+            [
+                Self::Read { prefix: prefix.clone() },
+                Self::Write { prefix: prefix.clone() },
+                Self::Remove { prefix: prefix.clone() },
+                Self::Consume { prefix: prefix.clone() },
+                Self::Daemons { prefix },
+            ]
+        };
+        let Some(rights) = &caller.rights else { return each(Prefix::ALL).into() };
+        let mut wants = Vec::new();
+        for own in rights.iter() {
+            let is_allowed = |want: &Self| {
+                right(want).is_some_and(|(role, scope, name)| own.allows(role, scope, name))
+            };
+            wants.extend(
+                own.prefix
+                    .parse()
+                    .into_iter()
+                    .flat_map(each)
+                    .map(Self::in_lower_case)
+                    .filter(is_allowed),
+            );
+        }
+        wants
+    }
+
     /// The same with the names as logs and daemons have them: their letters may be typed in either case.
     pub fn in_lower_case(self) -> Self {
         let lower =
@@ -101,7 +168,9 @@ impl Intent {
             Self::Write { prefix } => Self::Write { prefix: lower(prefix) },
             Self::Remove { prefix } => Self::Remove { prefix: lower(prefix) },
             Self::Daemons { prefix } => Self::Daemons { prefix: lower(prefix) },
-            Self::Operate {} => self,
+            Self::Consume { prefix } => Self::Consume { prefix: lower(prefix) },
+            Self::List { prefix, of_daemons } => Self::List { prefix: lower(prefix), of_daemons },
+            Self::Operate {} | Self::Allowed {} => self,
         }
     }
 }

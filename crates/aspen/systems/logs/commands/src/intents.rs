@@ -1,11 +1,12 @@
 //! Determines the rights that a CLI command for logs or daemons needs. A token may allow some names only.
 
-use aspen_api::{NamedRight, Prefix, Role, Scope};
-use aspen_auth::{Capability, Token};
-use aspen_command::{Failure, TokenSource};
+use aspen_api::Prefix;
+use aspen_command::Failure;
 use aspen_logs::Intent;
 use net_commands::daemons::{DaemonCommand, RunDaemon};
-use net_commands::logs::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
+use net_commands::logs::{
+    AppendLog, ConsumeLog, CreateLog, GroupCommand, GroupName, LogCommand, RecoverLog, TailLog,
+};
 
 fn prefix(name: &str) -> Result<Prefix, Failure> {
     name.parse().map_err(|error| Failure::usage(format!("invalid name {name:?}: {error}")))
@@ -52,7 +53,11 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         }
         LogCommand::Tail(TailLog { log, .. })
         | LogCommand::Ls { prefix: log }
+        | LogCommand::Consumers { log }
+        | LogCommand::Group(GroupCommand::DeadLetters(GroupName { log, .. }))
         | LogCommand::Show { log: Some(log) } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
+        LogCommand::Consume(ConsumeLog { name, .. }) => of_group(name),
+        LogCommand::Group(command) => of_group(command.name()),
         LogCommand::Trim { log, .. }
         | LogCommand::Set { log, .. }
         | LogCommand::Recover(RecoverLog { log: Some(log), .. })
@@ -63,42 +68,16 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
     }
 }
 
+fn of_group(name: &GroupName) -> Result<Vec<Intent>, Failure> {
+    let prefix = prefix(&name.log)?;
+    Ok(vec![Intent::Read { prefix: prefix.clone() }, Intent::Consume { prefix }])
+}
+
 /// What the program of a daemon needs.
-pub(super) fn of_program(inputs: &[String], output: Option<&str>) -> Result<Vec<Intent>, Failure> {
+fn of_program(inputs: &[String], output: Option<&str>) -> Result<Vec<Intent>, Failure> {
     let inputs = inputs.iter().map(|log| Ok(Intent::Read { prefix: prefix(log)? }));
     let output = output.map(|log| Ok(Intent::Write { prefix: prefix(log)? }));
     inputs.chain(output).collect()
-}
-
-/// The intents that `want` makes of the named rights in the caller's token; `None` if it makes none.
-fn of_token(
-    token: &TokenSource,
-    want: impl Fn(&NamedRight) -> Option<Intent>,
-) -> Option<Vec<Intent>> {
-    let token: Token = token.token.as_ref()?.expose().parse().ok()?;
-    let wants = token.claims().capabilities.iter().filter_map(|own| match own {
-        Capability::Named { right } => want(right),
-        _ => None,
-    });
-    Some(wants.collect::<Vec<_>>()).filter(|wants| !wants.is_empty())
-}
-
-/// All daemons that the caller's token names; `None` if it names none.
-pub(super) fn own_daemons(token: &TokenSource) -> Option<Vec<Intent>> {
-    of_token(token, |right| {
-        let prefix = right.prefix.parse().ok()?;
-        right.is_in(Scope::Daemons).then_some(Intent::Daemons { prefix })
-    })
-}
-
-/// The logs under a prefix that the caller's token may read; `None` if there can be none.
-pub(super) fn own_logs(token: &TokenSource, under: &str) -> Option<Vec<Intent>> {
-    of_token(token, |right| {
-        let is_under = right.prefix.to_ascii_lowercase().starts_with(&under.to_ascii_lowercase());
-        let may_read = right.allows(Role::Read, Scope::Logs, &right.prefix);
-        let prefix = right.prefix.parse().ok()?;
-        (is_under && may_read).then_some(Intent::Read { prefix })
-    })
 }
 
 pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure> {

@@ -7,11 +7,12 @@
 pub mod admin;
 mod intents;
 
-use aspen_api::ErrorCode;
+use aspen_api::{ApiError, ErrorCode};
 use aspen_blobs::{ClusterBlobs, Rights};
+use aspen_client::Client;
 use aspen_command::members::lost_access;
-use aspen_command::{Cluster, Entry, Exit, Failure, Outcome, Scope, Section, Session};
-use aspen_logs::{ClusterLogs, is_internal};
+use aspen_command::{Entry, Exit, Failure, Outcome, Scope, Section, Session};
+use aspen_logs::{ClusterLogs, Intent, is_internal};
 use net_blobs::Blobs;
 use net_commands::attach::Role;
 use net_commands::daemons::{DaemonCommand, run as run_daemon};
@@ -35,20 +36,29 @@ pub fn entries() -> Vec<Entry> {
     all.map(|entry| entry.scope(Scope::Both)).into()
 }
 
+/// Asks a member for access. A list shows what the token allows, if that is not all.
+async fn open(client: &Client, wants: Vec<Intent>, is_list: bool) -> Result<ClusterLogs, ApiError> {
+    let part = match wants.first().filter(|_| is_list).cloned() {
+        Some(Intent::Read { prefix }) => Some(Intent::List { prefix, of_daemons: false }),
+        Some(Intent::Daemons { prefix }) => Some(Intent::List { prefix, of_daemons: true }),
+        _ => None,
+    };
+    match (ClusterLogs::open(client, wants).await, part) {
+        (Err(error), Some(part)) if error.code == ErrorCode::Forbidden => {
+            ClusterLogs::open(client, vec![part]).await.map_err(|_| error)
+        }
+        (opened, _) => opened,
+    }
+}
+
 async fn log(session: &Session, command: LogCommand) -> Result<Outcome, Failure> {
     if let Some(paths) = session.mesh(false)? {
         let work = async |mesh: &_, printer: &_| run_log(mesh, &command, printer).await;
         return session.in_mesh(&paths, Role::PEER.with_names(), work).await;
     }
-    let Cluster { client, source: token, .. } = session.cluster()?;
-    let opened = ClusterLogs::open(client, intents::of_log(&command)?).await;
-    let logs = match (opened, &command) {
-        // The member then lists only the logs that the client has asked for.
-        (Err(error), LogCommand::Ls { prefix }) if error.code == ErrorCode::Forbidden => {
-            ClusterLogs::open(client, intents::own_logs(token, prefix).ok_or(error)?).await?
-        }
-        (opened, _) => opened?,
-    };
+    let client = session.client()?;
+    let logs =
+        open(client, intents::of_log(&command)?, matches!(command, LogCommand::Ls { .. })).await?;
     let (mesh, printer) = session.through(logs.gate()).await?;
     match (run_log(&mesh, &command, &printer).await, &command) {
         (Err(failure), LogCommand::Append(append))
@@ -68,26 +78,12 @@ async fn daemon(session: &Session, command: DaemonCommand) -> Result<Outcome, Fa
         let work = async |mesh: &_, printer: &_| run_daemon(mesh, &command, printer).await;
         return session.in_mesh(&paths, Role::PEER.with_names(), work).await;
     }
-    let Cluster { client, source: token, .. } = session.cluster()?;
+    let client = session.client()?;
     let mut wants = intents::of_daemon(&command)?;
-    let mut logs = match (ClusterLogs::open(client, wants.clone()).await, &command) {
-        // The member then lists only the daemons that the client has asked for.
-        (Err(error), DaemonCommand::Ls) if error.code == ErrorCode::Forbidden => {
-            ClusterLogs::open(client, intents::own_daemons(token).ok_or(error)?).await?
-        }
-        (opened, _) => opened?,
-    };
-    if let DaemonCommand::Update { name, .. } = &command {
-        // The new program reads and writes what the old one did.
-        let shown = logs.daemons().show(name).await;
-        let settings = shown?.settings;
-        wants.extend(intents::of_program(&settings.inputs, settings.output.as_deref())?);
-        logs = ClusterLogs::open(client, wants).await?;
-    } else if let DaemonCommand::Fork(fork) = &command {
-        let inputs = logs.daemons().show(&fork.parent).await?.settings.inputs;
-        wants.extend(intents::of_program(&inputs, fork.output.as_deref())?);
-        logs = ClusterLogs::open(client, wants).await?;
-    }
+    // A new program needs the rights for its kind, and for the logs that the daemon has.
+    wants.push(Intent::Allowed {});
+    let is_list = matches!(command, DaemonCommand::Ls);
+    let logs = open(client, wants, is_list).await?;
     let (mut mesh, printer) = session.through(logs.gate()).await?;
     let blobs = if command.uploads_module() {
         Some(ClusterBlobs::open(client, Rights::Write).await?)

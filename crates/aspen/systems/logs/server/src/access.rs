@@ -101,8 +101,12 @@ impl Clients {
             let is_open = wanted == Use::Read && self.may_use_daemon(node, daemon);
             return is_open || self.may_operate(node);
         }
+        if wanted == Use::Consume && !self.may_use_log(node, Use::Read, log) {
+            return false;
+        }
         self.may(node, |want| match (want, wanted) {
             (Intent::Read { prefix }, Use::Read)
+            | (Intent::Consume { prefix }, Use::Consume)
             | (Intent::Write { prefix }, Use::Append)
             | (Intent::Remove { prefix }, Use::Remove) => {
                 !log.starts_with(OWN) && log.as_bytes().starts_with(prefix.as_bytes())

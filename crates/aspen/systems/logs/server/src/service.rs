@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
-use aspen_logs::{AdminKey, GetAdminKey, OpenLogs, Opened};
+use aspen_logs::{AdminKey, GetAdminKey, Intent, OpenLogs, Opened};
 use aspen_part::{PassHolder, Site};
 
 use crate::Clients;
@@ -39,7 +39,14 @@ async fn open(
     match caller.origin {
         Origin::Mesh(entity) => {
             let holder = PassHolder::named(&service.site, &caller).await?;
-            service.clients.admit(entity.node_id(), holder, request.wants)
+            let asks_for_rights = !request.wants.is_empty();
+            let wants: Vec<Intent> =
+                request.wants.into_iter().flat_map(|want| want.resolve(&caller)).collect();
+            if asks_for_rights && wants.is_empty() {
+                let text = "the token has no right for logs or daemons, such as log-read:NAME";
+                return Err(ApiError::new(ErrorCode::Forbidden, text));
+            }
+            service.clients.admit(entity.node_id(), holder, wants)
         }
         Origin::Process | Origin::Listener(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use logs"))

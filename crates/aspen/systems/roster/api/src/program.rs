@@ -17,12 +17,17 @@ use crate::{Announcement, GetProgramRights, SyncProgram, mesh_rights};
 /// Time between two attempts while no leader answers. It is well below the grace of a new roster.
 const RETRY: Duration = Duration::from_millis(500);
 
+/// The result of the last attempt to enter the roster.
+type EntryResult = Option<Result<(), ApiError>>;
+
 /// A node that publishes, subscribes, serves and calls as far as its token allows. It runs until its token
 /// ends, or until [`MeshNode::shutdown`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Program {
     node: MeshNode,
     refusal: watch::Receiver<Option<ApiError>>,
+    is_wanted: watch::Sender<bool>,
+    entry: watch::Receiver<EntryResult>,
 }
 
 impl Program {
@@ -31,6 +36,18 @@ impl Program {
     /// `FORBIDDEN` if the token has no right for channels or calls.
     #[net_task::boxed]
     pub async fn join(client: &Client) -> Result<Self, ApiError> {
+        let program = Self::bind(client).await?;
+        if let Err(error) = program.entered().await {
+            program.node.shutdown().await;
+            return Err(error);
+        }
+        Ok(program)
+    }
+
+    /// The same, but the node stays out of the roster until [`Program::enter`]. So it costs other programs
+    /// nothing.
+    #[net_task::boxed]
+    pub async fn bind(client: &Client) -> Result<Self, ApiError> {
         let granted = client.send(GetProgramRights {}).await?;
         let guest_key =
             granted.guest_key.and_then(|key| key[..].try_into().ok()).map(MeshSecret::new);
@@ -41,10 +58,30 @@ impl Program {
         node.with_protocol(peers, |_, cx| cx.set_rights(cx.identity().entity_id(), rights));
         let mut follower =
             Follower { client: client.on(node.clone()), peers, own, parent, sequence: 0 };
-        while follower.sync(Duration::ZERO).await? {}
         let (refused, refusal) = watch::channel(None);
-        net_task::spawn(async move { refused.send_replace(follower.run().await) });
-        Ok(Self { node, refusal })
+        let (is_wanted, mut wanted) = watch::channel(false);
+        let (entered, entry) = watch::channel(None);
+        net_task::spawn(async move {
+            if wanted.changed().await.is_ok() {
+                refused.send_replace(follower.run(&entered).await);
+            }
+        });
+        Ok(Self { node, refusal, is_wanted, entry })
+    }
+
+    /// Has the node enter the roster in the background.
+    pub fn enter(&self) {
+        if !*self.is_wanted.borrow() {
+            self.is_wanted.send_replace(true);
+        }
+    }
+
+    /// The same, and waits until the node knows its peers. After an outage, the node keeps trying.
+    pub async fn entered(&self) -> Result<(), ApiError> {
+        self.enter();
+        let entry = self.entry.clone().wait_for(Option::is_some).await.map(|it| it.clone());
+        // A node that has ended says so itself.
+        entry.ok().flatten().unwrap_or(Ok(()))
     }
 
     /// The node, for [`MeshNode::publisher`], [`MeshNode::subscribe`], [`MeshNode::service`] and
@@ -136,15 +173,19 @@ impl Follower {
         Ok(has_more)
     }
 
-    async fn run(&mut self) -> Option<ApiError> {
-        let mut wait = SYNC_WAIT;
+    async fn run(&mut self, entered: &watch::Sender<EntryResult>) -> Option<ApiError> {
+        let mut wait = Duration::ZERO;
         while !self.client.node().is_ending() {
             if let Some(parent) = &self.parent {
                 // The other node has accepted the same secrets.
                 let _ = self.client.node().set_secrets(parent.secrets());
             }
             let pause = sleep(SYNC_PAUSE);
-            match self.sync(wait).await {
+            let synced = self.sync(wait).await;
+            if !matches!(*entered.borrow(), Some(Ok(()))) && !matches!(synced, Ok(true)) {
+                entered.send_replace(Some(synced.clone().map(drop)));
+            }
+            match synced {
                 // A request that does not wait is never given up, so a restless node still hears of
                 // revocations.
                 Ok(has_more) => wait = if has_more { Duration::ZERO } else { SYNC_WAIT },

@@ -57,7 +57,11 @@ fn objection(
              and run it again",
             group_of(name).0
         ),
-        (false, false, true) => start("with its first event"),
+        (false, false, true) => format!(
+            "If it has the old events again, as after a restore, run `aspen daemon rewind {name} --to 0`, or they \
+             count twice. {}",
+            start("with its first event")
+        ),
         (false, false, false) => start("with the logs that have these names now"),
         (false, true, false) => start("and write to the log that has this name now"),
         (false, true, true) => start("without them"),

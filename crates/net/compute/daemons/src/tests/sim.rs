@@ -42,6 +42,7 @@ impl SimEvents {
         let first = self.next;
         for data in events {
             self.events.push(Event {
+                metadata: None,
                 seq: self.next,
                 follows: self.end,
                 time: UnixMillis(0),

@@ -64,7 +64,7 @@ fn a_call_needs_an_export_of_the_right_type() {
 fn imports_that_no_host_has_are_named() {
     for (import, named) in [
         (
-            r#"(import "wasi_snapshot_preview1" "fd_write" (func (param i32 i32) (result i32)))"#,
+            r#"(import "env" "fd_write" (func (param i32 i32) (result i32)))"#,
             "fd_write(i32, i32) -> i32",
         ),
         (r#"(import "aspen" "log" (func (param i32 i32)))"#, "aspen.log(i32, i32)"),

@@ -7,6 +7,7 @@ mod counter;
 mod host;
 mod lies;
 mod limits;
+mod wasi;
 
 use std::sync::{Arc, LazyLock, Mutex};
 

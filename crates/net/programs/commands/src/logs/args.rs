@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::groups::{ConsumeLog, GroupCommand};
 use crate::input::{parse_bytes, parse_time};
 
 /// `log`.
@@ -24,6 +25,7 @@ Examples:
 Examples:
   aspen log append sensors/temperature '{\"c\": 21.5}'
   tail -f app.log | aspen log append logs/app          one event per line
+  aspen log append orders 17 --subject orders.eu.new --key ann --id order-17
   aspen log append pictures --file door.jpg")]
     Append(AppendLog),
     /// Print the events of a log, and new ones until Ctrl-C
@@ -33,8 +35,27 @@ Examples:
   aspen log tail sensors/temperature                   the last 10 events, then new ones
   aspen log tail sensors/temperature --from 0 --end    all events that are there now
   aspen log tail sensors/temperature --since 1h        the events of the last hour, then new ones
+  aspen log tail orders --from 0 --subject 'orders.*.new'
   aspen --json log tail sensors/temperature --last 100 with sequence numbers and times")]
     Tail(TailLog),
+    /// Print events as a member of a consumer group, and acknowledge them
+    #[command(after_help = "\
+Examples:
+  aspen log consume orders billing                     continues where the group has stopped
+  aspen log consume orders europe --subject 'orders.eu.>' --count 10")]
+    Consume(ConsumeLog),
+    /// List the consumer groups of a log, with position, lag, retries and dead letters
+    #[command(after_help = "\
+Examples:
+  aspen log consumers orders
+  aspen --json log consumers orders | jq '.items[].lag'")]
+    Consumers {
+        /// Name of the log
+        log: String,
+    },
+    /// Reset or remove a consumer group, and handle its dead letters
+    #[command(subcommand)]
+    Group(GroupCommand),
     /// List logs
     #[command(after_help = "\
 Examples:
@@ -68,18 +89,27 @@ Examples:
         #[arg(long)]
         wait: bool,
     },
-    /// Change the number of replicas of a log
+    /// Change the number of replicas of a log, or which events it keeps
     #[command(after_help = "\
 Examples:
   aspen log set orders --replicas 5
+  aspen log set orders --keep 30d
+  aspen log set orders --keep-all
 
-Returns once the log has them. After Ctrl-C the nodes continue.")]
+Returns once the log has its replicas. After Ctrl-C the nodes continue.")]
     Set {
         /// Name of the log
         log: String,
         /// Nodes that keep the log, 1 to 16
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
-        replicas: u8,
+        #[arg(required_unless_present_any = ["keep", "keep_events", "keep_bytes", "keep_all"])]
+        replicas: Option<u8>,
+        /// Which events it keeps.
+        #[command(flatten)]
+        retention: KeepEvents,
+        /// Remove all limits that this command does not set
+        #[arg(long)]
+        keep_all: bool,
     },
     /// Move one replica of a log to another node
     #[command(after_help = "\
@@ -145,6 +175,18 @@ pub struct CreateLog {
     /// Replicas that must have stored an event before `append` succeeds [default: a majority]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     pub min_in_sync: Option<u8>,
+    /// Which events it keeps.
+    #[command(flatten)]
+    pub retention: KeepEvents,
+    /// Confirm events before they are on disk, and write them to disk after this time. Faster, but a power
+    /// failure of most replicas at once loses the newest events
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub sync: Option<Duration>,
+}
+
+/// Which events a log keeps.
+#[derive(Debug, Args)]
+pub struct KeepEvents {
     /// Drop events that are older, such as 7d
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub keep: Option<Duration>,
@@ -154,10 +196,6 @@ pub struct CreateLog {
     /// Drop the oldest events beyond this size, such as 10GB
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     pub keep_bytes: Option<u64>,
-    /// Confirm events before they are on disk, and write them to disk after this time. Faster, but a power
-    /// failure of most replicas at once loses the newest events
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    pub sync: Option<Duration>,
 }
 
 /// What `log append` takes.
@@ -171,6 +209,15 @@ pub struct AppendLog {
     /// Append a file as one event, up to 8 MiB; "-" reads stdin
     #[arg(long, conflicts_with = "events")]
     pub file: Option<PathBuf>,
+    /// Subject and headers.
+    #[command(flatten)]
+    pub metadata: crate::metadata::MetadataOptions,
+    /// Consumer groups handle events with the same key one at a time, in order
+    #[arg(long)]
+    pub key: Option<String>,
+    /// Store the events once, even if this command is repeated. Not for lines of stdin
+    #[arg(long)]
+    pub id: Option<String>,
 }
 
 /// What `log recover` takes.
@@ -207,6 +254,9 @@ pub struct TailLog {
     /// Exit at the end of the log instead of waiting for new events
     #[arg(long)]
     pub end: bool,
+    /// Print only events whose subject matches: * is one word, and a final > is the rest
+    #[arg(long, value_name = "FILTER", default_value = "", hide_default_value = true)]
+    pub subject: net_node::SubjectFilter,
     /// Exit after this number of events
     #[arg(long, short = 'c', value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,

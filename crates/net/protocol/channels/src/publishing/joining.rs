@@ -181,7 +181,7 @@ impl Publishing {
         } else {
             ReaderId::Group(ask.group.clone())
         };
-        let next = channel.join(reader, member, mark.map(|mark| mark.next), may_resume);
+        let next = channel.join(now, reader, member, mark.map(|mark| mark.next), may_resume);
         let config = &channel.config;
         let accepted = Membership::Accepted {
             id,

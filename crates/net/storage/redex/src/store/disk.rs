@@ -43,7 +43,7 @@ pub(crate) enum ReplicaInput {
     /// Entries for another replica were read.
     Read(net_node::NodeId, u64, Vec<LogEntry>),
     /// Entries before a position are to be dropped.
-    Expired(u64),
+    Expired(u64, u64),
     /// The members are stored.
     Members(Members),
 }

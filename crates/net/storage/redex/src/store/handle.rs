@@ -339,7 +339,18 @@ impl ReplicaHandle {
     /// Returns the sequence number of the first event that is left.
     pub(crate) async fn trim(&self, before: u64) -> Result<u64, LogsError> {
         admin::check_trim(&self.manifest().name)?;
-        self.drop_before(before).await
+        let first = self.drop_before(before).await?;
+        if first >= before {
+            return Ok(first);
+        }
+        let (reply, raised) = oneshot::channel();
+        self.inputs.send(Input::Floor(before, reply)).await.map_err(|_| LogsError::Stopping)?;
+        match raised.await.unwrap_or(Err(LogsError::Stopping)) {
+            // The space is freed, which is all that a full disk allows.
+            Err(LogsError::DiskFull) => Ok(first),
+            Err(error) => Err(error),
+            Ok(_) => self.drop_before(before).await,
+        }
     }
 
     /// The same for this node itself, which may shorten a system log.
@@ -414,8 +425,9 @@ impl ReplicaHandle {
     pub(crate) fn inspect(&self) -> (LogSummary, ReplicaReport) {
         let View { committed, leader, term, fault, manifest, .. } = self.view.borrow().clone();
         let event = |position| next_event(&self.log, position).unwrap_or_default();
+        let settings = lock(&self.names).settings_of(&manifest);
         let log = LogSummary {
-            manifest: (*manifest).clone(),
+            manifest: Manifest { settings, ..(*manifest).clone() },
             leader: leader.map(|id| id.0),
             term,
             first: first_event(&self.log).unwrap_or_default(),

@@ -13,7 +13,7 @@ use super::disk::Done;
 use super::handle::View;
 use crate::LogsError;
 use crate::protocol::{Page, Position};
-use crate::seek::{first_event, head_of, locate, newest, next_event, since, start};
+use crate::seek::{first_event, floor, head_of, locate, newest, next_event, since, start};
 
 /// Bytes of events in one page, beyond its first entry.
 const PAGE_BYTES: usize = 256 << 10;
@@ -75,23 +75,25 @@ impl Reader {
         check_free_space(is_full.as_deref())?;
         let committed = view.borrow().committed;
         let searched = log.clone();
-        let (at, next) = run_blocking(move || {
+        let find = move |searched: &Log<Done>| {
             let next = match from {
-                Position::Start => return Ok((start(&searched), first_event(&searched)?)),
+                Position::Start => return Ok((start(searched), first_event(searched)?)),
                 Position::Event(event) => event,
                 Position::Last(count) => {
                     // Events after `until` are not read, and do not count.
-                    let end = until.map_or(Ok(committed), |it| locate(&searched, committed, it))?;
-                    return newest(&searched, end, count);
+                    let end = until.map_or(Ok(committed), |it| locate(searched, committed, it))?;
+                    return newest(searched, end, count);
                 }
                 Position::Time(time) => {
-                    let at = since(&searched, committed, time)?;
-                    return Ok((at, next_event(&searched, at)?));
+                    let at = since(searched, committed, time)?;
+                    return Ok((at, next_event(searched, at)?));
                 }
             };
-            Ok((locate(&searched, committed, next)?, next))
-        })
-        .await?;
+            Ok((locate(searched, committed, next)?, next))
+        };
+        let ((at, next), floor) =
+            run_blocking(move || Ok((find(&searched)?, floor(&searched)?))).await?;
+        let next = next.max(floor);
         Ok(Self { log, view, at, next, until: until.unwrap_or(u64::MAX), is_full })
     }
 

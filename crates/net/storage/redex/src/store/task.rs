@@ -50,6 +50,8 @@ pub(super) enum Input {
     Message(NodeId, Message),
     Append(Append, Reply),
     Trim(u64, oneshot::Sender<Result<u64, LogsError>>),
+    /// Hides the events before a sequence number.
+    Floor(u64, Reply),
     /// A member says that it lacks the log.
     Missing(NodeId),
     /// These nodes are to keep the log.
@@ -182,7 +184,12 @@ impl Task {
             ReplicaInput::Read(to, from, entries) => {
                 self.replica.send_entries(to, from, entries, &self.disk);
             }
-            ReplicaInput::Expired(position) => self.replica.drop_before(position, &mut self.disk),
+            ReplicaInput::Expired(position, event) => {
+                self.replica.drop_before(position, &mut self.disk);
+                if first_event(&self.disk.log).is_ok_and(|first| first < event) {
+                    self.raise_floor(event, oneshot::channel().0);
+                }
+            }
             ReplicaInput::Members(members) => {
                 self.was_recovered |= members.epoch.generation
                     > self.replica.members().epoch.generation
@@ -220,6 +227,7 @@ impl Task {
                 // The caller may have given up.
                 let _ = trimmed.send(first_event(&self.disk.log));
             }
+            Input::Floor(event, reply) => self.raise_floor(event, reply),
             Input::Missing(member) => {
                 if self.replica.members().contains(member) {
                     self.shared.peers.have_held(member, &self.manifest);
@@ -382,6 +390,17 @@ impl Task {
         Ok(())
     }
 
+    /// Appends an entry without events, which trims the log within an entry.
+    fn raise_floor(&mut self, event: u64, reply: Reply) {
+        if let Some(error) = self.refusal(self.now()).or_else(|| self.lost_end()) {
+            return drop(reply.send(Err(error)));
+        }
+        let mut head = self.disk.next_head(Default::default(), 0);
+        head.floor = head.floor.max(event.min(head.follows));
+        let entry = self.replica.propose(head.encode(&[]), &mut self.disk);
+        self.waiting.extend(entry.map(|entry| PendingAppend { entry, head, reply }));
+    }
+
     /// Appends whole entries.
     fn import(&mut self, append: &Append, reply: Reply) -> Result<(), Box<(Reply, LogsError)>> {
         let tip = self.disk.tip;
@@ -448,15 +467,21 @@ impl Task {
         // A leader sends refused entries again, unless it has dropped them meanwhile.
         self.quota_fault.take_if(|(at, _)| now.duration_since(*at) > RETENTION_INTERVAL);
         self.note_known();
-        let Settings { keep_events, keep_bytes, keep_ms, .. } = *settings;
+        // The list may have a longer retention, and a node that has just started has not read it yet.
+        if !lock(&self.shared.names).has(&manifest.id) {
+            return;
+        }
+        let settings = lock(&self.shared.names).settings_of(&manifest);
+        let Settings { keep_events, keep_bytes, keep_ms, .. } = settings;
         if self.replica.role() == Role::Leader && (keep_events, keep_bytes, keep_ms) != (0, 0, 0) {
             let log = self.disk.log.clone();
             let news = self.news.clone();
-            let settings = settings.clone();
             let committed = self.replica.committed();
             net_task::spawn_blocking(move || {
-                if let Ok(position) = expired(&log, committed, &settings, earliest_wall_clock()) {
-                    let _ = news.send(ReplicaInput::Expired(position));
+                if let Ok((position, event)) =
+                    expired(&log, committed, &settings, earliest_wall_clock())
+                {
+                    let _ = news.send(ReplicaInput::Expired(position, event));
                 }
             });
         }
@@ -606,7 +631,9 @@ impl Task {
             let Some(PendingAppend { entry, head, reply }) = self.waiting.pop_front() else {
                 break;
             };
-            let is_there = self.disk.term(entry.index) == Some(entry.term);
+            // A repeated append may name an entry that was trimmed since.
+            let is_trimmed = self.disk.purged().is_some_and(|last| entry.index <= last.index);
+            let is_there = is_trimmed || self.disk.term(entry.index) == Some(entry.term);
             let answer = if is_leader && is_there {
                 Ok(Appended { first: head.first, next: head.next() })
             } else {

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
 mod conditions;
+mod consumers;
 mod damage;
 mod faults;
 mod lists;

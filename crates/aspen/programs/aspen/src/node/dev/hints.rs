@@ -31,7 +31,7 @@ pub(crate) fn say(slot: &TicketSlot) {
     ));
     let selected = slot.is_found_by_clients().then(|| select_context(Context::DEV)).flatten();
     let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
-    let variable = ["ASPEN_TICKET", "ASPEN_CONTEXT"].into_iter().find(is_set);
+    let variable = ["ASPEN_TICKET", "ASPEN_LOGIN", "ASPEN_CONTEXT"].into_iter().find(is_set);
     let option = if !slot.is_found_by_clients() {
         format!(" --ticket {}", quoted(slot.path()))
     } else if selected.is_none() || variable.is_some() {

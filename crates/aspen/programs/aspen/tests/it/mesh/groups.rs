@@ -51,6 +51,19 @@ fn scenario_27_replicas_share_the_events() {
         String::from_utf8_lossy(&refused.stderr).contains("daemon scale resize"),
         "{refused:?}"
     );
+
+    answer(
+        folder,
+        &[
+            "--node", "0", "daemon", "run", COUNTER, "--name", "keyed", "--input", "images",
+            "--key", "user",
+        ],
+    );
+    let asked = run(folder, &["--node", "0", "daemon", "scale", "keyed", "2"]);
+    assert!(
+        !asked.status.success() && String::from_utf8_lossy(&asked.stderr).contains("--yes"),
+        "{asked:?}"
+    );
 }
 
 /// Runs a command through the first node.

@@ -31,6 +31,7 @@ fn options() -> JobOptions {
         tags,
         order_key,
         limit_key: Some("l".to_owned()),
+        traceparent: None,
     }
 }
 

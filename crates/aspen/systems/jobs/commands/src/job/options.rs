@@ -232,6 +232,7 @@ impl Settings {
             tags: self.tags,
             order_key: self.order_key,
             limit_key: self.limit_key,
+            traceparent: None,
         };
         NewJob { options, ..job }
     }

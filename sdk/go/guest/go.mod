@@ -1,0 +1,3 @@
+module github.com/aspen-cluster/aspen/guest
+
+go 1.24

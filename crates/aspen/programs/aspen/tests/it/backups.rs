@@ -143,6 +143,7 @@ fn single_things_come_back_into_the_running_cluster() {
         for key in app/a app/b app/c other; do aspen kv set $key old; done; aspen kv set app/big --file big
         s3 photos -X PUT; s3 photos/cat -T big; s3 photos2 -X PUT; s3 photos2/dog -T big
         aspen log create orders; aspen log append orders a; aspen log append orders b; aspen log append orders c
+        aspen log consume orders billing --count 2
         aspen log trim orders --before 1 -y; aspen blob put key --name report >hash
         aspen repo create team/app; aspen repo login --name a; aspen repo issue create Bug --repo team/app
         git init -q w; git -C w -c user.name=a -c user.email=a@b commit -q --allow-empty -m first
@@ -181,6 +182,7 @@ fn single_things_come_back_into_the_running_cluster() {
         user.ok("aspen log append old e >/dev/null; aspen log tail old --from 1 --end"),
         "b\nc\ne"
     );
+    assert_eq!(user.ok("aspen log consume old billing --count 1"), "c");
     user.ok("aspen repo rm team/app --yes");
     until("the repository", || {
         (user.run("aspen backup restore b --only repo:team/app").code == 0).then_some(())

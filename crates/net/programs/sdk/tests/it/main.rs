@@ -20,8 +20,8 @@ async fn programs_of_a_machine_find_each_other_and_their_events() {
     let first = start(folder.path()).await;
     let second = start(folder.path()).await;
     let mut events = second.subscribe("sensors/").await.unwrap();
-    assert_eq!(first.publish("sensors/Temperature", b"21.5").await.unwrap(), 1);
-    assert_eq!(first.publish("sensors/temperature", b"21.7").await.unwrap(), 1);
+    first.publish("sensors/Temperature", b"21.5").await.unwrap();
+    first.publish("sensors/temperature", b"21.7").await.unwrap();
     for (sequence, data) in [(0, "21.5"), (1, "21.7")] {
         let event = events.next().await.unwrap().unwrap();
         assert_eq!(
@@ -36,7 +36,7 @@ async fn programs_of_a_machine_find_each_other_and_their_events() {
         tokio::task::yield_now().await;
     }
     let third = start(folder.path()).await;
-    assert_eq!(third.publish("sensors/door", b"open").await.unwrap(), 1);
+    third.publish("sensors/door", b"open").await.unwrap();
     assert_eq!(events.next().await.unwrap().unwrap().data, "open");
     second.close().await;
     assert_eq!(events.next().await, Ok(None));

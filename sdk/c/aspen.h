@@ -417,11 +417,10 @@ aspen_status aspen_compare_and_swap(aspen_handle cluster,
                                     bool *was_set);
 
 /**
- * Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all keys.
+ * Reads the entries whose keys have a prefix, in order, with `aspen_next_entry`. An empty prefix means all
+ * keys.
  */
-aspen_status aspen_scan(aspen_handle cluster,
-                        const char *prefix,
-                        aspen_handle *entries);
+aspen_status aspen_scan(aspen_handle cluster, const char *prefix, aspen_handle *entries);
 
 /**
  * Watches the keys with a prefix, with `aspen_next_entry`: from the revision `since` on, or from now on if
@@ -462,9 +461,10 @@ aspen_status aspen_lock_check(aspen_handle lock);
 /**
  * Does any operation of any object, such as `append` of a log. `sdk/vectors/surface.json` lists them.
  *
- * `arguments` is a JSON array; times are seconds. `result` may be NULL. Otherwise it gets JSON text: free it with
- * `aspen_text_free`. In it, an object is the number of its new handle, and bytes are a string, or an array of
- * numbers if they are not UTF-8. The operation is cancelled after `timeout_ms`, unless that is negative.
+ * `arguments` is a JSON array; times are seconds. `result` may be NULL. Otherwise it gets JSON text: free it
+ * with `aspen_text_free`. In it, an object is the number of its new handle, and bytes are a string, or an
+ * array of numbers if they are not UTF-8. The operation is cancelled after `timeout_ms`, unless that is
+ * negative.
  */
 aspen_status aspen_do_json(aspen_handle object,
                            const char *operation,

@@ -4,7 +4,7 @@
 //! Errors are `net-sdk` errors with the cluster's own code. Bindings begin with [`Engine`].
 //!
 //! Invariants: dropping a future cancels its work; a write that fails with
-//! [`ErrorKind::TimedOut`](net_sdk::ErrorKind::TimedOut) may have happened, any other failed write has not.
+//! [`ErrorKind::TimedOut`] may have happened, any other failed write has not.
 
 mod backend;
 mod cluster;

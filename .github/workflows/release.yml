@@ -36,7 +36,7 @@ jobs:
         if: runner.os == 'Linux'
         run: |
           sudo apt-get update
-          sudo apt-get install -y debian-archive-keyring debootstrap golang-go python3-venv skopeo
+          sudo apt-get install -y debian-archive-keyring debootstrap golang-go lintian python3-venv skopeo
       - name: Install the newest stable Rust
         run: rustup update stable --no-self-update
       - name: Build
@@ -44,6 +44,12 @@ jobs:
       - name: Install each package in an empty root, and run its first example
         if: runner.os == 'Linux'
         run: sudo --preserve-env=PATH packaging/test
+      - name: Run the packages as services, and the image in Docker
+        if: runner.os == 'Linux'
+        run: |
+          built="PACKAGES= DIST=$PWD/dist PROGRAM=$PWD/target/dist/aspen"
+          sudo --preserve-env=PATH env $built packaging/test-service package cluster archive
+          sudo --preserve-env=PATH env $built packaging/test-image
       - name: Unpack each package, and run its first example
         if: runner.os == 'macOS'
         run: packaging/test-macos

@@ -4,7 +4,8 @@
 let
   cfg = config.services.aspen;
   toml = pkgs.formats.toml { };
-  settings = builtins.fromTOML (builtins.readFile ../files/node.toml) // cfg.settings;
+  # No "aspen init" can write this file, so the service begins its node itself.
+  settings = builtins.fromTOML (builtins.readFile ../files/node.toml) // { existing = false; } // cfg.settings;
   file = toml.generate "node.toml" settings;
 in
 {

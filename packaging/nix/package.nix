@@ -1,5 +1,5 @@
 # The program with its links, and the service unit of the Debian package.
-{ lib, rustPlatform, coreutils }:
+{ lib, rustPlatform }:
 
 rustPlatform.buildRustPackage {
   pname = "aspen";
@@ -15,7 +15,7 @@ rustPlatform.buildRustPackage {
     for link in aspen-cli aspen-fuse aspen-node net-mesh; do ln -s aspen $out/bin/$link; done
     install -Dm644 -t $out/lib/systemd/system packaging/files/aspen.service
     substituteInPlace $out/lib/systemd/system/aspen.service \
-      --replace-fail /usr/bin/ $out/bin/ --replace-fail /bin/kill ${coreutils}/bin/kill
+      --replace-fail /usr/bin/ $out/bin/
   '';
 
   meta = {

@@ -29,7 +29,7 @@ fn run(command: &mut Command) {
 
 fn back_up(server: &Server, folder: &Path) {
     run(Command::new(node_program())
-        .args(["--quiet", "backup", "create", "ours", "--backup-key-file", "key", "--ticket"])
+        .args(["--quiet", "backup", "create", "ours", "--recovery-key-file", "key", "--ticket"])
         .arg(server.folder.path().join("cluster-ticket.txt"))
         .current_dir(folder));
 }
@@ -44,7 +44,7 @@ fn restore(folder: &Path) {
             "node",
             "--restore",
             "ours",
-            "--backup-key-file",
+            "--recovery-key-file",
             "key",
         ])
         .current_dir(folder)

@@ -2,11 +2,13 @@
 # that backup and the cluster must agree on the key.
 RIGHTS="admin"
 
-backup() { aspen --json backup "$@" --backup-key-file key; }
+# Only a cluster without a recovery key needs this file.
+export ASPEN_RECOVERY_KEY_FILE=key
+backup() { aspen --json backup "$@"; }
 
 # Succeeds if the backup with an id has the key of this round.
 agrees() {
-    backup restore archive --backup "$1" --only "keys:scheduled/$SAMPLE" --dry-run >"$SCRATCH/changes" || return
+    aspen --json restore archive --backup "$1" --only "key:scheduled/$SAMPLE" --dry-run >"$SCRATCH/changes" || return
     grep -q '"unchanged":1' "$SCRATCH/changes" || return 3
 }
 

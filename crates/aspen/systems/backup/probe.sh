@@ -1,7 +1,9 @@
 # Backups: each round sets a key and backs the cluster up. That backup and the cluster must agree on the key.
 RIGHTS="admin"
 
-backup() { aspen --json backup "$@" --backup-key-file key; }
+# Only a cluster without a recovery key needs this file.
+export ASPEN_RECOVERY_KEY_FILE=key
+backup() { aspen --json backup "$@"; }
 
 # A backup that names lost data of other probes has this key too.
 write() {
@@ -11,7 +13,7 @@ write() {
 }
 
 check() {
-    backup restore archive --backup "$RECEIPT" --only "keys:backup/$SAMPLE" --dry-run >"$SCRATCH/changes" || return
+    aspen --json restore archive --backup "$RECEIPT" --only "key:backup/$SAMPLE" --dry-run >"$SCRATCH/changes" || return
     grep -q '"unchanged":1' "$SCRATCH/changes" || return 3
     echo "$SAMPLE"
 }

@@ -224,8 +224,10 @@ record! {
         pub added_ms: u64,
         /// Whether the node is a member now.
         pub is_member: bool,
-        /// Whether the key was revoked, and with it all its tokens.
+        /// Whether the key was revoked.
         pub is_revoked: bool,
+        /// The last name of the node's machine that the cluster has recorded.
+        pub machine: Option<String> [MAX_MACHINE_NAME_BYTES],
     }
 
     /// The answer to [`ListTokenKeys`].
@@ -604,4 +606,11 @@ request! {
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("revoke the keys of tokens");
     audit: |it| (!it.is_dry_run).then(|| format!("revoke the key {}", it.key));
+
+    /// Accepts the present number of voters. Until then, health reports a cluster that once had more.
+    pub struct AcceptClusterSize {}
+    number: family::CLUSTER, 20;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("accept a smaller cluster");
 }

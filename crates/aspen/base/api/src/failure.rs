@@ -32,8 +32,8 @@ impl From<ApiError> for Failure {
         };
         let advice = match error.code {
             ErrorCode::NotInitialized => {
-                "; add it to one with \"aspen cluster add-learner\" and that cluster's ticket, or \
-                 make it a cluster of its own with \"aspen cluster init\""
+                "; wait until its \"aspen join\" has finished, or repeat that command. The log of the \
+                 node says what it waits for"
             }
             ErrorCode::NotLeader => {
                 "; no leader was found. A majority of the voters may be down. Check with \

@@ -48,5 +48,5 @@ pub use request::{Kind, Request, RequestVisitor};
 pub use scope::{HOOK_JOBS, NamedRight, Role, SHELL_JOBS, Scope, WASM_JOBS, runs_commands};
 pub use secret::SecretText;
 pub use store::{CompareAndSwapResult, DeleteResult, KeyValueStore, StoreFuture, WriteResult};
-pub use ticket::{ClusterId, ClusterTicket, ClusterTicketError, MeshKey};
+pub use ticket::{ClusterId, ClusterIdentity, ClusterTicket, ClusterTicketError, Epoch, MeshKey};
 pub use time::{ClusterTime, LogTime};

@@ -28,7 +28,7 @@ record! {
 }
 
 impl Sponsor {
-    /// The time of a token that the key has signed. No revocation keeps it, since a signer chooses its dates.
+    /// The time of an unrecorded token. No revocation keeps it: a signer chooses its dates.
     pub const BOUND: u64 = u64::MAX;
 
     /// Whether a revocation of its key ends the credential, if it keeps what was created before a time.
@@ -38,6 +38,11 @@ impl Sponsor {
 }
 
 impl Lineage {
+    /// Whether a key is among its sponsors.
+    pub fn has(&self, key: EntityId) -> bool {
+        self.sponsors.iter().any(|sponsor| sponsor.key == key)
+    }
+
     /// The same lineage for a credential that also ends with `key`, whenever it was created.
     #[must_use]
     pub fn bound_to(mut self, key: EntityId) -> Self {

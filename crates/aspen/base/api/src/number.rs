@@ -28,6 +28,8 @@ pub mod family {
     pub const IDENTITY: u16 = 160;
     /// Invitations of nodes.
     pub const INVITATION: u16 = 170;
+    /// The settings that all members share.
+    pub const SETTINGS: u16 = 180;
     /// Leases.
     pub const LEASE: u16 = 200;
     /// Coordination primitives.
@@ -91,6 +93,7 @@ pub mod family {
             TABLE => "the table service",
             IDENTITY => "the identity service",
             INVITATION => "the invitation service",
+            SETTINGS => "the settings service",
             LEASE => "the lease service",
             COORDINATION => "the coordination service",
             SERVICE => "the service registry",

@@ -1,27 +1,28 @@
 //! The cluster ticket, which a client needs to connect: `aspen`, then a checksummed record in lower-case
 //! base32.
 //!
-//! Record: `version u8 = 1 · cluster id [32] · mesh key [32] · mesh ticket record (see
-//! `net_wire::MeshTicket`) · checksum u32`, the checksum being the low half of xxh3-64 of
-//! everything before it. Holding a ticket is holding the mesh key: it is stored with mode 0600 and
+//! Record: version u8 = 1 · cluster id [32] · mesh key [32] · mesh ticket record (see
+//! `net_wire::MeshTicket`) · [`ClusterIdentity`], if there is one · checksum u32, which is the low half of
+//! xxh3-64 of everything before it. Holding a ticket is holding the mesh key: it is stored with mode 0600 and
 //! never logged.
 
 use core::fmt;
 use core::str::FromStr;
 
 use data_encoding::{BASE32_NOPAD, HEXLOWER};
-use net_types::PeerAddr;
+use net_types::{EntityId, PeerAddr};
 use net_wire::{DecodeError, MeshTicket, Reader};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use crate::SecretText;
+use crate::codec::Wire;
+use crate::{SecretText, record};
 
 const PREFIX: &str = "aspen";
 const VERSION: u8 = 1;
-/// A mesh ticket stays below 16 KiB of text, and the two keys add a hundred characters.
-const MAX_TEXT_BYTES: usize = 17 << 10;
+/// A mesh ticket stays below 16 KiB of text, and the keys and names add less than 8 KiB.
+const MAX_TEXT_BYTES: usize = 24 << 10;
 
 /// Why text is not a cluster ticket.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -37,7 +38,7 @@ pub enum ClusterTicketError {
     Malformed(#[from] DecodeError),
 }
 
-/// Names a cluster: the hash of its public identity.
+/// Names a cluster: its root key. A quiet cluster, and one without a recovery key, has a hash instead.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 32]);
 
@@ -63,6 +64,29 @@ impl fmt::Debug for MeshKey {
     }
 }
 
+record! {
+    /// Orders the clusters that have one root key. A client follows the highest epoch that it has seen.
+    #[derive(Copy, Default, PartialOrd, Ord)]
+    pub struct Epoch {
+        /// When the recovery key has signed the cluster's key, Unix milliseconds. No member can raise it.
+        pub keys_ms: u64,
+        /// The revision of the last restore or recovery.
+        pub era: u64,
+    }
+
+    /// What stays of a cluster when all its machines are replaced.
+    pub struct ClusterIdentity {
+        /// The public half of the recovery key.
+        pub root: EntityId,
+        /// The epoch of the ticket's members.
+        pub epoch: Epoch,
+        /// Whether the cluster was restored, and is not released yet.
+        pub is_quiet: bool,
+        /// Its DNS names and addresses as `host:port`, separated by spaces.
+        pub names: String [4_608],
+    }
+}
+
 /// Everything a client needs to reach a cluster and be let in.
 ///
 /// `Debug` leaves the key out; [`ClusterTicket::to_text`] is the only way to the text.
@@ -74,6 +98,8 @@ pub struct ClusterTicket {
     pub mesh_key: MeshKey,
     /// Its members, 1 to 16, the issuing node first.
     pub mesh: MeshTicket,
+    /// How to find later members. Only a cluster with a recovery key has it.
+    pub identity: Option<ClusterIdentity>,
 }
 
 impl ClusterTicket {
@@ -103,6 +129,7 @@ impl ClusterTicket {
         record.extend_from_slice(&self.cluster_id.0);
         record.extend_from_slice(&self.mesh_key.0);
         self.mesh.encode(&mut record);
+        self.identity.iter().for_each(|identity| identity.put(&mut record));
         let checksum = xxh3_64(&record) as u32;
         record.extend_from_slice(&checksum.to_le_bytes());
         let upper = Zeroizing::new(BASE32_NOPAD.encode(&record));
@@ -158,8 +185,11 @@ impl FromStr for ClusterTicket {
         let cluster_id = ClusterId(reader.array()?);
         let mesh_key = MeshKey(reader.array()?);
         let mesh = MeshTicket::decode(&mut reader)?;
-        reader.finish()?;
-        Ok(Self { cluster_id, mesh_key, mesh })
+        let identity = match reader.rest() {
+            [] => None,
+            rest => Some(ClusterIdentity::from_bytes(rest.to_vec().into())?),
+        };
+        Ok(Self { cluster_id, mesh_key, mesh, identity })
     }
 }
 
@@ -173,6 +203,7 @@ mod tests {
         let peer = PeerAddr::direct(EntityId([3; 32]), "127.0.0.1:4433".parse().unwrap());
         ClusterTicket {
             cluster_id: ClusterId([1; 32]),
+            identity: None,
             mesh_key: MeshKey([2; 32]),
             mesh: MeshTicket { label: "lab".into(), peers: vec![peer] },
         }

@@ -10,6 +10,7 @@
 
 mod access;
 mod capability;
+mod certificate;
 pub mod limits;
 mod lineage;
 pub mod s3;
@@ -18,6 +19,7 @@ mod verify;
 
 pub use access::{Denied, Grant};
 pub use capability::{Capability, CapabilityError};
+pub use certificate::{ClusterCertificate, MemberCertificate};
 pub use lineage::{has_ended, kept_before, key_revocation, lineage_of};
 pub use token::{
     Audience, Claims, Fact, LOGIN, REVOCATIONS, Token, TokenError, TokenId, issued_key,

@@ -47,7 +47,7 @@ pub struct Verified {
     /// What it allows.
     pub grant: Grant,
     /// All that can be revoked to end it: the token, the tokens that it was delegated from, and last the key of
-    /// the trusted issuer.
+    /// the trusted issuer, unless that key is among the [`Self::sponsors`].
     pub chain: Vec<TokenId>,
     /// First and last Unix second at which it holds, clock skew included.
     pub valid: (u64, u64),
@@ -59,14 +59,16 @@ pub struct Verified {
     /// The team whose quotas it uses: the name or the id of the widest token in its chain that is no
     /// administrator's. So a holder gets no further quota by handing its token on. `None` for an administrator.
     pub team: Option<String>,
-    /// The lineage of the caller for whom a member has signed it; empty for other tokens.
+    /// The lineage of the caller for whom a member has signed it, with that member; empty for other tokens. A
+    /// signer can claim any times, so a token with sponsors counts only if the cluster has recorded it.
     pub sponsors: Lineage,
 }
 
 impl Verified {
     /// All keys that the token depends on. A signer can name any sponsors, but cannot leave itself out.
     pub fn lineage(&self) -> Lineage {
-        self.sponsors.clone().bound_to(self.root)
+        let sponsors = self.sponsors.clone();
+        if sponsors.has(self.root) { sponsors } else { sponsors.bound_to(self.root) }
     }
 }
 
@@ -113,14 +115,16 @@ impl Verifier<'_> {
             return Err(Rejection::Untrusted);
         }
         chain.iter().rev().try_for_each(Token::check_signature)?;
+        let sponsors = root.sponsors()?;
+        let signer = (!sponsors.has(root.issuer)).then(|| TokenId::of_issuer(&root.issuer));
         Ok(Verified {
             grant: Grant::new(chain[0].claims().capabilities.clone()),
-            chain: chain.iter().map(Token::id).chain([TokenId::of_issuer(&root.issuer)]).collect(),
+            chain: chain.iter().map(Token::id).chain(signer).collect(),
             valid,
             root: root.issuer,
             holder: holder(&chain),
             team: team(&chain),
-            sponsors: root.sponsors()?,
+            sponsors,
         })
     }
 

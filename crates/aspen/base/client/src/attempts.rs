@@ -20,6 +20,9 @@ const FAILOVER_WINDOW: Duration = Duration::from_secs(1);
 /// again within milliseconds, unless something is stuck.
 const FREE_SLOT_WAIT: Duration = Duration::from_secs(10);
 
+/// The end of the error if no member was reached.
+pub(crate) const UNREACHABLE_ADVICE: &str = "is the cluster running, and is the ticket current?";
+
 /// Members that see no quorum. If the others cannot do better, there is
 /// nothing to wait for.
 #[derive(Default)]
@@ -129,7 +132,7 @@ impl Attempts {
                 _ => format!("none of {peers} members can be reached"),
             };
             let text = format!(
-                "{whom} after {} attempts ({}); is the cluster running, and is the ticket current?",
+                "{whom} after {} attempts ({}); {UNREACHABLE_ADVICE}",
                 self.count,
                 self.last_silence.as_deref().unwrap_or("no answer")
             );

@@ -14,6 +14,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::classify::unanswered;
+use crate::discovery::Discovery;
 use crate::follow::follow_members;
 use crate::requests::Requests;
 use crate::routing::Routing;
@@ -69,8 +70,9 @@ impl Client {
     /// A client of the cluster that a ticket names, on a node of its own, which runs on the present
     /// tokio runtime. Sessions are made when they are first needed.
     pub fn connect(ticket: &ClusterTicket, options: ClientOptions) -> Result<Self, ConnectError> {
-        let peers = ticket.peers();
-        let bind = bind_address(peers).ok_or(ConnectError::NoPeers)?;
+        let discovery = Discovery::of(ticket).filter(|_| options.should_follow_leader);
+        let peers = discovery.as_ref().map_or(ticket.peers(), |it| &it.members).to_vec();
+        let bind = bind_address(&peers).ok_or(ConnectError::NoPeers)?;
         let identity = match options.identity.clone() {
             Some(identity) => identity,
             None => {
@@ -86,7 +88,8 @@ impl Client {
         let config =
             MeshConfig { linger: Duration::ZERO, ..MeshConfig::new(identity, secret, bind) };
         let node = MeshNode::bind(config)?;
-        Self::over(node, peers.to_vec(), options)
+        let routing = Routing::new(node, peers, options.token, options.should_follow_leader);
+        Ok(Self::start(routing, options.deadline, discovery))
     }
 
     /// A client over a node that exists already, inside its tokio runtime. `peers` are the members to
@@ -100,20 +103,33 @@ impl Client {
             return Err(ConnectError::NoPeers);
         }
         let routing = Routing::new(node, peers, options.token, options.should_follow_leader);
-        Ok(Self::start(routing, options.deadline))
+        Ok(Self::start(routing, options.deadline, None))
     }
 
     /// A client of the same cluster with the same token, over another node.
     #[must_use]
     pub fn on(&self, node: MeshNode) -> Self {
-        Self::start(self.requests.routing.on(node), self.requests.deadline)
+        let routing = &self.requests.routing;
+        let discovery = lock(&routing.discovery).clone();
+        Self::start(routing.on(node), self.requests.deadline, discovery)
     }
 
-    fn start(routing: Routing, deadline: Duration) -> Self {
+    fn start(routing: Routing, deadline: Duration, discovery: Option<Discovery>) -> Self {
+        lock(&routing.discovery).clone_from(&discovery);
         let requests = Arc::new(Requests::new(routing, deadline));
+        if let Some(discovery) = discovery {
+            net_task::spawn(discovery.run(Arc::downgrade(&requests)));
+        } else {
+            let _ = requests.routing.has_searched.set(());
+        }
         let doubt = requests.routing.doubt.clone();
         net_task::spawn(follow_members(Arc::downgrade(&requests), doubt));
         Self { requests }
+    }
+
+    /// The highest epoch that the client has seen, if it follows a cluster with a lasting identity.
+    pub fn epoch(&self) -> Option<aspen_api::Epoch> {
+        lock(&self.requests.routing.discovery).as_ref().map(|it| it.identity.epoch)
     }
 
     /// The time that a request has, with all retries.

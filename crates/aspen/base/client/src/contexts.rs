@@ -280,7 +280,7 @@ impl Context {
     }
 }
 
-fn write_with_folder(file: &Path, line: &str) -> io::Result<()> {
+pub(crate) fn write_with_folder(file: &Path, line: &str) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(file.with_file_name(""))?;
     write_private(file, &format!("{line}\n"))
 }

@@ -22,8 +22,8 @@ const SERVICE_FOLDER: &str = "/run/aspen";
 pub enum TicketFileError {
     /// The node of this machine leaves its ticket to a group, and this user is not in it.
     #[error(
-        "cannot read {}: permission denied. To use the node of this machine, join the group aspen: run \
-         \"sudo usermod -aG aspen $USER\" and log in again. Or name a cluster with a ticket",
+        "cannot read {}: permission denied. To use the node of this machine, run the command with sudo. \
+         Or log in with \"aspen login\"",
         path.display()
     )]
     NotInGroup {
@@ -243,6 +243,7 @@ mod tests {
         let peer = PeerAddr::direct(EntityId([3; 32]), "127.0.0.1:4433".parse().unwrap());
         let ticket = ClusterTicket {
             cluster_id: ClusterId([1; 32]),
+            identity: None,
             mesh_key: MeshKey([2; 32]),
             mesh: MeshTicket { label: String::new(), peers: vec![peer] },
         };

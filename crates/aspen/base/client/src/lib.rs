@@ -10,6 +10,7 @@ mod classify;
 mod client;
 mod contexts;
 mod dev_ticket;
+mod discovery;
 mod follow;
 mod leader_probe;
 pub mod limits;
@@ -32,6 +33,7 @@ pub use contexts::{Choice, Context, Target, config_folder};
 pub use dev_ticket::{
     TicketFileError, dev_ticket_path, is_private, read_secret_file, read_ticket_file, ticket_from,
 };
+pub use discovery::{find_members, lookup_key};
 pub use pages::Pages;
 pub use renewal::Renewal;
 pub use token_file::{TokenFileError, token_from};

@@ -1,6 +1,7 @@
 //! The members that a client knows, and its sessions with them.
 //!
-//! The members in the ticket always stay, as a last resort. The other entries follow the cluster's membership.
+//! The members in the ticket stay as a last resort, until the cluster has a higher epoch. The other entries
+//! follow the cluster's membership.
 //!
 //! Invariants:
 //! - An index names the same member until that member has left and another member needs the slot.
@@ -21,6 +22,8 @@ pub(crate) struct Peers {
     peers: Vec<PeerAddr>,
     /// What the ticket says of the first of them.
     ticket: Vec<PeerAddr>,
+    /// Where the last search has found members.
+    found: Vec<PeerAddr>,
     /// The members of the cluster, and the log entry that made them its members.
     listed: Vec<EntityId>,
     since: Revision,
@@ -34,7 +37,7 @@ impl Peers {
         let ticket = peers.clone();
         let listed = Vec::new();
         let since = Revision(0);
-        Self { peers, ticket, listed, since, sessions: Vec::new() }
+        Self { peers, ticket, found: Vec::new(), listed, since, sessions: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -55,10 +58,13 @@ impl Peers {
         if let Some(at) = self.peers.iter().position(|peer| peer.entity_id == named.entity_id) {
             if !named.addrs.is_empty() {
                 // Members may know each other by addresses that are of no use here.
-                let given = self.ticket.get(at).map(|peer| &peer.addrs[..]).unwrap_or_default();
-                let others = given.iter().filter(|addr| !named.addrs.contains(addr));
-                let others: Vec<_> = others.copied().collect();
-                named.addrs.extend(others);
+                let given = self.found.iter().chain(&self.ticket);
+                let given = given.filter(|peer| peer.entity_id == named.entity_id);
+                for addr in given.flat_map(|peer| &peer.addrs) {
+                    if !named.addrs.contains(addr) {
+                        named.addrs.push(*addr);
+                    }
+                }
                 named.addrs.truncate(MAX_PEER_ADDRS);
                 self.peers[at] = named;
             }
@@ -66,6 +72,11 @@ impl Peers {
         }
         if !may_add || named.addrs.is_empty() {
             return None;
+        }
+        let is_repeated = |at: &usize| self.entities().take(*at).any(|it| it == self.entity(*at));
+        if let Some(spare) = (0..self.len()).find(is_repeated) {
+            self.peers[spare] = named;
+            return Some(spare);
         }
         if self.peers.len() < self.ticket.len() + MAX_LEARNT {
             self.peers.push(named);
@@ -75,6 +86,22 @@ impl Peers {
         let gone = learnt.find(|at| !self.listed.contains(&self.peers[*at].entity_id))?;
         self.peers[gone] = named;
         Some(gone)
+    }
+
+    /// Forgets all members but `found`, at least one. They fill all slots, since indexes must stay valid.
+    /// Returns the forgotten nodes.
+    pub(crate) fn replace(&mut self, found: &[PeerAddr]) -> Vec<NodeId> {
+        let is_found = |entity: &EntityId| found.iter().any(|peer| peer.entity_id == *entity);
+        let outdated = self.entities().filter(|it| !is_found(it)).map(|it| it.node_id()).collect();
+        let peers = found.iter().cycle().take(self.len().max(found.len())).cloned().collect();
+        *self = Self { peers, ..Self::new(found.to_vec()) };
+        outdated
+    }
+
+    /// Adds the members that a search has found, and returns their indexes.
+    pub(crate) fn note_found(&mut self, found: Vec<PeerAddr>) -> Vec<usize> {
+        self.found.clone_from(&found);
+        found.into_iter().filter_map(|peer| self.learn(peer, true)).collect()
     }
 
     /// Follows the cluster to its members since a log entry, unless later ones are known.

@@ -128,6 +128,7 @@ impl Requests {
         encode: Encode,
         deadline: Duration,
     ) -> Result<Bytes, ApiError> {
+        self.routing.has_searched.wait().await;
         let does_wait = !wait.is_zero();
         let until = Instant::now() + deadline + wait;
         if kind == Kind::Write && self.routing.seen() == Revision(0) {
@@ -146,7 +147,7 @@ impl Requests {
         };
         let body = encode(&self.routing, id.id);
         let body = Outgoing { body, does_wait, is_single: kind == Kind::Once };
-        self.carry_out(kind, id, body, until).await
+        self.carry_out(kind, id, body, until).await.map_err(|error| self.routing.explain(error))
     }
 
     /// Has the request in `body` answered by some member, in as many attempts as it takes.

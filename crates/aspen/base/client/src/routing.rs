@@ -8,15 +8,18 @@ use std::time::Duration;
 
 use aspen_api::cluster::MembersResult;
 use aspen_api::{
-    EncodedReply, Request, RequestFrame, RequestId, Response, Revision, service, unreadable_answer,
+    ApiError, EncodedReply, Request, RequestFrame, RequestId, Response, Revision, service,
+    unreadable_answer,
 };
 use bytes::Bytes;
 use net_node::{CallOptions, MeshNode, PeerAddr, RpcError, ServiceName};
 use net_types::{NodeId, lock};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::Instant;
 
+use crate::attempts::UNREACHABLE_ADVICE;
 use crate::classify::Audience;
+use crate::discovery::Discovery;
 use crate::peers::Peers;
 
 /// The members of a cluster as a client reaches them.
@@ -37,6 +40,14 @@ pub(crate) struct Routing {
     pub(crate) next_probe: Mutex<Option<Instant>>,
     /// Told when the members may have changed.
     pub(crate) doubt: Arc<Notify>,
+    /// The result of the last search, if the cluster has a lasting identity.
+    pub(crate) discovery: Mutex<Option<Discovery>>,
+    /// Set once requests may leave.
+    pub(crate) has_searched: SetOnce<()>,
+    /// Whether a member has named a leader lately.
+    pub(crate) has_heard: AtomicBool,
+    /// Whether all nodes that the last search has found are of an earlier epoch.
+    pub(crate) finds_only_outdated: AtomicBool,
 }
 
 /// The frame of a request.
@@ -81,6 +92,10 @@ impl Routing {
             seen: AtomicU64::new(0),
             next_probe: Mutex::new(None),
             doubt: Arc::default(),
+            discovery: Mutex::default(),
+            has_searched: SetOnce::new(),
+            has_heard: AtomicBool::new(false),
+            finds_only_outdated: AtomicBool::new(false),
         }
     }
 
@@ -113,6 +128,10 @@ impl Routing {
         };
         if let Some(addr) = dial {
             self.connect(&addr, until).await?;
+        }
+        // A search may have found a higher epoch during the handshake.
+        if lock(&self.peers).entity(peer) != entity {
+            return Err(RpcError::NoRoute("the member was replaced".into()));
         }
         if let Some(other) = lock(&self.peers).use_session(entity) {
             self.node.disconnect(other);
@@ -185,6 +204,7 @@ impl Routing {
     pub(crate) fn follow(&self, told: MembersResult) {
         let leader = told.state.nodes.iter().find(|node| node.is_leader);
         let leader = leader.map(|node| node.addr.clone());
+        self.has_heard.store(leader.is_some(), Ordering::Relaxed);
         // Voters first: there may be more learners than there is space for.
         let (mut members, learners): (Vec<_>, Vec<_>) =
             told.state.nodes.into_iter().partition(|node| node.is_voter);
@@ -200,6 +220,44 @@ impl Routing {
                 self.choose(leader, Audience::Leader);
             }
         }
+    }
+
+    /// Uses the members that a search has found, at least one. In a new epoch, they replace all others.
+    pub(crate) fn use_found(&self, found: Vec<PeerAddr>, is_new_epoch: bool) {
+        let mut peers = lock(&self.peers);
+        let outdated = if is_new_epoch { peers.replace(&found) } else { Vec::new() };
+        let answering = peers.note_found(found);
+        let chosen = *self.preferred.borrow();
+        let is_silent = !answering.contains(&chosen) && !peers.has_session(chosen);
+        drop(peers);
+        for node in outdated {
+            self.node.disconnect(node);
+        }
+        if let Some(first) = answering.first().filter(|_| is_silent) {
+            self.choose(*first, Audience::Leader);
+        }
+    }
+
+    /// Adds to the error of a request what the searches have found.
+    pub(crate) fn explain(&self, mut error: ApiError) -> ApiError {
+        let names = lock(&self.discovery).as_ref().map(|it| it.identity.names.replace(' ', ", "));
+        let start = error.message.strip_suffix(UNREACHABLE_ADVICE);
+        let Some((start, names)) = start.zip(names) else { return error };
+        error.message = if self.finds_only_outdated.load(Ordering::Relaxed) {
+            "the only nodes that answer have older keys or older data than this client has seen, so it refuses \
+             them. If they are the real cluster, run this on a member: sudo aspen cluster rotate-keys --all"
+                .to_owned()
+        } else if names.is_empty() {
+            format!(
+                "{start}is the cluster running? If all its addresses have changed, ask for a new login"
+            )
+        } else {
+            format!(
+                "{start}is the cluster running, and does {names} lead to a member? A restored cluster answers \
+                 after `aspen cluster release`"
+            )
+        };
+        error
     }
 
     /// The peer that is asked first.

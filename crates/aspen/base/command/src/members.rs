@@ -101,10 +101,23 @@ pub async fn unwell(client: &Client, told: &MembersResult) -> Option<String> {
 
 /// The HTTP ports of a cluster.
 pub struct HttpMembers {
-    /// Such as `http://127.0.0.1:7080`.
+    /// Such as `http://127.0.0.1:7080`. Those with the cluster's names come first.
     pub addresses: Vec<String>,
     /// The names of members that did not answer. Their addresses are unknown.
     pub silent: Vec<String>,
+}
+
+/// The members' HTTPS port under the names of their cluster, which outlast them.
+async fn lasting_addresses(client: &Client, members: &[String]) -> Option<Vec<String>> {
+    let (_, port) =
+        members.iter().find_map(|url| url.strip_prefix("https://")?.rsplit_once(':'))?;
+    let text = client.send(aspen_api::cluster::GetClusterTicket {}).await.ok()?.ticket;
+    let ticket: aspen_api::ClusterTicket = text.expose().parse().ok()?;
+    // During a rehearsal, the names lead to the real cluster.
+    let names = ticket.identity.filter(|it| !it.is_quiet)?.names;
+    let hosts = names.split(' ').filter_map(|name| name.rsplit_once(':'));
+    let urls = hosts.map(|(host, _)| format!("https://{host}:{port}"));
+    Some(urls.filter(|url| !members.contains(url)).collect())
 }
 
 /// Asks a member for the HTTP addresses of all members.
@@ -113,7 +126,8 @@ pub async fn http_members(client: &Client) -> Result<HttpMembers, Failure> {
     let ClusterStatus { members, .. } = serde_json::from_str(&status.json)
         .map_err(|error| Failure::other(format!("cannot read the cluster's status: {error}")))?;
     let pages = members.iter().filter_map(|member| member.page.as_deref());
-    let addresses = pages.map(|page| page.trim_end_matches('/').to_owned()).collect();
+    let own: Vec<_> = pages.map(|page| page.trim_end_matches('/').to_owned()).collect();
+    let addresses = [lasting_addresses(client, &own).await.unwrap_or_default(), own].concat();
     let silent = members.into_iter().filter(|member| !member.is_up).map(|member| member.name);
     Ok(HttpMembers { addresses, silent: silent.collect() })
 }

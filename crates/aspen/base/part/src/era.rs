@@ -13,8 +13,9 @@ use bytes::Bytes;
 
 use crate::Site;
 
-/// An empty row, which the newest restore or recovery has written.
-pub(crate) const ERA: Table<Only, Bytes> = Table::raw("era", "_sys:era/begun");
+/// The row that the newest restore or recovery has written. It is empty, unless the members of earlier eras are
+/// to join again.
+pub const ERA: Table<Only, Bytes> = Table::raw("era", "_sys:era/begun");
 /// The id of the backup, until an operator releases the restored cluster.
 pub const QUIET: Table<Only, Bytes> = Table::raw("quiet", "_sys:era/quiet");
 
@@ -37,9 +38,14 @@ pub async fn released(store: &AnyStore) {
 impl Site {
     /// Notes a recovery, or the restore of a backup, which also makes the cluster quiet.
     #[net_task::boxed]
-    pub async fn begin_era(&self, backup: Option<&str>) -> Result<(), ApiError> {
+    pub async fn begin_era(
+        &self,
+        backup: Option<&str>,
+        keeps_members: bool,
+    ) -> Result<(), ApiError> {
+        let era = Bytes::from(if keeps_members { "keeps members" } else { "" });
         let quiet = backup.map(|id| QUIET.set(&Only, &Bytes::from(id.to_owned())));
-        let rows = [ERA.set(&Only, &Bytes::new())].into_iter().chain(quiet);
+        let rows = [ERA.set(&Only, &era)].into_iter().chain(quiet);
         self.store.write(rows.collect::<Result<_, _>>()?).await.map(drop)
     }
 

@@ -12,12 +12,14 @@ mod passes;
 mod shareable;
 mod site;
 pub mod testing;
+mod undo;
 
 pub use aspen_auth::has_ended;
 pub use aspen_table::AnyStore;
-pub use era::{QUIET, released};
+pub use era::{ERA, QUIET, released};
 pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::{PassHolder, Passes, has_capacity};
 pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables, SourceId};
 pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};
+pub use undo::{Live, Restorer, SavedRows, Undo, copied_id};

@@ -1,10 +1,15 @@
 //! [`Part`]: the services, tables and background tasks that a system, such as DNS or jobs, adds to a node.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
 
+use aspen_api::ApiError;
 use aspen_api::service::{BoxFuture, Interceptor, Service};
 use aspen_table::{AnyTable, check_tables};
+use net_types::lock;
 use thiserror::Error;
+
+use crate::{Restorer, Undo};
 
 /// The components that a system adds to a node. All fields are optional.
 #[derive(Default)]
@@ -22,19 +27,39 @@ pub struct Part {
 
 /// The tables of all parts of a node. Clones are handles of the same list.
 #[derive(Clone, Default)]
-pub struct Tables(Arc<OnceLock<Vec<&'static dyn AnyTable>>>);
+pub struct Tables {
+    all: Arc<OnceLock<Vec<&'static dyn AnyTable>>>,
+    restorers: Arc<Mutex<BTreeMap<&'static str, Restorer>>>,
+}
 
 impl Tables {
     /// Sets the list, once all parts are known. The error names a table that [`check_tables`] refuses.
     pub fn set(&self, mut all: Vec<&'static dyn AnyTable>) -> Result<(), String> {
         all.extend([&aspen_table::REPLIES as &dyn AnyTable, &crate::era::ERA, &crate::QUIET]);
         check_tables(&all)?;
-        self.0.set(all).map_err(|_| "the tables of a node do not change".to_owned())
+        self.all.set(all).map_err(|_| "the tables of a node do not change".to_owned())
     }
 
     /// The list. It is complete before any request or work of a part begins.
     pub fn all(&self) -> &[&'static dyn AnyTable] {
-        self.0.get().map_or(&[], |all| all)
+        self.all.get().map_or(&[], |all| all)
+    }
+
+    /// Lets `aspen restore` bring back things of a kind, such as `bucket`. Call it in the function `part`.
+    /// The node holds `restore` for ever, so give it only weak references.
+    pub fn restorable<F>(
+        &self,
+        kind: &'static str,
+        restore: impl Fn(Arc<Undo>) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = Result<(), ApiError>> + Send + 'static,
+    {
+        lock(&self.restorers).insert(kind, Arc::new(move |undo| Box::pin(restore(undo))));
+    }
+
+    /// The kinds that can be restored alone.
+    pub fn restorers(&self) -> BTreeMap<&'static str, Restorer> {
+        lock(&self.restorers).clone()
     }
 }
 

@@ -25,6 +25,7 @@ pub mod requests;
 mod scan;
 mod table;
 mod txn;
+pub mod undo;
 mod update;
 mod watch;
 

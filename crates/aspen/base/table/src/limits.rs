@@ -34,3 +34,7 @@ pub const MAX_TABLE_PAGE_BYTES: usize = 256 << 10;
 /// Maximum size in bytes of the cursor of a page: the store's token, a position, and what encryption adds. Each
 /// cursor has this size, so that it does not reveal the length of a key.
 pub const MAX_CURSOR_BYTES: usize = MAX_CONTINUATION_TOKEN_BYTES + 64;
+/// Maximum number of kept things that the result of a restore names. It counts the others.
+pub const MAX_KEPT_NAMES: usize = 10;
+/// Maximum size in bytes of one list that a restore holds in memory, such as the entries of a folder.
+pub const MAX_UNDO_LIST_BYTES: usize = 64 << 20;

@@ -60,7 +60,7 @@ impl<K, V> Copy for Table<K, V> {}
 /// What a table is to the things of a kind. See [`Table::part_of`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartRole {
-    /// It has one row for each thing. A root with aliases is restored only if it is absent.
+    /// It has one row for each thing, with the [aliases](Table::aliases) of its ids.
     Root,
     /// It has the contents.
     Contents,
@@ -201,8 +201,8 @@ impl<K, V> Table<K, V> {
         Self { named_by: Some(name), ..self }
     }
 
-    /// Lets users restore single things of a kind, such as a `bucket`, from a backup. The first part of each
-    /// key is the name of such a thing, or an [alias](Self::aliases) in its root.
+    /// Declares that the rows belong to things of a kind, such as a `repo`, which come back from a backup as a
+    /// whole. The key of a root is a name. The other keys begin with an id, which is an alias in the root.
     #[must_use]
     pub const fn part_of(self, kind: &'static str, role: PartRole) -> Self {
         Self { part_of: Some((kind, role)), ..self }

@@ -8,6 +8,8 @@
 mod address;
 mod auth;
 mod certificates;
+mod cluster_identity;
+mod cluster_settings;
 mod dev;
 mod health;
 pub(crate) mod host;
@@ -28,11 +30,13 @@ pub(crate) mod settings;
 mod settings_file;
 mod setup;
 mod status;
+mod superseded;
 pub(crate) mod tables;
 mod ticket_file;
 
 use std::ffi::OsString;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use aspen_command::{Entry, Section};
@@ -41,7 +45,7 @@ use net_node::StopSignals;
 use parts::Parts;
 use run_error::RunError;
 use sd_notify::NotifyState;
-use settings::{NodeArguments, Settings};
+use settings::{NodeArguments, Settings, SettingsError};
 use setup::{InitArguments, JoinArguments, Setup};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -65,7 +69,7 @@ pub(crate) fn entries() -> Vec<Entry> {
             on_one_thread(dev::run(parsed(&matches))).unwrap_or(ExitCode::FAILURE)
         },
     );
-    let about = "Begin a cluster with tokens and TLS. Prints your login, and an invitation";
+    let about = "Begin a cluster with tokens and TLS. Prints your login and the recovery key";
     let init =
         Entry::process::<InitArguments>("init", about, |flags, _| set_up(setup::init(flags)));
     let about = "Join a cluster with an invitation";
@@ -74,7 +78,8 @@ pub(crate) fn entries() -> Vec<Entry> {
     let start = Entry::process::<NodeArguments>("start", "Run a node of a cluster", |_, words| {
         start(words)
     });
-    let about = "Make a stopped node a cluster of one, after most voters are lost for good";
+    let about =
+        "Continue from this machine, after most voters are lost or machines went back in time";
     let recover =
         Entry::process::<recover::RecoverArguments>("cluster recover", about, |matches, _| {
             net_console::start_logs("ASPEN_LOG", "info");
@@ -94,10 +99,7 @@ fn start(words: Vec<OsString>) -> ExitCode {
     stop_with_parent();
     match Settings::read(words) {
         Ok(settings) => serve(settings, None),
-        Err(error) => {
-            tracing::error!("{error}");
-            ExitCode::from(2)
-        }
+        Err(error) => ended(Some(Err(error.into()))),
     }
 }
 
@@ -106,12 +108,25 @@ fn set_up(prepare: impl Future<Output = Result<Setup, RunError>>) -> ExitCode {
     // The log must not hide what the user has to do next.
     net_console::start_logs("ASPEN_LOG", "warn,openraft=error,s3s=off,h2=off");
     match on_one_thread(prepare) {
-        Some(Ok(setup)) if setup.is_service() => ended(on_one_thread(setup.start_service())),
+        Some(Ok(setup)) if !setup.runs_here() => ended(on_one_thread(setup.finish())),
         Some(Ok(setup)) => match setup.settings() {
+            Ok(settings) if setup.is_service() => restore_for_service(settings, setup),
             Ok(settings) => serve(settings, Some(setup)),
             Err(error) => ended(Some(Err(error))),
         },
         failed => ended(failed.map(|failed| failed.map(drop))),
+    }
+}
+
+fn restore_for_service(settings: Settings, setup: Setup) -> ExitCode {
+    let folder = settings.data_dir.clone();
+    match serve(settings, Some(setup)) {
+        code if code != ExitCode::SUCCESS => code,
+        _ if setup::is_unfinished(&folder) => {
+            let text = "the restore was interrupted. Repeat the command to continue it";
+            ended(Some(Err(RunError::Unfinished(text.to_owned()))))
+        }
+        _ => ended(Some(setup::hand_to_service())),
     }
 }
 
@@ -143,10 +158,23 @@ fn runtime(builder: &mut Builder) -> Option<Runtime> {
 fn ended(end: Option<Result<(), RunError>>) -> ExitCode {
     match end {
         Some(Ok(())) => ExitCode::SUCCESS,
+        Some(Err(RunError::Rejoins)) => {
+            // Only a new process can open the data folder again.
+            let mut words = std::env::args_os();
+            let error = Command::new(words.next().unwrap_or_default()).args(words).exec();
+            tracing::error!(%error, "{}", RunError::Rejoins);
+            ExitCode::FAILURE
+        }
         Some(Err(error)) => {
-            tracing::error!("{error}{}", error.advice());
+            for line in format!("{error}{}", error.advice()).lines() {
+                tracing::error!("{line}");
+            }
             match error {
-                RunError::Settings(_) | RunError::Setup(_) => ExitCode::from(2),
+                // A service manager tries again after this code.
+                RunError::Settings(SettingsError::Address(..)) => ExitCode::FAILURE,
+                RunError::Settings(_) | RunError::Setup(_) | RunError::Superseded => {
+                    ExitCode::from(2)
+                }
                 _ => ExitCode::FAILURE,
             }
         }
@@ -183,9 +211,13 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
     let mut signals = StopSignals::listen_without_hangup().map_err(RunError::Signal)?;
     // SIGHUP asks for the certificates to be read again. The handler stays when this is dropped.
     drop(signal(SignalKind::hangup()).map_err(RunError::Signal)?);
+    let folder = settings.data_dir.clone();
+    superseded::check(&folder).await?;
     let parts = tokio::select! {
         biased;
-        parts = Parts::start(settings, pool) => parts?,
+        parts = Parts::start(settings, pool) => {
+            parts.map_err(|error| cluster_settings::after_failed_start(&folder, error))?
+        }
         // The data written so far is in the same state as after a crash.
         () = signals.recv() => return Ok(()),
     };
@@ -197,6 +229,9 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
         }
         if let Some(setup) = setup {
             setup.finish().await?;
+            if setup.exits() {
+                return Ok(());
+            }
         }
         std::future::pending().await
     };

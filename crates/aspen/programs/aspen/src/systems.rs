@@ -55,6 +55,11 @@ macro_rules! systems {
         }
 
         impl SystemSettings {
+            /// Where the node keeps the seal key.
+            pub(crate) fn seal_key_file(&self) -> Option<&std::path::Path> {
+                self.aspen_vault.seal_key_file.as_deref()
+            }
+
             /// What all systems together add to a node.
             pub(crate) fn part(self, site: &aspen_part::Site) -> Result<aspen_listener::WebPart, aspen_part::InvalidSetting> {
                 let store = aspen_part::Part::default().tables(aspen_cluster::TABLES);
@@ -91,6 +96,15 @@ systems! {
     aspen_nix_server::part,
     #[cfg(test)]
     visits::part,
+}
+
+#[cfg(feature = "server")]
+impl SystemSettings {
+    /// Has systems answer to the names of the cluster.
+    pub(crate) fn add_names(&mut self, mut hosts: Vec<String>) {
+        hosts.retain(|host| host.parse::<std::net::IpAddr>().is_err());
+        self.aspen_s3.s3_names.extend(hosts);
+    }
 }
 
 #[cfg(all(test, feature = "server"))]

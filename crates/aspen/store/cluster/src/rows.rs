@@ -1,5 +1,6 @@
 //! The tables in which the cluster stores facts about its members, such as their signing keys.
 
+use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
 use aspen_api::{Lineage, MemberId, record};
 use aspen_table::{AnyTable, Only, Table};
 use bytes::Bytes;
@@ -20,6 +21,9 @@ pub(crate) const TOKENS_REQUIRED: Table<Only, Bytes> =
 /// An empty row for each identity that has been a member with the need for tokens.
 pub(crate) const GUARDED_MEMBERS: Table<String, Bytes> =
     Table::raw("guarded_members", "_sys:token-rule/member/{}");
+/// The most voters that the cluster has had since an operator last accepted its size, as an odd number.
+pub(crate) const EXPECTED_VOTERS: Table<Only, u64> =
+    Table::new("expected_voters", "_sys:expected-voters");
 
 record! {
     /// Whose key it is, and who has added it.
@@ -30,6 +34,8 @@ record! {
         pub added_ms: u64,
         /// The keys behind the caller that has added the node; none for the first node of a cluster.
         pub lineage: Lineage,
+        /// The name of the node's machine, once the leader knows it.
+        pub machine: Option<String> [MAX_MACHINE_NAME_BYTES],
     }
 }
 
@@ -41,5 +47,6 @@ pub const TABLES: &[&dyn AnyTable] = &[
     &TOKEN_KEYS,
     &TOKENS_REQUIRED,
     &GUARDED_MEMBERS,
+    &EXPECTED_VOTERS,
     &aspen_table::AUDIT,
 ];

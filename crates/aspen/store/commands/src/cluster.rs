@@ -7,13 +7,14 @@ mod health;
 mod one_node;
 mod rotation;
 mod status;
+mod stolen;
 mod verdict;
 
 use std::collections::BTreeSet;
 
 use aspen_api::cluster::{
-    AddPeer, GetClusterTicket, GetHealth, GetMembers, GetMetrics, GetRaftMetrics, InitCluster,
-    Machine, TransferLeader, TriggerSnapshot, member_name,
+    AcceptClusterSize, AddPeer, GetClusterTicket, GetHealth, GetMembers, GetMetrics,
+    GetRaftMetrics, InitCluster, Machine, TransferLeader, TriggerSnapshot, member_name,
 };
 use aspen_client::Client;
 use aspen_command::members::{self, SIGN_OF_LIFE, find, known_members};
@@ -69,6 +70,7 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
         ClusterCommand::Status => {
             let told = known_members(client).await?;
             let outcome = status(&told, is_verbose);
+            let outcome = crate::settings::with_differences(outcome, client, &told).await;
             let unwell = members::unwell(client, &told).await;
             Ok(unwell.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
         }
@@ -78,6 +80,10 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
         ClusterCommand::Health { node: Some(node), .. } => {
             let told = ask(client, node, GetHealth {}).await?;
             Ok(health(&told, &member_name(told.raft_node_id, &machines(client).await)))
+        }
+        ClusterCommand::AcceptSize => {
+            client.send(AcceptClusterSize {}).await?;
+            Ok(Outcome::new(json!({ "status": "success" }), "ok"))
         }
         ClusterCommand::Lost => verdict::lost(client, printer).await,
         ClusterCommand::Metrics { of } => {
@@ -103,7 +109,10 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
         ClusterCommand::ChangeMembership { members, options } => {
             changer().await?.set_voters(&members, options).await
         }
-        ClusterCommand::Remove { member, options } => {
+        ClusterCommand::Remove { member, options, theft } if theft.stolen => {
+            stolen::remove(client, &member, (theft, options), changer().await?, printer).await
+        }
+        ClusterCommand::Remove { member, options, .. } => {
             changer().await?.remove(&member, options).await
         }
         ClusterCommand::Expunge { member, options } => {
@@ -132,7 +141,13 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
             let pem = client.send(GetNodeAuthority {}).await?.certificate.ok_or_else(none)?;
             Ok(Outcome::new(json!({ "certificate": pem }), pem.trim_end()))
         }
-        ClusterCommand::RotateKeys { keep_seal_key } => {
+        ClusterCommand::RotateKeys { all: true, recovery_key_file, .. } => {
+            stolen::rotate_all(client, recovery_key_file.as_deref(), printer).await
+        }
+        ClusterCommand::RotateKeys { new_recovery_key: true, yes, .. } => {
+            stolen::new_recovery_key(client, yes).await
+        }
+        ClusterCommand::RotateKeys { keep_seal_key, .. } => {
             rotation::keys(client, keep_seal_key, printer).await
         }
         ClusterCommand::Release => release(client).await,
@@ -152,7 +167,7 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
 async fn release(client: &Client) -> Result<Outcome, Failure> {
     let was_quiet = client.send(aspen_backup::ReleaseCluster {}).await?;
     let text = if was_quiet {
-        "hooks, schedules, jobs and pipelines run again"
+        "hooks, schedules, jobs and pipelines run again. Old logins work once the cluster's name leads here"
     } else {
         "the cluster was not quiet"
     };

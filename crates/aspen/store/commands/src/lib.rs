@@ -4,6 +4,7 @@ mod cluster;
 pub mod kv;
 mod lease;
 mod quota;
+mod settings;
 
 use aspen_command::{Entry, Section};
 
@@ -18,6 +19,11 @@ pub fn entries() -> Vec<Entry> {
         ),
         Entry::subcommands("cluster", "Inspect and change the cluster", cluster::run)
             .section(Section::Operation),
+        Entry::subcommands(
+            "cluster settings",
+            "List and change the settings that all members share",
+            async |session, command| settings::run(session.client()?, command).await,
+        ),
         Entry::subcommands(
             "quota",
             "Show what each team stores, and its limit",

@@ -16,9 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::iter;
 use net_health::limits::MAX_NODE_FAULTS;
-use net_health::{Dataset, Fault, Handover, Names, NodeHealth, Question, Status, Verdict};
+use net_health::{
+    Dataset, Fault, Handover, LastBackup, Names, NodeHealth, Question, Status, Verdict,
+};
 use net_node::{MeshNode, NodeId, RpcError};
 use net_reconcile::Reconciler;
 use net_types::lock;
@@ -39,6 +42,9 @@ pub(crate) const VERDICT: &str = "verdict";
 /// Tells the present faults of a part of this node. It must not wait for other nodes.
 pub type Faults = Arc<dyn Fn() -> Vec<Fault> + Send + Sync>;
 
+/// Tells the last backup, and the faults of the whole cluster. It reads only this node's copy of the store.
+pub type Safety = Arc<dyn Fn() -> BoxFuture<'static, (LastBackup, Vec<Fault>)> + Send + Sync>;
+
 /// What a program adds to the verdict.
 #[derive(Clone, Default)]
 pub struct HealthOptions {
@@ -47,6 +53,8 @@ pub struct HealthOptions {
     pub members: Option<Arc<dyn Fn() -> Names + Send + Sync>>,
     /// The members that vote.
     pub voters: Option<Arc<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>>,
+    /// How well a cluster is prepared for a loss.
+    pub safety: Option<Safety>,
     /// The faults of further parts.
     pub faults: Vec<Faults>,
     /// Data beside logs and blobs.
@@ -226,6 +234,11 @@ impl Monitor {
             faults.extend(self.0.surveys.found_so_far(&question));
             faults.push(Fault::new(Status::Unknown, "data", counting));
         }
+        let (last_backup, risks) = match &self.0.options.safety {
+            Some(safety) => tokio::time::timeout(REPORT_TIME, safety()).await.unwrap_or_default(),
+            None => Default::default(),
+        };
+        faults.extend(risks.into_iter().filter(|_| question.without.is_empty()));
         faults.iter_mut().for_each(|fault| self.name_program(fault));
         let voters = self.0.options.voters.as_ref().map(|voters| voters()).unwrap_or_default();
         let node = |(node, report): (u64, Option<Report>)| NodeHealth {
@@ -238,7 +251,7 @@ impl Monitor {
         };
         let verdict = Verdict::new(reports.into_iter().map(node).collect(), faults, &names);
         let age_ms = found.as_ref().map_or(0, |(_, age)| age.as_millis() as u64);
-        Verdict { is_counting: found.is_none(), age_ms, ..verdict }
+        Verdict { is_counting: found.is_none(), age_ms, last_backup, ..verdict }
     }
 
     /// Makes the advice of a fault a whole command line. A mesh has no commands about members.

@@ -3,22 +3,23 @@
 mod args;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::Path;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use net_backup::{
-    Archive, Backup, BackupError, BackupKey, Manifest, Objects, Pruned, Restore, Source, Verified,
-    real_path,
+    Archive, Backup, BackupError, BackupKey, Manifest, Objects, Pruned, RecoveryKey, Source,
+    Verified,
 };
-use net_blobs::{BlobHash, Blobs};
 use net_console::{size, watch as watch_bytes};
-use net_redex::Logs;
 use net_types::Progress;
 use serde_json::json;
 
-pub use self::args::{ArchiveCommand, Create, Location, RestoreOnly};
+pub use self::args::{ArchiveCommand, Create, Location};
 use crate::input::confirm;
-use crate::{Columns, Failure, Mesh, Printer, Text, aborted_by_signal, columns, list_json};
+use crate::{
+    Columns, Failure, Mesh, Printer, Text, aborted_by_signal, columns, list_json, recovery,
+};
 
 /// A backup, and its manifest unless that is damaged. The status says nothing about the data.
 const BACKUP: Columns<(String, Option<Manifest>)> = columns!(|(id, manifest)| {
@@ -43,46 +44,76 @@ const BACKUP: Columns<(String, Option<Manifest>)> = columns!(|(id, manifest)| {
     left_out: manifest.as_ref().map(|it| &it.left_out),
 });
 
-/// The file with the key of an archive.
-pub fn key_file(named: Option<PathBuf>) -> Result<PathBuf, BackupError> {
-    let variable = std::env::var_os("ASPEN_BACKUP_KEY_FILE").filter(|value| !value.is_empty());
-    BackupKey::file(named.or(variable.map(PathBuf::from)).as_deref(), "aspen")
-}
+/// The key of archives that the chosen cluster gives its administrator. It is awaited only if it is needed.
+pub type ClusterKey<'a> = Pin<Box<dyn Future<Output = Option<BackupKey>> + 'a>>;
 
-/// Opens an archive that exists.
-#[net_task::boxed(?Send)]
-pub async fn open(at: &Location) -> Result<Archive, Failure> {
-    let objects = Objects::from_environment(&at.location)?;
+/// Opens an archive that exists: with the recovery key that the user gives or has saved, or with the key of the
+/// running cluster. It asks for the recovery key last. Returns that key too, if it was used.
+pub async fn open(
+    objects: Objects,
+    key_file: Option<&Path>,
+    of_cluster: Option<ClusterKey<'_>>,
+) -> Result<(Archive, Option<RecoveryKey>), Failure> {
     // A wrong location is the more likely mistake.
-    objects.is_empty().await?;
-    let key = BackupKey::load(&key_file(at.backup_key_file.clone())?)?;
-    Ok(Archive::open(objects, key).await?)
+    if objects.is_empty().await? {
+        return Err(Failure::not_found(format!("{objects} has no backups")));
+    }
+    let unlock = async |key| Archive::unlock(objects.clone(), &key).await.map(|it| (it, Some(key)));
+    if let Some(key) = recovery::given_key(key_file)? {
+        return Ok(unlock(key).await?);
+    }
+    if let Some(key) = recovery::saved_key()? {
+        match unlock(key).await {
+            Err(BackupError::Key(_)) => {}
+            opened => return Ok(opened?),
+        }
+    }
+    if let Some(asking) = of_cluster
+        && let Some(key) = asking.await
+    {
+        match Archive::open(objects.clone(), key).await {
+            Err(BackupError::Key(_)) => {}
+            opened => return Ok((opened?, None)),
+        }
+    }
+    Ok(unlock(recovery::ask_for_key()?).await?)
 }
 
-/// Opens an archive, or begins it and says which key to keep.
+/// Opens the archive of a mesh, or of a cluster without a recovery key. For a new one, says which key to keep.
 #[net_task::boxed(?Send)]
 pub async fn open_or_create(at: &Location, printer: &Printer) -> Result<Archive, Failure> {
     let objects = Objects::from_environment(&at.location)?;
-    let file = key_file(at.backup_key_file.clone())?;
-    if real_path(&file).starts_with(real_path(at.location.as_ref())) {
-        return Err(Failure::usage("the key file must be outside of the backups that it protects"));
+    let file = at.recovery_key_file.as_deref();
+    if !Archive::is_new(&objects).await? {
+        return Ok(open(objects, file, None).await?.0);
     }
-    let key = Archive::key_for(&objects, &file).await?;
-    let (archive, _) = Archive::open_or_create(objects, key.clone()).await?;
-    if archive.ids().await?.is_empty() {
-        printer.note(&key_notice(&file, &key));
-    }
+    let (key, notice) = recovery::read_or_create_key(file, &at.location)?;
+    let (archive, _) = Archive::open_or_create(objects, key.backup_key(0)).await?;
+    printer.note(&notice);
     Ok(archive)
 }
 
-/// Tells a user to keep a key.
-pub fn key_notice(file: &std::path::Path, key: &BackupKey) -> String {
-    format!(
-        "The key {} (id {}) encrypts these backups.\nCopy it to a safe place now, such as a password manager. \
-         Without it, nothing can be restored.",
-        file.display(),
-        key.id()
-    )
+/// Checks that the recovery key opens the seal keys of each backup. Returns what a restore of the newest needs.
+async fn check_keys(
+    archive: &Archive,
+    key: Option<&RecoveryKey>,
+    verified: &mut Verified,
+) -> Result<&'static str, Failure> {
+    let mut needs = "";
+    for (id, manifest) in archive.list().await? {
+        needs = "A restore needs only this recovery key.";
+        match manifest.and_then(|it| it.rows).map(|rows| rows.seal_keys) {
+            Some(sealed) if sealed.is_empty() => {
+                needs = "This cluster is not from `aspen init`, so its secrets also need a current copy of its seal \
+                         key file. That was not checked.";
+            }
+            Some(sealed) if key.and_then(|key| key.open(&sealed)).is_none() => {
+                verified.backups.iter_mut().for_each(|(own, is_intact)| *is_intact &= *own != id);
+            }
+            _ => {}
+        }
+    }
+    Ok(needs)
 }
 
 /// Does work on an archive. Shows how far it is on a terminal, and ends with Ctrl-C.
@@ -144,12 +175,20 @@ fn removal(count: usize, pruned: Pruned) -> String {
 }
 
 /// Runs a command that needs only the archive.
-#[net_task::boxed(?Send)]
-pub async fn run(command: &ArchiveCommand, printer: &Printer) -> Result<(), Failure> {
+pub async fn run(
+    command: &ArchiveCommand,
+    objects: Objects,
+    of_cluster: ClusterKey<'_>,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    // A check with the cluster's key would not prove that the operator can restore.
+    let of_cluster = (!matches!(command, ArchiveCommand::Verify { .. })).then_some(of_cluster);
+    let key_file = command.location().recovery_key_file.as_deref();
+    let (archive, key) = open(objects, key_file, of_cluster).await?;
     let progress = Progress::default();
     match command {
-        ArchiveCommand::Ls(at) => {
-            let all = open(at).await?.list().await?;
+        ArchiveCommand::Ls(_) => {
+            let all = archive.list().await?;
             let items = all.iter().map(|it| BACKUP.json(it)).collect();
             printer.result(&list_json(items), &Text::List(BACKUP.layout()))?;
             if !all.is_empty() {
@@ -158,22 +197,21 @@ pub async fn run(command: &ArchiveCommand, printer: &Printer) -> Result<(), Fail
             Ok(())
         }
         ArchiveCommand::Show { at, id } => {
-            let found = open(at).await?.list().await?.into_iter().find(|(own, _)| own == id);
+            let found = archive.list().await?.into_iter().find(|(own, _)| own == id);
             let missing = || Failure::not_found(format!("{} has no backup {id:?}", at.location));
             printer
                 .result(&BACKUP.json(&found.ok_or_else(missing)?), &Text::Record(BACKUP.layout()))
         }
-        ArchiveCommand::Verify { at, repair } => {
-            let archive = open(at).await?;
-            let verified = if *repair {
+        ArchiveCommand::Verify { repair, .. } => {
+            let mut verified = if *repair {
                 watch(printer, &progress, archive.repair(&progress)).await?
             } else {
                 watch(printer, &progress, archive.verify(&progress)).await?
             };
-            report(&verified, *repair, printer)
+            let needs = check_keys(&archive, key.as_ref(), &mut verified).await?;
+            report(&verified, *repair, printer).map(|()| printer.note(needs))
         }
-        ArchiveCommand::Rm { at, ids, yes } => {
-            let archive = open(at).await?;
+        ArchiveCommand::Rm { ids, yes, .. } => {
             if !yes && !ids.is_empty() {
                 confirm(&format!("Remove the backups {}?", ids.join(", ")))?;
             }
@@ -230,53 +268,6 @@ fn report(verified: &Verified, is_repaired: bool, printer: &Printer) -> Result<(
              with --repair, and create a new backup"
         ))),
     }
-}
-
-/// Restores a log, or the files with a name.
-#[net_task::boxed(?Send)]
-pub async fn restore(
-    restore: &Restore,
-    (logs, blobs): (&Logs, &Blobs),
-    options: &RestoreOnly,
-    printer: &Printer,
-) -> Result<(), Failure> {
-    let RestoreOnly { only: (kind, name), new_name, dry_run, .. } = options;
-    let id = &restore.manifest.id;
-    let verb = if *dry_run { "would restore" } else { "restored" };
-    let (value, text) = match (&**kind, new_name) {
-        ("log", _) => {
-            let new = new_name.as_ref().unwrap_or(name);
-            let (first, next) =
-                watch(printer, &restore.progress, restore.log(logs, name, new, *dry_run)).await?;
-            let text = format!(
-                "{verb} the log {new} from the backup {id}, with the events from {first} until before {next}"
-            );
-            (json!({ "backup": id, "log": new, "first": first, "next": next }), text)
-        }
-        (_, Some(_)) => return Err(Failure::usage("--as is only for logs")),
-        ("file", None) => {
-            let hash = name.parse::<BlobHash>().ok();
-            let is_wanted = |blob, known: &str| known == name || Some(blob) == hash;
-            let count =
-                watch(printer, &restore.progress, restore.blobs(blobs, &is_wanted, *dry_run))
-                    .await?;
-            if count == 0 {
-                return Err(Failure::not_found(format!(
-                    "the backup {id} has no file with the name or hash {name:?}"
-                )));
-            }
-            (
-                json!({ "backup": id, "files": count }),
-                format!("{verb} {count} files from the backup {id}"),
-            )
-        }
-        _ => {
-            return Err(Failure::usage(format!(
-                "cannot restore {kind:?}; write --only log:NAME or file:NAME"
-            )));
-        }
-    };
-    printer.result(&value, &Text::Lines(text))
 }
 
 /// Backs up the logs, blobs and daemons of a mesh.

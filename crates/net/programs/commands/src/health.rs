@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_health::{Status, Verdict};
+use net_health::{LastBackup, Status, Verdict};
 use net_node::NodeId;
 use serde_json::{Value, json};
 
@@ -48,6 +48,8 @@ pub fn to_json(verdict: &Verdict) -> Value {
         "faults": verdict.faults.iter().zip(verdict.lines()).map(fault).collect::<Value>(),
         "nodes": verdict.nodes.iter().map(node).collect::<Value>(),
         "age_ms": verdict.age_ms,
+        "machines_may_fail": verdict.machines_may_fail(),
+        "backup_age_ms": if let LastBackup::AgeMs(ms) = verdict.last_backup { Some(ms) } else { None },
     })
 }
 
@@ -60,6 +62,9 @@ pub fn to_text(verdict: &Verdict) -> String {
     }
     if verdict.age_ms >= OLD_MS {
         text.push_str(&format!(" (counted {} ago)", net_console::age(verdict.age_ms / 1_000)));
+    }
+    if let Some(safety) = verdict.safety(net_console::age) {
+        text = format!("{text}; {safety}");
     }
     text + &listed(verdict)
 }

@@ -27,6 +27,7 @@ mod print;
 pub mod process;
 pub mod publish;
 pub mod query;
+pub mod recovery;
 pub mod reserve;
 pub mod rpc;
 mod scrubs;

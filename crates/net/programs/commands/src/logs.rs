@@ -287,10 +287,25 @@ async fn print_events(log: &Log, options: &TailLog, printer: &Printer) -> Result
     let mut events = if options.end { log.read(from).await? } else { log.tail(from) };
     let mut left = options.count.unwrap_or(u64::MAX);
     let mut expected = options.from;
+    // The last events of a later moment may leave some out.
+    let start =
+        if let Position::Last(_) = from { Position::Time(net_clock::now().0) } else { from };
+    let mut has_warned = false;
     while left > 0
         && let Some(event) = events.next().await
     {
-        let event = event?;
+        let event = match event {
+            Err(error) if error.is_outage() && !options.end => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    printer.warn(&format!("waiting for the log: {error}"));
+                }
+                sleep(ELECTION_TIME.0).await;
+                events = log.tail(expected.map_or(start, Position::Event));
+                continue;
+            }
+            event => event?,
+        };
+        has_warned = false;
         if expected.is_some_and(|expected| expected < event.follows) {
             printer.note(&format!("events before {} were dropped", event.follows));
         }

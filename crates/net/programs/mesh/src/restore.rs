@@ -18,9 +18,9 @@ pub(crate) struct RestoreOptions {
     /// The backup [default: the newest]
     #[arg(long, value_name = "ID", requires = "restore")]
     backup: Option<String>,
-    /// The key of the backups [default: backup.key in your config folder]
+    /// A file with the recovery key [default: recovery.key in your config folder]
     #[arg(long, value_name = "FILE", requires = "restore")]
-    backup_key_file: Option<PathBuf>,
+    recovery_key_file: Option<PathBuf>,
 }
 
 /// Opens the backup that a node is to begin from, and gives the machine the secret of the new mesh.
@@ -32,12 +32,12 @@ pub(crate) async fn prepare(
     let Some(location) = &options.restore else {
         return Ok(Rebuild::ensure_none(folder).map(|()| None)?);
     };
-    let key_file = || net_commands::backup::key_file(options.backup_key_file.clone());
+    let key = || net_commands::recovery::read_any_key(options.recovery_key_file.as_deref());
     let is_used = folder.read_dir().is_ok_and(|mut files| {
         files.any(|it| it.is_ok_and(|it| it.path().is_dir() && it.file_name() != "lost+found"))
     });
     let opened =
-        Rebuild::open((folder, is_used), (location, options.backup.as_deref()), key_file).await?;
+        Rebuild::open((folder, is_used), (location, options.backup.as_deref()), key).await?;
     let Some(rebuild) = opened else { return Ok(None) };
     if rebuild.restore.manifest.rows.is_some() {
         let text = "this is the backup of a cluster; restore it with `aspen start --restore`";

@@ -319,6 +319,7 @@ impl Endpoint {
                 }
                 None => return,
             },
+            Some(&crate::lookup::QUERY_TAG) => return self.on_lookup(from, datagram),
             _ => (Path::direct(from), None, datagram),
         };
         let header = match Header::decode(packet) {

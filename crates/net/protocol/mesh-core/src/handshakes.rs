@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use net_crypto::{CookieJar, MacKeys, Seeded};
+use net_crypto::{CookieJar, MacKeys, MeshSecret, Seeded};
 use net_session::{Counters, DropReason, Path};
 use net_types::{EntityId, Instant, NodeId, SessionId};
 
@@ -25,6 +25,8 @@ pub(crate) struct Handshakes {
     pub(crate) answered: ResponseCache,
     /// Packets to be sent, which belong to no session.
     pub(crate) outbox: VecDeque<(Path, NodeId, Vec<u8>)>,
+    /// The key of lookups, and their answer.
+    pub(crate) lookup_answer: Option<(MeshSecret, Vec<u8>)>,
 }
 
 impl Handshakes {
@@ -41,6 +43,7 @@ impl Handshakes {
             dials: BTreeMap::new(),
             answered: ResponseCache::default(),
             outbox: VecDeque::new(),
+            lookup_answer: None,
         }
     }
 

@@ -89,3 +89,5 @@ pub const MAX_ROUTES: usize = 65_536;
 /// Packets that a relay remembers to have passed on, at 4 bytes each: 20 ms of the pace of one neighbour, and
 /// more than a circle of relays takes.
 pub const RELAYED_MEMORY: usize = 8_192;
+/// Bytes of a lookup's query, and so the most of its answer. It fits the smallest MTU.
+pub const LOOKUP_QUERY_BYTES: usize = 512;

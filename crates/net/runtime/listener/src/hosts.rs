@@ -32,8 +32,16 @@ pub enum Foreign {
     )]
     Host(String),
     /// It comes from a page of another site.
-    #[error("web pages of other sites may not use this server")]
-    Page,
+    #[error(
+        "web pages of other sites may not use this server: the page is from {origin:?}, and the request is for \
+         {host:?}. A proxy must pass the Host header on unchanged; in nginx: proxy_set_header Host $http_host"
+    )]
+    Page {
+        /// The site of the page.
+        origin: String,
+        /// The server that the request names.
+        host: String,
+    },
 }
 
 impl Hosts {
@@ -81,15 +89,18 @@ impl Hosts {
         if let Some(unknown) = hosts.iter().find(|host| !self.has(host)) {
             return Err(Foreign::Host(unknown.clone()));
         }
-        let is_own = |origin: String| {
+        // A proxy may have changed the host. The browser knows the true one, and no page can set this header.
+        if headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin") {
+            return Ok(());
+        }
+        let is_own = |origin: &str| {
             let site = origin.split_once("://").map(|(_, site)| site);
             site.zip(hosts.first()).is_some_and(|(site, host)| site.eq_ignore_ascii_case(host))
         };
-        if headers.get_all(ORIGIN).iter().map(text).all(is_own) {
-            Ok(())
-        } else {
-            Err(Foreign::Page)
-        }
+        let foreign = headers.get_all(ORIGIN).iter().map(text).find(|origin| !is_own(origin));
+        foreign.map_or(Ok(()), |origin| {
+            Err(Foreign::Page { origin, host: hosts.first().cloned().unwrap_or_default() })
+        })
     }
 
     /// Routes that answer only requests which pass [`Self::check`].
@@ -165,6 +176,17 @@ mod tests {
             assert_eq!(check(&hosts, "/", &headers).is_ok(), is_own, "{origin}");
             assert_eq!(check(&Hosts::any(), "/", &headers).is_ok(), is_own, "{origin}");
         }
-        assert_eq!(check(&hosts, "/", &[("origin", "http://a")]), Err(Foreign::Page));
+        assert!(check(&hosts, "/", &[("origin", "http://a")]).is_err());
+    }
+
+    #[test]
+    fn behind_a_proxy_the_browser_says_whose_page_it_is() {
+        let ask = |host, site| {
+            let headers = [("host", host), ("origin", "https://a"), ("sec-fetch-site", site)];
+            check(&Hosts::new([]), "/", &headers)
+        };
+        assert_eq!(ask("127.0.0.1", "same-origin"), Ok(()));
+        assert!(ask("127.0.0.1", "same-site").is_err());
+        assert!(ask("evil.example", "same-origin").is_err());
     }
 }

@@ -65,3 +65,5 @@ pub const REACH_INTERVAL: Duration = Duration::from_secs(1);
 pub const REACH_BURST: u32 = 16;
 /// Maximum number of neighbours that are asked for one proof before there is none.
 pub const MAX_REACH_ASKED: usize = 3;
+/// Maximum number of addresses that a lookup asks at once. Each takes a socket for up to a second.
+pub const MAX_LOOKUP_ADDRS: usize = 64;

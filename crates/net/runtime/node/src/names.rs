@@ -55,7 +55,7 @@ async fn follow(
 ) {
     let mut last = Vec::new();
     loop {
-        match look_up(host_port.clone()).await {
+        match resolve(host_port.clone()).await {
             Ok(found) => {
                 if found != last {
                     let addrs = &found;
@@ -77,7 +77,7 @@ async fn follow(
 
 /// Asks the system on a thread of its own: a resolver that hangs takes none from the runtime, and does not
 /// hold up the runtime's end.
-async fn look_up(host_port: String) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(host_port: String) -> io::Result<Vec<SocketAddr>> {
     let (tell, found) = oneshot::channel();
     let ask = move || {
         // A node that has ended needs no answer.

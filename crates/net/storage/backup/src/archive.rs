@@ -4,21 +4,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::Path;
 
 use futures_util::stream::iter;
 use futures_util::{StreamExt, TryStreamExt};
 use net_objects::{Objects, ObjectsError};
 use serde::{Deserialize, Serialize};
 
+use crate::key::generation_of;
 use crate::limits::{MAX_SMALL_FILE_BYTES, PARALLEL_FILES};
 use crate::manifest::{decode, encode, is_id};
-use crate::{BackupError, BackupKey, Manifest, Result};
+use crate::{BackupError, BackupKey, Manifest, RecoveryKey, Result};
 
 pub(crate) const CONFIG: &str = "config";
 /// The folders of the two copies of each manifest.
 pub(crate) const MANIFESTS: [&str; 2] = ["backups", "spares"];
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 #[derive(Serialize, Deserialize)]
 struct Config {
@@ -88,8 +88,8 @@ impl Archive {
         let own = archive.key.id();
         Err(match config.as_ref().map(|config| serde_json::from_slice(config)) {
             Some(Ok(Config { format: FORMAT, key_id })) => BackupError::Key(format!(
-                "{archive} needs the key with the id {key_id:.16}, but this key has the id {own}. Pass the key \
-                 that the first backup has named, with --backup-key-file"
+                "{archive} needs the key with the id {key_id:.16}, but this key has the id {own}. Its backups \
+                 belong to another cluster, or to another recovery key"
             )),
             Some(Ok(_)) => BackupError::Invalid(format!("another version has written {archive}")),
             _ if ids.is_empty() => BackupError::NotFound(format!("{archive} has no backups")),
@@ -111,10 +111,30 @@ impl Archive {
         Ok((Self::open(objects, key).await?, is_new))
     }
 
-    /// The key in a file. Only a new archive gets a new key, if the file is missing.
+    /// Opens an archive with the recovery key, in the latest generation that the archive has.
     #[net_task::boxed]
-    pub async fn key_for(objects: &Objects, file: &Path) -> Result<BackupKey> {
-        if is_new(objects).await? { BackupKey::load_or_create(file) } else { BackupKey::load(file) }
+    pub async fn unlock(objects: Objects, recovery: &RecoveryKey) -> Result<Self> {
+        let archive = Self::open(objects, recovery.backup_key(u8::MAX)).await?;
+        let mut latest = 0;
+        // A file counts only if it is authentic. The newest backup may have added no pack.
+        let ids = archive.ids().await?;
+        let newest = ids.last().map(|id| MANIFESTS.map(|folder| format!("{folder}/{id}")));
+        let mut names = newest.map(Vec::from).unwrap_or_default();
+        names.extend(archive.objects.list("index").await?.into_iter().map(|file| file.name));
+        for name in names {
+            if (!name.starts_with("index") || generation_of(&name) > latest)
+                && let Some(file) = archive.read(&name).await?
+            {
+                latest = latest.max(archive.key.generation_in(&name, &file).unwrap_or(0));
+            }
+        }
+        Ok(Self { key: recovery.backup_key(latest), ..archive })
+    }
+
+    /// Whether a location has no archive yet. Fails if it has other files.
+    #[net_task::boxed]
+    pub async fn is_new(objects: &Objects) -> Result<bool> {
+        is_new(objects).await
     }
 
     pub(crate) fn config(&self) -> Vec<u8> {

@@ -82,7 +82,7 @@ impl Pack {
         key: &BackupKey,
         chunks: &[(BlobHash, bool, Bytes)],
     ) -> (Self, Bytes, Bytes) {
-        let mut pack = Self { id: crate::key::random_id(), ..Self::default() };
+        let mut pack = Self { id: key.pack_id(), ..Self::default() };
         let bytes: usize = chunks.iter().map(|it| it.2.len() + TAG_BYTES + ENTRY_BYTES).sum();
         let cipher = key.cipher(&pack.name(), &[]);
         let mut file = Vec::with_capacity(bytes + 64);

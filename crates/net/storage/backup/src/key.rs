@@ -1,14 +1,16 @@
 //! The key of an archive, and the encryption of its files: AES-256-GCM with a derived key for each file.
 //!
+//! The key has generations. Each is the hash of the next one (key regression: Fu, Kamara and Kohno, 2006). So a
+//! member reads all older files, and a stolen member reads no newer ones. A file names its generation in the
+//! last byte of its salt, and a pack in the last byte of its id.
+//!
 //! Invariants: no nonce is used twice under a key, since a pack has a random name and each other file a random
 //! salt; a file opens only under its own name.
 
-use std::fs::DirBuilder;
-use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
 
-use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use data_encoding::HEXLOWER;
 use rand_core::{OsRng, RngCore};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
@@ -30,72 +32,65 @@ pub(crate) fn random_id() -> String {
     HEXLOWER.encode(&random::<16>())
 }
 
-/// The key that encrypts and authenticates an archive. Its file has 64 hexadecimal digits.
+/// The generation of a pack or its index file, by the name.
+pub(crate) fn generation_of(name: &str) -> u8 {
+    let digits = name.get(name.len().saturating_sub(2)..).unwrap_or_default();
+    u8::from_str_radix(digits, 16).unwrap_or(0)
+}
+
+/// The key that encrypts and authenticates an archive, with all its earlier generations. Its text is the
+/// generation and the key in 66 hexadecimal digits.
 #[derive(Clone)]
-pub struct BackupKey(Zeroizing<[u8; 32]>);
+pub struct BackupKey(Arc<[Zeroizing<[u8; 32]>]>);
+
+impl FromStr for BackupKey {
+    type Err = BackupError;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let bytes = Zeroizing::new(HEXLOWER.decode(text.as_bytes()).unwrap_or_default());
+        let key =
+            bytes.split_first().and_then(|(at, key)| Some(Self::new(*at, key.try_into().ok()?)));
+        key.ok_or_else(|| BackupError::Key("the key of the backups is damaged".to_owned()))
+    }
+}
 
 impl BackupKey {
-    /// The key with these bytes.
-    pub fn new(bytes: [u8; 32]) -> Self {
-        Self(bytes.into())
+    pub(crate) fn new(generation: u8, bytes: [u8; 32]) -> Self {
+        let earlier = |key: &[u8; 32]| Some(blake3::derive_key("net-backup 2027 generation", key));
+        let all = std::iter::successors(Some(bytes), earlier).take(usize::from(generation) + 1);
+        Self(Vec::from_iter(all.map(Zeroizing::new)).into_iter().rev().collect())
     }
 
-    /// Its bytes.
-    pub fn as_bytes(&self) -> &[u8; 32] {
-        &self.0
+    /// The generation that new files get.
+    pub fn generation(&self) -> u8 {
+        (self.0.len() - 1) as u8
     }
 
-    /// The file that was named, or else `backup.key` in a folder of the user's configuration.
-    pub fn file(named: Option<&Path>, folder: &str) -> Result<PathBuf> {
-        let location =
-            |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
-        let config =
-            location("XDG_CONFIG_HOME").or_else(|| Some(location("HOME")?.join(".config")));
-        let file =
-            named.map(Path::to_owned).or_else(|| Some(config?.join(folder).join("backup.key")));
-        file.ok_or_else(|| {
-            BackupError::Key("you have no home folder; pass --backup-key-file".into())
-        })
+    /// The key without the generations after this one.
+    pub(crate) fn earlier(&self, generation: u8) -> Self {
+        Self(self.0.iter().take(usize::from(generation) + 1).cloned().collect())
     }
 
-    /// Reads a key file.
-    pub fn load(path: &Path) -> Result<Self> {
-        let failed = |why: String| {
-            BackupError::Key(format!("cannot read the backup key {}: {why}", path.display()))
-        };
-        let text = Zeroizing::new(std::fs::read(path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => failed(
-                "there is no such file. Pass the key that the first backup has named, with --backup-key-file".into(),
-            ),
-            _ => failed(error.to_string()),
-        })?);
-        let bytes = HEXLOWER_PERMISSIVE.decode(text.trim_ascii()).ok();
-        let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self::new).ok_or_else(|| failed("it must have 64 hexadecimal digits".into()))
+    /// Its text.
+    pub fn to_text(&self) -> String {
+        format!("{:02x}{}", self.generation(), HEXLOWER.encode(&*self.0[self.0.len() - 1]))
     }
 
-    /// The same, after creating the file if it is missing.
-    pub fn load_or_create(path: &Path) -> Result<Self> {
-        if !path.exists() {
-            let failed = |why: String| {
-                BackupError::Key(format!("cannot create the backup key {}: {why}", path.display()))
-            };
-            let folder =
-                DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path));
-            folder.map_err(|error| failed(error.to_string()))?;
-            net_crypto::load_or_create(path, random).map_err(|error| failed(error.to_string()))?;
-        }
-        Self::load(path)
-    }
-
-    /// Tells keys apart, and reveals nothing of them.
+    /// Tells keys apart, and reveals nothing of them. All generations have one id.
     pub fn id(&self) -> String {
-        HEXLOWER.encode(&blake3::derive_key("net-backup 2026 key id", &*self.0)[..8])
+        HEXLOWER.encode(&blake3::derive_key("net-backup 2026 key id", &*self.0[0])[..8])
     }
 
-    /// The cipher of one file.
+    /// The id of a new pack.
+    pub(crate) fn pack_id(&self) -> String {
+        format!("{:.30}{:02x}", random_id(), self.generation())
+    }
+
+    /// The cipher of one file. It opens nothing in a file of a later generation.
     pub(crate) fn cipher(&self, name: &str, salt: &[u8]) -> Cipher {
-        let key = blake3::keyed_hash(&self.0, &[name.as_bytes(), &[0], salt].concat());
+        let generation = salt.last().copied().unwrap_or_else(|| generation_of(name));
+        let own = &self.0[usize::from(generation.min(self.generation()))];
+        let key = blake3::keyed_hash(own, &[name.as_bytes(), &[0], salt].concat());
         Cipher(LessSafeKey::new(
             UnboundKey::new(&AES_256_GCM, key.as_bytes()).expect("the key has 32 bytes"),
         ))
@@ -103,10 +98,16 @@ impl BackupKey {
 
     /// Encrypts a whole file.
     pub(crate) fn seal(&self, name: &str, plain: &[u8]) -> Vec<u8> {
-        let salt = random::<SALT_BYTES>();
+        let mut salt = random::<SALT_BYTES>();
+        salt[SALT_BYTES - 1] = self.generation();
         let mut file = salt.to_vec();
         self.cipher(name, &salt).append(&mut file, &[], plain);
         file
+    }
+
+    /// The generation of a sealed file, if this key opens it.
+    pub(crate) fn generation_in(&self, name: &str, file: &[u8]) -> Option<u8> {
+        self.open(name, file).map(|_| file[SALT_BYTES - 1])
     }
 
     /// Decrypts the result of [`Self::seal`]; `None` if a byte, the name or the key differs.

@@ -28,6 +28,7 @@ mod prune;
 mod reachability;
 mod rebuild;
 mod records;
+mod recovery_key;
 mod restore;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ pub use net_objects::{Objects, VARIABLES, is_s3, real_path};
 pub use prune::Pruned;
 pub use rebuild::Rebuild;
 pub use records::{RecordReader, RecordWriter, Tree};
+pub use recovery_key::RecoveryKey;
 pub use restore::Restore;
 pub use verify::{Damage, Verified};
 

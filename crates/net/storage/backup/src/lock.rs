@@ -49,7 +49,8 @@ impl Holder {
 
     async fn write(&self, archive: &Archive, name: &str) -> Result<()> {
         let now = crate::manifest::encode(&Self { alive_ms: wall_clock().0, ..self.clone() });
-        Ok(archive.objects.put(name, archive.key.seal(name, &now).into()).await?)
+        // A process that began before the key was replaced must see this lock too.
+        Ok(archive.objects.put(name, archive.key.earlier(0).seal(name, &now).into()).await?)
     }
 
     async fn read(archive: &Archive, name: &str) -> Result<Option<Self>> {

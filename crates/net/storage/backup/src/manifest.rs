@@ -65,6 +65,8 @@ pub struct Rows {
     /// Whether the cluster rejected requests without a token.
     #[serde(default)]
     pub requires_tokens: bool,
+    /// The keys of its secrets, which only the recovery key opens. Empty if the cluster has no recovery key.
+    pub seal_keys: Bytes,
 }
 
 /// A blob. Its root is the chunk with its hash.

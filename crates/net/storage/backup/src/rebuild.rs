@@ -16,7 +16,7 @@ use net_node::{MeshSecret, wall_clock};
 use net_objects::{Objects, is_s3, real_path};
 use net_redex::Logs;
 
-use crate::{Archive, BackupError, BackupKey, Restore, Result};
+use crate::{Archive, BackupError, RecoveryKey, Restore, Result};
 
 const RESTORING: &str = "restoring";
 const RESTORED: &str = "restored";
@@ -31,6 +31,10 @@ pub struct Rebuild {
     pub restore: Restore,
     /// Whether an earlier attempt has begun.
     pub is_resumed: bool,
+    /// The key that has opened the backup.
+    pub recovery_key: RecoveryKey,
+    /// The latest generation of the key in the archive.
+    pub generation: u8,
     folder: PathBuf,
     location: String,
 }
@@ -68,7 +72,7 @@ impl Rebuild {
     pub async fn open(
         (folder, is_used): (&Path, bool),
         (location, id): (&str, Option<&str>),
-        key_file: impl FnOnce() -> Result<PathBuf>,
+        read_key: impl FnOnce() -> Result<RecoveryKey>,
     ) -> Result<Option<Self>> {
         let is_meant = |known: &str| id.is_none_or(|id| id == known);
         let source = if is_s3(location) {
@@ -87,12 +91,13 @@ impl Rebuild {
                 format!("the data folder {} is in use; restore into a new one", folder.display());
             return Err(BackupError::Exists(text));
         }
-        let archive =
-            Archive::open(Objects::from_environment(location)?, BackupKey::load(&key_file()?)?)
-                .await?;
+        let recovery_key = read_key()?;
+        let archive = Archive::unlock(Objects::from_environment(location)?, &recovery_key).await?;
         let restore = Restore::open(&archive, begun.as_deref().or(id)).await?;
         let rebuild = Self {
             restore,
+            recovery_key,
+            generation: archive.key.generation(),
             is_resumed: begun.is_some(),
             folder: folder.to_owned(),
             location: source,

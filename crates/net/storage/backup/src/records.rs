@@ -100,6 +100,7 @@ impl RecordWriter {
 }
 
 /// Reads a list of records.
+#[derive(Clone)]
 pub struct RecordReader {
     index: Arc<Index>,
     /// The chunks that are left with their depths, the next one last.
@@ -119,6 +120,21 @@ impl RecordReader {
             self.rest.extend(split_hashes(chunk)?.into_iter().rev().map(|hash| (hash, below)));
         }
         Ok(None)
+    }
+
+    /// The rest of the list as one reader for each chunk, for a binary search.
+    #[net_task::boxed]
+    pub async fn into_chunks(mut self) -> Result<Vec<Self>> {
+        let mut chunks = Vec::new();
+        while let Some((hash, depth)) = self.rest.pop() {
+            if let Some(below) = depth.checked_sub(1) {
+                let hashes = split_hashes(self.index.read(&hash).await?)?;
+                self.rest.extend(hashes.into_iter().rev().map(|hash| (hash, below)));
+            } else {
+                chunks.push(Self { index: self.index.clone(), rest: vec![(hash, 0)] });
+            }
+        }
+        Ok(chunks)
     }
 
     pub(crate) async fn all<T: serde::de::DeserializeOwned>(mut self) -> Result<Vec<T>> {

@@ -133,11 +133,11 @@ impl Restore {
         Ok(())
     }
 
-    /// Restores the blobs, each with those of its names that `is_wanted`. Returns their number.
+    /// Restores the blobs, each with the names that `rename` gives for its saved names. Returns their number.
     pub async fn blobs(
         &self,
         blobs: &Blobs,
-        is_wanted: &(dyn Fn(BlobHash, &str) -> bool + Sync),
+        rename: &(dyn Fn(BlobHash, &str) -> Option<String> + Sync),
         is_dry: bool,
     ) -> Result<u64> {
         let mut list = RecordReader::new(self.index.clone(), &self.manifest.blobs);
@@ -145,9 +145,12 @@ impl Restore {
         while let Some(records) = list.next().await? {
             let mut saved =
                 records.iter().map(|record| decode(record)).collect::<Result<Vec<SavedBlob>>>()?;
-            saved
-                .iter_mut()
-                .for_each(|blob| blob.names.retain(|name, _| is_wanted(blob.hash, name)));
+            for SavedBlob { hash, names, .. } in &mut saved {
+                *names = names
+                    .iter()
+                    .filter_map(|(name, copies)| Some((rename(*hash, name)?, *copies)))
+                    .collect();
+            }
             saved.retain(|blob| !blob.names.is_empty());
             count += saved.len() as u64;
             if !is_dry && !saved.is_empty() {
@@ -162,6 +165,13 @@ impl Restore {
 
     async fn saved_logs(&self) -> Result<Vec<SavedLog>> {
         RecordReader::new(self.index.clone(), &self.manifest.logs).all().await
+    }
+
+    /// The names of the logs, without the logs of daemons and of the mesh itself.
+    #[net_task::boxed]
+    pub async fn log_names(&self) -> Result<Vec<String>> {
+        let names = self.saved_logs().await?.into_iter().map(|log| log.manifest.name);
+        Ok(names.filter(|name| !is_internal(name)).collect())
     }
 
     async fn entries(&self, chunk: &LogChunk) -> Result<Vec<Entry>> {
@@ -222,11 +232,7 @@ impl Restore {
         new: &str,
         is_dry: bool,
     ) -> Result<(u64, u64)> {
-        if [name, new]
-            .map(str::to_ascii_lowercase)
-            .iter()
-            .any(|it| it.starts_with("sys/") || it.starts_with("daemon/"))
-        {
+        if is_internal(name) || is_internal(new) {
             return Err(BackupError::Invalid(
                 "only a whole restore brings daemons and logs of the mesh back".into(),
             ));
@@ -298,12 +304,16 @@ impl Restore {
             .buffer_unordered(PARALLEL_LOGS)
             .try_collect::<()>()
             .await?;
-        self.blobs(blobs, &|_, _| true, false).await?;
+        self.blobs(blobs, &|_, name| Some(name.to_owned()), false).await?;
         for (prefix, policy) in &self.manifest.policies {
             blobs.set_policy_eventually(prefix, policy.clone()).await?;
         }
         Ok(())
     }
+}
+
+fn is_internal(log: &str) -> bool {
+    ["sys/", "daemon/"].iter().any(|prefix| log.to_ascii_lowercase().starts_with(prefix))
 }
 
 fn exists(log: &Log, obstacle: &str) -> BackupError {

@@ -107,7 +107,7 @@ impl Mesh {
 async fn archive() -> (TempDir, Archive) {
     let folder = TempDir::new().unwrap();
     let objects = Objects::from_environment(folder.path().to_str().unwrap()).unwrap();
-    (folder, Archive::open_or_create(objects, BackupKey::new([7; 32])).await.unwrap().0)
+    (folder, Archive::open_or_create(objects, BackupKey::new(1, [7; 32])).await.unwrap().0)
 }
 
 async fn assert_sound(archive: &Archive, backups: usize) {

@@ -20,4 +20,4 @@ pub use dataset::{Code, Condition, Dataset, Handover, Holder, Listing, Page, Uni
 pub use names::Names;
 pub use outage::STORE;
 pub use survey::{Question, Survey};
-pub use verdict::{Fault, NodeHealth, Status, Verdict};
+pub use verdict::{Fault, LastBackup, NodeHealth, Status, Verdict};

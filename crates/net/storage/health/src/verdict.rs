@@ -4,6 +4,7 @@
 
 use core::cmp::Reverse;
 use core::fmt;
+use std::collections::BTreeMap;
 
 use net_types::{NodeId, visible};
 use serde::{Deserialize, Serialize};
@@ -129,6 +130,19 @@ pub struct NodeHealth {
     pub handover: Option<Handover>,
 }
 
+/// The last complete backup of a cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LastBackup {
+    /// The node cannot tell. A mesh records no backups.
+    #[default]
+    Unknown,
+    /// The cluster has recorded none.
+    Never,
+    /// It began so many milliseconds ago.
+    AgeMs(u64),
+}
+
 /// How a mesh or a cluster is, or would be without some nodes. The default is "cannot tell".
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -143,6 +157,8 @@ pub struct Verdict {
     pub is_counting: bool,
     /// Milliseconds since they were counted.
     pub age_ms: u64,
+    /// The last complete backup.
+    pub last_backup: LastBackup,
 }
 
 impl Verdict {
@@ -174,7 +190,43 @@ impl Verdict {
         });
         faults.truncate(MAX_FAULTS);
         let status = faults.first().map_or(Status::Healthy, |fault| fault.status);
-        Self { status, faults, nodes, is_counting: false, age_ms: 0 }
+        Self { status, faults, nodes, ..Self::default() }
+    }
+
+    /// How many more machines may fail, whichever they are, while a majority of the voters stays. Members in
+    /// maintenance count as failed. `None` for a mesh.
+    pub fn machines_may_fail(&self) -> Option<usize> {
+        let voters = || self.nodes.iter().filter(|node| node.is_voter);
+        voters().next()?;
+        let mut machines = BTreeMap::<_, usize>::new();
+        for node in voters().filter(|node| node.is_up && !node.is_in_maintenance) {
+            // Members that share a machine have names such as `db-1/2`.
+            *machines.entry(node.name.split('/').next()).or_default() += 1;
+        }
+        let mut votes: Vec<usize> = machines.into_values().collect();
+        // The machines with the most votes fail first.
+        votes.sort_unstable();
+        let mut count = 0;
+        while votes.pop().is_some() && 2 * votes.iter().sum::<usize>() > voters().count() {
+            count += 1;
+        }
+        Some(count)
+    }
+
+    /// How many machines may fail and the age of the last backup, for people. `age` shows seconds. `None` for a
+    /// mesh.
+    pub fn safety(&self, age: fn(u64) -> String) -> Option<String> {
+        let machines = match self.machines_may_fail()? {
+            0 => "no machine".to_owned(),
+            1 => "1 machine".to_owned(),
+            count => format!("{count} machines"),
+        };
+        let backup = match self.last_backup {
+            LastBackup::Unknown => "last backup unknown".to_owned(),
+            LastBackup::Never => "no backup yet".to_owned(),
+            LastBackup::AgeMs(ms) => format!("last backup {} ago", age(ms / 1_000)),
+        };
+        Some(format!("{machines} may fail; {backup}"))
     }
 
     /// The same for a caller that may not see the names of logs, files and daemons.

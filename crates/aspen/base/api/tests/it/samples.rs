@@ -237,6 +237,7 @@ fn member_samples() -> Vec<Sample> {
                 }],
             },
         ),
+        Sample::of(aspen_api::cluster::AcceptClusterSize {}, Done {}),
         Sample::of(GetStatus { has_names: true }, StatusResult { json: "{}".into() }),
         Sample::of(
             GetVerdict { has_names: true, without: vec![MemberId(3)], is_for_good: false },
@@ -249,7 +250,14 @@ fn member_samples() -> Vec<Sample> {
 
 fn token_key() -> TokenKey {
     let key = EntityId([0xee; 32]);
-    TokenKey { key, node_id: MemberId(3), added_ms: 300, is_member: true, is_revoked: false }
+    TokenKey {
+        key,
+        node_id: MemberId(3),
+        added_ms: 300,
+        is_member: true,
+        is_revoked: false,
+        machine: None,
+    }
 }
 
 fn transaction() -> Transact {

@@ -300,6 +300,7 @@ impl Members {
 pub(crate) fn ticket(peers: Vec<PeerAddr>) -> ClusterTicket {
     ClusterTicket {
         cluster_id: ClusterId([1; 32]),
+        identity: None,
         mesh_key: MeshKey(MESH_KEY),
         mesh: MeshTicket { label: "test".into(), peers },
     }

@@ -8,12 +8,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_api::kv::Consistency;
 use aspen_listener::Tls;
 use aspen_part::{Site, write_private};
 use aspen_secrets::{HostName, SignNodeCertificate};
 use net_types::Backoff;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::node::cluster_identity::CLUSTER_KEYS;
 use crate::node::http::HttpSettings;
 
 /// The file of a data folder with the certificate that the cluster has signed, and its key.
@@ -72,6 +74,9 @@ async fn renew(site: Site, tls: Tls, names: Vec<HostName>) {
     let request = SignNodeCertificate { names };
     let mut backoff = Backoff::new(RETRY);
     let mut failures = 0;
+    // New keys come with a new authority.
+    let mut keys = CLUSTER_KEYS.watch(&site.store).consistency(Consistency::Stale);
+    keys.changed().await;
     loop {
         let signed = site.others.ask(&request).await.map_err(|error| error.message);
         let stored = signed
@@ -88,7 +93,9 @@ async fn renew(site: Site, tls: Tls, names: Vec<HostName>) {
         // A clock that was set back makes the certificate begin in the future.
         let signed_ms = site.member.wall().0;
         while site.member.wall().0.abs_diff(signed_ms) < RENEWAL_MS {
-            tokio::time::sleep(LOOK).await;
+            if tokio::time::timeout(LOOK, keys.changed()).await.is_ok() {
+                break;
+            }
         }
     }
 }

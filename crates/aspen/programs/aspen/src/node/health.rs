@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use aspen_api::ApiError;
 use aspen_api::cluster::{
     ClusterMember, GetHealth, GetRaftMetrics, HealthCheck, HealthReason, RaftState, member_name,
 };
@@ -12,7 +13,7 @@ use aspen_cluster::ClusterNode;
 use aspen_listener::Tls;
 use aspen_part::Site;
 use net_blobs::Inventory;
-use net_health::{Dataset, Fault, Holder, Listing, Names, Page, STORE, Status, Unit};
+use net_health::{Dataset, Fault, Holder, LastBackup, Listing, Names, Page, STORE, Status, Unit};
 use net_host::health::HealthOptions;
 use tokio::task::JoinSet;
 
@@ -23,6 +24,8 @@ const MAX_LAG: u64 = 10_000;
 /// A certificate is a fault for so many seconds before its end, or for a third of a shorter life.
 const RENEWAL_SECONDS: i64 = 14 * DAY_SECONDS;
 const DAY_SECONDS: i64 = 86_400;
+/// Time that a new cluster has for its first backup.
+const FIRST_BACKUP_MS: u64 = 86_400_000;
 
 /// The members of a cluster with their names.
 pub(crate) fn names(node: &ClusterNode) -> Names {
@@ -66,13 +69,43 @@ pub(crate) fn options(
         let voters = voting.cluster_state().nodes.into_iter().filter(|member| member.is_voter);
         voters.map(|member| member.addr.entity_id.node_id()).collect()
     };
+    let parts = (site.clone(), node.clone());
     HealthOptions {
+        safety: Some(Arc::new(move || {
+            let (site, node) = parts.clone();
+            // A store that cannot be read has a fault of its own.
+            Box::pin(async move { safety(&site, &node).await.unwrap_or_default() })
+        })),
         members: Some(Arc::new(move || names(&named))),
         voters: Some(Arc::new(voters)),
         faults: vec![Arc::new(faults)],
         datasets: vec![Arc::new(store), Arc::new(contents), Arc::new(pins)],
         lists_blobs: Some(Arc::new(is_of_rows)),
     }
+}
+
+/// The last backup, and the faults of a cluster that has shrunk or was never backed up.
+async fn safety(site: &Site, node: &ClusterNode) -> Result<(LastBackup, Vec<Fault>), ApiError> {
+    let mut faults = Vec::new();
+    let expected = node.expected_voters().await?;
+    let voters = node.voter_count();
+    if (1..expected).contains(&voters) {
+        let text = format!(
+            "the cluster had {expected} voters, and now has {voters}. Add machines with `aspen cluster invite`. \
+             To keep it this small, run `aspen cluster accept-size`"
+        );
+        faults.push(Fault::new(Status::Degraded, "members", text));
+    }
+    let age_ms = |time_ms| node.wall().0.saturating_sub(time_ms);
+    if let Some(time_ms) = aspen_backup_server::last_backup_ms(site).await? {
+        return Ok((LastBackup::AgeMs(age_ms(time_ms)), faults));
+    }
+    // A cluster without tokens is for development.
+    if site.member.requires_tokens() && age_ms(node.oldest_member_ms().await?) > FIRST_BACKUP_MS {
+        let text = "the cluster is older than a day, and has no backup. Run `aspen backup schedule create`";
+        faults.push(Fault::new(Status::Degraded, "backup", text));
+    }
+    Ok((LastBackup::Never, faults))
 }
 
 fn fault(system: &str, reason: HealthReason) -> Fault {

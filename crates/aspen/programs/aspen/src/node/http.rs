@@ -41,6 +41,8 @@ pub(crate) fn publish_address(folder: &Path, addr: SocketAddr) {
 #[derive(Clone)]
 pub(crate) struct HttpSettings {
     pub(crate) addr: SocketAddr,
+    /// Whether others reach the port at the address of `--advertise`.
+    pub(crate) is_mapped: bool,
     /// Whether the node takes a free port if another program has this one.
     pub(crate) may_move: bool,
     pub(crate) tls: Option<Tls>,
@@ -81,7 +83,7 @@ impl HttpSettings {
 
     /// Where the console is, if the listener listens at `addr` and others reach the node at `own`.
     pub(crate) fn page(&self, addr: SocketAddr, own: SocketAddr) -> String {
-        let ip = if addr.ip().is_unspecified() { own.ip() } else { addr.ip() };
+        let ip = if self.is_mapped || addr.ip().is_unspecified() { own.ip() } else { addr.ip() };
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         format!("{scheme}://{}/", SocketAddr::new(ip, addr.port()))
     }

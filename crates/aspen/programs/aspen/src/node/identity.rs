@@ -49,14 +49,13 @@ pub(crate) enum IdentityError {
     Exposed { name: &'static str, source: io::Error },
     /// The folder holds no node, and none is to begin there.
     #[error(
-        "there is no node in it, and --existing forbids to begin one: is its disk mounted? For a new \
-         node, leave --existing out of its first start"
+        "there is no node in it: is its disk mounted? To set up a new node, run \"aspen init\" or \"aspen join\""
     )]
     Absent,
     /// The folder has a key and no number.
     #[error(
         "only node_key is left in it. Bring the whole folder back as it was when the node stopped, or replace \
-         the node: run \"aspen cluster expunge\", and start a new node on an empty folder"
+         the node: run \"aspen cluster expunge\", empty the folder, and run \"aspen join\""
     )]
     OnlyKey,
     /// The settings name another node.
@@ -126,7 +125,25 @@ impl Identity {
 
     /// Has the next start begin a cluster, in a folder in which no node has started.
     pub(crate) fn begin_cluster(folder: &Path) -> Result<(), IdentityError> {
+        // A failed `join` leaves a key, of which a machine image may have copies.
+        if has(folder, UNUSED_FILE)? {
+            remove(folder, KEY_FILE)?;
+        }
         write(folder, FORMING_FILE, "")
+    }
+
+    /// Whether `init` or `join` has prepared a folder for its first start.
+    pub(crate) fn is_prepared(folder: &Path) -> Result<bool, IdentityError> {
+        Ok(has(folder, FORMING_FILE)? || crate::node::joining::ticket(folder)?.is_some())
+    }
+
+    /// Has the next start be that of a new node, with the key in another file. It can be repeated.
+    pub(crate) fn replace_key(folder: &Path, name: &str) -> io::Result<()> {
+        write_private(&folder.join(UNUSED_FILE), "")?;
+        match std::fs::rename(folder.join(name), folder.join(KEY_FILE)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// The mesh secrets in a folder.
@@ -255,7 +272,8 @@ fn read(folder: &Path, name: &'static str) -> Result<Option<String>, IdentityErr
 fn hide(folder: &Path, name: &'static str) -> Result<(), IdentityError> {
     let path = folder.join(name);
     match path.metadata() {
-        Ok(found) if !is_private(&found) => {
+        // Root may work on the folder of another user.
+        Ok(found) if found.permissions().mode() & 0o077 != 0 && !is_private(&found) => {
             let hidden = std::fs::set_permissions(&path, Permissions::from_mode(0o600));
             hidden.map_err(|source| IdentityError::Exposed { name, source })?;
             tracing::warn!(

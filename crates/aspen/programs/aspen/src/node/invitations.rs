@@ -5,16 +5,17 @@ use std::sync::Arc;
 use aspen_api::cluster::{AddLearner, Done};
 use aspen_api::kv::{Consistency, Lifetime};
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, SecretText, family, invalid};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, family, invalid};
 use aspen_cluster::ClusterNode;
 use aspen_identity::invitations::{
     CreateInvitation, CreatedInvitation, EnterCluster, INVITATIONS, INVITE, INVITED, Invitation,
-    InvitedNode, REDEEM_DOMAIN, RedeemInvitation,
+    InvitedNode, REDEEM_DOMAIN, RedeemInvitation, RedeemedInvitation,
 };
 use aspen_identity::limits::{INVITATION_LIFE, MAX_INVITATION_LIFE};
+use aspen_identity::settings::{SETTINGS, SettingList};
 use aspen_identity_server::guest_ticket;
 use aspen_part::{Site, has_ended};
-use aspen_table::Txn;
+use aspen_table::{Only, Txn};
 use data_encoding::HEXLOWER;
 
 use crate::node::identity::random;
@@ -110,7 +111,7 @@ impl Invitations {
         self: Arc<Self>,
         _: Caller,
         RedeemInvitation { secret, key, signature }: RedeemInvitation,
-    ) -> Result<SecretText, ApiError> {
+    ) -> Result<RedeemedInvitation, ApiError> {
         let own = &*self;
         let id = &row_of(secret.expose());
         let secret = secret.expose().as_bytes();
@@ -132,7 +133,9 @@ impl Invitations {
             Ok(())
         };
         self.site.transactor().run(claim).await?;
-        Ok(self.node.ticket()?.to_text())
+        let settings = SETTINGS.get(&self.site.store, &Only).await?;
+        let settings = settings.map_or(SettingList { settings: Vec::new() }, |row| row.value);
+        Ok(RedeemedInvitation { ticket: self.node.ticket()?.to_text(), settings })
     }
 
     async fn enter(

@@ -15,10 +15,13 @@ use aspen_identity::invitations::{EnterCluster, REDEEM_DOMAIN, RedeemInvitation}
 use aspen_part::{Site, write_private};
 use net_crypto::EntityKeypair;
 
+use crate::node::cluster_settings;
 use crate::node::identity::IdentityError;
 use crate::node::run_error::RunError;
 
 const FILE: &str = "joining";
+/// The file with the hash of the invitation that the node has used.
+const USED_FILE: &str = "invitation";
 /// Time for the cluster to accept an invitation.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two attempts.
@@ -38,6 +41,15 @@ pub(crate) fn ticket(folder: &Path) -> Result<Option<ClusterTicket>, IdentityErr
     }
 }
 
+/// Whether the node of a folder has used an invitation. A container repeats its `join` at each start.
+pub(crate) fn has_used(folder: &Path, secret: &str) -> bool {
+    std::fs::read_to_string(folder.join(USED_FILE)).is_ok_and(|used| used == hash_of(secret))
+}
+
+fn hash_of(secret: &str) -> String {
+    blake3::hash(secret.as_bytes()).to_string()
+}
+
 fn refused(error: ApiError) -> RunError {
     match error.code {
         ErrorCode::Unauthorized => RunError::Setup(format!("cannot join: {}", error.message)),
@@ -49,7 +61,7 @@ fn refused(error: ApiError) -> RunError {
     }
 }
 
-/// Trades an invitation for the ticket, and stores that in the folder.
+/// Trades an invitation for the ticket and the settings, and stores them in the folder.
 pub(crate) async fn redeem(
     folder: &Path,
     node: &EntityKeypair,
@@ -63,12 +75,17 @@ pub(crate) async fn redeem(
     );
     let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
     let signature = node.sign(REDEEM_DOMAIN, secret.as_bytes()).to_vec();
+    let hash = hash_of(secret);
     let secret = SecretText::new(secret.to_owned());
     let key = node.entity_id();
-    let ticket = client.send(RedeemInvitation { secret, key, signature }).await;
+    let redeemed = client.send(RedeemInvitation { secret, key, signature }).await;
     client.shutdown().await;
-    let text = format!("{}\n", ticket.map_err(refused)?.expose());
-    Ok(write_private(&folder.join(FILE), &text).map_err(file_error)?)
+    let redeemed = redeemed.map_err(refused)?;
+    cluster_settings::begin(folder, &cluster_settings::values(redeemed.settings))?;
+    let text = format!("{}\n", redeemed.ticket.expose());
+    write_private(&folder.join(FILE), &text).map_err(file_error)?;
+    let noted = write_private(&folder.join(USED_FILE), &hash);
+    Ok(noted.map_err(|source| IdentityError::File { name: USED_FILE, source })?)
 }
 
 /// Asks to be added, and returns once this node has the log up to its own arrival.

@@ -98,6 +98,8 @@ impl MemberGuard for Guard {
             } else {
                 Removal::check(&mut removal, &member, &proposal).await?;
             }
+            // A member may leave before the leader's next look. A failure must not prevent the change.
+            let _ = member.node.record_members().await;
             let changed = self.note(caller, what, change).await?;
             // A leader that has left cannot; the rows then expire.
             if member.node.is_leader() && changed.nodes.iter().any(|it| it.is_leader) {

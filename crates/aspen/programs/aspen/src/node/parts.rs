@@ -23,7 +23,7 @@ use net_host::Host;
 use net_listener::Listeners;
 use net_node::{MeshNode, PeerAddr, StopSignals, set_wall_clock};
 use net_portmap::PortMap;
-use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
+use network::{advertised, bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 use prometheus::core::Collector;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Handle;
@@ -41,7 +41,10 @@ use crate::node::protected::Protected;
 use crate::node::run_error::RunError;
 use crate::node::settings::{Settings, SettingsError};
 use crate::node::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
-use crate::node::{certificates, joining, maintenance, restore};
+use crate::node::ticket_file::TicketFile;
+use crate::node::{
+    certificates, cluster_identity, cluster_settings, joining, maintenance, restore, superseded,
+};
 
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
@@ -79,7 +82,8 @@ pub(crate) struct Parts {
     // 10. Remembering what the members' machines are called.
     naming: JoinHandle<()>,
     /// What an invited node needs until it is a member.
-    joining: Option<(Site, ClusterTicket)>,
+    invited: Option<ClusterTicket>,
+    site: Site,
 }
 
 impl Parts {
@@ -89,10 +93,14 @@ impl Parts {
         Self::outlive_file_limits()?;
         let invited = joining::ticket(&settings.data_dir)?;
         settings.ticket = invited.clone().or(settings.ticket);
-        let mut listeners = listeners(&settings.http)?.on(pool.clone());
         let rebuild = restore::open(&settings).await?;
         let folder = settings.data_dir.clone();
         let (disk, identity) = open_folder(&settings, rebuild.as_ref())?;
+        if let Some(rebuild) = &rebuild {
+            restore::write_seal_keys(&settings, rebuild)?;
+            settings = cluster_settings::restore(&settings, rebuild).await?;
+        }
+        let mut listeners = listeners(&settings.http)?.on(pool.clone());
         settings.tokens.write_root_token(&identity.keypair).map_err(RunError::RootToken)?;
         let known = Identity::known_address(&folder)?;
         let mesh = bind(known, &identity, &settings)?;
@@ -101,26 +109,27 @@ impl Parts {
         let machine = machine::watch(&settings.machine, &folder, &mesh);
         let located = machine::locate(&settings.location, &mesh);
         located.map_err(|error| crate::node::settings::value("--zone", error))?;
-        let own = reachable(mesh.local_addr(), route_out, known);
+        let local = reachable(mesh.local_addr(), route_out, known);
+        let own = advertised(&settings, local);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let backup =
             rebuild.as_ref().filter(|_| identity.is_forming).map(|it| restore::rows(it, &pool));
-        let disk = NodeDisk { disk, has_run: known.is_some(), backup, invited: invited.clone() };
+        let lasting = cluster_identity::load(&folder, &mesh);
+        let has_run = known.is_some();
+        let disk =
+            NodeDisk { lasting: lasting.clone(), disk, has_run, backup, invited: invited.clone() };
         let machines = Machines::of(&mesh, &folder);
         let guard = Arc::new(Guard::default());
         let node = start_node(&settings, &identity, (&machines, &guard), &mesh, addr, disk).await?;
         // Presence, logs and blobs must not follow a wrong clock either.
         set_wall_clock(node.clone());
         let naming = net_task::spawn(machines.keep(node.clone()));
-        let moved_from = known.filter(|known| *known != own);
+        let moved_from = known.filter(|known| ![own, local].contains(known));
         ensure_only(&node, &identity, moved_from, own).await?;
         let around = ports.iter().map(PortMap::collector).chain([listeners.collector()]).collect();
         let clients = Clients::default();
         let site = site(&settings, &identity, &mesh, &node, pool);
-        let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
-        all.part.join(clients.part(&site));
-        all.part.join(crate::node::tables::part(&site));
-        all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
+        let all = systems(&settings, &site, &node, &clients)?;
         let WebPart { part, pages: part_pages, listeners: part_listeners } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
@@ -131,11 +140,7 @@ impl Parts {
         let metrics = prometheus::Registry::new();
         let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
         introduce_peers(&settings, &mesh);
-        if identity.is_forming {
-            form(&node, &site, rebuild.as_ref()).await?;
-        } else if rebuild.is_some() {
-            restore::await_election(&site).await;
-        }
+        prepare_store(&node, &site, &identity, rebuild.as_ref()).await?;
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
         let own_services = server.services(Origin::Process);
@@ -147,14 +152,7 @@ impl Parts {
         let tls = settings.http.tls.as_ref();
         let monitor = host::run(&mut host, (&site, &node), &clients, tls, own_services.clone())?;
         crate::node::recover::finish(&site, &node, &host).await?;
-        let callers =
-            settings.http.services(&server, settings.tokens.is_required, &site.check_token);
-        let mut pages = http::pages(settings.http.origin() == Origin::Process);
-        pages.push(status::web(callers.clone()));
-        pages.extend(part_pages);
-        let listener = HttpListener::new(pages, &callers)?;
-        let http = listeners.open(listener, settings.http.config()).await?;
-        http::publish_address(&folder, http);
+        let http = open_http(&mut listeners, &settings, &site, &server, part_pages).await?;
         metrics.register(machine::collector(settings.http.page(http, own)))?;
         metrics.register(monitor.collector())?;
         let reach =
@@ -179,14 +177,15 @@ impl Parts {
         work.spawn(member_log);
         follow_tokens(&node, &mut work);
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
-        let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
+        work.spawn(cluster_identity::follow(site.clone(), lasting.clone(), own.port()));
+        let ticket =
+            keep_ticket(TicketFile::of(&settings, &identity, local), &node, &mesh, &lasting)?;
         let moving = keep_address(&folder, &node, known, own)?;
         tracing::info!(
             node_id = %node.member_id(), entity_id = %mesh.entity_id(), udp = %mesh.local_addr(),
             %http, initialized = node.is_initialized(), "serving"
         );
-        let joining = invited.map(|ticket| (site, ticket));
-        if joining.is_none() {
+        if invited.is_none() {
             say_what_it_is_in(&node, &folder, is_empty);
         }
         Ok(Self {
@@ -202,14 +201,15 @@ impl Parts {
             ticket,
             moving,
             naming,
-            joining,
+            invited,
+            site,
         })
     }
 
     /// Returns once an invited node is a member, and at once for other nodes.
     pub(crate) async fn join(&self) -> Result<(), RunError> {
-        let Some((site, ticket)) = &self.joining else { return Ok(()) };
-        joining::enter(site, &self.node, ticket).await
+        let Some(ticket) = &self.invited else { return Ok(()) };
+        joining::enter(&self.site, &self.node, ticket).await
     }
 
     /// Handles SIGXFSZ, so that a file which reaches the limit of its size is an error, handled like a
@@ -234,6 +234,7 @@ impl Parts {
             biased;
             () = signals.recv() => Ok(()),
             why = self.node.refused() => Err(RunError::Refused { node: self.node.member_id(), why }),
+            end = superseded::watch(&self.site, &self.node) => Err(end),
             reason = self.node.ended() => Err(RunError::Ended(reason)),
         }
     }
@@ -244,7 +245,8 @@ impl Parts {
         self.ticket.abort();
         self.naming.abort();
         self.moving.iter().for_each(JoinHandle::abort);
-        if self.node.is_leader() && self.node.cluster_state().nodes.iter().any(is_other_voter) {
+        let has_voters = self.node.cluster_state().nodes.iter().any(is_other_voter);
+        if self.node.is_leader() && has_voters && !superseded::is_marked(&self.site.folder) {
             let hand_over = self.node.transfer_leader(None);
             match tokio::time::timeout(HAND_OVER, hand_over).await {
                 Ok(Ok(())) => {}
@@ -273,6 +275,55 @@ impl Parts {
 
 fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {
     node.is_voter && !node.is_leader
+}
+
+/// The parts of all systems, and those of the node itself.
+fn systems(
+    settings: &Settings,
+    site: &Site,
+    node: &ClusterNode,
+    clients: &Clients,
+) -> Result<WebPart, RunError> {
+    let mut all = settings.systems.clone().part(site).map_err(SettingsError::from)?;
+    all.part.join(clients.part(site));
+    all.part.join(crate::node::tables::part(site));
+    all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
+    all.part.join(cluster_settings::part(site, settings.shared.clone()));
+    Ok(all)
+}
+
+/// Writes the first rows of a new or restored cluster.
+async fn prepare_store(
+    node: &ClusterNode,
+    site: &Site,
+    identity: &Identity,
+    rebuild: Option<&net_backup::Rebuild>,
+) -> Result<(), RunError> {
+    if identity.is_forming {
+        form(node, site, rebuild).await?;
+    } else if rebuild.is_some() {
+        restore::await_election(site).await;
+    }
+    cluster_settings::store_first(site, node, identity.is_forming).await?;
+    Ok(())
+}
+
+/// Opens the HTTP port, and returns its address.
+async fn open_http(
+    listeners: &mut Listeners,
+    settings: &Settings,
+    site: &Site,
+    server: &RequestServer,
+    part_pages: Vec<aspen_listener::Web>,
+) -> Result<SocketAddr, RunError> {
+    let callers = settings.http.services(server, settings.tokens.is_required, &site.check_token);
+    let mut pages = http::pages(settings.http.origin() == Origin::Process);
+    pages.push(status::web(callers.clone()));
+    pages.extend(part_pages);
+    let listener = HttpListener::new(pages, &callers)?;
+    let http = listeners.open(listener, settings.http.config()).await?;
+    http::publish_address(&site.folder, http);
+    Ok(http)
 }
 
 /// The node as its systems see it.

@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen` that change them, if any does.
-const PROTECTED: [(&str, &str); 27] = [
+const PROTECTED: [(&str, &str); 28] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
@@ -33,6 +33,8 @@ const PROTECTED: [(&str, &str); 27] = [
     // Where all data is sent, and whether a restored cluster works.
     ("_sys:backup/", "backup schedule"),
     ("_sys:era/", "cluster release"),
+    // Which ports members open, and whom they connect to.
+    ("_sys:settings/", "cluster settings"),
     // What other clusters may read and write.
     ("_sys:federation/", "federation"),
     ("__aspen_origin:", "federation"),

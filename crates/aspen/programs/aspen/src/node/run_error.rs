@@ -97,15 +97,27 @@ pub(crate) enum RunError {
     /// A cluster is to be recovered that needs none of it.
     #[error(
         "the quorum is not lost: the member at {0} takes writes, and this node would begin a second \
-         cluster beside it; start this node as always, or replace it"
+         cluster beside it; start this node as always, or replace it. If the machines went back in time, add \
+         --keep-members"
     )]
     NotLost(String),
     /// The operator has not agreed to a recovery.
-    #[error("nothing was changed. If the other members will never run again, add --yes")]
+    #[error("nothing was changed. To give up the data that only other members have, add --yes")]
     Unconfirmed,
     /// The other members know another process, or a later state of the folder.
     #[error("{why}")]
     Refused { node: MemberId, why: Refused },
+    /// The cluster has a later era.
+    #[error(
+        "the cluster was recovered or restored without this node, so this node must not serve its old data. To \
+         add the machine again, run \"aspen join\" here, with a new invitation from \"aspen cluster invite\". If \
+         this node has the right data, switch the other cluster off, and run \"aspen cluster recover \
+         --keep-members\" and then \"aspen cluster rotate-keys --all\" here"
+    )]
+    Superseded,
+    /// The same, and the next start joins that era.
+    #[error("the cluster was recovered. Start this node again, and it joins by itself")]
+    Rejoins,
     /// The node cannot go on.
     #[error(
         "consensus has ended: {0}; if the data disk is full or failing, nothing that was acknowledged \
@@ -140,8 +152,8 @@ impl RunError {
                 "; stop it, or choose another folder with --data-dir"
             }
             Self::Refused { .. } => {
-                "; each node needs a folder of its own: for one more, start it on an empty --data-dir \
-                 with --ticket; to move this one, stop the other process first"
+                "; each node needs a folder of its own: for one more, run \"aspen join\" on an \
+                 empty folder; to move this one, stop the other process first"
             }
             // These say it themselves.
             Self::Identity(IdentityError::Key(_)) => "",
@@ -167,6 +179,8 @@ impl RunError {
             | Self::NotLost(_)
             | Self::Setup(_)
             | Self::Unfinished(_)
+            | Self::Superseded
+            | Self::Rejoins
             | Self::Unconfirmed
             | Self::OlderFolder { .. }
             | Self::Ended(_)
@@ -209,8 +223,9 @@ fn replace(node: MemberId) -> String {
     format!(
         "; a member that forgets what it acknowledged could undo it for all, so this one does not \
          start: bring its whole data folder back as it was when the node stopped, or replace the \
-         node: run \"aspen cluster expunge {node}\" with the ticket of another member, and start \
-         a new node on an empty folder with --ticket"
+         node: run \"aspen cluster expunge {node}\" on another member, empty the folder, and run \
+         \"aspen join\" with a new invitation. If most machines went back in time, as with snapshots, run \
+         \"aspen cluster recover --keep-members\" on the one with the newest data"
     )
 }
 
@@ -221,7 +236,7 @@ fn about_udp(kind: ErrorKind) -> &'static str {
         }
         ErrorKind::AddrNotAvailable => {
             "; this machine does not have the address: pass one of its addresses with --host, or 0.0.0.0 \
-             for all"
+             for all. If a cloud maps the address to this machine, pass it with --advertise"
         }
         ErrorKind::PermissionDenied => "; choose a port above 1023 with --bind-port",
         _ => "",

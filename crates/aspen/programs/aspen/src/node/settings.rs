@@ -1,14 +1,14 @@
 //! The settings of a node. A flag overrides an `ASPEN_*` environment variable, which overrides the settings
-//! file.
+//! file, which overrides the settings of the cluster.
 //!
 //! A variable has the name of its flag, except for `ASPEN_JOIN_TICKET`. `ASPEN_TICKET` is what people export
 //! for `aspen`. If a node read it too, a new node in the same shell would silently wait to be added to that
 //! cluster, and an old one of another cluster would take on its mesh secret and be cut off from its own.
 
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aspen_api::{ClusterTicket, Level, MemberId};
@@ -23,7 +23,9 @@ use net_detect::LocationNames;
 use net_types::EntityId;
 use thiserror::Error;
 
+use crate::node::address::{self, AUTO, Endpoint, parse_host};
 use crate::node::auth::TokenSettings;
+use crate::node::cluster_settings::{self, Shared, Values};
 use crate::node::http::{HTTP_PORT, HttpSettings};
 use crate::node::restore::RestoreSettings;
 use crate::node::{certificates, machine, settings_file};
@@ -65,8 +67,8 @@ pub(crate) struct NodeArguments {
     /// Data folder. It is created if it does not exist.
     #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
     data_dir: Option<PathBuf>,
-    /// Also write the ticket to this folder, for the group of the node's user: its members may then do
-    /// everything. aspen looks for it in /run/aspen.
+    /// Keep a login with all rights in this folder, for root and the node's user. Without tokens it is the
+    /// ticket, which that user's group can read too. aspen looks for it in /run/aspen.
     #[arg(long, env = "ASPEN_CLIENT_DIR", value_name = "FOLDER")]
     client_dir: Option<PathBuf>,
     /// Do not start if the data folder is empty. Use it in service units: the folder is empty if its disk is
@@ -84,9 +86,12 @@ pub(crate) struct NodeArguments {
     /// The secret that all nodes share [default: random, stored in the data folder]
     #[arg(long, env = "ASPEN_COOKIE", hide_env_values = true)]
     cookie: Option<String>,
-    /// Address to listen on [default: 127.0.0.1]
-    #[arg(long, env = "ASPEN_HOST", value_name = "IP")]
-    host: Option<IpAddr>,
+    /// Address to listen on: an IP address, a name, or "auto" to detect it at each start [default: 127.0.0.1]
+    #[arg(long, env = "ASPEN_HOST", value_name = "ADDRESS", value_parser = parse_host)]
+    host: Option<String>,
+    /// Address or name at which others reach this machine, if a cloud or a router maps it to that of --host
+    #[arg(long, env = "ASPEN_ADVERTISE", value_name = "ADDRESS[:PORT]")]
+    advertise: Option<Endpoint>,
     /// UDP port to listen on [default: the port of the last start, or a free one]
     #[arg(long, env = "ASPEN_BIND_PORT", value_name = "PORT")]
     bind_port: Option<u16>,
@@ -110,8 +115,8 @@ pub(crate) struct NodeArguments {
     withhold: Option<Vec<String>>,
     /// HTTP address for the console, /healthz, /readyz, /writablez and /metrics [default: 127.0.0.1]. Any
     /// other address needs TLS, and the page and /metrics then need a token (Authorization: Bearer TOKEN).
-    #[arg(long, env = "ASPEN_HTTP_HOST", value_name = "IP")]
-    http_host: Option<IpAddr>,
+    #[arg(long, env = "ASPEN_HTTP_HOST", value_name = "ADDRESS", value_parser = parse_host)]
+    http_host: Option<String>,
     /// HTTP port [default: 7080, or a free port if another program uses 7080. The node logs the address.]
     #[arg(long, env = "ASPEN_HTTP_PORT", value_name = "PORT")]
     http_port: Option<u16>,
@@ -202,6 +207,9 @@ pub(crate) enum SettingsError {
          \"aspen init\"; for a cluster to try things on, run \"aspen dev\""
     )]
     NoDataDir,
+    /// The network is not ready, or a name is wrong. A later start may succeed.
+    #[error("{0}: {1}")]
+    Address(&'static str, String),
     /// The files of HTTPS cannot be used.
     #[error("--http-tls-cert and --http-tls-key: {0}")]
     HttpTls(#[from] TlsError),
@@ -228,6 +236,8 @@ pub(crate) struct Settings {
     pub(crate) blob_cache_bytes: Option<u64>,
     pub(crate) cookie: Option<String>,
     pub(crate) bind: SocketAddr,
+    /// Where others reach the node, if not at `bind`. Port 0 stands for the port that it listens on.
+    pub(crate) advertised: Option<SocketAddr>,
     pub(crate) maps_port: bool,
     /// What the node says of its machine beside what it finds.
     pub(crate) machine: net_detect::Settings,
@@ -244,6 +254,9 @@ pub(crate) struct Settings {
     pub(crate) storage_backend: StorageBackend,
     pub(crate) tokens: TokenSettings,
     pub(crate) top_level: Level,
+    pub(crate) shared: Shared,
+    /// The command line, with the entries of the node's own files.
+    line: Vec<OsString>,
 }
 
 impl Settings {
@@ -274,10 +287,55 @@ impl Settings {
                 &matches,
                 &folder.join(FOLDER_SETTINGS),
             )?;
-            let all = NodeArguments::from_arg_matches(&matches)?;
-            return Self::resolve(NodeArguments { data_dir: Some(folder), ..all });
+            if !matches.contains_id("data_dir") {
+                line.extend(["--data-dir".into(), folder.into()]);
+            }
         }
-        Self::resolve(NodeArguments::from_arg_matches(&matches)?)
+        Self::with_cluster(&line)
+    }
+
+    /// The same settings, with those that the cluster has now.
+    pub(crate) fn read_again(&self) -> Result<Self, SettingsError> {
+        Ok(Self { restore: self.restore.clone(), ..Self::with_cluster(&self.line)? })
+    }
+
+    /// Completes a command line with the settings of the cluster.
+    fn with_cluster(line: &[OsString]) -> Result<Self, SettingsError> {
+        let command = NodeArguments::command();
+        let matches = command.clone().try_get_matches_from(line)?;
+        let folder = matches.get_one::<PathBuf>("data_dir").ok_or(SettingsError::NoDataDir)?;
+        let own = cluster_settings::given(&command, &matches);
+        let with = |of_cluster| {
+            Self::with_shared(command.clone(), line, Shared { of_cluster, own: own.clone() })
+        };
+        match cluster_settings::changed(folder)?.map(with) {
+            Some(Ok(settings)) => return Ok(settings),
+            Some(Err(error)) => {
+                tracing::warn!("ignoring the changed settings of the cluster: {error}");
+            }
+            None => {}
+        }
+        with(cluster_settings::proven(folder)?)
+    }
+
+    fn with_shared(
+        command: clap::Command,
+        line: &[OsString],
+        shared: Shared,
+    ) -> Result<Self, SettingsError> {
+        let all = line.iter().cloned().chain(shared.flags().map(OsString::from));
+        let mut settings =
+            Self::resolve(NodeArguments::from_arg_matches(&command.try_get_matches_from(all)?)?)?;
+        settings.http.names.extend(shared.hosts());
+        settings.systems.add_names(shared.hosts());
+        Ok(Self { shared, line: line.to_vec(), ..settings })
+    }
+
+    /// Fails if a node without settings of its own cannot use those of a cluster.
+    pub(crate) fn check_shared(of_cluster: Values) -> Result<(), SettingsError> {
+        let command = NodeArguments::command().mut_args(|flag| flag.env(None));
+        let line = ["aspen", "--data-dir=."].map(OsString::from);
+        Self::with_shared(command, &line, Shared { of_cluster, own: Values::new() }).map(drop)
     }
 
     fn resolve(all: NodeArguments) -> Result<Self, SettingsError> {
@@ -310,14 +368,19 @@ impl Settings {
         let location = LocationNames { zone: all.zone.clone(), machine: all.machine.clone() };
         location.check(&machine.tags).map_err(|error| value("--announce", error))?;
         let tokens = tokens(&all)?;
-        let http = http(&all)?;
+        let data_dir = all.data_dir.clone().ok_or(SettingsError::NoDataDir)?;
+        let host = listening("--host", all.host.as_deref(), &data_dir)?;
+        let advertised = advertised(&all, host)?;
+        let http = http(&all, &data_dir, advertised)?;
         let history = history(&all)?;
         let peers = all.peers.unwrap_or_default();
         let peers = peers.iter().map(|text| parse_peer(text)).collect::<Result<_, _>>()?;
-        let host = all.host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         Ok(Self {
             node_id: all.node_id.map(MemberId),
-            data_dir: all.data_dir.ok_or(SettingsError::NoDataDir)?,
+            data_dir,
+            advertised,
+            shared: Shared::default(),
+            line: Vec::new(),
             client_dir: all.client_dir,
             is_existing: all.existing.unwrap_or(false),
             blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
@@ -358,13 +421,34 @@ fn top_level(text: Option<&str>) -> Result<Level, SettingsError> {
     }
 }
 
-fn http(all: &NodeArguments) -> Result<HttpSettings, SettingsError> {
-    let host = all.http_host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+fn listening(
+    flag: &'static str,
+    host: Option<&str>,
+    folder: &Path,
+) -> Result<IpAddr, SettingsError> {
+    address::listening(host, folder).map_err(|why| SettingsError::Address(flag, why))
+}
+
+fn advertised(all: &NodeArguments, own: IpAddr) -> Result<Option<SocketAddr>, SettingsError> {
+    let Some(Endpoint { host, port }) = &all.advertise else { return Ok(None) };
+    if port.is_some() && all.bind_port.unwrap_or(0) == 0 {
+        return Err(value("--advertise", "add --bind-port, the port that it is mapped to"));
+    }
+    let ip = address::look_up(host, |ip| ip.is_ipv4() == own.is_ipv4());
+    let ip = ip.map_err(|why| SettingsError::Address("--advertise", why))?;
+    Ok(Some(SocketAddr::new(ip, port.or(all.bind_port).unwrap_or(0))))
+}
+
+fn http(
+    all: &NodeArguments,
+    folder: &Path,
+    advertised: Option<SocketAddr>,
+) -> Result<HttpSettings, SettingsError> {
+    let host = listening("--http-host", all.http_host.as_deref(), folder)?;
     let is_signed_by_cluster = all.cluster_tls.unwrap_or(false);
     let tls = match (&all.http_tls_cert, &all.http_tls_key) {
         (None, None) if is_signed_by_cluster => {
-            let file =
-                all.data_dir.as_ref().ok_or(SettingsError::NoDataDir)?.join(certificates::FILE);
+            let file = folder.join(certificates::FILE);
             // The cluster replaces a file that is missing or damaged.
             Some(Tls::load(&file, &file).unwrap_or_else(|_| Tls::pending(&file, &file)))
         }
@@ -385,11 +469,14 @@ fn http(all: &NodeArguments) -> Result<HttpSettings, SettingsError> {
         (Some(_), None) => return Err(value("--http-tls-cert", "add --http-tls-key")),
         (None, Some(_)) => return Err(value("--http-tls-key", "add --http-tls-cert")),
     };
-    let names = all.http_names.clone().unwrap_or_default();
+    let mut names = all.http_names.clone().unwrap_or_default();
+    let hosts = all.http_host.iter().chain(all.advertise.as_ref().map(|it| &it.host));
+    names.extend(hosts.filter(|host| *host != AUTO && host.parse::<IpAddr>().is_err()).cloned());
     let addr = SocketAddr::new(host, all.http_port.unwrap_or(HTTP_PORT));
     let max_connections = all.max_connections.map(NonZeroUsize::get);
     Ok(HttpSettings {
         addr,
+        is_mapped: advertised.is_some() && !host.is_loopback(),
         may_move: all.http_port.is_none(),
         tls,
         is_signed_by_cluster,

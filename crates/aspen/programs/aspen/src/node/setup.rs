@@ -7,49 +7,61 @@ mod first_login;
 mod layout;
 mod written;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
 use aspen_api::ClusterTicket;
 use aspen_identity::invitations::INVITE;
-use clap::{Arg, ArgMatches, Args};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
-use self::layout::Layout;
-use crate::node::address::route_out;
+pub(crate) use self::first_login::connect_as_node;
+pub(crate) use self::layout::{Layout, hand_to_service};
+use crate::node::address::detect;
+use crate::node::cluster_settings::{self, SHARED, Values};
 use crate::node::identity::Identity;
 use crate::node::joining;
+use crate::node::restore::RestoreSettings;
 use crate::node::run_error::RunError;
 use crate::node::settings::{NodeArguments, Settings};
+use crate::node::superseded;
 use crate::node::ticket_file::TicketFile;
 
 /// What `init --restore` adds to its output.
-const QUIET: &str = "\nThe backup is restored. The cluster runs no hook, schedule, job or pipeline yet. Check the data,\n\
-                     make sure that the old cluster is off, and run: aspen cluster release\n";
+const QUIET: &str = "\nThe backup is restored, and the cluster is quiet: old logins do not find it, and it runs no hook,\n\
+                     schedule, job or pipeline. If this is a rehearsal, check the data and delete the node. Otherwise\n\
+                     make sure that the old cluster is off, point its name here, and run: aspen cluster release\n";
 
 #[derive(Debug, Args)]
 #[command(mut_args = for_setup, after_help = "\
-With the Debian package, run it with sudo: it writes /etc/aspen/node.toml and restarts the service. Otherwise
+With the Debian package, run it with sudo: it writes /etc/aspen/node.toml and starts the service. Otherwise
 it writes node.toml in the data folder, and runs the node until Ctrl-C. It takes the other flags of `aspen start`
-too, and saves them.
+too. Those that `aspen cluster settings ls --all` lists become settings of the whole cluster.
 
 Examples:
-  aspen init --host 192.0.2.10
+  aspen init --name aspen.example.com
   aspen init --host 192.0.2.10 --zone a --s3-port 9000
   aspen init --restore ./backups --seal-key-file seal.key    with all data of a backup")]
 pub(crate) struct InitArguments {
+    /// DNS names or addresses that lead to the members, separated by commas. Logins and certificates have them,
+    /// so they outlast the machines
+    #[arg(long, env = "ASPEN_NAME", value_name = "NAME[:PORT]", value_delimiter = ',')]
+    name: Vec<String>,
+    /// Stop the node once the cluster exists. In a container, this keeps the printed secrets out of the node's
+    /// log
+    #[arg(long)]
+    exit: bool,
     #[command(flatten)]
     node: NodeArguments,
 }
 
 #[derive(Debug, Args)]
 #[command(mut_args = for_setup, after_help = "\
-With the Debian package, run it with sudo: it writes /etc/aspen/node.toml and restarts the service. Otherwise
+With the Debian package, run it with sudo: it writes /etc/aspen/node.toml and starts the service. Otherwise
 it writes node.toml in the data folder, and runs the node until Ctrl-C. It takes the other flags of `aspen start`
-too, and saves them.
+too, and saves them. They override the settings of the cluster.
 
 Examples:
   aspen join aspen-invite-...
-  aspen join aspen-invite-... --host 192.0.2.11 --zone b")]
+  aspen join aspen-invite-... --advertise 203.0.113.7 --zone b")]
 pub(crate) struct JoinArguments {
     /// From `aspen init` or `aspen cluster invite`
     #[arg(env = "ASPEN_INVITATION", hide_env_values = true)]
@@ -62,7 +74,7 @@ pub(crate) struct JoinArguments {
 fn for_setup(flag: Arg) -> Arg {
     match flag.get_long() {
         Some("host") => {
-            flag.help("Address at which other machines reach this one [default: detected]")
+            flag.help("Address or name of this machine [default: detected at each start]")
         }
         Some("bind-port") => flag.help("UDP port for other nodes and for clients [default: 4700]"),
         Some("data-dir") => {
@@ -71,7 +83,11 @@ fn for_setup(flag: Arg) -> Arg {
         Some("http-port") => {
             flag.help("HTTPS port for git, Vault's API and the console [default: 7080]")
         }
-        None | Some("zone" | "machine") => flag,
+        None
+        | Some(
+            "advertise" | "exit" | "machine" | "name" | "backup" | "recovery-key-file" | "restore"
+            | "zone",
+        ) => flag,
         Some(_) => flag.hide(true),
     }
 }
@@ -80,6 +96,9 @@ fn for_setup(flag: Arg) -> Arg {
 pub(crate) struct Setup {
     layout: Layout,
     arrival: Arrival,
+    /// Only this process gets them; no file does.
+    restore: RestoreSettings,
+    exits: bool,
 }
 
 /// How a node gets into its cluster.
@@ -92,8 +111,11 @@ enum Arrival {
     Returning,
 }
 
-fn has_many_members(folder: &Path) -> bool {
-    TicketFile::read(folder).is_some_and(|ticket| ticket.peers().len() > 1)
+fn foreign(folder: &Path) -> RunError {
+    RunError::Setup(format!(
+        "{} belongs to another cluster. Stop its node and empty the folder, or name an empty one with --data-dir",
+        folder.display()
+    ))
 }
 
 /// Rejects a restore that cannot succeed, before the settings of a running node change.
@@ -105,68 +127,85 @@ async fn first_arrival(
     let text = |id| flags.get_one::<String>(id).map(String::as_str);
     let Some(location) = text("restore") else { return Ok(Arrival::First) };
     if has_started && !first_login::is_due(&layout.data) {
+        let identity = TicketFile::read(&layout.data).and_then(|ticket| ticket.identity);
+        if identity.is_some_and(|it| it.is_quiet) {
+            return Err(RunError::Setup(format!(
+                "{} has an earlier restore, which may be of an older backup. To keep it, leave out --restore. To \
+                 restore again, stop its node, empty the folder, and delete the seal key beside it",
+                layout.data.display()
+            )));
+        }
         if crate::node::restore::is_complete(&layout.data, location, text("backup")).await {
             return Ok(Arrival::First);
         }
         return Err(RunError::Setup(format!(
-            "{} has a cluster already. To keep it, leave out --restore. To replace it, stop its node and move \
-             the folder away",
+            "{} has a cluster already. To keep it, leave out --restore. To replace it, stop its node and empty \
+             the folder",
             layout.data.display()
         )));
-    }
-    if !layout.is_service && !flags.contains_id("seal_key_file") {
-        let text = "name the seal key of the old cluster with --seal-key-file";
-        return Err(RunError::Setup(text.to_owned()));
     }
     Ok(Arrival::Restored)
 }
 
-/// Prepares the first node of a cluster.
-pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
-    let layout = Layout::of(&flags)?;
-    let folder = &layout.data;
-    let shown = layout.data.display();
-    crate::node::parts::ensure_readable(folder)?;
-    let has_started = Identity::has_started(folder)?;
-    let is_complete =
-        has_started && layout.settings(&layout.file).is_ok_and(|it| it.tokens.is_required);
-    let arrival = first_arrival(&layout, &flags, has_started).await?;
-    // A cluster of one node without tokens keeps its data. The package starts one.
-    let is_open = has_started && !is_complete;
-    if is_open && has_many_members(folder) || joining::ticket(folder)?.is_some() {
-        return Err(RunError::Setup(format!(
-            "{shown} belongs to another cluster. To begin a new one, name an empty folder with --data-dir"
-        )));
+/// A repeated `init` must not undo what `cluster settings` has changed since.
+fn warn_of_ignored(folder: &Path, given: &Values) -> Result<(), RunError> {
+    let stored = cluster_settings::proven(folder)?;
+    for (name, value) in given.iter().filter(|(name, value)| stored.get(*name) != Some(value)) {
+        tracing::warn!(
+            "the cluster exists, and keeps its {name}. Change it with: aspen cluster settings set {name}={value}"
+        );
     }
-    if is_open && !layout.is_service && !flags.contains_id("seal_key_file") {
-        return Err(RunError::Setup(format!(
-            "{shown} has a cluster already. To keep its data, name its seal key with --seal-key-file, or a new \
-             file if it has no secrets. Or name an empty folder with --data-dir"
-        )));
-    }
-    let text = written::settings(&layout, &flags, route_out(Ipv4Addr::UNSPECIFIED.into()))?;
-    layout.ensure_stopped()?;
-    layout.create(folder)?;
-    if !has_started {
-        Identity::begin_cluster(folder)?;
-    }
-    if !is_complete {
-        first_login::begin(folder)?;
-    }
-    layout.save(&text)?;
-    Ok(Setup { layout, arrival })
+    Ok(())
 }
 
-/// The address of this machine from which a member is reached.
-fn route_to(members: &ClusterTicket) -> Option<IpAddr> {
-    let route = |member: &SocketAddr| {
-        let any = if member.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        // Connecting a datagram socket sends nothing.
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(member).ok()?;
-        Some(socket.local_addr().ok()?.ip())
+/// Prepares the first node of a cluster.
+pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
+    let layout = Layout::find(flags.get_one("data_dir").cloned())?;
+    let folder = &layout.data;
+    crate::node::parts::ensure_readable(folder)?;
+    let has_started = Identity::has_started(folder)?;
+    let is_due = !has_started || first_login::is_due(folder);
+    let arrival = first_arrival(&layout, &flags, has_started).await?;
+    // The keys of a cluster without tokens may be known to anyone.
+    if !is_due && !Identity::required_tokens(folder)? || joining::ticket(folder)?.is_some() {
+        return Err(foreign(folder));
+    }
+    let shared =
+        cluster_settings::given(&InitArguments::augment_args(Command::new("init")), &flags);
+    cluster_settings::check(&shared).map_err(RunError::Setup)?;
+    let text = written::settings(&layout, &flags, None, &SHARED)?;
+    let mut restore = RestoreSettings::from_arg_matches(&flags)
+        .map_err(|error| RunError::Setup(error.to_string()))?;
+    if matches!(arrival, Arrival::Restored) {
+        restore.unlock().await?;
+    }
+    if !has_started {
+        layout.ensure_unused()?;
+    }
+    let prepare = async {
+        layout.ensure_stopped()?;
+        layout.create()?;
+        // No start may find a prepared folder without the settings that require tokens.
+        layout.save(&text)?;
+        if !is_due {
+            return warn_of_ignored(folder, &shared);
+        }
+        first_login::begin(folder)?;
+        // An earlier attempt may have restored settings.
+        let is_restored = has_started && matches!(arrival, Arrival::Restored);
+        let mut all = if is_restored { cluster_settings::proven(folder)? } else { Values::new() };
+        all.extend(shared);
+        cluster_settings::begin(folder, &all)?;
+        if !has_started {
+            Identity::begin_cluster(folder)?;
+        }
+        Ok(())
     };
-    members.peers().iter().flat_map(|member| &member.addrs).find_map(route)
+    match arrival {
+        Arrival::Restored => prepare.await?,
+        _ => layout.while_stopped(prepare).await?,
+    }
+    Ok(Setup { layout, arrival, restore, exits: flags.get_flag("exit") })
 }
 
 /// Prepares a further node of a cluster, and uses its invitation.
@@ -187,73 +226,90 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         let text = "join takes no --restore: a new member copies the data from its cluster";
         return Err(RunError::Setup(text.to_owned()));
     }
-    let layout = Layout::of(&flags)?;
-    let text = written::settings(&layout, &flags, route_to(&members))?;
+    let layout = Layout::find(flags.get_one("data_dir").cloned())?;
+    let text = written::settings(&layout, &flags, detect(Some(&members)), &[])?;
     let folder = &layout.data;
-    let unfinished = joining::ticket(&layout.data)?;
+    let unfinished = joining::ticket(folder)?;
     let known = unfinished.clone().or_else(|| TicketFile::read(folder));
-    let is_ours = known.as_ref().is_some_and(|known| known.cluster_id == members.cluster_id);
-    let mut is_invited = true;
-    if !is_ours && (known.is_some() || Identity::has_started(folder)?) {
-        if !layout.is_service || has_many_members(folder) {
-            return Err(RunError::Setup(format!(
-                "{} belongs to another cluster. Stop its node and move the folder away, or name an empty one with \
-                 --data-dir",
-                folder.display()
-            )));
+    // The release of a restored cluster changes its id.
+    let era = |ticket: &ClusterTicket| ticket.identity.as_ref().map(|it| (it.root, it.epoch.era));
+    let is_repeated = joining::has_used(folder, secret);
+    let is_ours = is_repeated
+        || known.as_ref().is_some_and(|known| {
+            known.cluster_id == members.cluster_id
+                || era(known).is_some() && era(known) == era(&members)
+        });
+    if !is_ours {
+        if known.is_some() || Identity::has_started(folder)? {
+            return Err(foreign(folder));
         }
-        // The service keeps running if the invitation is refused.
-        let new = folder.with_extension("new");
-        layout.create(&new)?;
-        joining::redeem(&new, &Identity::key(&new)?, (&members, secret)).await?;
-        layout.replace_data(&new, &text)?;
-    } else {
+        layout.ensure_unused()?;
+    }
+    let prepare = async {
         layout.ensure_stopped()?;
-        layout.create(folder)?;
+        layout.create()?;
         // No start may find the ticket without the settings that require tokens.
         layout.save(&text)?;
-        match joining::redeem(folder, &Identity::key(folder)?, (&members, secret)).await {
-            // An earlier attempt may have made the node a member. An unfinished start finds that out.
-            Err(_) if is_ours => is_invited = unfinished.is_some(),
-            redeemed => redeemed?,
+        if is_repeated && unfinished.is_none() {
+            return Ok(Arrival::Returning);
         }
-    }
-    layout.save(&text)?;
-    Ok(Setup { layout, arrival: if is_invited { Arrival::Invited } else { Arrival::Returning } })
+        match joining::redeem(folder, &superseded::key_for(folder, &members)?, (&members, secret))
+            .await
+        {
+            Err(error) if !is_ours => Err(error),
+            Err(_) if unfinished.is_none() => Ok(Arrival::Returning),
+            // An earlier attempt may have made the node a member. An unfinished start finds that out.
+            _ => Ok(Arrival::Invited),
+        }
+    };
+    let arrival = layout.while_stopped(prepare).await?;
+    Ok(Setup { layout, arrival, restore: RestoreSettings::default(), exits: false })
+}
+
+/// Whether `init` has not finished in a folder.
+pub(crate) fn is_unfinished(folder: &Path) -> bool {
+    first_login::is_due(folder)
 }
 
 impl Setup {
-    /// Whether the machine's service runs the node.
+    /// Whether the node belongs to the machine's service.
     pub(crate) fn is_service(&self) -> bool {
         self.layout.is_service
     }
 
-    pub(crate) fn settings(&self) -> Result<Settings, RunError> {
-        self.layout.settings(&self.layout.file)
+    /// Whether this process has to run the node. A restore needs the variables and the files of its caller,
+    /// which the service must not get.
+    pub(crate) fn runs_here(&self) -> bool {
+        !self.is_service() || matches!(self.arrival, Arrival::Restored)
     }
 
-    pub(crate) async fn start_service(self) -> Result<(), RunError> {
-        self.layout.restart_service()?;
-        self.finish().await
+    /// Whether this process stops the node after [`Self::finish`].
+    pub(crate) fn exits(&self) -> bool {
+        self.exits || self.is_service()
+    }
+
+    pub(crate) fn settings(&self) -> Result<Settings, RunError> {
+        let mut settings = self.layout.settings(&self.layout.file)?;
+        settings.restore = self.restore.clone();
+        Ok(settings)
     }
 
     /// Tells the user what comes next, once the node runs.
     pub(crate) async fn finish(&self) -> Result<(), RunError> {
         let Layout { data, file, is_service } = &self.layout;
-        self.layout.save(&written::without_restore(&self.layout.read()?))?;
         let sudo = if *is_service { "sudo " } else { "" };
         let mut text = match self.arrival {
             Arrival::Returning => "This node has joined the cluster before, and starts with its data. If `aspen \
                                    cluster status` does not list it, repeat the command with a new invitation.\n"
                 .to_owned(),
-            Arrival::First => first_login::finish(data, sudo).await?,
-            Arrival::Restored => first_login::finish(data, sudo).await? + QUIET,
+            Arrival::First => first_login::finish(data, sudo, false).await?,
+            Arrival::Restored => first_login::finish(data, sudo, true).await? + QUIET,
             Arrival::Invited => "This machine is a member of the cluster. The cluster has three voters once it has three \
                       members, and five once it has five. See them with: aspen cluster status\n"
                 .to_owned(),
         };
         text += &format!("\nThe settings are in {}.\n", file.display());
-        if !is_service {
+        if !is_service && !self.exits {
             let again = format!("aspen start --data-dir {}", data.display());
             text += &format!("The node runs until Ctrl-C. Start it again with: {again}\n");
         }

@@ -1,23 +1,37 @@
-//! The ticket file of a data folder: what a client on this machine reads to reach the node. A copy can go to a
-//! folder for the group of the node's user, together with the first token for secrets.
+//! The ticket file of a data folder: what a client on this machine reads to reach the node. A copy can go to
+//! the folder of the context `local`. If the node requires tokens, that copy is a login for root and the node's
+//! user, who can read the node's key anyway. Otherwise their group gets it too, with the first token for
+//! secrets.
 
 use std::fs::Permissions;
 use std::io::{ErrorKind, Write};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use aspen_api::service::Origin;
+use aspen_auth::{Audience, Capability, Claims, LOGIN, Token};
 use aspen_cluster::ClusterNode;
 use aspen_part::write_private;
 use aspen_secrets::ROOT_TOKEN_FILE;
+use net_crypto::EntityKeypair;
+
+use crate::node::identity::Identity;
+use crate::node::settings::Settings;
 
 const NAME: &str = "cluster-ticket.txt";
+/// Life of the local login, in seconds. It limits the worth of a copy.
+const LOGIN_LIFE: u64 = 86_400;
 
 /// Keeps `cluster-ticket.txt` equal to the node's ticket.
 pub(crate) struct TicketFile {
     folder: PathBuf,
     /// Where the group of the node's user finds copies.
     shared: Option<PathBuf>,
+    /// Signs the local login.
+    signer: Option<EntityKeypair>,
+    /// Where the node listens, if it advertises another address. A machine may not reach its own mapped
+    /// address.
+    local: Option<SocketAddr>,
     written: String,
 }
 
@@ -26,7 +40,7 @@ impl TicketFile {
     pub(crate) fn new(folder: &Path) -> Self {
         // Absolute, as it is shown to people who may stand in another folder.
         let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-        Self { folder, shared: None, written: String::new() }
+        Self { folder, shared: None, signer: None, local: None, written: String::new() }
     }
 
     /// The ticket that a node has written. Its data folder protects the file, whichever user owns it.
@@ -34,9 +48,14 @@ impl TicketFile {
         std::fs::read_to_string(folder.join(NAME)).ok()?.trim().parse().ok()
     }
 
-    /// Also keeps copies in `folder`, for the group of the node's user.
-    pub(crate) fn shared_in(self, folder: Option<PathBuf>) -> Self {
-        Self { shared: folder, ..self }
+    /// The ticket file of a node that listens at `local`.
+    pub(crate) fn of(settings: &Settings, identity: &Identity, local: SocketAddr) -> Self {
+        Self {
+            shared: settings.client_dir.clone(),
+            signer: settings.tokens.is_required.then(|| identity.keypair.clone()),
+            local: settings.advertised.map(|_| local),
+            ..Self::new(&settings.data_dir)
+        }
     }
 
     /// The file's path.
@@ -47,11 +66,23 @@ impl TicketFile {
     /// Writes the ticket if it differs from the last one written. Call it only once the node's
     /// socket is bound, so that a waiting script never reads an old address.
     pub(crate) fn update(&mut self, node: &ClusterNode) -> std::io::Result<()> {
-        let Ok(ticket) = node.ticket_text(Origin::Process) else { return Ok(()) };
-        let text = ticket.ticket.expose();
+        let Ok(mut ticket) = node.ticket() else { return Ok(()) };
+        let own = node.info().addr.entity_id;
+        for peer in ticket.mesh.peers.iter_mut().filter(|peer| peer.entity_id == own) {
+            peer.addrs.splice(..0, self.local);
+        }
+        if let (Some(shared), Some(key)) = (&self.shared, &self.signer) {
+            let token = local_token(key, node.wall().seconds())?.to_text();
+            write_private(
+                &shared.join(NAME),
+                ticket.with_credential(LOGIN, token.expose()).expose(),
+            )?;
+        }
+        let text = ticket.to_text();
+        let text = text.expose();
         if text != self.written {
             write_private(&self.path(), &format!("{text}\n"))?;
-            if let Some(shared) = &self.shared {
+            if let (Some(shared), None) = (&self.shared, &self.signer) {
                 write_for_group(&shared.join(NAME), &format!("{text}\n"))?;
                 share_root_token(&self.folder, shared)?;
             }
@@ -59,6 +90,15 @@ impl TicketFile {
         }
         Ok(())
     }
+}
+
+/// A token with all rights. The audit calls its holder `root@HOST`.
+fn local_token(key: &EntityKeypair, now: u64) -> std::io::Result<Token> {
+    let rights = vec![Capability::ClusterAdmin {}];
+    let claims = Claims::root(key.entity_id(), Audience::Bearer {}, rights, now, now + LOGIN_LIFE);
+    let holder = format!("root@{}", net_node::host_name().to_lowercase());
+    let claims = claims.clone().named(&holder).or_else(|_| claims.named("root"));
+    claims.and_then(|claims| Token::sign(key, claims)).map_err(std::io::Error::other)
 }
 
 /// Writes a file that only its owner and the owner's group read, whole or not at all.

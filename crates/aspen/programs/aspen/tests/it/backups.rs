@@ -1,6 +1,8 @@
 //! Backups with the real programs: keys, quiet clusters, single things, schedules, and the cold tier. A second
 //! node is the S3 server here; `crates/aspen/systems/backup/server/tests/kills` uses SeaweedFS.
 
+mod undo;
+
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -78,7 +80,7 @@ fn nothing_is_readable_or_restored_without_the_key() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
     user.ok("aspen kv set a plain-text; echo plain-text >f; aspen blob put f; aspen log create l; aspen log append l plain-text");
-    let first = user.run("aspen backup create b --backup-key-file own.key");
+    let first = user.run("aspen backup create b --recovery-key-file own.key");
     assert!(first.code == 0 && first.stderr.contains("own.key"), "{}", first.stderr);
     assert_eq!(user.run("grep -r plain-text b").code, 1);
     assert_eq!(user.run("aspen backup create other; aspen backup ls b").code, 5);
@@ -151,18 +153,25 @@ fn single_things_come_back_into_the_running_cluster() {
         aspen backup create b
         aspen kv rm app/a; aspen kv rm app/big; aspen kv rm other; aspen kv set app/b new; aspen kv set app/d new
         s3 photos/cat -X DELETE; s3 photos -X DELETE; s3 photos2/dog -X DELETE; aspen blob unpin $(cat hash)"#);
-    let only = |what: &str| user.json(&format!("backup restore b --only {what}"));
+    let only = |what: &str| user.json(&format!("restore b --only {what}"));
     let counts = |changes: Value| {
         ["created", "overwritten", "unchanged", "newer"].map(|it| changes[it].as_u64().unwrap())
     };
-    assert_eq!([counts(only("keys:app/ --dry-run")), counts(only("keys:app/"))], [[2, 1, 1, 1]; 2]);
-    assert_eq!(counts(only("keys:app/ --delete")), [0, 0, 4, 1]);
+    assert_eq!(
+        [counts(only("key:app/ --force --dry-run")), counts(only("key:app/ --force"))],
+        [[2, 1, 1, 1]; 2]
+    );
+    assert_eq!(counts(only("key:app/ --force --delete")), [0, 0, 4, 1]);
     assert_eq!([user.run("aspen kv get other").code, user.run("aspen kv get app/d").code], [3, 3]);
     assert_eq!(counts(only("bucket:photos")), [2, 0, 0, 0]);
     user.ok(
         ". ./key; s3 photos/cat | cmp - big; aspen kv get app/big | cmp - big; ! s3 photos2/dog",
     );
-    only("file:report");
+    only("object:photos2/dog --as photos/pets/dog");
+    only("bucket:photos2 --as dogs");
+    user.ok(". ./key; s3 photos/pets/dog | cmp - big; s3 dogs/dog | cmp - big; ! s3 photos2/dog");
+    only("file:rep* --as old/rep*");
+    assert!(user.ok("aspen blob ls").contains("old/report"));
     user.ok("aspen blob get $(cat hash) | cmp - key; aspen log append orders d");
 
     for (what, exit) in [
@@ -170,13 +179,13 @@ fn single_things_come_back_into_the_running_cluster() {
         ("repo:team/app", 4),
         ("bucket:none", 3),
         ("tree:a", 2),
-        ("keys:_sys:", 2),
+        ("key:_sys:", 2),
     ] {
-        assert_eq!(user.run(&format!("aspen backup restore b --only {what}")).code, exit, "{what}");
+        assert_eq!(user.run(&format!("aspen restore b --only {what}")).code, exit, "{what}");
     }
     assert_eq!(
-        [only("log:orders --as old")["first"].take(), only("log:orders --as old")["next"].take()],
-        [1, 3]
+        [only("log:orders --as old"), only("log:ord* --as copy-*")].map(counts),
+        [[1, 0, 0, 0]; 2]
     );
     assert_eq!(
         user.ok("aspen log append old e >/dev/null; aspen log tail old --from 1 --end"),
@@ -184,9 +193,12 @@ fn single_things_come_back_into_the_running_cluster() {
     );
     assert_eq!(user.ok("aspen log consume old billing --count 1"), "c");
     user.ok("aspen repo rm team/app --yes");
-    until("the repository", || {
-        (user.run("aspen backup restore b --only repo:team/app").code == 0).then_some(())
-    });
+    only("repo:team/app");
+    only("repo:team/ --as copy/");
+    let copy = user.ok("git clone -q http://$HTTP/git/copy/app.git d; git -C d log
+        aspen repo issue comment 1 Again --repo copy/app >&2; aspen repo issue show 1 --repo copy/app");
+    assert!(["first", "Bug", "Again"].iter().all(|word| copy.contains(word)), "{copy}");
+    user.ok("aspen repo rm copy/app --yes");
     let back = user.ok("git clone -q http://$HTTP/git/team/app.git c; git -C c log; aspen repo issue ls --repo team/app");
     assert!(back.contains("first") && back.contains("Bug"), "{back}");
 }
@@ -198,12 +210,12 @@ fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
     user.ok("aspen kv set app/a v; echo f >f; aspen blob put f >hash
         for event in a b c; do aspen log append l $event; done; aspen backup create b
         aspen kv set app/a v --ttl 1h; aspen kv set app/session v --ttl 1h; aspen log trim l --before 2 -y");
-    let changes = user.json("backup restore b --only keys:app/ --delete");
+    let changes = user.json("restore b --only key:app/ --force --delete");
     assert_eq!([&changes["overwritten"], &changes["expiring"], &changes["newer"]], [1, 1, 0]);
-    user.ok("aspen kv get app/session; aspen backup restore b --only file:$(cat hash)");
-    assert_eq!(user.json("backup restore b --only keys:app/")["unchanged"], 1);
+    user.ok("aspen kv get app/session; aspen restore b --only file:$(cat hash)");
+    assert_eq!(user.json("restore b --only key:app/")["unchanged"], 1);
     for flag in ["", "--dry-run"] {
-        assert_eq!(user.run(&format!("aspen backup restore b --only log:l {flag}")).code, 4);
+        assert_eq!(user.run(&format!("aspen restore b --only log:l {flag}")).code, 4);
     }
     let inside =
         format!("ln -s {} link; aspen backup schedule create link/b", user.node.folder().display());
@@ -212,7 +224,7 @@ fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
     );
 
     User::restore(&folder, "2").ok("aspen backup create b");
-    let refused = user.run("aspen backup restore b --only keys:app/");
+    let refused = user.run("aspen restore b --only key:app/");
     assert_eq!((refused.code, refused.stderr.matches("--backup ").count()), (2, 2));
 }
 
@@ -234,6 +246,9 @@ fn a_schedule_needs_no_token_and_health_reports_its_failure() {
     }
     let listed = user.run("export $(cat outside); aspen backup verify s3://far/a >&2; aspen --json backup ls s3://far/a").json();
     assert_eq!((&listed["count"], &listed["items"][0]["id"]), (&json!(1), &last));
+
+    // The schedule has the location and the credentials.
+    assert_eq!(user.json("restore --only secret:backup/s3 --as copy")["backup"], last);
 
     // The key may list, and no longer write.
     server.ok(

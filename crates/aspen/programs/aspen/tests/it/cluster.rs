@@ -81,11 +81,13 @@ fn a_lone_node_says_how_it_is() {
     let cli = Cli::of(&node);
     let entity = node.field("entity_id");
     let top = Level::TOP.0;
-    let status = until("the newest feature level", || {
+    let mut status = until("the newest feature level", || {
         let status = cli.json(&["cluster", "status"]).json();
         let is_named = status["items"][0]["machine"].is_string();
         (status["feature_level"] == top && is_named).then_some(status)
     });
+    // The node has flags for its timing.
+    assert!(status.as_object_mut().unwrap().remove("setting_differences").unwrap().is_array());
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_owned();
     let own = json!({ "machine": machine, "name": machine, "node_id": 5, "endpoint_id": entity,
                       "role": "leader", "is_leader": true, "is_voter": true,
@@ -166,7 +168,7 @@ fn scenario_07_a_node_that_was_told_to_join_waits_and_can_be_made_a_cluster() {
     let cli = Cli::of(&node);
     let early = cli.json(&["--timeout", "300ms", "kv", "get", "k"]);
     assert_eq!(early.refusal(), (6, "NOT_INITIALIZED".into()));
-    assert!(early.stderr.contains("cluster init"), "{}", early.stderr);
+    assert!(early.stderr.contains("aspen join"), "{}", early.stderr);
     assert_eq!(cli.run(&["cluster", "health"]).code, 1);
     let health = cli.json(&["cluster", "health", "--node"]);
     assert_eq!((health.code, &health.document()["is_initialized"]), (1, &json!(false)));

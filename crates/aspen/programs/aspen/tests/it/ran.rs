@@ -53,7 +53,7 @@ pub(crate) fn isolated(program: &Path) -> Command {
             command.env_remove(name);
         }
     }
-    command.env("ASPEN_BACKUP_KEY_FILE", concat!(env!("CARGO_TARGET_TMPDIR"), "/backup.key"));
+    command.env("ASPEN_RECOVERY_KEY_FILE", concat!(env!("CARGO_TARGET_TMPDIR"), "/recovery.key"));
     // The caller's own logins and nodes are there.
     command.env("XDG_CONFIG_HOME", "/nonexistent").env("XDG_DATA_HOME", "/nonexistent");
     command.env("XDG_RUNTIME_DIR", "/nonexistent").stdin(Stdio::null());

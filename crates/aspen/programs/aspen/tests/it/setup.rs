@@ -4,7 +4,9 @@ mod access;
 mod audit;
 mod deck;
 mod programs;
+mod recovery;
 mod restore;
+mod settings;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -55,7 +57,10 @@ impl Machine {
         let mut command = self.command(crate::cli::program());
         // The folder is named, since the machine of the tests may have the package.
         command.args(words.first().is_none_or(|word| word.starts_with('-')).then_some("start"));
-        command.args(words).env("ASPEN_DATA_DIR", self.data()).env_remove("ASPEN_BACKUP_KEY_FILE");
+        command
+            .args(words)
+            .env("ASPEN_DATA_DIR", self.data())
+            .env_remove("ASPEN_RECOVERY_KEY_FILE");
         if !words.is_empty() {
             command.args(["--host", &self.host, "--machine", &self.host]);
         }
@@ -93,6 +98,29 @@ impl Machine {
         let texts: [String; 3] = texts.map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
         self.json(&format!("login {}", texts[2]));
         texts
+    }
+
+    /// Writes the recovery key that `init` has printed to the file `key` of other machines.
+    fn give_key(&mut self, others: &[&Self]) -> String {
+        let out = self.printed();
+        let key = out.split_whitespace().find(|it| it.starts_with("aspen-recovery-")).unwrap();
+        for other in others {
+            fs::write(other.path("key"), key).unwrap();
+        }
+        key.to_owned()
+    }
+
+    /// Waits until a command succeeds.
+    fn eventually(&self, line: &str) -> Value {
+        let run = || self.cli(&format!("--json --timeout 3s {line}"));
+        until(line, || Some(run()).filter(|ran| ran.code == 0)).json()
+    }
+
+    /// Waits until the node stops for a later cluster.
+    fn wait_until_superseded(&mut self) {
+        let end = until("the end of a node", || self.node.as_mut().unwrap().try_wait().unwrap());
+        let log = fs::read_to_string(self.path("log")).unwrap();
+        assert!(end.code() == Some(2) && log.contains("restored without this node"), "{log}");
     }
 
     fn cli(&self, line: &str) -> Ran {
@@ -237,4 +265,8 @@ fn a_node_dies_while_it_joins_and_later_ones_spread_the_voters_over_zones() {
     second.spawn(&["join", &first.text("cluster invite", "invitation")]);
     assert!(second.printed().contains("is a member"));
     assert_eq!(first.json("cluster status")["items"].as_array().unwrap().len(), 4);
+    // A planned replacement ends with three voters, and without a warning.
+    let remove = format!("cluster remove {}", fourth.host);
+    let removed = until("the removal", || Some(first.cli(&remove)).filter(|ran| ran.code == 0));
+    assert!(!removed.stderr.contains("warning"), "{}", removed.stderr);
 }

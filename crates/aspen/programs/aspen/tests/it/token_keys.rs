@@ -1,5 +1,6 @@
 //! Tokens outlive the member that signed them, until its key is revoked.
 
+use aspen_auth::{Claims, Token};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -30,6 +31,15 @@ fn assert_refused(node: &Node, token: &str, why: &str) {
     let refused = with(node, token, &["cluster", "status"]);
     assert_eq!(refused.refusal(), (5, "UNAUTHORIZED".into()));
     assert!(refused.stderr.contains(why), "{}", refused.stderr);
+}
+
+/// A new token with the dates and sponsors of another one, as a thief with the first node's disk can sign it.
+fn backdated(folder: &TempDir, token: &str) -> String {
+    let token: Token = std::fs::read_to_string(token).unwrap().trim().parse().unwrap();
+    let key =
+        net_crypto::load_key_file(&folder.path().join("1/node_key")).unwrap().unwrap().keypair;
+    let claims = Claims { nonce: None, ..token.claims().clone() };
+    Token::sign(&key, claims).unwrap().to_text().expose().to_owned()
 }
 
 /// What `token keys` says of a key.
@@ -70,10 +80,20 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
     assert_eq!(with(&second, &app, &revoke).refusal(), (5, "FORBIDDEN".into()));
     assert_eq!(with(&second, &root, &revoke).refusal(), (1, "CONFLICT".into()), "its own token");
     with(&second, &admin, &revoke).json();
-    for token in [&root, &app, &bob] {
+    for token in [&root, &app] {
         assert_refused(&second, token, "revoked");
     }
     assert_eq!(state_of(&second, &admin, &old_key), json!("revoked"));
+    let keys = with(&second, &admin, &["token", "keys"]).json();
+    assert_ne!(keys["items"][0]["machine"], "node-1", "a former member keeps its name");
+
+    // The cluster has recorded Bob's token, and no other with the same claims about its age.
+    with(&second, &bob, &["repo", "ls"]).json();
+    assert_refused(&second, &backdated(&folder, &bob), "does not list");
+    let two = two.to_string();
+    with(&second, &admin, &["token", "revoke-key", &old_key, "--keep-member", &two, "--yes"])
+        .json();
+    assert_refused(&second, &bob, "revoked");
     assert_eq!(with(&second, &admin, &["token", "ls"]).json()["count"], 0);
 }
 

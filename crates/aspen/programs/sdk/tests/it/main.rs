@@ -83,8 +83,12 @@ impl Member {
         let serve = |name| node.serve(ServiceName::new(name).unwrap(), answer.clone()).unwrap();
         let serves = [CLIENT, WAITS].map(serve);
         let mesh = MeshTicket { label: "test".into(), peers: vec![addr] };
-        let ticket =
-            ClusterTicket { cluster_id: ClusterId([1; 32]), mesh_key: MeshKey(mesh_key), mesh };
+        let ticket = ClusterTicket {
+            cluster_id: ClusterId([1; 32]),
+            identity: None,
+            mesh_key: MeshKey(mesh_key),
+            mesh,
+        };
         Self { ticket: ticket.to_text().expose().to_owned(), _node: node, _serves: serves }
     }
 

@@ -137,6 +137,8 @@ pub struct ClusterConfig {
     pub addr: PeerAddr,
     /// Tells the mesh's secrets, for tickets.
     pub mesh_secrets: Option<Arc<dyn Fn() -> MeshSecrets + Send + Sync>>,
+    /// Tells the cluster's lasting identity, for tickets.
+    pub identity: Arc<dyn Fn() -> Option<aspen_api::ClusterIdentity> + Send + Sync>,
     /// Whether a caller may have only a mesh secret that is about to end. It is then not to learn the new one,
     /// and not to administer the cluster.
     pub lacks_new_secret: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
@@ -199,6 +201,7 @@ impl ClusterConfig {
             member_id,
             addr,
             mesh_secrets: None,
+            identity: Arc::new(|| None),
             lacks_new_secret: Arc::new(|_| false),
             is_guest: Arc::new(|_| false),
             inviters: Vec::new(),

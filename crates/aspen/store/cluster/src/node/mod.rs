@@ -6,7 +6,7 @@
 //!
 //! Invariant: a module names only those before it, in the order `consensus`, `discovery`, `read`, `write`,
 //! `replica`, `members`, `maintenance`, `handle`, `member`, `report`, `revocations`, `token_keys`,
-//! `token_rule`, `key_revocation`, `folder`, `start`.
+//! `token_rule`, `key_revocation`, `history`, `folder`, `start`.
 
 mod audit;
 mod auth;
@@ -16,6 +16,7 @@ mod discovery;
 mod errors;
 mod folder;
 mod handle;
+mod history;
 mod key_revocation;
 mod maintenance;
 mod member;

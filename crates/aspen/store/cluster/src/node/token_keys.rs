@@ -83,7 +83,8 @@ impl ClusterNode {
             if !is_known && TOKEN_KEYS.get(&store, &key.to_string()).await?.is_none() {
                 let added_ms = self.wall().0;
                 let lineage = Lineage::default();
-                let owner = KeyOwner { node_id: member.node_id, added_ms, lineage };
+                let machine = self.0.consensus.machine(member.node_id, key).map(|it| it.name);
+                let owner = KeyOwner { node_id: member.node_id, added_ms, lineage, machine };
                 store.write(vec![TOKEN_KEYS.set(&key.to_string(), &owner)?]).await?;
             }
         }
@@ -115,6 +116,7 @@ impl ClusterNode {
             added_ms: owner.added_ms,
             is_member: self.0.consensus.is_member(key),
             is_revoked: mark.is_some(),
+            machine: owner.machine,
         });
         Ok(TokenKeyList { keys: keys.collect() })
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use aspen_api::cluster::{
-    AddLearner, AddPeer, ChangeMembership, Done, ExpungeNode, GetClusterState, GetClusterTicket,
-    GetMembers, InitCluster, ListTokenKeys, PromoteLearner, RemoveMember, RevokeTokenKey,
-    TransferLeader, TriggerSnapshot,
+    AcceptClusterSize, AddLearner, AddPeer, ChangeMembership, Done, ExpungeNode, GetClusterState,
+    GetClusterTicket, GetMembers, InitCluster, ListTokenKeys, PromoteLearner, RemoveMember,
+    RevokeTokenKey, TransferLeader, TriggerSnapshot,
 };
 use aspen_api::service::{Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
@@ -73,6 +73,7 @@ impl Service for MembersService {
             .on(&self, |s, _, request: TransferLeader| async move {
                 s.0.transfer_leader(request.target).await.map(|()| Done {})
             })
+            .on(&self, |s, _, _: AcceptClusterSize| async move { s.0.accept_size().await })
             .on(&self, |s, _, list: ListTokenKeys| async move { s.0.list_token_keys(list).await })
             .on(&self, |s, caller, request: RevokeTokenKey| async move {
                 s.0.revoke_token_key(&caller, request).await

@@ -297,8 +297,8 @@ async fn a_member_without_a_quorum_accepts_the_keys_that_it_has_and_refuses_no_o
     let mut cluster = TestCluster::formed(2).await;
     let leader = cluster.leader().await;
     let row = key(&format!("_sys:token-key/{}", former.entity_id()));
-    // The key of node 9, added at time 0 by no other key.
-    cluster.nodes[&leader].store().set(row, Bytes::from_static(&[9, 0, 0])).await.unwrap();
+    // The key of node 9, added at time 0 by no other key, and without a name.
+    cluster.nodes[&leader].store().set(row, Bytes::from_static(&[9, 0, 0, 0])).await.unwrap();
     cluster.stop(3 - leader).await;
     cluster.stop(leader).await;
     cluster.start(leader).await;

@@ -46,17 +46,31 @@ Example:
     Authority,
     /// Replace the seal key and the key that encrypts secrets, and encrypt all secrets again.
     #[command(after_help = "\
-The cluster keeps working. Members add the new seal key to their files; older keys stay there for older backups.
+The cluster keeps working. Logins and the recovery key stay valid.
 
 Examples:
   aspen cluster rotate-keys
+  aspen cluster rotate-keys --all               every key that members share
   aspen cluster rotate-keys --keep-seal-key     if the nodes cannot write their key files")]
     RotateKeys {
         /// Replace only the key that encrypts the secrets.
-        #[arg(long)]
+        #[arg(long, group = "which")]
         keep_seal_key: bool,
+        /// Also replace the cluster's key, the key of backups, the TLS authority and the mesh secret. Needs the
+        /// recovery key.
+        #[arg(long, group = "which")]
+        all: bool,
+        /// A file with the recovery key [default: `ASPEN_RECOVERY_KEY`, or a question]
+        #[arg(long, value_name = "FILE", requires = "all")]
+        recovery_key_file: Option<std::path::PathBuf>,
+        /// Instead, replace a lost or leaked recovery key, and print the new one.
+        #[arg(long, group = "which")]
+        new_recovery_key: bool,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
     },
-    /// Let a restored cluster run its hooks, schedules, jobs and pipelines.
+    /// Let a restored cluster take over the clients, and run its hooks, schedules, jobs and pipelines.
     ///
     /// They may repeat what the old cluster did after the backup. Stop the old cluster first.
     #[command(after_help = "Example:\n  aspen cluster release")]
@@ -117,6 +131,9 @@ Run these commands on a member, whose own ticket is always current. Daemons keep
         #[arg(long, requires = "finish")]
         force: bool,
     },
+    /// Accept that the cluster has fewer voters than it once had, so that health stops reporting it.
+    #[command(after_help = "Example:\n  aspen cluster accept-size")]
+    AcceptSize,
     /// Add a node as a learner: it copies the data and does not vote.
     #[command(after_help = "\
 Examples:
@@ -160,6 +177,7 @@ Examples:
 Examples:
   aspen cluster remove db-2
   aspen cluster remove db-2 --force    at once; lists what would be lost, and asks
+  aspen cluster remove db-2 --stolen   also replaces every key that its disk had
 
 A member that is lost for good is removed at once if the others have its data. After Ctrl-C the member stays,
 and takes new work again within a minute.")]
@@ -170,6 +188,8 @@ and takes new work again within a minute.")]
         member: String,
         #[command(flatten)]
         options: LeaveOptions,
+        #[command(flatten)]
+        theft: super::stolen::StolenOptions,
     },
     /// Remove a member as `remove` does, or name a former one by its number. Its identity can never return.
     #[command(after_help = "\
@@ -177,7 +197,7 @@ Examples:
   aspen cluster expunge db-3
   aspen cluster expunge db-3 --force    also if it answers, and without a handover
 
-Its tokens stay valid. If the machine was stolen, also run `aspen token revoke-key`.")]
+Its tokens stay valid. If the machine was stolen, run `aspen cluster remove --stolen` instead.")]
     Expunge {
         /// The member.
         #[arg(value_name = "MACHINE")]

@@ -29,21 +29,23 @@ use super::verdict;
 const FINISH_TIME: Duration = Duration::from_secs(3);
 /// Time between two checks whether it has.
 const FINISH_PAUSE: Duration = Duration::from_millis(200);
+/// Time for the cluster to elect a leader, and to give a free vote to an invited learner.
+const REFILL_TIME: Duration = Duration::from_secs(8);
 /// Time for a member to give a sign of life.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 /// Fewest voters of which one can fail.
 const SAFE_VOTERS: usize = 3;
 /// What `expunge` leaves to do.
-const KEY_STAYS: &str = "tokens that this node's key signs stay valid. If others may have its disk, find the key with \
-                         `aspen token keys` and run `aspen token revoke-key KEY`";
+const KEY_STAYS: &str = "tokens that this node's key signs stay valid. If others may have its disk, run \
+                         `aspen cluster remove NAME --stolen`";
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct LeaveOptions {
     /// Do not wait for a handover, and accept a loss of data or of the majority. Lists the loss first.
     #[arg(long)]
     force: bool,
-    /// With --force: do not ask for confirmation.
-    #[arg(long, short, requires = "force")]
+    /// Do not ask before a loss.
+    #[arg(long, short)]
     yes: bool,
     /// Show the new members without changing anything.
     #[arg(long)]
@@ -61,6 +63,10 @@ pub(super) struct Changer<'c> {
 
 fn role(nodes: &[ClusterMember], id: MemberId) -> Option<bool> {
     nodes.iter().find(|node| node.node_id == id).map(|node| node.is_voter)
+}
+
+fn voters(state: &ClusterStateResult) -> usize {
+    state.nodes.iter().filter(|node| node.is_voter).count()
 }
 
 impl<'c> Changer<'c> {
@@ -160,6 +166,16 @@ impl<'c> Changer<'c> {
         }
         let request = ExpungeNode { node_id, accepts_loss: options.force };
         Ok(self.make(request, |nodes| role(nodes, node_id).is_none()).await?.and_note(KEY_STAYS))
+    }
+
+    /// As [`Self::prepare`], for a member that leaves without a handover.
+    pub(super) async fn prepare_loss(
+        &self,
+        member: Option<MemberId>,
+        options: LeaveOptions,
+    ) -> Result<Option<Outcome>, Failure> {
+        let after = member.map_or_else(|| self.before.state.clone(), |id| self.without(id));
+        self.prepare(&after, LeaveOptions { force: true, ..options }).await
     }
 
     /// The cluster judges a number that is unknown here: it may be that of a former member.
@@ -286,7 +302,26 @@ impl<'c> Changer<'c> {
         (told.age_ms == 0).then_some(told)
     }
 
+    /// The members once a learner has taken the vote of a member that has left, if the cluster does that soon.
+    async fn refilled(&self, state: &ClusterStateResult) -> Option<ClusterStateResult> {
+        let left = self.leaving(state);
+        let may_refill =
+            !left.is_empty() && voters(state) < SAFE_VOTERS && state.nodes.len() >= SAFE_VOTERS;
+        let until = Instant::now() + REFILL_TIME;
+        while may_refill && Instant::now() < until {
+            match self.current_members().await.map(|now| now.state) {
+                Some(now) if voters(&now) >= SAFE_VOTERS && self.leaving(&now) == left => {
+                    return Some(now);
+                }
+                _ => sleep(FINISH_PAUSE).await,
+            }
+        }
+        None
+    }
+
     async fn done(&self, state: &ClusterStateResult) -> Outcome {
+        let refilled = self.refilled(state).await;
+        let state = refilled.as_ref().unwrap_or(state);
         let is_new = |node: &ClusterMember| role(&self.before.state.nodes, node.node_id).is_none();
         let mut machines = self.before.machines.clone();
         if let Some(new) = state.nodes.iter().find(|node| is_new(node)) {
@@ -304,12 +339,11 @@ impl<'c> Changer<'c> {
         machines.retain(|machine| role(&state.nodes, machine.node_id).is_some());
         let mut outcome = changed(state, &machines, self.is_verbose);
         let left = self.leaving(state);
-        let voters = state.nodes.iter().filter(|it| it.is_voter).count();
         for id in &left {
             outcome = outcome
                 .and_note(&format!("{} has left, and may be switched off", self.before.name(*id)));
         }
-        if !left.is_empty() && voters < SAFE_VOTERS {
+        if !left.is_empty() && voters(state) < SAFE_VOTERS {
             let text = format!(
                 "warning: while it has fewer than {SAFE_VOTERS} voters, the loss of one stops the cluster"
             );

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aspen_api::cluster::GetClusterTicket;
 use aspen_api::{ClusterTicket, MemberId};
+use aspen_backup::ClusterAccess;
 use aspen_client::Client;
 use aspen_command::members::known_members;
 use aspen_command::{Exit, Failure, Outcome};
@@ -83,6 +84,26 @@ pub(super) async fn finish(client: &Client, force: bool) -> Result<Outcome, Fail
     Ok(outcome("tickets with the old secret are invalid", &state, &missing))
 }
 
+/// Both steps at once.
+pub(super) async fn replace_secret(client: &Client) -> Result<(), Failure> {
+    let end_old = async || {
+        let state = client.send(GetMeshSecret {}).await?;
+        let missing = named(&lacking(client, &state).await?);
+        if state.accepts_old && !missing.is_empty() {
+            return Err(Failure::other(format!(
+                "the new mesh secret has not reached {missing}. Start or remove them"
+            )));
+        } else if state.accepts_old {
+            client.send(EndOldMeshSecret {}).await?;
+        }
+        Ok(())
+    };
+    // A thief may know the secret of a change that has begun.
+    end_old().await?;
+    begin(client).await?;
+    end_old().await
+}
+
 fn outcome(text: &str, state: &MeshSecretState, missing: &[(MemberId, String)]) -> Outcome {
     let missing: Vec<_> = missing.iter().map(|(member, _)| member.0).collect();
     Outcome::new(json!({ "accepts_old": state.accepts_old, "without_new": missing }), text)
@@ -115,7 +136,9 @@ pub(super) async fn keys(
     };
     let stored = names(true);
     let missing = names(false);
-    if !keeps_seal_key {
+    let has_recovery_key =
+        ClusterAccess::Client(client).backup_key().await.is_ok_and(|it| it.is_some());
+    if !keeps_seal_key && !has_recovery_key {
         printer.note(&format!(
             "the seal key is new, and later backups need it. Copy the key file of one of these to your safe place: {}",
             stored.join(", ")

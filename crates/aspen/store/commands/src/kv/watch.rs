@@ -56,7 +56,16 @@ async fn follow(client: &Client, is_json: bool, options: WatchOptions) -> Result
         ..ReadChanges::since(range, from)
     });
     let mut left = options.count.unwrap_or(u64::MAX);
+    let mut has_warned = false;
     while let Some(page) = pages.next().await {
+        if let Some(error) = page.as_ref().err().filter(|error| error.code.is_unavailable()) {
+            if !std::mem::replace(&mut has_warned, true) && !is_json {
+                net_commands::say(&format!("warning: waiting for the cluster: {}", error.message));
+            }
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            continue;
+        }
+        has_warned = false;
         let page = page.map_err(|error| {
             let is_compacted = error.code == ErrorCode::Compacted;
             let mut failure = Failure::from(error);

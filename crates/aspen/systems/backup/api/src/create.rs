@@ -21,17 +21,16 @@ use rand_core::{OsRng, RngCore};
 use tokio::time::{sleep, timeout};
 
 use crate::limits::SWEEP_PAUSE_TTL;
-use crate::requests::{BackupRow, PauseSweep, ReadBackup, RowCursor};
+use crate::requests::{BackupRow, PauseSweep, ReadBackup, RecordBackup, RowCursor};
 
 /// Attempts of a step that fails because a member was lost, and the time between them.
 const ATTEMPTS: (usize, Duration) = (5, Duration::from_secs(1));
 /// Time for the end of a pause, which also ends by itself.
 const END_TIME: Duration = Duration::from_secs(2);
 /// What no backup has.
-const EXCLUDED: [&str; 2] = [
-    "the seal key, without which no secret can be read",
-    "each node's keys, settings and audit files",
-];
+const EXCLUDED: &str = "each node's own key, flags and audit files";
+/// What the backup of a cluster without a recovery key lacks too.
+const SEAL_KEY: &str = "the seal key, without which no secret can be read";
 
 /// The way to a cluster.
 pub enum ClusterAccess<'a> {
@@ -71,6 +70,17 @@ impl ClusterAccess<'_> {
         done
     }
 
+    /// Stores the manifest of a backup, and tells health if the backup is complete.
+    #[net_task::boxed]
+    pub async fn commit(&self, backup: Backup, manifest: Manifest) -> Result<Manifest, Failure> {
+        let manifest = backup.commit(manifest).await?;
+        if manifest.gap_count == 0 {
+            // The backup is stored in any case. Without the record, health shows an older backup.
+            let _ = self.ask(RecordBackup { created_ms: manifest.created_ms }).await;
+        }
+        Ok(manifest)
+    }
+
     /// Copies all rows at one revision. `None` if the leader has changed meanwhile.
     async fn copy_rows(
         &self,
@@ -96,6 +106,9 @@ impl ClusterAccess<'_> {
         let secret =
             HEXLOWER.decode(page.secret.expose().as_bytes()).ok().and_then(|it| it.try_into().ok());
         let records = records.finish().await?;
+        // After the rows, so that no rotation can give them a key that is missing here.
+        let seal_keys = self.ask(aspen_secrets::GetBackupKeys {}).await?.seal_keys;
+        let left_out = seal_keys.is_empty().then_some(SEAL_KEY).into_iter().chain([EXCLUDED]);
         let revision = page.revision.0;
         let level = page.level.0;
         Ok(Some(Source {
@@ -104,7 +117,8 @@ impl ClusterAccess<'_> {
             secret: MeshSecret::new(
                 secret.ok_or_else(|| Failure::other("the leader has sent no mesh secret"))?,
             ),
-            era: page.era.0,
+            // A cluster with a recovery key is the same one after a restore, since rehearsals make no backups.
+            era: if seal_keys.is_empty() { page.era.0 } else { 0 },
             rows: Some(Rows {
                 records,
                 revision,
@@ -112,9 +126,10 @@ impl ClusterAccess<'_> {
                 version: page.version,
                 level,
                 requires_tokens: page.requires_tokens,
+                seal_keys,
             }),
             needed,
-            left_out: EXCLUDED.map(str::to_owned).into(),
+            left_out: left_out.map(str::to_owned).collect(),
             is_scheduled: matches!(self, Self::Node(_)),
         }))
     }
@@ -168,7 +183,7 @@ pub async fn create(
         Ok(backup.copy(&source).await?)
     };
     let manifest = access.paused(copy).await?;
-    Ok(backup.commit(manifest).await?)
+    access.commit(backup, manifest).await
 }
 
 /// The next rows of a backup, each with its blobs; `None` after the last.

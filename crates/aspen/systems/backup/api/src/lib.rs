@@ -7,10 +7,13 @@
 //! Invariant: no blob is released between the revision of the rows and the end of the backup.
 
 mod create;
+mod keys;
 pub mod limits;
 mod partial_restore;
 mod requests;
 
+pub use aspen_table::undo::{Restored, Wanted};
 pub use create::{ClusterAccess, create, next_rows};
-pub use partial_restore::{Changes, Only, restore_only};
+pub use keys::new_cluster_keys;
+pub use partial_restore::restore_only;
 pub use requests::*;

@@ -14,3 +14,7 @@ pub const MAX_BACKUP_SCHEDULES: usize = 16;
 pub const MAX_TEXT_BYTES: usize = 512;
 /// Maximum number of blobs that one row needs.
 pub const MAX_ROW_BLOBS: usize = 65_536;
+/// Maximum number of rows or blobs in one step of a restore. One transaction writes these rows.
+pub const MAX_RESTORE_ROWS: usize = 500;
+/// Maximum number of chunks of rows that a restore caches. Most have 32 KiB, and few more than 1 MiB.
+pub const MAX_CACHED_CHUNKS: usize = 128;

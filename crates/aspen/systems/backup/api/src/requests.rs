@@ -1,20 +1,23 @@
 //! The requests of backups. Only administrators send them.
 
 use aspen_api::cluster::Done;
-use aspen_api::kv::Consistency;
-use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_TREE_KEY_BYTES, MAX_VALUE_BYTES};
-use aspen_api::{Key, Kind, Level, Needs, Revision, SecretText, family, record, request};
+use aspen_api::kv::{Consistency, KeyValue};
+use aspen_api::limits::MAX_TREE_KEY_BYTES;
+use aspen_api::{
+    KeyRange, Kind, Level, Needs, Revision, SecretText, choice, family, record, request,
+};
 use aspen_kv::TableId;
+use aspen_table::undo::{Restored, Wanted};
 use bytes::Bytes;
 use net_blobs::BlobHash;
 use net_blobs::limits::MAX_BLOB_NAME_BYTES;
 
-use crate::limits::{MAX_BACKUP_SCHEDULES, MAX_PAGE_ROWS, MAX_ROW_BLOBS, MAX_TEXT_BYTES};
+use crate::limits::{
+    MAX_BACKUP_SCHEDULES, MAX_PAGE_ROWS, MAX_RESTORE_ROWS, MAX_ROW_BLOBS, MAX_TEXT_BYTES,
+};
 
 /// Maximum size in bytes of a row of the store's own tables. A recorded reply may have several values.
 const MAX_ROW_BYTES: usize = 8 << 20;
-/// Tables of one kind of thing, times its aliases.
-const MAX_PREFIXES: usize = 256;
 
 record! {
     /// A blob that a row needs.
@@ -96,25 +99,32 @@ record! {
         /// By location.
         pub schedules: Vec<BackupSchedule> [MAX_BACKUP_SCHEDULES],
     }
+}
 
-    /// The answer to [`SelectRows`].
-    pub struct Selection {
-        /// The key of the thing's root.
-        pub root: Key,
-        /// How the keys of its contents begin. Empty if the request had no root.
-        pub prefixes: Vec<Key> [MAX_PREFIXES],
-        /// Why no row of it may be written.
-        pub obstacle: Option<String> [MAX_TEXT_BYTES],
-        /// Whether the root is written last: the thing exists only with all its contents.
-        pub is_root_last: bool,
-    }
-
-    /// A key and its value in a backup.
-    pub struct RestoredRow {
-        /// The key.
-        pub key: Key,
-        /// The value; absent to delete the key.
-        pub value: Option<Bytes> [MAX_VALUE_BYTES],
+choice! {
+    /// What the leader needs next for a restore.
+    pub enum RestoreStep {
+        /// Nothing yet: ask again.
+        Wait {} = 0,
+        /// The first rows that the backup has in a range.
+        Rows {
+            /// The number of this step.
+            step: u64,
+            /// The range.
+            range: KeyRange,
+        } = 1,
+        /// Blobs of the backup, stored in the cluster.
+        Blobs {
+            /// The number of this step.
+            step: u64,
+            /// The blobs.
+            blobs: Vec<NeededBlob> [MAX_RESTORE_ROWS],
+        } = 2,
+        /// The restore has ended.
+        Finished {
+            /// Its result.
+            restored: Restored,
+        } = 3,
     }
 }
 
@@ -149,7 +159,7 @@ request! {
     pub struct SetBackupSchedule {
         /// The schedule.
         pub schedule: BackupSchedule,
-        /// The key of the archive, in hexadecimal digits.
+        /// The key of the archive, in hexadecimal digits. A cluster with a recovery key uses its own.
         pub key: SecretText,
     }
     number: family::BACKUP, 2;
@@ -169,6 +179,17 @@ request! {
     needs: |_| Needs::Admin("schedule backups");
     audit: |it| format!("stop the backups to {}", it.location);
 
+    /// Records a complete backup, for health.
+    pub struct RecordBackup {
+        /// When it began, Unix milliseconds.
+        pub created_ms: u64,
+    }
+    number: family::BACKUP, 16;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("back up the cluster");
+    audit: |_| None::<String>;
+
     /// Lists the schedules.
     pub struct ListBackupSchedules {}
     number: family::BACKUP, 4;
@@ -183,27 +204,36 @@ request! {
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("release the cluster");
 
-    /// Asks which rows belong to a thing, such as a bucket. `INVALID_REQUEST` names the kinds that exist.
-    pub struct SelectRows {
-        /// Its kind.
-        pub kind: String [MAX_TEXT_BYTES],
-        /// Its name.
-        pub name: Key,
-        /// The value of its root in the backup.
-        pub root: Option<Bytes> [MAX_VALUE_BYTES],
+    /// Begins to restore single things. `INVALID_REQUEST` names the kinds that exist.
+    pub struct BeginRestore {
+        /// A random number for this restore.
+        pub id: u64,
+        /// The things.
+        pub wanted: Wanted,
     }
     number: family::BACKUP, 6;
-    reply: Selection;
-    kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| Needs::Admin("restore from a backup");
-
-    /// Writes rows of a backup: plain keys, or the roots and contents of things that can be restored alone.
-    pub struct RestoreRows {
-        /// The rows.
-        pub rows: Vec<RestoredRow> [MAX_BATCH_OPERATIONS],
-    }
-    number: family::BACKUP, 7;
     reply: Done;
     kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("restore from a backup");
+    audit: |it| {
+        let Wanted { kind, name, new_name, is_prefix, is_dry_run, .. } = &it.wanted;
+        let star = if *is_prefix { "*" } else { "" };
+        (!is_dry_run).then(|| format!("restore {kind}:{name}{star} as {new_name}{star}"))
+    };
+
+    /// Answers a [`RestoreStep`], and asks for the next one. `CONFLICT` for an unknown restore.
+    pub struct ContinueRestore {
+        /// The restore.
+        pub id: u64,
+        /// The step that is done; 0 for none.
+        pub step: u64,
+        /// The rows that the step has asked for, in order.
+        pub rows: Vec<KeyValue> [MAX_RESTORE_ROWS],
+        /// Whether their range has more.
+        pub has_more: bool,
+    }
+    number: family::BACKUP, 7;
+    reply: RestoreStep;
+    kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::Admin("restore from a backup");
 }

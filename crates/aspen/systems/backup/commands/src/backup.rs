@@ -1,25 +1,27 @@
 //! The `aspen backup` command: all data of a cluster, in a folder or on an S3 server.
 
 use std::num::NonZeroU64;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_api::SecretText;
 use aspen_backup::{
-    BackupSchedule, ListBackupSchedules, Only, RemoveBackupSchedule, SetBackupSchedule,
+    BackupSchedule, ClusterAccess, ListBackupSchedules, RemoveBackupSchedule, SetBackupSchedule,
 };
-use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
-use aspen_command::{Columns, Failure, Outcome, Session, Text, columns};
-use aspen_logs::{ClusterLogs, Intent};
+use aspen_command::{Columns, Failure, Outcome, Session, columns};
 use clap::{Args, Subcommand};
-use data_encoding::HEXLOWER;
-use net_backup::{BackupKey, Restore, is_s3};
+use net_backup::{Archive, BackupKey, RecoveryKey, is_s3};
 use net_commands::attach::Role;
-use net_commands::backup::{self, ArchiveCommand, Create, RestoreOnly, finish, key_notice, watch};
-use net_commands::{Mesh, Printer};
+use net_commands::backup::{self, ArchiveCommand, ClusterKey, Create, finish, watch};
 use net_types::Progress;
 use serde_json::json;
+
+use crate::restore::source::reach;
+
+/// Time for a cluster that may be gone.
+pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SCHEDULE: Columns<BackupSchedule> = columns!(|it| {
     location: it.location,
@@ -42,31 +44,12 @@ pub(crate) enum BackupCommand {
 Examples:
   aspen backup create ./backups
   aspen backup create s3://offsite/aspen --keep 14
-  aspen start --data-dir ./new --restore ./backups    a new cluster with all data
+  sudo aspen init --restore ./backups                 a new cluster with all data
   aspen mesh start --restore ./backups                a new mesh with all data")]
     Create(Create),
     /// Have the cluster back itself up.
     #[command(subcommand)]
     Schedule(ScheduleCommand),
-    /// Undo a mistake in the running cluster: bring back keys, a bucket, a repository, a volume, a log or a
-    /// file.
-    ///
-    /// Keys and objects get the values that the backup has. Newer ones stay, unless you pass --delete. A
-    /// repository or a log comes back if it is missing. Contents that the cluster has lost come back too.
-    #[command(after_help = "\
-Examples:
-  aspen backup restore ./backups --only keys:app/ --dry-run
-  aspen backup restore ./backups --only bucket:photos --backup 20270301-030000-5f3a9c
-  aspen backup restore ./backups --only repo:team/app
-  aspen backup restore ./backups --only log:orders --as orders-monday
-  aspen backup restore ./backups --only file:report.pdf")]
-    Restore {
-        #[command(flatten)]
-        options: RestoreOnly,
-        /// Also delete the keys or objects that the backup lacks.
-        #[arg(long)]
-        delete: bool,
-    },
     #[command(flatten)]
     Archive(ArchiveCommand),
 }
@@ -116,17 +99,41 @@ pub(crate) struct NewSchedule {
     /// [default: these variables in the environment of each node]
     #[arg(long, value_name = "SECRET")]
     credentials: Option<String>,
-    /// The key that encrypts the backups. It is created if it is missing [default: backup.key in your config
-    /// folder]
+    /// A file with the recovery key. A cluster from `aspen init` needs none [default: recovery.key in your
+    /// config folder, which is created]
     #[arg(long, value_name = "FILE")]
-    backup_key_file: Option<PathBuf>,
+    recovery_key_file: Option<PathBuf>,
+}
+
+/// The key of the chosen cluster, if it answers soon. It may be gone.
+pub(crate) fn key_of(session: &Session) -> ClusterKey<'_> {
+    Box::pin(async {
+        let access = ClusterAccess::Client(session.client().ok()?);
+        tokio::time::timeout(CLUSTER_TIMEOUT, access.backup_key()).await.ok()?.ok()?
+    })
+}
+
+/// The key for new backups, if the cluster has one. It rejects a file with another key.
+async fn own_key(client: &Client, file: Option<&Path>) -> Result<Option<BackupKey>, Failure> {
+    let key = ClusterAccess::Client(client).backup_key().await?;
+    if let Some((key, file)) = key.as_ref().zip(file)
+        && RecoveryKey::load(file)?.backup_key(0).id() != key.id()
+    {
+        return Err(Failure::usage(
+            "the cluster has another recovery key. Leave out --recovery-key-file",
+        ));
+    }
+    Ok(key)
 }
 
 pub(crate) async fn run(session: &Session, command: BackupCommand) -> Result<Outcome, Failure> {
     let printer = &session.printer();
     match &command {
         // These work when the cluster is gone.
-        BackupCommand::Archive(command) => backup::run(command, printer).await?,
+        BackupCommand::Archive(command) => {
+            let objects = reach(session, &command.location().location).await?;
+            backup::run(command, objects, key_of(session), printer).await?;
+        }
         BackupCommand::Create(options) => {
             if let Some(paths) = session.mesh(false)? {
                 let work =
@@ -134,82 +141,24 @@ pub(crate) async fn run(session: &Session, command: BackupCommand) -> Result<Out
                 return session.in_mesh(&paths, Role::PEER, work).await;
             }
             let client = session.client()?;
-            // No archive is begun for a caller without the right.
-            client.send(ListBackupSchedules {}).await?;
-            let archive = backup::open_or_create(&options.at, printer).await?;
+            let at = &options.at;
+            let archive = match own_key(client, at.recovery_key_file.as_deref()).await? {
+                Some(key) => {
+                    Archive::open_or_create(reach(session, &at.location).await?, key).await?.0
+                }
+                None => backup::open_or_create(at, printer).await?,
+            };
             let progress = Arc::<Progress>::default();
             let create = aspen_backup::create(client, &archive, progress.clone());
             finish(&archive, &watch(printer, &progress, create).await?, options, printer).await?;
         }
         BackupCommand::Schedule(command) => return schedule(session.client()?, command).await,
-        BackupCommand::Restore { options, delete } => {
-            let paths = session.mesh(false)?;
-            let opened =
-                Restore::open(&backup::open(&options.at).await?, options.backup.as_deref()).await?;
-            let work = async |mesh: &Mesh, printer: &_| {
-                backup::restore(&opened, (&mesh.logs(), &mesh.blobs), options, printer).await
-            };
-            let done = async {
-                match paths {
-                    Some(_) if *delete => {
-                        Err(Failure::usage("--delete is only for keys and buckets"))
-                    }
-                    Some(paths) => session.in_mesh(&paths, Role::PEER, work).await.map(drop),
-                    None => restore(session.client()?, &opened, (options, *delete), printer).await,
-                }
-            };
-            let done = done.await;
-            opened.close().await;
-            done?;
-        }
     }
     Ok(Outcome::written())
 }
 
-async fn restore(
-    client: &Client,
-    opened: &Restore,
-    (options, deletes): (&RestoreOnly, bool),
-    printer: &Printer,
-) -> Result<(), Failure> {
-    let (kind, name) = &options.only;
-    let blobs = ClusterBlobs::open(client, Rights::Manage).await?;
-    if ["log", "file"].contains(&&**kind) || options.new_name.is_some() {
-        if deletes {
-            return Err(Failure::usage("--delete is only for keys and buckets"));
-        }
-        let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
-        return backup::restore(opened, (&logs, &blobs), options, printer).await;
-    }
-    let only = Only { kind, name, deletes, is_dry: options.dry_run };
-    let changes =
-        watch(printer, &opened.progress, aspen_backup::restore_only(client, &blobs, opened, only))
-            .await?;
-    let counts = [
-        (changes.created, "brought back"),
-        (changes.overwritten, "overwritten"),
-        (changes.unchanged, "unchanged"),
-        (changes.newer, if deletes { "deleted" } else { "newer and kept" }),
-        (changes.expiring, "left out because they expire"),
-        (changes.repaired_files, "lost contents brought back"),
-    ];
-    let counts: Vec<_> = counts
-        .iter()
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, what)| format!("{count} {what}"))
-        .collect();
-    let id = &opened.manifest.id;
-    let dry = if options.dry_run { " (a dry run: nothing has changed)" } else { "" };
-    let mut value = json!(changes);
-    (value["backup"], value["is_dry_run"]) = (json!(id), json!(options.dry_run));
-    printer.result(
-        &value,
-        &Text::Lines(format!("{kind}:{name} from the backup {id}: {}{dry}", counts.join(", "))),
-    )
-}
-
 /// A location as the cluster stores it: the path of a folder is absolute.
-fn normalised(location: &str) -> String {
+pub(crate) fn normalised(location: &str) -> String {
     let folder = std::path::absolute(location).ok().filter(|_| !location.contains("://"));
     let location = folder.map_or(location.to_owned(), |folder| folder.display().to_string());
     location.trim_end_matches('/').to_owned()
@@ -236,8 +185,15 @@ async fn schedule(client: &Client, command: &ScheduleCommand) -> Result<Outcome,
 }
 
 async fn create_schedule(client: &Client, options: &NewSchedule) -> Result<Outcome, Failure> {
-    let file = backup::key_file(options.backup_key_file.clone())?;
-    let key = BackupKey::load_or_create(&file)?;
+    let file = options.recovery_key_file.as_deref();
+    let (key, note) = if own_key(client, file).await?.is_some() {
+        (String::new(), "Test it and your recovery key with `aspen backup verify`.".to_owned())
+    } else {
+        let (key, notice) = net_commands::recovery::read_or_create_key(file, &options.location)?;
+        let more =
+            "\nAlso keep the seal key (--seal-key-file): no backup has it, and secrets need it.";
+        (key.backup_key(0).to_text(), notice + more)
+    };
     let schedule = BackupSchedule {
         location: normalised(&options.location),
         cron: options.cron.clone(),
@@ -250,16 +206,13 @@ async fn create_schedule(client: &Client, options: &NewSchedule) -> Result<Outco
         failure: None,
         failure_count: 0,
     };
-    let secret = SecretText::new(HEXLOWER.encode(key.as_bytes()));
+    let secret = SecretText::new(key);
     let set = client.send(SetBackupSchedule { schedule, key: secret }).await?;
     let text = format!(
         "the first backup to {} begins now; `aspen backup schedule ls` shows its result",
         set.location
     );
-    let outcome =
-        Outcome::new(SCHEDULE.json(&set), text).with_note(key_notice(&file, &key)).and_note(
-            "Also keep the seal key (--seal-key-file): no backup has it, and secrets need it.",
-        );
+    let outcome = Outcome::new(SCHEDULE.json(&set), text).with_note(note);
     Ok(if is_s3(&set.location) {
         outcome
     } else {

@@ -3,10 +3,12 @@
 //!
 //! Invariant: no blob is released between the revision of the rows and the end of the backup.
 
+mod last_backup;
 pub mod limits;
 mod rows;
 mod schedule;
 mod service;
+mod undo;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +16,17 @@ use std::sync::Arc;
 use aspen_api::service::Others;
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_secrets::ReadNodeSecret;
+pub use last_backup::last_backup_ms;
 
 /// There are no settings.
 pub type Settings = ();
 
 /// Backups as a part of a node.
 pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
+    site.tables.restorable("key", undo::keys);
     let backups = Arc::new(service::Backups::new(site.clone()));
-    let part =
-        Part { services: vec![backups.clone()], ..Part::default() }.tables(&[&schedule::SCHEDULES]);
+    let part = Part { services: vec![backups.clone()], ..Part::default() }
+        .tables(&[&schedule::SCHEDULES, &last_backup::LAST_BACKUP]);
     Ok(part
         .work(backups.clone().follow())
         .work(backups.clone().run_schedules())

@@ -1,21 +1,13 @@
-//! The leader's handlers that read all rows for a backup, and write selected rows for a restore.
+//! The leader's handler that reads all rows for a backup.
 
 use std::sync::Arc;
 
-use aspen_api::cluster::Done;
-use aspen_api::kv::{ScanKeys, WriteOperation};
 use aspen_api::service::Caller;
-use aspen_api::{
-    ApiError, ErrorCode, Key, KeyValueStore, Prefix, RESERVED_PREFIXES, Request, SecretText,
-    invalid,
-};
+use aspen_api::{ApiError, ErrorCode, SecretText};
 use aspen_backup::limits::{MAX_PAGE_ROWS, PAGE_BYTES};
-use aspen_backup::{
-    BackupPage, BackupRow, NeededBlob, ReadBackup, RestoreRows, RestoredRow, SelectRows, Selection,
-};
+use aspen_backup::{BackupPage, BackupRow, NeededBlob, ReadBackup};
 use aspen_kv::export::{FrozenRows, RawRow};
-use aspen_part::{Site, Tables};
-use aspen_table::{AnyTable, PartRole};
+use aspen_part::Tables;
 use data_encoding::HEXLOWER;
 use net_types::lock;
 use tokio::time::{Instant, sleep};
@@ -72,6 +64,13 @@ pub(crate) async fn read(
     request: ReadBackup,
 ) -> Result<BackupPage, ApiError> {
     let site = &backups.site;
+    if site.is_quiet().await?
+        && site.others.ask(&aspen_secrets::GetBackupKeys {}).await?.key.is_some()
+    {
+        let text = "a restored cluster makes no backup before `aspen cluster release`: a later restore would take \
+                    the backup of a rehearsal for the newest one";
+        return Err(aspen_api::invalid(text));
+    }
     let frozen = backups.reading(&request).await?;
     let header = frozen.header().clone();
     let version = frozen.version();
@@ -99,122 +98,4 @@ pub(crate) async fn read(
         requires_tokens: site.member.requires_tokens(),
         secret: SecretText::new(HEXLOWER.encode(site.mesh.secrets().first.as_bytes())),
     })
-}
-
-/// The tables that have a role for a kind.
-fn tables_of<'s>(
-    site: &'s Site,
-    kind: &'s str,
-    role: PartRole,
-) -> impl Iterator<Item = &'static dyn AnyTable> + 's {
-    site.tables.all().iter().copied().filter(move |table| table.owner() == Some((kind, role)))
-}
-
-fn key_in(table: &dyn AnyTable, first: &[u8], end: &str) -> Result<Key, ApiError> {
-    Key::new([table.prefix().as_bytes(), first, end.as_bytes()].concat())
-        .map_err(|error| invalid(error.to_string()))
-}
-
-/// Why the rows under some ids cannot be restored: a root has them, or they are being deleted.
-async fn obstacle(
-    site: &Site,
-    (root, key): (&dyn AnyTable, &Key),
-    kind: &str,
-    ids: &[String],
-) -> Result<Option<String>, ApiError> {
-    let mut next = Prefix::new(root.prefix()).ok().map(ScanKeys::newest);
-    while let Some(scan) = next {
-        let page = site.store.scan(scan.clone()).await?;
-        next = scan.next(&page);
-        for row in page.entries {
-            let mut aliases = root.aliases_of(&row.key, row.item.value).into_iter();
-            if let Some((_, name)) = aliases.find(|(id, _)| row.key == *key || ids.contains(id)) {
-                return Ok(Some(format!(
-                    "the {kind} exists as {name}, and has lost no file. To get its older state, remove it first, or \
-                     restore the backup as a second cluster"
-                )));
-            }
-        }
-    }
-    for (table, id) in tables_of(site, kind, PartRole::Removal)
-        .flat_map(|it| ids.iter().map(move |id| (it, id)))
-        .collect::<Vec<_>>()
-    {
-        if site.store.get(key_in(table, id.as_bytes(), "")?).await?.item.is_some() {
-            return Ok(Some(format!("the {kind} is still being deleted; try again in a moment")));
-        }
-    }
-    Ok(None)
-}
-
-pub(crate) async fn select(
-    site: Arc<Site>,
-    _: Caller,
-    request: SelectRows,
-) -> Result<Selection, ApiError> {
-    let SelectRows { kind, name, root: value } = request;
-    let Some(table) = tables_of(&site, &kind, PartRole::Root).next() else {
-        let kinds = site.tables.all().iter().filter_map(|table| table.owner());
-        let kinds: Vec<_> =
-            kinds.filter(|(_, role)| *role == PartRole::Root).map(|(kind, _)| kind).collect();
-        return Err(invalid(format!(
-            "cannot restore {kind:?}; the kinds are keys, {}, log and file",
-            kinds.join(", ")
-        )));
-    };
-    let root = key_in(table, name.as_bytes(), "")?;
-    let is_root_last = table.has_aliases();
-    let mut selection = Selection { root, prefixes: Vec::new(), obstacle: None, is_root_last };
-    let Some(value) = value else { return Ok(selection) };
-    let mut ids: Vec<String> =
-        table.aliases_of(&selection.root, value).into_iter().map(|(id, _)| id).collect();
-    ids.dedup();
-    if is_root_last {
-        selection.obstacle = obstacle(&site, (table, &selection.root), &kind, &ids).await?;
-    } else {
-        ids.push(String::from_utf8_lossy(name.as_bytes()).into_owned());
-    }
-    for table in tables_of(&site, &kind, PartRole::Contents) {
-        for id in &ids {
-            selection.prefixes.push(key_in(table, id.as_bytes(), "/")?);
-        }
-    }
-    Ok(selection)
-}
-
-pub(crate) async fn write(
-    site: Arc<Site>,
-    _: Caller,
-    request: RestoreRows,
-) -> Result<Done, ApiError> {
-    site.member.check_disk_space()?;
-    let mut writes = Vec::new();
-    for RestoredRow { key, value } in request.rows {
-        let begins = |prefix: &str| key.as_bytes().starts_with(prefix.as_bytes());
-        if RESERVED_PREFIXES.iter().any(|prefix| begins(prefix)) {
-            let is_restorable = |table: &&&dyn AnyTable| {
-                table.owner().is_some_and(|(_, role)| role != PartRole::Removal)
-            };
-            let table =
-                site.tables.all().iter().filter(is_restorable).find(|table| begins(table.prefix()));
-            let table = table.ok_or_else(|| {
-                ApiError::new(ErrorCode::Forbidden, format!("{key} cannot be restored alone"))
-            })?;
-            // It fails for a row that this version cannot read.
-            value.iter().try_for_each(|value| table.blobs_of(&key, value.clone()).map(drop))?;
-            let now =
-                if table.has_aliases() { site.store.get(key.clone()).await?.item } else { None };
-            if now.is_some_and(|now| Some(now.value) != value) {
-                return Err(ApiError::new(
-                    ErrorCode::Conflict,
-                    format!("{key} was created during the restore"),
-                ));
-            }
-        }
-        writes.push(match value {
-            Some(value) => WriteOperation::set(key, value),
-            None => WriteOperation::Delete { key },
-        });
-    }
-    site.store.write(writes).await.map(|_| Done {})
 }

@@ -42,7 +42,7 @@ const GAP_RETRY_MS: u64 = 2 * 3_600_000;
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) schedule: BackupSchedule,
-    /// The key of the archive, sealed with the first mesh secret.
+    /// The key of the archive, sealed with the first mesh secret. Unused if the cluster has a recovery key.
     key: String,
     /// The lineage of the caller that has chosen the location and the key, in hexadecimal digits.
     #[serde(default)]
@@ -134,8 +134,22 @@ impl Stored {
     }
 }
 
-fn key_of(bytes: Option<Vec<u8>>) -> Option<BackupKey> {
-    bytes?.try_into().ok().map(BackupKey::new)
+/// The key of a schedule's archive: that of the cluster, or else the stored one.
+async fn key_of(site: &Site, stored: &str) -> Result<BackupKey, Failure> {
+    if let Some(key) = ClusterAccess::Node(&site.others).backup_key().await? {
+        return Ok(key);
+    }
+    let sealed = HEXLOWER.decode(stored.as_bytes()).unwrap_or_default();
+    let text = site.mesh.secrets().first.open(DOMAIN, &sealed).unwrap_or_default();
+    Ok(String::from_utf8_lossy(&text).parse::<BackupKey>()?)
+}
+
+/// Whether a location is in a temporary folder of this service: see `PrivateTmp` in systemd.exec(5).
+fn is_private_tmp(location: &str) -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let private = mounts.lines().filter(|line| line.contains("/systemd-private-"));
+    let mut folders = private.filter_map(|line| line.split(' ').nth(4));
+    !is_s3(location) && folders.any(|folder| real_path(location.as_ref()).starts_with(folder))
 }
 
 pub(crate) async fn set(
@@ -159,11 +173,20 @@ pub(crate) async fn set(
     {
         return Err(invalid("the backups must be outside of the data folder"));
     }
-    let key = key_of(HEXLOWER.decode(key.expose().as_bytes()).ok())
-        .ok_or_else(|| invalid("invalid key"))?;
+    if is_private_tmp(&schedule.location) {
+        return Err(invalid(
+            "systemd deletes this folder whenever the service stops; choose one outside of /tmp",
+        ));
+    }
+    aspen_mesh_secret_server::ensure_followed(&site).await?;
+    let mut nonce = [0; 32];
+    OsRng.fill_bytes(&mut nonce);
+    let key =
+        &HEXLOWER.encode(&site.mesh.secrets().first.seal(DOMAIN, nonce, key.expose().as_bytes()));
     let open = async {
         Ok::<_, Failure>(
-            Archive::open_or_create(objects(&schedule, &site).await?, key.clone()).await?,
+            Archive::open_or_create(objects(&schedule, &site).await?, key_of(&site, key).await?)
+                .await?,
         )
     };
     open.await.map_err(|failure| {
@@ -172,12 +195,13 @@ pub(crate) async fn set(
         } else {
             ErrorCode::InvalidRequest
         };
-        ApiError::new(code, format!("the leader cannot use the location: {}", failure.message))
+        let advice = if failure.message.contains("Read-only file system") {
+            ". On each member, allow the folder with `sudo systemctl edit aspen`: ReadWritePaths=FOLDER"
+        } else {
+            ""
+        };
+        ApiError::new(code, format!("the leader cannot use the location: {}{advice}", failure.message))
     })?;
-    aspen_mesh_secret_server::ensure_followed(&site).await?;
-    let mut nonce = [0; 32];
-    OsRng.fill_bytes(&mut nonce);
-    let key = &HEXLOWER.encode(&site.mesh.secrets().first.seal(DOMAIN, nonce, key.as_bytes()));
     let owner = &HEXLOWER.encode(&site.lineage(&caller).await?.to_bytes());
     let others = SCHEDULES
         .scan()
@@ -255,17 +279,12 @@ async fn back_up(
         owner.ok_or_else(|| Failure::other("its row is damaged; set the schedule again"))?;
     if has_ended(&owner, &site.store, Consistency::Linearizable).await? {
         return Err(Failure::other(
-            "the name or key that has set the schedule was removed, and may have its backup key. Set a schedule with \
-             a new location and a new key, and remove this one",
+            "the name or key that has set the schedule was removed, and may have the key of the backups. Replace \
+             that key with `aspen cluster rotate-keys --all`, and create the schedule again",
         ));
     }
     aspen_mesh_secret_server::ensure_followed(site).await?;
-    let key = HEXLOWER
-        .decode(key.as_bytes())
-        .ok()
-        .and_then(|key| site.mesh.secrets().first.open(DOMAIN, &key));
-    let key =
-        key_of(key).ok_or_else(|| Failure::other("its key is damaged; set the schedule again"))?;
+    let key = key_of(site, key).await?;
     let archive = Archive::open(objects(schedule, site).await?, key).await?;
     let access = ClusterAccess::Node(&site.others);
     let logs = Logs::through(&site.mesh, site.mesh.node_id());
@@ -273,7 +292,7 @@ async fn back_up(
     let copy =
         async { Ok(backup.copy(&access.source(&backup, (&logs, &site.blobs)).await?).await?) };
     let manifest = access.paused(copy).await?;
-    Ok((archive, backup.commit(manifest).await?))
+    Ok((archive, access.commit(backup, manifest).await?))
 }
 
 async fn run(site: &Site, stored: Stored) -> Result<(), ApiError> {

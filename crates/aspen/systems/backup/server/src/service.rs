@@ -17,6 +17,7 @@ use prometheus::core::Collector;
 
 use crate::rows::{self, Reading};
 use crate::schedule::{self, SCHEDULES};
+use crate::undo;
 
 /// Time until rows are read again that could not be.
 const RETRY: Duration = Duration::from_secs(1);
@@ -84,11 +85,13 @@ impl Service for Backups {
 
     fn routes(self: Arc<Self>) -> Routes {
         let site = Arc::new(self.site.clone());
+        let restores = Arc::new(undo::Restores::new(self.site.clone()));
         Routes::default()
             .on(&self, rows::read)
-            .on(&site, rows::select)
-            .on(&site, rows::write)
+            .on(&restores, undo::begin)
+            .on(&restores, undo::proceed)
             .on(&site, pause)
+            .on(&site, crate::last_backup::record)
             .on(&site, release)
             .on(&site, schedule::set)
             .on(&site, schedule::remove)

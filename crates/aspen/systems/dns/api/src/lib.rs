@@ -27,7 +27,7 @@ pub use requests::{
     DnsRecord, DnsResolve, DnsResolved, DnsScanRecords, DnsScanned, DnsSet, DnsSetRecord,
     DnsSetZone, DnsZone, DnsZoneDeleted, DnsZoneGot, DnsZonesListed, each_request,
 };
-pub use rows::{RecordSet, TABLES};
+pub use rows::{RECORDS, RecordSet, StoredZone, TABLES, ZONES};
 pub use service::DnsService;
 
 /// The domain of services and nodes, which the registry and the members of the cluster fill.

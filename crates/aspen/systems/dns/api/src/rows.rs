@@ -10,7 +10,7 @@ use crate::limits::{MAX_DNS_DATA_BYTES, MAX_ZONE_DESCRIPTION_BYTES};
 use crate::{Domain, RecordData, RecordType};
 
 /// The values of each record type of a name.
-pub(crate) const RECORDS: Table<(Domain, RecordType), RecordSet> =
+pub const RECORDS: Table<(Domain, RecordType), RecordSet> =
     Table::<(Domain, RecordType), RecordSet>::with_codec(
         "dns_records",
         "dns:_record:{}:{}",
@@ -26,7 +26,8 @@ pub(crate) const RECORDS: Table<(Domain, RecordType), RecordSet> =
         }),
         Column::text("data", |_, set| set.data.to_json().to_string()),
     ]);
-pub(crate) const ZONES: Table<Domain, StoredZone> =
+/// The settings of each zone.
+pub const ZONES: Table<Domain, StoredZone> =
     Table::<Domain, StoredZone>::new("dns_zones", "dns:_zone:{}").key_columns(1).columns(&[
         Column::text("name", |name, _| name.to_string()),
         Column::flag("is_enabled", |_, zone| zone.is_enabled),

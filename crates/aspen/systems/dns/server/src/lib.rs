@@ -13,6 +13,7 @@ mod packet;
 mod part;
 mod responder;
 mod udp;
+mod undo;
 
 pub use forward::{InvalidResolver, Resolvers};
 pub use part::{Settings, part};

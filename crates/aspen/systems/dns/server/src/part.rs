@@ -36,6 +36,7 @@ pub struct Settings {
 
 /// DNS as a part of a node. Nodes without a DNS port change records too.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
+    site.tables.restorable("zone", crate::undo::zones);
     let service = Arc::new(DnsService(site.store.clone()));
     let Some(port) = settings.dns_port else {
         let text = "add --dns-port, such as 5300";

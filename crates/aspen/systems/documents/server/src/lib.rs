@@ -20,6 +20,7 @@ mod service;
 mod socket;
 #[cfg(test)]
 mod tests;
+mod undo;
 mod validate;
 mod write;
 
@@ -38,6 +39,8 @@ pub type Settings = ();
 pub fn part(site: &Site, (): Settings) -> Result<WebPart, InvalidSetting> {
     let library = Arc::new(Library::new(site));
     site.shareables.add(&library);
+    let weak = Arc::downgrade(&library);
+    site.tables.restorable("doc", move |undo| undo::documents(weak.clone(), undo));
     let part = Part::service(service::Documents(library.clone()))
         .tables(&[&rows::DOCUMENTS, &rows::IDS, &rows::SEGMENTS, &rows::PIECES])
         .work(library.clone().follow_store())

@@ -162,7 +162,7 @@ impl Segment {
         Ok((Self::Blob { hash: stored.hash }, hold))
     }
 
-    async fn read(self, site: &Site) -> Result<Bytes, ApiError> {
+    pub(crate) async fn read(self, site: &Site) -> Result<Bytes, ApiError> {
         match self {
             Self::Inline { bytes } => Ok(bytes),
             // A missing blob must not look like a missing document.

@@ -205,7 +205,10 @@ impl Review {
     ///
     /// Ignores changes with a wrong signature, changes of other reviews, and changes whose parents are missing.
     pub fn fold(repo: RepoId, number: u64, changes: &[SignedChange]) -> Option<Self> {
-        let is_own = |change: &Change| (change.repo, change.number) == (repo, number);
+        // The hashes of their parents bind later changes to the review, also in a copy of the repository.
+        let is_own = |change: &Change| {
+            change.number == number && (change.repo == repo || !change.parents.is_empty())
+        };
         let valid = changes.iter().filter(|signed| is_own(&signed.change) && signed.is_authentic());
         let mut valid: Vec<_> = valid.map(|signed| &signed.change).collect();
         // Of the forms of one change, the last edit stays in the map.

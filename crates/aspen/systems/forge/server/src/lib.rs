@@ -121,6 +121,7 @@ impl Forge {
     pub fn part(self: &Arc<Self>) -> WebPart {
         let service = service::ForgeService::new(self.clone());
         let part = Part::service(service).tables(rows::TABLES);
+        self.site.tables.restorable(rows::KIND, repos::restore);
         let shared = Arc::new(federation::SharedRepos(self.clone()));
         self.site.shareables.add(&shared);
         // The work holds `shared`, and so keeps it registered.

@@ -175,7 +175,7 @@ impl Forge {
         self.site.blobs.get(blob, file).await.map(drop).map_err(|error| {
             unavailable(format!(
                 "cannot fetch a {kind} of the repository: {error}. Start the members that are down. If the {kind} is \
-                 lost for good, run \"aspen backup restore LOCATION --only repo:NAME\", or \"aspen repo \
+                 lost for good, run \"aspen restore --only repo:NAME\", or \"aspen repo \
                  clear\" and push from a clone"
             ))
         })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aspen_forge::limits::{MAX_APPROVALS, MAX_FORGE_PAGE, MAX_PROTECTED_BRANCHES, MAX_REPOS};
 use aspen_forge::requests::{ListRepos, NewSettings, RepoList};
 use aspen_forge::{FoldedRefs, RefName, Repo, RepoId, RepoName, RepoSettings, Role};
+use aspen_part::{Undo, copied_id};
 use aspen_table::Txn;
 use tokio::time::Instant;
 
@@ -80,6 +81,18 @@ async fn ensure_no_lookalikes(edit: &Edit) -> ApiResult<()> {
              --delete REF\""
         ))),
     }
+}
+
+/// Restores repositories from a backup.
+pub(crate) async fn restore(undo: Arc<Undo>) -> ApiResult<()> {
+    let rename = |name: &RepoName, mut row: RepoRow| {
+        for id in [&mut row.repo.id, &mut row.repo.content_id] {
+            id.0 = copied_id(id.0, name.as_str());
+        }
+        row.repo.name = name.clone();
+        Ok(row)
+    };
+    undo.copy_things(&REPOS, rename).await
 }
 
 impl Forge {

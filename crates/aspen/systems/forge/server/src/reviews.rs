@@ -36,6 +36,9 @@ impl Forge {
         let rows = rows::all(&self.site.store, scan).await?;
         let changes: Vec<_> = rows.into_iter().map(|row| row.value).collect();
         let size = (changes.len(), changes.iter().map(|change| change.to_bytes().len()).sum());
+        // In a copy from a backup, older reviews were opened under the id of the original.
+        let opening = changes.iter().find(|signed| signed.change.parents.is_empty());
+        let id = opening.map_or(id, |signed| signed.change.repo);
         // Thousands of signatures must not hold up other tasks.
         let review = crate::on_disk(move || Ok(Review::fold(id, number, &changes))).await?;
         match review.map(|review| (review.summary.kind(), review)) {

@@ -20,8 +20,8 @@ use crate::{ApiResult, EVENTS};
 /// The name that keeps the blobs of packs, LFS objects and Pijul changes.
 pub(crate) const BLOB_NAME: &str = "git";
 
-/// What `backup restore --only` calls a repository.
-const KIND: &str = "repo";
+/// What `aspen restore` calls a repository.
+pub(crate) const KIND: &str = "repo";
 
 /// The repositories.
 pub const REPOS: Table<RepoName, RepoRow> =

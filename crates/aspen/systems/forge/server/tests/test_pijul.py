@@ -303,7 +303,7 @@ class Pijul(unittest.TestCase):
         cluster.cli("repo", "rm", self.name, "--yes")
         eventually(lambda: content not in cluster.cli("sql", "table", "rows", "pijul_log") and not any(map(os.path.exists, caches)))
         # It is refused until the last rows are deleted.
-        eventually(lambda: cluster.cli("backup", "restore", archive, "--only", f"repo:{self.name}", code=None))
+        eventually(lambda: cluster.cli("restore", archive, "--only", f"repo:{self.name}", code=None))
         self.assertEqual(Clone(self.url()).files(), saved)
         self.work("push", "-a")
         self.assert_cloned()

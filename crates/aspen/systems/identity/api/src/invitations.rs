@@ -9,6 +9,7 @@ use aspen_table::{Column, Table};
 use net_types::{EntityId, PeerAddr};
 
 use crate::limits::MAX_HOLDER_BYTES;
+use crate::settings::SettingList;
 
 /// The kind of an invitation's text: `aspen-invite-TICKET-SECRET`. Its ticket is for guests, and has the keys
 /// of the members.
@@ -48,6 +49,14 @@ record! {
         pub invitation: String [64],
     }
 
+    /// The answer to [`RedeemInvitation`].
+    pub struct RedeemedInvitation {
+        /// The ticket for members.
+        pub ticket: SecretText,
+        /// The settings of the cluster.
+        pub settings: SettingList,
+    }
+
     /// The answer to [`CreateInvitation`].
     pub struct CreatedInvitation {
         /// The text for `aspen join`.
@@ -80,7 +89,7 @@ request! {
         pub signature: Vec<u8> [64],
     }
     number: family::INVITATION, 1;
-    reply: SecretText;
+    reply: RedeemedInvitation;
     kind: |_| Kind::Write;
     needs: |_| Needs::Open;
 

@@ -11,6 +11,7 @@ pub mod invitations;
 pub mod limits;
 mod requests;
 mod roles;
+pub mod settings;
 
 pub use requests::{
     AddName, Identity, IssueToken, IssuedToken, ListNames, ListTokens, ListedToken, LogIn,
@@ -22,4 +23,5 @@ pub use roles::UserRole;
 pub fn each_request(visitor: &mut impl aspen_api::RequestVisitor) {
     requests::each_request(visitor);
     invitations::each_request(visitor);
+    settings::each_request(visitor);
 }

@@ -16,3 +16,9 @@ pub const INVITATION_LIFE: Duration = Duration::from_secs(3_600);
 pub const MAX_INVITATION_LIFE: Duration = Duration::from_secs(86_400);
 /// Health warns of a token for so long before its end, or for a third of a shorter life.
 pub const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
+/// Maximum number of settings of a cluster. One row has them all, with up to 2 KiB each.
+pub const MAX_SETTINGS: usize = 64;
+/// Maximum size in bytes of the value of a setting.
+pub const MAX_SETTING_BYTES: usize = 2_048;
+/// Maximum number of names of a cluster. Each login and each certificate has them all.
+pub const MAX_CLUSTER_NAMES: usize = 8;

@@ -6,6 +6,7 @@ use aspen_api::ClusterTicket;
 use aspen_client::{Choice, Context, Target};
 use aspen_command::{Cluster, Columns, Exit, Failure, Outcome, Session, columns};
 use aspen_forge_commands::forge::git;
+use aspen_forge_commands::repo::login as git_login;
 use aspen_forge_commands::repo::login::{forget_authority, logout};
 use aspen_identity::WhoAmI;
 use clap::Subcommand;
@@ -262,14 +263,28 @@ fn remove(context: &Context, yes: bool) -> Result<Outcome, Failure> {
 pub async fn refresh(cluster: &Cluster, is_urgent: bool) {
     let Cluster { client, target, login: Some(context), .. } = cluster else { return };
     let age = context.file().metadata().and_then(|it| it.modified()).map(|at| at.elapsed());
+    let epoch = |ticket: &ClusterTicket| ticket.identity.as_ref().map(|it| it.epoch);
+    let is_quiet = target.ticket.identity.as_ref().is_some_and(|it| it.is_quiet);
+    let is_urgent = is_urgent || is_quiet || client.epoch() != epoch(&target.ticket);
     if !is_urgent && matches!(age, Ok(Ok(age)) if age < REFRESH_AFTER) {
         return;
     }
     let Ok(identity) = client.send_within(WhoAmI {}, REFRESH_TIMEOUT).await else { return };
     let ticket = identity.ticket.and_then(|text| text.expose().parse::<ClusterTicket>().ok());
+    // The member may lag.
+    let ticket = ticket.filter(|ticket| epoch(ticket) >= client.epoch());
     // The user may have logged in or out while the command ran.
     let is_same = context.read().ok().flatten().is_some_and(|now| now.token == target.token);
     if let (Some(ticket), Some(token), true) = (ticket, &target.token, is_same) {
-        let _ = context.write(&ticket, token);
+        // A release changes the id, under which git has its files, and brings the names.
+        if ticket.cluster_id != target.ticket.cluster_id && git_login::has_authority(&target.ticket)
+        {
+            let _ = git_login::set_up_git(client, &ticket, token.clone(), Vec::new()).await;
+        }
+        // New keys come with a new TLS authority. After a failure, the next command tries again.
+        let renew = git_login::renew_authority(client, &ticket);
+        if epoch(&ticket) == epoch(&target.ticket) || renew.await.is_ok() {
+            let _ = context.write(&ticket, token);
+        }
     }
 }

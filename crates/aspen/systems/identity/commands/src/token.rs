@@ -359,7 +359,10 @@ async fn keys(client: &Client) -> Result<Outcome, Failure> {
     keys.sort_by_key(|key| key.added_ms);
     let machines = known_members(client).await.map(|told| told.machines).unwrap_or_default();
     let columns: Columns<TokenKey> = columns!(|it| {
-        machine: member_name(it.node_id, &machines),
+        machine: match &it.machine {
+            Some(name) if !it.is_member => name.clone(),
+            _ => member_name(it.node_id, &machines),
+        },
         state: match (it.is_revoked, it.is_member) {
             (true, _) => "revoked",
             (false, true) => "member",

@@ -1,6 +1,7 @@
 //! The tables of names and tokens.
 
 use aspen_identity::invitations::{INVITATIONS, INVITED};
+use aspen_identity::settings::SETTINGS;
 use aspen_identity::{ListedToken, Principal};
 use aspen_table::{AnyTable, Column, Table};
 
@@ -25,4 +26,4 @@ pub(crate) const TOKENS: Table<String, ListedToken> =
         ])
         .credentials("token", |id, token| (format!("{id:.12} of {}", token.holder), token.lineage));
 
-pub(crate) const TABLES: &[&dyn AnyTable] = &[&NAMES, &TOKENS, &INVITATIONS, &INVITED];
+pub(crate) const TABLES: &[&dyn AnyTable] = &[&NAMES, &TOKENS, &INVITATIONS, &INVITED, &SETTINGS];

@@ -83,7 +83,7 @@ impl Identities {
         let claims = token.claims();
         let listed = ListedToken {
             id: token.id().to_string(),
-            lineage: sponsors.bound_to(claims.issuer),
+            lineage: sponsors,
             holder: owner.name.clone(),
             capabilities,
             expires_ms: claims.expires_at * 1_000,
@@ -130,9 +130,11 @@ impl Identities {
     }
 
     async fn sponsors(&self, caller: &Caller, owner: &Principal) -> Result<Lineage, ApiError> {
-        let sponsors = handed_to(self.site.lineage(caller).await?, owner);
-        // The signer's key, and one more name for the credentials of the token.
-        if sponsors.sponsors.len() + 2 > MAX_SPONSORS {
+        // The signer is a sponsor with a date, so the revocation of its key can keep the token.
+        let signed = self.site.lineage(caller).await?.bound_to(self.site.mesh.entity_id());
+        let sponsors = handed_to(signed.derive(self.site.member.latest_wall()), owner);
+        // The credentials of the token need one more name.
+        if sponsors.sponsors.len() >= MAX_SPONSORS {
             return Err(invalid(
                 "your token descends from the keys of too many members. Create another one on a member, and use \
                  it here: aspen token create --key-file DATA_DIR/node_key --capability admin",

@@ -27,6 +27,7 @@ mod part;
 mod rows;
 mod service;
 mod signatures;
+mod undo;
 mod uploads;
 
 pub use part::{Settings, part};

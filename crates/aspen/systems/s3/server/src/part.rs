@@ -49,6 +49,8 @@ pub struct Settings {
 
 /// S3 as a part of a node. Nodes without an S3 port keep the blobs of objects too.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
+    site.tables.restorable("bucket", crate::undo::buckets);
+    site.tables.restorable("object", crate::undo::objects);
     let leader = site.clone();
     let catalog = Catalog(site.store.clone(), site.member.clone());
     let rows = catalog.clone();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aspen_api::codec::Wire;
 use aspen_auth::s3::{BLOB_NAME, S3Key};
-use aspen_table::{AnyTable, Column, Hex, PartRole, Table};
+use aspen_table::{AnyTable, Column, Hex, Table};
 use net_blobs::Part;
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
@@ -13,18 +13,14 @@ use serde::{Deserialize, Serialize};
 pub(crate) type Path = (String, String);
 
 pub(crate) const BUCKETS: Table<String, BucketRow> =
-    Table::<String, BucketRow>::json("s3_buckets", "_system:s3:b:{}")
-        .part_of("bucket", PartRole::Root)
-        .key_columns(1)
-        .columns(&[
-            Column::text("name", |name, _| name.clone()),
-            Column::date("created_ms", |_, row| Some(row.created_ms)),
-        ]);
+    Table::<String, BucketRow>::json("s3_buckets", "_system:s3:b:{}").key_columns(1).columns(&[
+        Column::text("name", |name, _| name.clone()),
+        Column::date("created_ms", |_, row| Some(row.created_ms)),
+    ]);
 pub(crate) const OBJECTS: Table<Path, ObjectRow> =
     Table::<Path, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
         .known_as("object")
-        .part_of("bucket", PartRole::Contents)
         .key_columns(2)
         .columns(&[
             Column::text("bucket", |(bucket, _), _| bucket.clone()),

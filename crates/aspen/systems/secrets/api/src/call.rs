@@ -3,6 +3,7 @@
 use aspen_api::cluster::Done;
 use aspen_api::limits::MAX_CONTINUATION_TOKEN_BYTES;
 use aspen_api::{Kind, Needs, SecretText, family, numbers, record, request};
+use aspen_auth::{ClusterCertificate, MemberCertificate};
 use bytes::Bytes;
 
 use crate::limits::{MAX_JSON_BYTES, MAX_NODE_NAMES, MAX_PATH_BYTES};
@@ -88,6 +89,20 @@ record! {
     pub struct HostName {
         /// A DNS name or an IP address.
         pub text: String [253],
+    }
+
+    /// The answer to [`GetBackupKeys`].
+    pub struct BackupKeys {
+        /// The key of archives, in hexadecimal digits; absent if the cluster has no recovery key.
+        pub key: Option<SecretText>,
+        /// The lines of a seal key file, encrypted for the recovery key.
+        pub seal_keys: Bytes [32 << 10],
+    }
+
+    /// The answer to [`SignMember`].
+    pub struct SignedMember {
+        /// Absent if the cluster has no recovery key.
+        pub certificate: Option<MemberCertificate>,
     }
 
     /// The answer to [`GetSealKey`].
@@ -226,6 +241,45 @@ request! {
     reply: SystemKeyReply;
     kind: |_| Kind::Node;
     needs: |_| Needs::Admin("use the keys of systems");
+
+    /// Stores the keys that a holder of the recovery key has made. `FORBIDDEN` for another recovery key, and
+    /// `CONFLICT` if the cluster has later keys.
+    pub struct SetClusterKeys {
+        /// The certificate of `signing_key`.
+        pub certificate: ClusterCertificate,
+        /// The seed of the key that signs members, in hexadecimal digits.
+        pub signing_key: SecretText,
+        /// The key of archives, in hexadecimal digits.
+        pub backup_key: SecretText,
+        /// Whether the recovery key is a new one.
+        pub replaces_root: bool,
+        /// Whether the nodes' TLS certificates get a new authority too.
+        pub replaces_authority: bool,
+    }
+    number: family::SECRETS, 20;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("replace the keys of the cluster");
+    audit: |it| format!("set {}", if it.replaces_root { "a new recovery key" } else { "new cluster keys" });
+
+    /// Asks for the keys that a backup needs.
+    pub struct GetBackupKeys {}
+    number: family::SECRETS, 21;
+    reply: BackupKeys;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::Admin("work with backups");
+
+    /// Gives the node its certificate as a member. Only the node itself may ask.
+    pub struct SignMember {
+        /// As in [`MemberCertificate`].
+        pub era: u64,
+        /// As in [`MemberCertificate`].
+        pub keeps_members: bool,
+    }
+    number: family::SECRETS, 22;
+    reply: SignedMember;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::Admin("sign certificates of nodes");
 }
 
 /// Commands, after their mount, that may be repeated: a second answer is as good as the first.

@@ -8,11 +8,13 @@ mod call;
 pub mod limits;
 
 pub use call::{
-    AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, HostName, KeepSealKey, KeptSealKey,
-    KeyAction, Operation, ReadNodeSecret, ResealRows, ResealedRows, RevokeToken, RotateKeys,
-    RotatedKeys, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, SystemKeyReply,
-    UseSystemKey, each_request,
+    AuthorityReply, BackupKeys, CheckToken, GetBackupKeys, GetNodeAuthority, GetSealKey, HostName,
+    KeepSealKey, KeptSealKey, KeyAction, Operation, ReadNodeSecret, ResealRows, ResealedRows,
+    RevokeToken, RotateKeys, RotatedKeys, SealKeyReply, SecretsCall, SecretsReply, SetClusterKeys,
+    SignMember, SignNodeCertificate, SignedMember, SystemKeyReply, UseSystemKey, each_request,
 };
 
 /// The file in a node's data folder with the first root token.
 pub const ROOT_TOKEN_FILE: &str = "secrets-root-token";
+/// The key of the row that [`SetClusterKeys`] writes.
+pub const CLUSTER_KEYS_ROW: &str = "__secrets:cluster-keys";

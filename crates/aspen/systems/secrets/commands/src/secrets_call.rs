@@ -14,7 +14,7 @@ pub fn root_token_file(source: &TokenSource) -> Option<PathBuf> {
 }
 
 /// The token, if there is one. Without one, the cluster says whether it is there at all.
-fn find_token(source: &TokenSource) -> Result<Option<SecretText>, Failure> {
+pub fn find_token(source: &TokenSource) -> Result<Option<SecretText>, Failure> {
     if let Some(given) = &source.token {
         return Ok(Some(given.clone()));
     }
@@ -52,6 +52,11 @@ impl<'c> Secrets<'c> {
     pub fn of(session: &'c Session) -> Result<Self, Failure> {
         let cluster = session.cluster()?;
         Self::new(&cluster.client, &cluster.source)
+    }
+
+    /// The fields of the newest version of a secret in the mount `secret`.
+    pub async fn fields(&self, path: &str) -> Result<Value, Failure> {
+        Ok(crate::secret::read(self, "secret", path, None).await?["data"].take())
     }
 
     pub(crate) async fn ask(

@@ -6,6 +6,7 @@ mod metadata;
 mod plain;
 mod read;
 mod settings;
+pub(crate) mod undo;
 mod versioned;
 mod write;
 

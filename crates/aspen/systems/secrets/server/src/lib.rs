@@ -10,6 +10,7 @@ mod audit;
 mod audit_trail;
 mod call_arguments;
 mod cipher;
+mod cluster_keys;
 mod engine;
 mod failure;
 mod guard;

@@ -63,6 +63,11 @@ pub const MAX_CERTIFICATE_SECONDS: u64 = 3_653 * 86_400;
 pub const MAX_PEM_BYTES: usize = 64 << 10;
 /// Maximum number of revoked certificates that have not expired: as many as one signed list has.
 pub const MAX_REVOKED: usize = 10_000;
+/// Time for which a replaced authority of the nodes' certificates vouches for its successor.
+pub const NODE_AUTHORITY_OVERLAP: core::time::Duration =
+    core::time::Duration::from_secs(90 * 86_400);
+/// Age below which an authority counts as unknown to clients, so that its predecessor vouches in its place.
+pub const NODE_AUTHORITY_ROLLOUT: core::time::Duration = core::time::Duration::from_secs(86_400);
 /// Life of the authority of the nodes' certificates.
 pub const NODE_AUTHORITY_LIFE: core::time::Duration =
     core::time::Duration::from_secs(30 * 365 * 86_400);

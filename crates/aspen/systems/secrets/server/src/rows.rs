@@ -182,6 +182,19 @@ impl Rows {
         row.map(|row| row.value.open(&self.cipher(), &table.key(key)?)).transpose()
     }
 
+    /// Reads a row of a backup. The keyring has the keys of all backups of this cluster.
+    pub(crate) async fn get_saved<K: RowKey, V: DeserializeOwned>(
+        &self,
+        undo: &aspen_part::Undo,
+        table: &SealedTable<K, V>,
+        key: &K,
+    ) -> Result<Option<V>, Failure> {
+        let Some(sealed) = undo.get(table, key).await? else { return Ok(None) };
+        sealed.open(&self.cipher(), &table.key(key)?).map(Some).map_err(|_| {
+            invalid("the keys of this cluster do not open the secrets of the backup. Restore it as a second cluster")
+        })
+    }
+
     pub(crate) async fn contains<K: RowKey, V>(
         &self,
         table: &Table<K, V>,

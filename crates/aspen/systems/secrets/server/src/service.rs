@@ -1,7 +1,7 @@
 //! The service of a node: it finds the seal key, answers calls, and notes each of them.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use aspen_api::cluster::{Done, GetHealth, HealthCheck, HealthReason};
@@ -9,15 +9,17 @@ use aspen_api::service::{
     BoxFuture, Caller, Family, Member, Origin, Others, Routes, Service, Tier,
 };
 use aspen_api::{ApiError, ErrorCode, Lineage, SecretText, family};
-use aspen_part::{InvalidSetting, Part, Site, TokenCheck};
+use aspen_part::{InvalidSetting, Part, Site, TokenCheck, Undo};
 use aspen_secrets::{
-    AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, KeepSealKey, KeptSealKey, Operation,
-    ROOT_TOKEN_FILE, ReadNodeSecret, ResealRows, RevokeToken, RotateKeys, SealKeyReply,
-    SecretsCall, SecretsReply, SignNodeCertificate, SystemKeyReply, UseSystemKey,
+    AuthorityReply, BackupKeys, CheckToken, GetBackupKeys, GetNodeAuthority, GetSealKey,
+    KeepSealKey, KeptSealKey, Operation, ROOT_TOKEN_FILE, ReadNodeSecret, ResealRows, RevokeToken,
+    RotateKeys, SealKeyReply, SecretsCall, SecretsReply, SetClusterKeys, SignMember,
+    SignNodeCertificate, SignedMember, SystemKeyReply, UseSystemKey,
 };
 use aspen_table::Only;
 
 use crate::audit_trail::{AuditTrail, Logs};
+use crate::cluster_keys::{CLUSTER_KEYS, ClusterKeys};
 use crate::key_file::KeyFile;
 use crate::limits::MAX_UNAUTHENTICATED_JSON_BYTES;
 use crate::members::MeshMembers;
@@ -75,6 +77,8 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
         logs: Arc::new(logs),
         warnings: Mutex::default(),
     });
+    let weak = Arc::downgrade(&secrets);
+    site.tables.restorable("secret", move |undo| restore(weak.clone(), undo));
     let begin = secrets.clone().begin();
     let probe = secrets.clone().probe_audit_log();
     let part =
@@ -102,6 +106,11 @@ impl Service for SecretsService {
             .on(&self.0, show_authority)
             .on(&self.0, use_key)
             .on(&self.0, keep_seal_key)
+            .on(&self.0, sign_member)
+            .on(&self.0, give_backup_keys)
+            .on(&self.0, |own, _, request: SetClusterKeys| async move {
+                ClusterKeys::set(&own.unsealed().await?.rows, &request, own.now_ms()).await
+            })
             .on(&self.0, |own, _, request: RotateKeys| async move {
                 own.unsealer
                     .rotate(own.unsealed().await?, &own.members, request.keeps_seal_key)
@@ -207,6 +216,32 @@ async fn sign_for_node(
     signed.map_err(|failure| unavailable(failure.text))
 }
 
+async fn sign_member(
+    secrets: Arc<Secrets>,
+    caller: Caller,
+    request: SignMember,
+) -> Result<SignedMember, ApiError> {
+    if caller.origin != Origin::Process {
+        return Err(ApiError::new(
+            ErrorCode::Forbidden,
+            "only the node itself gets its certificate",
+        ));
+    }
+    let sign = |keys: ClusterKeys| keys.sign(secrets.members.mesh.entity_id(), &request);
+    Ok(SignedMember { certificate: secrets.cluster_keys().await?.map(sign).transpose()? })
+}
+
+async fn give_backup_keys(
+    secrets: Arc<Secrets>,
+    _: Caller,
+    _: GetBackupKeys,
+) -> Result<BackupKeys, ApiError> {
+    match secrets.cluster_keys().await? {
+        Some(keys) => keys.for_backup(&secrets.unsealed().await?.keyring().0),
+        None => Ok(BackupKeys { key: None, seal_keys: bytes::Bytes::new() }),
+    }
+}
+
 async fn use_key(
     secrets: Arc<Secrets>,
     caller: Caller,
@@ -279,6 +314,41 @@ async fn read_for_node(
     }
 }
 
+/// Restores secrets from a backup, as one call in the audit log.
+async fn restore(secrets: Weak<Secrets>, undo: Arc<Undo>) -> Result<(), ApiError> {
+    undo.reject_delete()?;
+    let secrets = Undo::upgrade(&secrets)?;
+    let call = SecretsCall {
+        operation: if undo.wanted.is_dry_run { Operation::Read } else { Operation::Write },
+        path: format!("sys/restore/{}", undo.wanted.name),
+        token: None,
+        arguments: SecretText::new(String::new()),
+        wrap_seconds: None,
+        client: None,
+    };
+    let trail =
+        Arc::new(AuditTrail::new(secrets.logs.clone(), &call, undo.origin, secrets.now_ms()));
+    let own_trail = trail.clone();
+    let clock = secrets.clone();
+    let work = async move {
+        let system = secrets.system().await.map_err(|it| Failure { status: 503, text: it.text })?;
+        system.restore(&undo, own_trail).await
+    };
+    let reply = trail.record(work, move || clock.now_ms()).await;
+    let body: serde_json::Value = serde_json::from_str(reply.body.expose()).unwrap_or_default();
+    let why = body["errors"][0].as_str().unwrap_or_default().trim();
+    let (code, advice) = match reply.status {
+        ..300 => return Ok(()),
+        400 => (ErrorCode::InvalidRequest, ""),
+        403 => (
+            ErrorCode::Forbidden,
+            ". Use an administrator's token, or the root token of the secrets",
+        ),
+        _ => (ErrorCode::ServiceUnavailable, ""),
+    };
+    Err(ApiError::new(code, format!("cannot restore secrets: {why}{advice}")))
+}
+
 async fn call(
     secrets: Arc<Secrets>,
     caller: Caller,
@@ -312,6 +382,17 @@ impl Secrets {
             Known::Absent => ApiError::new(ErrorCode::FeatureDisabled, sealed.text),
             Known::Nothing | Known::Present => unavailable(sealed.text),
         })
+    }
+
+    /// The keys of a cluster with a recovery key. The keyring is the newest one afterwards.
+    async fn cluster_keys(&self) -> Result<Option<ClusterKeys>, ApiError> {
+        // Other clusters answer also while they are sealed.
+        if CLUSTER_KEYS.get(&self.unsealer.store, &Only).await?.is_none() {
+            return Ok(None);
+        }
+        let unsealed = self.unsealed().await?;
+        self.unsealer.refresh(unsealed).await.map_err(|sealed| unavailable(sealed.text))?;
+        ClusterKeys::read(&unsealed.rows).await
     }
 
     /// Looks for the seal key until there is one, finishes what an earlier process has left, and then follows

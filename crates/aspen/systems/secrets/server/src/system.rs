@@ -41,6 +41,7 @@ use crate::{Arguments, Call, CallArguments, Engine, Failure, Rows};
 /// The tables that belong to no engine.
 pub(crate) const TABLES: Tables = &[
     &SEAL,
+    &crate::cluster_keys::CLUSTER_KEYS,
     &crate::node_authority::NODE_AUTHORITY,
     &MOUNTS,
     &POLICIES,
@@ -205,6 +206,32 @@ impl System {
         task.trail().name_holder("(the cluster)");
         task.trail().begin().await?;
         Ok(reply(path, self.behind(guard).mounted(&task, &self.view().await?).await?))
+    }
+
+    /// Restores secrets from a backup. Only root may: a secret under another name has other readers.
+    pub(crate) async fn restore(
+        &self,
+        undo: &aspen_part::Undo,
+        trail: Arc<AuditTrail>,
+    ) -> Result<SecretsReply, Failure> {
+        let path = "sys/restore";
+        let now_ms = trail.now_ms;
+        let guard =
+            &Arc::new(CallGuard { given: CallArguments::parse(path, "", MAX_JSON_BYTES)?, trail });
+        let (lineage, team) = Default::default();
+        let task = Task { operation: Operation::Write, path, guard, lineage, team, now_ms };
+        let (who, view) = self.identify(undo.wanted.token.as_ref(), &task).await?;
+        task.trail().name_token(&who.name);
+        who.holder.iter().for_each(|name| task.trail().name_holder(name));
+        task.trail().begin().await?;
+        if !who.is_root() {
+            return Err(denied());
+        }
+        if let Some(known) = who.known {
+            self.count_use(known, now_ms).await?;
+        }
+        crate::kv::undo::restore(&self.behind(guard).rows, undo, &view.mounts).await?;
+        Ok(reply(path, Outcome::Reply(crate::Reply::Done)))
     }
 
     /// The system as the endpoints of one call have it: each change passes the guard.

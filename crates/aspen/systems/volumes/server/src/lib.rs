@@ -15,6 +15,7 @@ mod rows;
 mod tests;
 mod transaction;
 mod tree;
+mod undo;
 mod volumes;
 
 use std::sync::atomic::AtomicU64;
@@ -98,6 +99,8 @@ pub type Settings = ();
 /// What volumes add to a node.
 pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
     let volumes = Volumes::new(site.clone());
+    let weak = Arc::downgrade(&volumes);
+    site.tables.restorable(rows::KIND, move |undo| undo::restore(weak.clone(), undo));
     let part = Part { services: vec![volumes.clone()], ..Part::default() };
     Ok(part.tables(rows::TABLES).work(reaper::run(volumes)))
 }

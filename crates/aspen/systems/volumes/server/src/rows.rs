@@ -10,7 +10,7 @@ use net_blobs::Part;
 
 use crate::limits::MAX_LOCKING_MOUNTS;
 
-const KIND: &str = "volume";
+pub(crate) const KIND: &str = "volume";
 
 #[allow(unreachable_pub, reason = "the macro declares public types")]
 mod values {

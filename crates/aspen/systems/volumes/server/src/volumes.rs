@@ -12,12 +12,12 @@ use aspen_volumes::*;
 use crate::rows::{INODES, REMOVED, SESSIONS, USAGE, Usage, VOLUMES, VolumeRow};
 use crate::{READS, Volumes, outside_quota};
 
-fn unknown(name: &str) -> ApiError {
+pub(crate) fn unknown(name: &str) -> ApiError {
     let text = format!("there is no volume {name:?}. Create it with \"aspen volume create\"");
     ApiError::new(ErrorCode::NotFound, text)
 }
 
-fn check_name(name: &str) -> Result<(), ApiError> {
+pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_part = |part: &str| {
         part.starts_with(is_plain) && part.chars().all(|c| is_plain(c) || "._-".contains(c))

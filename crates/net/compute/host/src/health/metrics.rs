@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use net_health::{Question, Status, Verdict};
+use net_health::{LastBackup, Question, Status, Verdict};
 use net_metrics::Families;
 use net_types::lock;
 use prometheus::core::Collector;
@@ -68,4 +68,15 @@ fn measure(verdict: &Verdict, out: &mut Families) {
     out.gauges("net_health_faults", "Faults of each system that has some.", "system", faults);
     let nodes = verdict.nodes.iter().map(|node| (&*node.name, f64::from(node.is_up)));
     out.gauges("net_health_node_up", "Whether a node answers this one.", "machine", nodes);
+    if let Some(count) = verdict.machines_may_fail() {
+        let help = "Machines that may fail now without stopping the cluster.";
+        out.gauge("net_health_machines_may_fail", help, count as f64);
+    }
+    let seconds = match verdict.last_backup {
+        LastBackup::Unknown => return,
+        LastBackup::Never => f64::INFINITY,
+        LastBackup::AgeMs(ms) => (ms / 1_000) as f64,
+    };
+    let help = "Age of the last complete backup; infinite if there is none.";
+    out.gauge("net_health_backup_age_seconds", help, seconds);
 }

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Arg, Args, Subcommand};
 
 /// An archive and its key.
 #[derive(Debug, Args)]
@@ -11,9 +11,16 @@ pub struct Location {
     /// A folder, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_ENDPOINT_URL and
     /// AWS_REGION in the environment
     pub location: String,
-    /// The key that encrypts the backups [default: backup.key in your config folder]
+    /// A file with the recovery key [default: `ASPEN_RECOVERY_KEY`, or a question if the key is needed]
     #[arg(long, value_name = "FILE")]
-    pub backup_key_file: Option<PathBuf>,
+    pub recovery_key_file: Option<PathBuf>,
+}
+
+/// An empty location stands for that of the cluster's schedule.
+fn optional(location: Arg) -> Arg {
+    let help =
+        "A folder, or s3://BUCKET/PREFIX [default: the location of the cluster's backup schedule]";
+    location.required(false).default_value("").hide_default_value(true).help(help)
 }
 
 /// What `backup create` takes.
@@ -27,31 +34,6 @@ pub struct Create {
     pub keep: Option<NonZeroUsize>,
 }
 
-/// What `backup restore` takes.
-#[derive(Debug, Args)]
-pub struct RestoreOnly {
-    /// The archive.
-    #[command(flatten)]
-    pub at: Location,
-    /// What to restore, such as log:orders or file:report.pdf
-    #[arg(long, value_name = "KIND:NAME", value_parser = parse_only)]
-    pub only: (String, String),
-    /// The backup [default: the newest, if all have one origin]
-    #[arg(long, value_name = "ID")]
-    pub backup: Option<String>,
-    /// Restore a log under another name
-    #[arg(long = "as", value_name = "NAME")]
-    pub new_name: Option<String>,
-    /// Only say what would be restored
-    #[arg(long)]
-    pub dry_run: bool,
-}
-
-fn parse_only(text: &str) -> Result<(String, String), String> {
-    let (kind, name) = text.split_once(':').ok_or("write KIND:NAME, such as log:orders")?;
-    Ok((kind.to_owned(), name.to_owned()))
-}
-
 /// Commands that need only the archive.
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {
@@ -60,6 +42,7 @@ pub enum ArchiveCommand {
 Examples:
   aspen backup ls ./backups
   aspen backup ls s3://offsite/prod")]
+    #[command(mut_arg("location", optional))]
     Ls(Location),
     /// Show a backup, with the things that it lacks
     #[command(after_help = "Example:\n  aspen backup show ./backups 20270301-030000-5f3a9c")]
@@ -70,11 +53,12 @@ Examples:
         /// The backup
         id: String,
     },
-    /// Read all files of the backups, and name those that are damaged or missing
+    /// Prove that the backups and your recovery key restore everything. Names damaged and missing files
     #[command(after_help = "\
 Examples:
   aspen backup verify ./backups
   aspen backup verify ./backups --repair")]
+    #[command(mut_arg("location", optional))]
     Verify {
         /// The archive.
         #[command(flatten)]
@@ -99,4 +83,13 @@ Examples:
         #[arg(long, short)]
         yes: bool,
     },
+}
+
+impl ArchiveCommand {
+    /// The archive.
+    pub fn location(&self) -> &Location {
+        let (Self::Ls(at) | Self::Show { at, .. } | Self::Verify { at, .. } | Self::Rm { at, .. }) =
+            self;
+        at
+    }
 }

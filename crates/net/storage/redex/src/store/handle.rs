@@ -205,6 +205,7 @@ impl ReplicaHandle {
             next_sweep: started + RETENTION_INTERVAL,
             next_sync: None,
             is_late,
+            is_chosen: false,
             known_next,
             is_damaged: false,
             quota_fault: None,

@@ -117,6 +117,8 @@ pub(super) struct Task {
     /// When what was written is synced, if it was not at once.
     pub(super) next_sync: Option<Clock>,
     pub(super) is_late: bool,
+    /// Whether the log has continued from this copy alone, in this process.
+    pub(super) is_chosen: bool,
     /// Position up to which this replica is known to have had the log.
     pub(super) known_next: u64,
     /// Whether a damaged record was reported.
@@ -245,7 +247,10 @@ impl Task {
                 // Two nodes that are told so, one after the other, must not seem to be the same.
                 let generation = wall_clock().0 << 16 | u64::from(OsRng.next_u32() as u16);
                 self.replica.continue_alone(generation, &mut self.disk);
+                self.is_chosen = true;
             }
+            // The operator has chosen this copy, although others may remember more.
+            Input::Outdated(noted) if self.is_chosen => drop(noted.send(Ok(()))),
             Input::Outdated(noted) => {
                 self.replica.fall_behind(now);
                 let was_late = std::mem::replace(&mut self.is_late, true);

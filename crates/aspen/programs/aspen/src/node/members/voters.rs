@@ -68,11 +68,14 @@ fn choose(voters: &[Seat], learners: &[Seat]) -> Option<Vec<MemberId>> {
 }
 
 impl Member {
-    /// Chooses the voters while this node leads.
+    /// Chooses the voters and records the members while this node leads.
     pub(crate) async fn keep_voters(self: Arc<Self>, site: Site) {
         let keep = async |_| {
             let mut changes = self.node.watch_members();
             loop {
+                if let Err(error) = self.node.record_members().await {
+                    tracing::debug!(%error, "cannot record the members; retrying");
+                }
                 if let Err(error) = self.improve_voters(&site).await {
                     tracing::debug!(%error, "the voters stay as they are");
                 }

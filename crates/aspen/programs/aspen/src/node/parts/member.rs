@@ -11,6 +11,7 @@ use net_backup::Rebuild;
 use net_node::{MeshNode, PeerAddr};
 
 use crate::node::auth::TokenSettings;
+use crate::node::cluster_identity::SharedIdentity;
 use crate::node::identity::Identity;
 use crate::node::machine::Machines;
 use crate::node::members::Guard;
@@ -35,7 +36,7 @@ pub(super) fn open_folder(
 ) -> Result<(FsDisk, Identity), RunError> {
     let folder = &settings.data_dir;
     let path = || folder.display().to_string();
-    if settings.is_existing {
+    if settings.is_existing && !Identity::is_prepared(folder)? {
         Identity::ensure_started(folder)?;
     }
     ensure_readable(folder)?;
@@ -78,6 +79,7 @@ fn needs_tokens() -> RunError {
 /// What a node finds on disks.
 pub(super) struct NodeDisk {
     pub(super) disk: FsDisk,
+    pub(super) lasting: SharedIdentity,
     /// Whether a node has run with it.
     pub(super) has_run: bool,
     pub(super) backup: Option<BackupRows>,
@@ -110,7 +112,7 @@ pub(super) async fn start_node(
     (machines, guard): (&Machines, &Arc<Guard>),
     mesh: &MeshNode,
     addr: PeerAddr,
-    NodeDisk { disk, has_run, backup, invited }: NodeDisk,
+    NodeDisk { disk, lasting, has_run, backup, invited }: NodeDisk,
 ) -> Result<ClusterNode, RunError> {
     let (disk, has_run): (Arc<dyn Disk>, bool) = match settings.storage_backend {
         StorageBackend::Disk => (Arc::new(disk), has_run),
@@ -122,6 +124,7 @@ pub(super) async fn start_node(
     let answers_guests = settings.tokens.is_required;
     let config = ClusterConfig {
         mesh_secrets: Some(Arc::new(move || asked.secrets())),
+        identity: Arc::new(move || lasting.borrow().clone()),
         lacks_new_secret: Arc::new(move |caller| callers.lacks_new_secret(caller)),
         is_guest: Arc::new(move |caller| answers_guests && guests.is_guest(caller)),
         inviters: invited.map(|ticket| ticket.mesh.peers).unwrap_or_default(),
@@ -169,8 +172,7 @@ pub(super) fn say_what_it_is_in(node: &ClusterNode, folder: &Path, is_new_cluste
     } else if is_new_cluster && std::env::var_os("ASPEN_TICKET").is_some_and(|t| !t.is_empty()) {
         tracing::warn!(
             "this node has begun a cluster of its own: ASPEN_TICKET is read by aspen alone. To \
-             join that cluster instead, start a node on an empty folder with --ticket \
-             \"$ASPEN_TICKET\""
+             join that cluster instead, run \"aspen join\" on an empty folder, or pass --ticket if it has no tokens"
         );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use aspen_cluster::disk::is_full;
@@ -10,6 +10,7 @@ use aspen_cluster::{ClusterNode, Refused};
 use net_node::{BindError, EntityKeypair, MeshConfig, MeshNode, PeerAddr};
 use tokio::task::JoinHandle;
 
+use crate::node::cluster_identity::SharedIdentity;
 use crate::node::host;
 use crate::node::identity::{Identity, random};
 use crate::node::run_error::RunError;
@@ -18,6 +19,8 @@ use crate::node::ticket_file::TicketFile;
 
 /// Time for another process with this node's identity to answer.
 const ANSWER: Duration = Duration::from_secs(1);
+/// Time between two renewals of the local login.
+const LOGIN_RENEWAL: Duration = Duration::from_secs(60);
 
 /// Opens the port that is asked for; if none is, the one by which the other members know this node.
 /// If that is taken, perhaps by a copy of this node, whose two votes would count, nothing is opened.
@@ -31,7 +34,8 @@ pub(super) fn bind(
     let asked = settings.bind;
     let open = |addr| {
         let config = MeshConfig::new(identity.keypair.clone(), identity.secrets.clone(), addr);
-        MeshNode::bind(MeshConfig { discovers: true, guest_services, ..config })
+        let public_addrs = settings.advertised.into_iter().filter(|it| it.port() != 0).collect();
+        MeshNode::bind(MeshConfig { discovers: true, public_addrs, guest_services, ..config })
     };
     let Some(known) = known.filter(|_| asked.port() == 0) else { return Ok(open(asked)?) };
     open(SocketAddr::new(asked.ip(), known.port())).map_err(|error| match &error {
@@ -40,6 +44,14 @@ pub(super) fn bind(
         }
         _ => RunError::Bind(error),
     })
+}
+
+/// Where others reach a node that listens at `local`.
+pub(super) fn advertised(settings: &Settings, local: SocketAddr) -> SocketAddr {
+    match settings.advertised {
+        Some(addr) if addr.port() == 0 => SocketAddr::new(addr.ip(), local.port()),
+        addr => addr.unwrap_or(local),
+    }
 }
 
 /// Refuses to be a second process of a cluster of one. Larger clusters have members who notice it.
@@ -113,14 +125,14 @@ pub(super) fn introduce_peers(settings: &Settings, mesh: &MeshNode) {
     }
 }
 
-/// Writes the ticket now, and again whenever the members or the mesh secret change.
+/// Writes the ticket now, and again whenever the members, the identity or the mesh secret change.
 pub(super) fn keep_ticket(
-    folder: &Path,
-    shared: Option<PathBuf>,
+    mut file: TicketFile,
     node: &ClusterNode,
     mesh: &MeshNode,
+    identity: &SharedIdentity,
 ) -> Result<JoinHandle<()>, RunError> {
-    let mut file = TicketFile::new(folder).shared_in(shared);
+    let mut identity = identity.subscribe();
     match file.update(node) {
         Ok(()) => tracing::info!(path = %file.path().display(), "ticket written"),
         // A full disk keeps no node from its start. The last ticket is there.
@@ -136,7 +148,9 @@ pub(super) fn keep_ticket(
         loop {
             let goes_on = tokio::select! {
                 goes_on = members.changed() => goes_on,
+                changed = identity.changed() => changed.is_ok(),
                 changed = secrets.changed() => changed.is_ok(),
+                () = tokio::time::sleep(LOGIN_RENEWAL) => true,
             };
             if !goes_on {
                 return;

@@ -1,20 +1,23 @@
-//! The requests that `aspen init` sends to its new node: for a new mesh secret, the first administrator, and
-//! two invitations.
+//! The requests that `aspen init` sends to its new node: for a new mesh secret, the keys that the recovery key
+//! signs, the first administrator, and two invitations.
 //!
 //! The file `founding` of the data folder says that this is still to do.
 
 use std::path::Path;
 use std::time::Duration;
 
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ClusterTicket, ErrorCode};
 use aspen_auth::{Audience, Capability, Claims, Token};
+use aspen_backup::{ClusterAccess, new_cluster_keys};
 use aspen_client::{Client, ClientOptions};
 use aspen_identity::invitations::CreateInvitation;
 use aspen_identity::limits::INVITATION_LIFE;
 use aspen_identity::{AddName, ListNames, RenewToken, UserRole};
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret};
 use aspen_part::write_private;
-use net_crypto::MeshSecrets;
+use aspen_secrets::SetClusterKeys;
+use net_backup::RecoveryKey;
+use net_crypto::{EntityKeypair, MeshSecrets};
 
 use crate::node::identity::{Identity, IdentityError};
 use crate::node::run_error::RunError;
@@ -64,14 +67,63 @@ async fn connect(
     };
     let ticket = tokio::time::timeout(START_TIMEOUT, find).await;
     let ticket = ticket.map_err(|_| failed("the node does not store its mesh secret"))??;
-    let key = Identity::key(folder)?;
+    connect_as_node(&Identity::key(folder)?, &ticket, "init").map_err(failed)
+}
+
+/// A client with all rights, which a node's key gives itself. The audit calls it `holder`.
+pub(crate) fn connect_as_node(
+    key: &EntityKeypair,
+    ticket: &ClusterTicket,
+    holder: &str,
+) -> Result<Client, String> {
     let now = net_clock::now().seconds();
     let rights = vec![Capability::ClusterAdmin {}];
     let claims = Claims::root(key.entity_id(), Audience::Bearer {}, rights, now, now + LIVES.1);
-    let token =
-        claims.named("init").and_then(|claims| Token::sign(&key, claims)).map_err(failed)?;
-    let options = ClientOptions { token: Some(token.record().clone()), ..ClientOptions::default() };
-    Client::connect(&ticket, options).map_err(failed)
+    let token = claims.named(holder).and_then(|claims| Token::sign(key, claims));
+    let token = Some(token.map_err(|error| error.to_string())?.record().clone());
+    let options = ClientOptions { token, ..ClientOptions::default() };
+    Client::connect(ticket, options).map_err(|error| error.to_string())
+}
+
+/// Gives the cluster its recovery key, unless it was restored with one. Returns what to tell the user, once
+/// logins and invitations have the cluster's identity.
+async fn create_identity(
+    client: &Client,
+    folder: &Path,
+    is_restored: bool,
+) -> Result<String, RunError> {
+    let mut text = String::new();
+    let mut root = None;
+    let is_known = async || match ClusterAccess::Client(client).backup_key().await {
+        Ok(key) => Ok(key.is_some()),
+        Err(failure) => Err(failed(failure.message)),
+    };
+    // An earlier attempt may have stored a key that it has never printed.
+    if !is_restored || !is_known().await? {
+        let key = RecoveryKey::random();
+        let keys = new_cluster_keys(&key, net_clock::now().0, 0);
+        root = Some(keys.certificate.root);
+        client.send(SetClusterKeys { replaces_root: true, ..keys }).await.map_err(failed)?;
+        text = format!(
+            "\nThis is the recovery key. Put it into your password manager now: no machine stores it, and it is \
+             not\nshown again. You need it to restore a backup, and to lock out a stolen machine:\n\n  {}\n",
+            *key.to_text()
+        );
+    }
+    let find = async {
+        loop {
+            match TicketFile::read(folder).and_then(|ticket| ticket.identity) {
+                Some(identity) if root.is_none_or(|root| root == identity.root) => return identity,
+                _ => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    let identity = tokio::time::timeout(START_TIMEOUT, find).await;
+    if identity.map_err(|_| failed("the node does not use its keys"))?.names.is_empty() {
+        text += "\nThe cluster has no DNS name, so a login works only while a member has an address that it knows.\n\
+                 Set one before you give out logins: aspen cluster settings set name=aspen.example.com\n";
+    }
+    Ok(text)
 }
 
 /// Ends the first mesh secret. Backups have it, and so have the tickets of a cluster that ran without tokens.
@@ -116,7 +168,11 @@ async fn login(client: &Client) -> Result<String, ApiError> {
 }
 
 /// Does the work if it is still to do. Returns what to tell the user.
-pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError> {
+pub(super) async fn finish(
+    folder: &Path,
+    sudo: &str,
+    is_restored: bool,
+) -> Result<String, RunError> {
     if !is_due(folder) {
         let folder = folder.display();
         return Ok(format!(
@@ -125,6 +181,7 @@ pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError
         ));
     }
     let client = change_secret(folder).await?;
+    let recovery = create_identity(&client, folder, is_restored).await?;
     let mut joins = String::new();
     for _ in 0..2 {
         let invitation =
@@ -137,6 +194,6 @@ pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError
     Ok(format!(
         "The cluster runs. It requires tokens, and its ports use TLS.\n\nAdd two machines, with one of these \
          commands on each. Each works once, within an hour:\n\n{joins}Log in as the administrator, here or on \
-         your laptop. Keep this text secret:\n\n  aspen login {login}\n"
+         your laptop. Keep this text secret:\n\n  aspen login {login}\n{recovery}"
     ))
 }

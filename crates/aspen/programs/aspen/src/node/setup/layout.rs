@@ -2,17 +2,17 @@
 //! user.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{DirBuilder, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aspen_cluster::disk::FolderLock;
-use clap::ArgMatches;
 
 use crate::node::run_error::RunError;
-use crate::node::settings::{FOLDER_SETTINGS, Settings, SettingsError, default_folder};
+use crate::node::settings::{FOLDER_SETTINGS, Settings, default_folder};
 
 /// As in `packaging/files/aspen.service`.
 const SERVICE_SETTINGS: &str = "/etc/aspen/node.toml";
@@ -21,37 +21,67 @@ const SERVICE_STATE: &str = "/var/lib/aspen";
 const SYSTEMD: &str = "/run/systemd/system";
 
 /// The files of a node.
-pub(super) struct Layout {
-    pub(super) data: PathBuf,
+pub(crate) struct Layout {
+    pub(crate) data: PathBuf,
     /// The settings file.
     pub(super) file: PathBuf,
-    pub(super) is_service: bool,
+    pub(crate) is_service: bool,
 }
 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> RunError {
     move |error| RunError::Unfinished(format!("cannot write {}: {error}", path.display()))
 }
 
-fn systemctl(verb: &str) -> Result<(), RunError> {
-    match Command::new("systemctl").args([verb, "aspen"]).status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(RunError::Unfinished(format!(
-            "cannot {verb} the service. See why with: sudo journalctl -u aspen -n 20"
-        ))),
-        Err(error) => Err(RunError::Unfinished(format!("cannot run systemctl: {error}"))),
-    }
+/// Runs a program. Returns its output, or why it has failed.
+fn run(program: &str, words: &[&str]) -> Result<String, RunError> {
+    let why = match Command::new(program).args(words).output() {
+        Ok(ran) if ran.status.success() => return Ok(String::from_utf8_lossy(&ran.stdout).into()),
+        Ok(ran) => String::from_utf8_lossy(&ran.stderr).trim().to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(RunError::Unfinished(format!("{program} {} has failed: {why}", words.join(" "))))
+}
+
+/// Returns once the node is a member.
+fn start_service() -> Result<(), RunError> {
+    run("systemctl", &["start", "aspen"]).map(drop).map_err(|_| {
+        let log =
+            run("journalctl", &["--unit=aspen", "--lines=10", "--output=cat"]).unwrap_or_default();
+        let why =
+            log.lines().rev().find_map(|line| Some(line.split_once("ERROR aspen::node: ")?.1));
+        let why = why.unwrap_or("see why with: sudo journalctl -u aspen");
+        RunError::Unfinished(format!("the service does not start: {why}"))
+    })
+}
+
+/// Gives the service the files that root has created, and a new disk.
+fn give_files() -> Result<(), RunError> {
+    run("chown", &["-R", "-h", "aspen:aspen", SERVICE_STATE]).map(drop)
+}
+
+/// Has the service continue a node that has run in this process. The process holds the lock of the data folder
+/// until it ends, so it becomes `systemctl`. Returns only after a failure.
+pub(crate) fn hand_to_service() -> Result<(), RunError> {
+    give_files()?;
+    let error = Command::new("systemctl").args(["enable", "--quiet", "--now", "aspen"]).exec();
+    Err(RunError::Unfinished(format!("cannot run systemctl: {error}")))
 }
 
 impl Layout {
-    pub(super) fn of(flags: &ArgMatches) -> Result<Self, RunError> {
-        let named = flags.get_one::<PathBuf>("data_dir").cloned();
-        if named.is_none() && Path::new(SERVICE_SETTINGS).exists() && Path::new(SYSTEMD).is_dir() {
+    /// The node in a named folder, or else that of the service, or else that of the user.
+    pub(crate) fn find(named: Option<PathBuf>) -> Result<Self, RunError> {
+        let data = Path::new(SERVICE_STATE).join("data");
+        let is_meant =
+            |named: &PathBuf| *named == data || named.canonicalize().is_ok_and(|it| it == data);
+        if named.as_ref().is_none_or(is_meant)
+            && Path::new(SERVICE_SETTINGS).exists()
+            && Path::new(SYSTEMD).is_dir()
+        {
             if !rustix::process::geteuid().is_root() {
-                let text = "this machine has the service aspen. Run the command with sudo to set it up, or name a \
+                let text = "this machine has the service aspen. Run the command with sudo, or name a \
                             folder of your own with --data-dir";
                 return Err(RunError::Setup(text.to_owned()));
             }
-            let data = Path::new(SERVICE_STATE).join("data");
             return Ok(Self { data, file: SERVICE_SETTINGS.into(), is_service: true });
         }
         let homeless =
@@ -71,13 +101,19 @@ impl Layout {
     /// The settings that the node would have with a file.
     pub(super) fn settings(&self, file: &Path) -> Result<Settings, RunError> {
         let line = ["aspen".as_ref(), "--config".as_ref(), file, "--data-dir".as_ref(), &self.data];
-        Ok(Settings::read(line.map(OsString::from).into())?)
+        let mut line = Vec::from(line.map(OsString::from));
+        if self.is_service {
+            line.extend(["--seal-key-file".into(), self.seal_key().into()]);
+        }
+        Ok(Settings::read(line)?)
     }
 
-    /// Fails if a node runs in the folder. It would find changed settings only at a later start, unlike the
-    /// service, which is restarted.
+    /// Stops the service. Fails if another node runs in the folder.
     pub(super) fn ensure_stopped(&self) -> Result<(), RunError> {
-        if self.is_service || !self.data.is_dir() {
+        if self.is_service {
+            run("systemctl", &["stop", "aspen"])?;
+        }
+        if !self.data.is_dir() {
             return Ok(());
         }
         FolderLock::acquire(&self.data).map(drop).map_err(|error| {
@@ -88,14 +124,9 @@ impl Layout {
         })
     }
 
-    pub(super) fn create(&self, folder: &Path) -> Result<(), RunError> {
+    pub(super) fn create(&self) -> Result<(), RunError> {
+        let folder = &self.data;
         DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(at(folder))
-    }
-
-    /// The text of the settings file.
-    pub(super) fn read(&self) -> Result<String, RunError> {
-        let unreadable = |source| SettingsError::File { path: self.file.clone(), source };
-        Ok(fs::read_to_string(&self.file).map_err(unreadable)?)
     }
 
     /// Replaces the settings file, whole or not at all.
@@ -118,37 +149,40 @@ impl Layout {
         write().map_err(at(&self.file))
     }
 
-    /// Stops the service, moves its cluster of one node away, and puts a new data folder in its place.
-    pub(super) fn replace_data(&self, new: &Path, settings: &str) -> Result<(), RunError> {
-        systemctl("stop")?;
-        self.save(settings)?;
-        let old =
-            Path::new(SERVICE_STATE).join(format!("before-join-{}", net_clock::now().seconds()));
-        self.create(&old)?;
-        for path in [self.seal_key(), self.data.clone()].iter().filter(|path| path.exists()) {
-            fs::rename(path, old.join(path.file_name().unwrap_or_default())).map_err(at(path))?;
+    /// Does work that needs a stopped node. The service is stopped before, gets its files back, and is started
+    /// afterwards; after a failure, only if it has run before. `work` must release the lock of the folder.
+    pub(crate) async fn while_stopped<T>(
+        &self,
+        work: impl Future<Output = Result<T, RunError>>,
+    ) -> Result<T, RunError> {
+        if !self.is_service {
+            return work.await;
         }
-        tracing::warn!(
-            "this machine had a cluster of its own. Its data is now in {}",
-            old.display()
-        );
-        fs::rename(new, &self.data).map_err(at(&self.data))
+        let has_run = run("systemctl", &["is-active", "aspen"]).is_ok();
+        run("systemctl", &["stop", "aspen"])?;
+        let done = work.await;
+        let resume = || {
+            give_files()?;
+            if done.is_ok() {
+                run("systemctl", &["enable", "aspen"])?;
+            }
+            if done.is_ok() || has_run { start_service() } else { Ok(()) }
+        };
+        let resumed = resume();
+        done.and_then(|value| resumed.map(|()| value))
     }
 
-    /// Gives the service the files that root has created, and starts it. Returns once the node is a member.
-    pub(super) fn restart_service(&self) -> Result<(), RunError> {
-        let give = || -> io::Result<()> {
-            let owner = Path::new(SERVICE_STATE).metadata()?;
-            let files = fs::read_dir(&self.data)?.map(|entry| Ok(entry?.path()));
-            files.chain([Ok(self.data.clone())]).try_for_each(|path: io::Result<PathBuf>| {
-                // The running node may just have removed a file.
-                match lchown(path?, Some(owner.uid()), Some(owner.gid())) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                    _ => Ok(()),
-                }
-            })
-        };
-        give().map_err(at(&self.data))?;
-        systemctl("restart")
+    /// Refuses to set up a new node where the service has had one. Its disk may be missing, and its seal key
+    /// must not serve another cluster.
+    pub(super) fn ensure_unused(&self) -> Result<(), RunError> {
+        if !self.is_service || !self.seal_key().exists() {
+            return Ok(());
+        }
+        Err(RunError::Setup(format!(
+            "this machine has had a node, but {} has none: is its disk mounted? If that node is gone for good, \
+             delete {}, and repeat the command",
+            self.data.display(),
+            self.seal_key().display()
+        )))
     }
 }

@@ -6,9 +6,11 @@ use std::io::Write;
 use std::net::IpAddr;
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, CommandFactory};
+use clap::{Arg, ArgMatches, Args, Command, CommandFactory};
 
 use super::layout::Layout;
+use crate::node::address::AUTO;
+use crate::node::restore::RestoreSettings;
 use crate::node::run_error::RunError;
 use crate::node::settings::{NodeArguments, value};
 
@@ -17,8 +19,6 @@ const MESH_PORT: u16 = 4_700;
 /// Flags that would begin or join a cluster in another way.
 const REFUSED: [&str; 7] =
     ["config", "cookie", "existing", "peers", "storage-backend", "ticket", "trusted-root-key"];
-/// Flags of `init` that are saved only until the restore is complete.
-const RESTORE: [&str; 3] = ["backup", "backup-key-file", "restore"];
 
 /// A value in TOML, whose strings are written like those of JSON.
 fn literal(text: &str) -> String {
@@ -32,13 +32,10 @@ fn literal(text: &str) -> String {
 
 /// The value of a flag in TOML. Paths become absolute, since later starts are in other folders.
 fn typed_value(flag: &Arg, flags: &ArgMatches) -> Option<String> {
-    let is_path =
-        |text: &std::ffi::OsStr| match flag.get_value_names().and_then(|names| names.first()) {
-            Some(name) if *name == "LOCATION" => !text.as_encoded_bytes().starts_with(b"s3://"),
-            name => name.is_some_and(|name| *name == "FILE" || *name == "FOLDER"),
-        };
+    let name = flag.get_value_names().and_then(|names| names.first());
+    let is_path = name.is_some_and(|name| *name == "FILE" || *name == "FOLDER");
     let one = |text: &std::ffi::OsStr| match std::path::absolute(text) {
-        Ok(path) if is_path(text) => literal(&path.to_string_lossy()),
+        Ok(path) if is_path => literal(&path.to_string_lossy()),
         _ => literal(&text.to_string_lossy()),
     };
     let values: Vec<_> = flags.get_raw(flag.get_id().as_str())?.map(one).collect();
@@ -61,32 +58,26 @@ fn ensure_obeyed(flag: &Arg, flags: &ArgMatches) -> Result<(), RunError> {
     }
 }
 
-/// A file without the lines of some keys.
-fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
-    let is_kept =
-        |line: &&str| !line.split_once('=').is_some_and(|(key, _)| is_dropped(key.trim()));
-    text.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect()
-}
-
-/// A file that names no backup.
-pub(super) fn without_restore(text: &str) -> String {
-    without(text, |key| RESTORE.contains(&key))
-}
-
 /// A file in which `entries` replace the lines with their keys. Comments stay.
 fn merged(old: &str, entries: &BTreeMap<String, String>) -> String {
-    let mut text = without(old, |key| entries.contains_key(key));
+    let is_kept = |line: &&str| {
+        !line.split_once('=').is_some_and(|(key, _)| entries.contains_key(key.trim()))
+    };
+    let mut text: String = old.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect();
     text.extend(entries.iter().map(|(key, value)| format!("{key} = {value}\n")));
     text
 }
 
-/// The new text of a node's settings file, which is checked. `detected` is the machine's address.
+/// The new text of a node's settings file, which is checked. `detected` is the machine's address. The file does
+/// not get the flags `of_cluster`, nor those of a restore.
 pub(super) fn settings(
     layout: &Layout,
     flags: &ArgMatches,
     detected: Option<IpAddr>,
+    of_cluster: &[&str],
 ) -> Result<String, RunError> {
     let mut entries = BTreeMap::new();
+    let restore = RestoreSettings::augment_args(Command::new("restore"));
     for flag in NodeArguments::command().get_arguments() {
         let (Some(name), id) = (flag.get_long(), flag.get_id().as_str()) else { continue };
         let is_given = match flags.value_source(id) {
@@ -104,37 +95,31 @@ pub(super) fn settings(
         if REFUSED.contains(&name) || layout.is_service && name == "seal-key-file" {
             return Err(RunError::Setup(format!("--{name} cannot be used with init and join")));
         }
+        if of_cluster.contains(&name) || restore.get_arguments().any(|it| it.get_id() == id) {
+            continue;
+        }
         entries.extend(typed_value(flag, flags).map(|text| (name.to_owned(), text)));
     }
     let header = "# Settings of this node. Each key is a flag of `aspen start`: see \"aspen start --help\".\n";
     let old = std::fs::read_to_string(&layout.file).unwrap_or_else(|_| header.to_owned());
-    add_defaults(&mut entries, &old, layout, flags.get_one("host").copied().or(detected))?;
-    let text = merged(&without_restore(&old), &entries);
+    add_defaults(&mut entries, &old, layout);
+    let text = merged(&old, &entries);
     let failed = |error| RunError::Unfinished(format!("cannot check the settings: {error}"));
     let mut trial = tempfile::NamedTempFile::with_suffix(".toml").map_err(failed)?;
-    trial.write_all(text.as_bytes()).map_err(failed)?;
+    // The folder does not name the members yet, so it cannot tell the route to them.
+    let host = detected.map_or(AUTO.to_owned(), |ip| ip.to_string());
+    trial.write_all(text.replace(&literal(AUTO), &literal(&host)).as_bytes()).map_err(failed)?;
     if !layout.settings(trial.path())?.tokens.is_required {
         return Err(value("--require-token-auth", "init and join need it").into());
     }
     Ok(text)
 }
 
-fn add_defaults(
-    entries: &mut BTreeMap<String, String>,
-    old: &str,
-    layout: &Layout,
-    host: Option<IpAddr>,
-) -> Result<(), RunError> {
+fn add_defaults(entries: &mut BTreeMap<String, String>, old: &str, layout: &Layout) {
     // The check of the whole file reports a fault in it.
     let old: BTreeMap<String, toml::Value> = toml::from_str(old).unwrap_or_default();
     let old_text = |key: &str| old.get(key)?.as_str().map(literal);
-    let host = entries
-        .get("host")
-        .cloned()
-        .or(old_text("host"))
-        .or(host.map(|ip| literal(&ip.to_string())));
-    let unknown = || value("--host", "cannot find the address of this machine; name it");
-    let host = host.ok_or_else(unknown)?;
+    let host = entries.get("host").cloned().or(old_text("host")).unwrap_or_else(|| literal(AUTO));
     // The ports of a machine move together.
     if old_text("http-host").is_some_and(|http| Some(http) == old_text("host")) {
         entries.entry("http-host".to_owned()).or_insert_with(|| host.clone());
@@ -151,13 +136,13 @@ fn add_defaults(
         ("http-host", Some(host)),
         ("bind-port", Some(MESH_PORT.to_string())),
         ("cluster-tls", (!has_certificate).then(|| "true".to_owned())),
+        ("existing", layout.is_service.then(|| "true".to_owned())),
         ("seal-key-file", (!layout.is_service).then_some(seal_key)),
     ] {
         if let Some(default) = default.filter(|_| !old.contains_key(key)) {
             entries.entry(key.to_owned()).or_insert(default);
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]

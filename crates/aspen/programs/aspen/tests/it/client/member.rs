@@ -45,6 +45,7 @@ impl Member {
         let peers = vec![PeerAddr::direct(node.entity_id(), node.local_addr())];
         let ticket = ClusterTicket {
             cluster_id: ClusterId([1; 32]),
+            identity: None,
             mesh_key: MeshKey([9; 32]),
             mesh: MeshTicket { label: "test".into(), peers },
         };

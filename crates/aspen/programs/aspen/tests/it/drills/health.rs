@@ -92,6 +92,11 @@ fn members_leave_only_without_a_loss() {
     }
     cluster.admin("admin thaw");
     cluster.wait_everywhere("healthy");
+    let metrics = cluster.page("metrics");
+    assert!(
+        metrics.contains("net_health_machines_may_fail 1")
+            && metrics.contains("net_health_backup_age_seconds ")
+    );
 
     cluster.kill(3);
     cluster.wait_everywhere("unhealthy");
@@ -104,7 +109,9 @@ fn members_leave_only_without_a_loss() {
     cluster.wait_for_health("healthy");
     cluster.admin("cluster remove 3");
     cluster.kill(3);
-    cluster.wait_for_health("healthy");
+    cluster.wait_for_complaint("had 3 voters, and now has 2");
+    cluster.admin("cluster accept-size");
+    assert_eq!(cluster.wait_for_health("healthy")["machines_may_fail"], 0);
     assert_eq!(cluster.expect(0, "log tail orders --from 0 --end"), "a\n");
     retry("the audit", || {
         let audit = cluster.expect(0, "admin audit");
@@ -151,6 +158,7 @@ fn single_copies_and_members_in_maintenance_stop_a_removal() {
     cluster.admin(&format!("blob put {} --name other", file.display()));
     cluster.expect(1, "cluster lost");
     cluster.expect(0, &format!("blob unpin {hash} --name only"));
+    cluster.admin("cluster accept-size");
     cluster.wait_for_health("healthy");
 }
 

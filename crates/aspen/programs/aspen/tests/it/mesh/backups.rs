@@ -9,7 +9,7 @@ fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
         ["b", "key", "f"].map(|name| far.path().join(name).display().to_string());
     let old = old.path();
     let new = new.path();
-    let key = ["--backup-key-file", &key];
+    let key = ["--recovery-key-file", &key];
     let node = Running::start(old, "0", None);
     std::fs::write(&file, "a text").unwrap();
     let hash = answer(old, &["blob", "put", &file])["hash"].as_str().unwrap().to_owned();
@@ -17,6 +17,8 @@ fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
     answer(old, &["log", "append", "orders", "first"]);
     let made = answer(old, &[&["backup", "create", &archive][..], &key].concat());
     assert_eq!([&made["files"], &made["logs"]], [1, 1]);
+    let copy = ["restore", &archive, "--only", "log:orders", "--as", "copy"];
+    assert_eq!(answer(old, &[&copy[..], &key].concat())["created"], 1);
     let origin = |folder| {
         answer(folder, &[&["backup", "create", &archive][..], &key].concat())["origin"].take()
     };

@@ -97,11 +97,7 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     ] {
         assert_eq!(laptop.cli(&format!("--json {line}")).code, 0, "{line}");
     }
-    for line in [
-        "admin freeze --reason test --yes",
-        "admin thaw",
-        "backup create backups --backup-key-file key",
-    ] {
+    for line in ["admin freeze --reason test --yes", "admin thaw", "backup create backups"] {
         let ran = laptop.cli(line);
         assert_eq!(ran.code, 0, "{line}: {}", ran.stderr);
     }

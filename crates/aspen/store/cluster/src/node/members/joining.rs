@@ -76,7 +76,9 @@ impl Members {
         })?;
         if TOKEN_KEYS.get(&store, &name).await?.is_none() {
             let now = self.consensus.peers.agreed.latest_wall();
-            let owner = KeyOwner { node_id, added_ms: now.0, lineage: lineage.derive(now) };
+            let machine = self.consensus.machine(node_id, key).map(|it| it.name);
+            let owner =
+                KeyOwner { node_id, added_ms: now.0, lineage: lineage.derive(now), machine };
             store.write(vec![TOKEN_KEYS.set(&name, &owner)?]).await?;
         }
         Ok(())

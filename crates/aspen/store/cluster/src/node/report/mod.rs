@@ -225,8 +225,13 @@ impl ClusterNode {
         });
         peers.truncate(MAX_TICKET_PEERS);
         let mesh = MeshTicket { label: String::new(), peers };
-        let cluster_id = cluster_id(secrets.first.as_bytes(), self.0.consensus.peers.cluster());
-        let ticket = ClusterTicket { cluster_id, mesh_key, mesh };
+        let identity = (self.0.consensus.config.identity)();
+        // Clients store logins by this id, and those of a rehearsal must not replace the real ones.
+        let cluster_id = match &identity {
+            Some(identity) if !identity.is_quiet => ClusterId(*identity.root.as_bytes()),
+            _ => cluster_id(secrets.first.as_bytes(), self.0.consensus.peers.cluster()),
+        };
+        let ticket = ClusterTicket { cluster_id, mesh_key, mesh, identity };
         Ok(if is_guest {
             ticket.for_guests(MeshKey(*secrets.guest_key().as_bytes()))
         } else {

@@ -205,6 +205,22 @@ async fn trust_authority(
     urls.into_iter().try_for_each(|url| set(url).map(drop))
 }
 
+/// Replaces the authority that git trusts for a cluster, if it trusts one.
+pub async fn renew_authority(client: &Client, ticket: &ClusterTicket) -> Result<(), Failure> {
+    let file = authority_file(ticket)?;
+    if file.exists()
+        && let Some(certificate) = client.send(GetNodeAuthority {}).await?.certificate
+    {
+        std::fs::write(file, certificate).map_err(|error| Failure::other(error.to_string()))?;
+    }
+    Ok(())
+}
+
+/// Whether git trusts the authority of a cluster.
+pub fn has_authority(ticket: &ClusterTicket) -> bool {
+    authority_file(ticket).is_ok_and(|file| file.exists())
+}
+
 /// Removes the settings with which git trusts the authority of a cluster.
 pub fn forget_authority(ticket: &ClusterTicket) -> Result<(), Failure> {
     let file = authority_file(ticket)?;

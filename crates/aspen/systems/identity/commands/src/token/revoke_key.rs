@@ -3,6 +3,7 @@
 
 use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKey};
 use aspen_client::Client;
+use aspen_command::dates::parse_date;
 use aspen_command::members::{find, known_members};
 use aspen_command::{Columns, Failure, Outcome, Text, columns};
 use clap::Args;
@@ -22,8 +23,8 @@ and roles. A revocation does not undo that. Also remove what you do not know fro
 pub(crate) struct Arguments {
     /// The key, as `token keys` prints it.
     key: EntityId,
-    /// Keep the credentials and members that the key's tokens have created before this time, such as
-    /// 2026-03-01T08:00:00Z, or `now`. Choose a time at which the key was still safe. [default: keep none]
+    /// Keep the logins, credentials and members that the cluster has recorded before this time, such as
+    /// "yesterday 14:00", or `now`. Choose a time at which the key was still safe. [default: keep none]
     #[arg(long, value_name = "TIME", value_parser = parse_safe_time)]
     keep_before: Option<SafeTime>,
     /// Keep nodes that the key's tokens have added, by machine, number or key. Name only the nodes that you
@@ -52,15 +53,8 @@ enum SafeTime {
     At(u64),
 }
 
-fn parse_safe_time(text: &str) -> Result<SafeTime, &'static str> {
-    if text == "now" {
-        return Ok(SafeTime::Now);
-    }
-    let time = humantime::parse_rfc3339(text)
-        .ok()
-        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
-    let ms = time.and_then(|time| time.as_millis().try_into().ok());
-    ms.map(SafeTime::At).ok_or("expected a time in UTC, such as 2026-03-01T08:00:00Z, or now")
+fn parse_safe_time(text: &str) -> Result<SafeTime, String> {
+    if text == "now" { Ok(SafeTime::Now) } else { parse_date(text).map(SafeTime::At) }
 }
 
 pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome, Failure> {
@@ -93,11 +87,11 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
         let ended =
             client.send(RevokeTokenKey { is_dry_run: true, ..request.clone() }).await?.ended;
         confirm(&if ended.is_empty() {
-            "End all tokens that this key has signed?".to_owned()
+            "End all tokens that were created with this key's file?".to_owned()
         } else {
             format!(
                 "{}\nTo keep what was created while the key was safe, pass --keep-before TIME. Rows without \
-                 a time cannot be kept.\nEnd these credentials, and all tokens that this key has signed?",
+                 a time cannot be kept.\nEnd these credentials, and all tokens from this key's file?",
                 with_ended(json!({}), &ended).section()
             )
         })?;
@@ -115,7 +109,7 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
             .with_note("the key was revoked already; a later --keep-before brings nothing back");
     }
     Ok(outcome.and_note(if dry_run {
-        "nothing was changed. All tokens that the key has signed would end too"
+        "nothing was changed. All tokens that were created with the key's file would end too"
     } else {
         AFTER_A_THEFT
     }))

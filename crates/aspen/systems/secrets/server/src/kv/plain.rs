@@ -54,7 +54,7 @@ pub(super) async fn exists(rows: &Rows, path: &str) -> Result<bool, Failure> {
 }
 
 /// Sets or deletes a value. The last caller wins.
-async fn change(
+pub(super) async fn change(
     rows: &Rows,
     name: &Name,
     value: Option<&Map<String, Value>>,

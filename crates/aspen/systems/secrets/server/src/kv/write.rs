@@ -83,7 +83,7 @@ fn check(about: &Metadata, mount: &Settings, expected: Option<u64>) -> Result<()
 }
 
 /// Adds a version and removes surplus ones.
-fn add(
+pub(super) fn add(
     txn: &SealedTxn,
     name: &Name,
     mut about: Metadata,

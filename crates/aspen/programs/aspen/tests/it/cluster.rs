@@ -81,13 +81,13 @@ fn a_lone_node_says_how_it_is() {
     let cli = Cli::of(&node);
     let entity = node.field("entity_id");
     let top = Level::TOP.0;
-    let mut status = until("the newest feature level", || {
+    let status = until("the newest feature level", || {
         let status = cli.json(&["cluster", "status"]).json();
         let is_named = status["items"][0]["machine"].is_string();
         (status["feature_level"] == top && is_named).then_some(status)
     });
-    // The node has flags for its timing.
-    assert!(status.as_object_mut().unwrap().remove("setting_differences").unwrap().is_array());
+    let differences = status["setting_differences"].as_array().unwrap();
+    assert!(differences.iter().any(|it| it["name"] == "election-timeout-min-ms"));
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_owned();
     let own = json!({ "machine": machine, "name": machine, "node_id": 5, "endpoint_id": entity,
                       "role": "leader", "is_leader": true, "is_voter": true,
@@ -96,7 +96,7 @@ fn a_lone_node_says_how_it_is() {
     assert_eq!(
         status,
         json!({ "count": 1, "items": [own], "feature_level": top,
-                "told_by": 5, "age_ms": 0, "is_removed": false })
+                "told_by": 5, "age_ms": 0, "is_removed": false, "setting_differences": differences })
     );
     let text = cli.run(&["cluster", "status"]).text().to_owned();
     let row: Vec<_> = text.lines().last().unwrap().split_whitespace().collect();

@@ -69,7 +69,7 @@ fn a_stolen_disk_opens_no_new_backup_and_gets_no_client() {
     until("new certificates", || laptop.trusts(&authority, &second).then_some(()));
     assert!(laptop.trusts(&old_authority, &second));
     // The commands have given git the new authority.
-    let url = laptop.text("repo create app", "url");
+    let url = laptop.text("repo create team/app", "url");
     let git = || laptop.command(Path::new("git")).args(["ls-remote", &url]).output().unwrap();
     until("git", || git().status.success().then_some(()));
     let token = stolen.text(

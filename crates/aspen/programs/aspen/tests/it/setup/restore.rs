@@ -43,7 +43,6 @@ fn a_rehearsal_harms_nothing_and_the_release_brings_the_old_logins() {
     assert!(!new.printed().contains("aspen-recovery-"));
     assert_eq!(new.json("user whoami")["requires_tokens"], true);
     assert!(new.json("secret get app/db").to_string().contains("s3cret"));
-    assert_rejected(&new, &["init", "--restore", "other"], "has a cluster already");
     assert_rejected(&new, &init, "an earlier restore");
     for machine in [&old, &new] {
         let grep = Command::new("grep").args(["-rqs", &key]).arg(machine.path(".local")).status();
@@ -68,6 +67,7 @@ fn a_rehearsal_harms_nothing_and_the_release_brings_the_old_logins() {
     laptop.json(&format!("backup create {backups}"));
     // The newest backup is that of the restored cluster.
     assert_eq!(laptop.json(&format!("restore {backups} --only key:side"))["unchanged"], 1);
+    assert_rejected(&new, &["init", "--restore", "other"], "has a cluster already");
     new.kill();
     new.spawn(&init);
     assert!(new.printed().contains("exists already"));

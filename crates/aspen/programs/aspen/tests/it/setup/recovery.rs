@@ -53,6 +53,8 @@ fn a_stolen_disk_opens_no_new_backup_and_gets_no_client() {
     let backups = laptop.path("backups").display().to_string();
     laptop.json("backup create backups");
     let old_authority = laptop.text("cluster authority", "certificate");
+    // Without a name, git knows only the members that the status lists at the login.
+    until("git's addresses", || laptop.json("login")["git_urls"].get(2).map(drop));
     stolen.kill();
     laptop.eventually("kv set side real");
     let remove = format!("cluster remove {} --stolen", stolen.host);
@@ -70,8 +72,10 @@ fn a_stolen_disk_opens_no_new_backup_and_gets_no_client() {
     assert!(laptop.trusts(&old_authority, &second));
     // The commands have given git the new authority.
     let url = laptop.text("repo create team/app", "url");
-    let git = || laptop.command(Path::new("git")).args(["ls-remote", &url]).output().unwrap();
-    until("git", || git().status.success().then_some(()));
+    until("new certificates", || laptop.trusts(&authority, &third).then_some(()));
+    let git = laptop.command(Path::new("git")).args(["ls-remote", &url]).output().unwrap();
+    let settings = fs::read_to_string(laptop.path(".gitconfig"));
+    assert!(git.status.success(), "{git:?} with {settings:?}");
     let token = stolen.text(
         &format!("token create --key-file {}/node_key --capability admin", stolen.data().display()),
         "token",

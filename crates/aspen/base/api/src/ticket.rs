@@ -1,7 +1,7 @@
 //! The cluster ticket, which a client needs to connect: `aspen`, then a checksummed record in lower-case
 //! base32.
 //!
-//! Record: version u8 = 1 · cluster id [32] · mesh key [32] · mesh ticket record (see
+//! Record: `version u8 = 1 · cluster id [32] · mesh key [32]` · mesh ticket record (see
 //! `net_wire::MeshTicket`) · [`ClusterIdentity`], if there is one · checksum u32, which is the low half of
 //! xxh3-64 of everything before it. Holding a ticket is holding the mesh key: it is stored with mode 0600 and
 //! never logged.

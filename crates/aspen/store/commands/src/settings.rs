@@ -21,7 +21,7 @@ pub(crate) enum SettingsCommand {
     /// List the settings, and the members that run with other values.
     #[command(after_help = "Example:\n  aspen cluster settings ls")]
     Ls {
-        /// Also list those that are not set. `aspen start --help` explains them.
+        /// Also list the settings without a value. `aspen start --help` explains them.
         #[arg(long)]
         all: bool,
     },

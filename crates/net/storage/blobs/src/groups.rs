@@ -14,7 +14,8 @@ use crate::totals::Totals;
 
 /// Looks in which copies are missing before others are made. A node that starts again is not replaced.
 pub(crate) const CHECKS_BEFORE_REPAIR: u32 = 3;
-/// Looks after which a group is tried again that could not be repaired, unless it changes earlier.
+/// Looks after which a group is tried again that could not be repaired, unless it changes earlier. While copies
+/// are missing, the wait begins at one look and doubles up to this limit: most failures pass quickly.
 const CHECKS_BEFORE_RETRY: u32 = 15;
 
 /// One number for a list of numbers.
@@ -92,6 +93,15 @@ struct Memory {
     verdict: Verdict,
     /// Looks since the group has had this finding.
     looks: u32,
+    /// Looks in a row that have failed to make missing copies.
+    failures: u32,
+}
+
+impl Memory {
+    fn is_retry_due(&self) -> bool {
+        let backoff = self.failures.checked_sub(1).and_then(|power| 1_u32.checked_shl(power));
+        self.looks >= backoff.unwrap_or(u32::MAX).min(CHECKS_BEFORE_RETRY)
+    }
 }
 
 /// What this node remembers of its looks.
@@ -127,9 +137,7 @@ impl Groups {
                     || known.verdict.wake_ms.is_some_and(|wake_ms| wake_ms <= now_ms);
                 match known.verdict.finding {
                     Finding::Settled => (has_changed, false),
-                    Finding::Failed => {
-                        (has_changed || known.looks >= CHECKS_BEFORE_RETRY, !has_changed)
-                    }
+                    Finding::Failed => (has_changed || known.is_retry_due(), !has_changed),
                     Finding::Pending => (true, known.looks + 1 >= CHECKS_BEFORE_REPAIR),
                 }
             });
@@ -143,7 +151,10 @@ impl Groups {
         let waits =
             |known: &&Memory| [known.verdict.finding, verdict.finding] == [Finding::Pending; 2];
         let looks = self.0.get(&due.group).filter(waits).map_or(0, |known| known.looks);
-        self.0.insert(due.group, Memory { fingerprint: due.fingerprint, verdict, looks });
+        let has_failed = verdict.finding == Finding::Failed && verdict.missing > 0;
+        let earlier = self.0.get(&due.group).map_or(0, |known| known.failures);
+        let failures = if has_failed { earlier.saturating_add(1) } else { 0 };
+        self.0.insert(due.group, Memory { fingerprint: due.fingerprint, verdict, looks, failures });
     }
 
     /// The result of the last looks at all groups.
@@ -184,6 +195,18 @@ mod tests {
         assert!(is_due(5, &[5, 0]), "a node has lost its disk");
         assert!(is_due(5, &[0]) && !is_due(5, &[0]), "a node is silent");
         assert!(is_due(DAMAGED, &[DAMAGED]));
+    }
+
+    #[test]
+    fn a_copy_that_has_failed_is_retried_with_backoff() {
+        let mut groups = Groups::default();
+        let own = Totals { digests: [(0, 5)].into(), ..Totals::default() };
+        let failed = Verdict { finding: Finding::Failed, missing: 1, ..Verdict::default() };
+        let tries = (0..50).filter(|_| {
+            let due = groups.due(&own, &BTreeMap::new(), Round::default()).pop();
+            due.map(|due| groups.note(due, failed)).is_some()
+        });
+        assert_eq!(tries.collect::<Vec<_>>(), [0, 1, 3, 7, 15, 30, 45]);
     }
 
     #[test]

@@ -51,3 +51,27 @@ fn a_holder_cannot_delegate_the_name_of_another_person() {
     assert_eq!(holder(named(), Claims { facts, ..bearer() }), "alice");
     assert!(bearer().named("a/b").is_err() && bearer().named("").is_err());
 }
+
+/// Logins hold these bytes for years, and backups hold the certificates.
+#[test]
+fn the_identity_of_a_cluster_keeps_its_bytes() {
+    use aspen_api::codec::Wire;
+    use aspen_api::{ClusterIdentity, Epoch};
+    use aspen_auth::ClusterCertificate;
+
+    let [root, key, node] = [1, 2, 3].map(|seed| EntityKeypair::from_seed([seed; 32]));
+    let [root_id, key_id, node_id] = [&root, &key, &node].map(EntityKeypair::entity_id);
+    let epoch = Epoch { keys_ms: 5, era: 7 };
+    let identity = ClusterIdentity { root: root_id, epoch, is_quiet: true, names: "a:1".into() };
+    assert_eq!(identity.to_bytes(), [&root_id.0[..], b"\x05\x07\x01\x03a:1"].concat());
+
+    let signed = |key: &EntityKeypair, domain, fields: &[&[u8]]| {
+        let fields = fields.concat();
+        [&fields, &[64][..], &key.sign(domain, &[&fields, &[0][..]].concat())].concat()
+    };
+    let cluster =
+        signed(&root, &b"aspen-cluster-certificate-v1"[..], &[&root_id.0, &key_id.0, &[5]]);
+    let member = signed(&key, b"aspen-member-certificate-v1", &[&cluster, &node_id.0, &[7, 1]]);
+    let issued = ClusterCertificate::sign(&root, key_id, 5).issue(&key, node_id, 7, true);
+    assert_eq!(issued.to_bytes(), member);
+}

@@ -5,12 +5,15 @@
 //! for `aspen`. If a node read it too, a new node in the same shell would silently wait to be added to that
 //! cluster, and an old one of another cluster would take on its mesh secret and be cut off from its own.
 
+mod arguments;
+
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(crate) use arguments::{NodeArguments, StorageBackend};
 use aspen_api::{ClusterTicket, Level, MemberId};
 use aspen_client::ticket_from;
 use aspen_cluster::limits::DEFAULT_MAX_CLIENTS;
@@ -18,12 +21,12 @@ use aspen_cluster::{HistoryPolicy, Timing};
 use aspen_listener::{Tls, TlsError};
 use aspen_part::InvalidSetting;
 use clap::parser::ValueSource;
-use clap::{CommandFactory, FromArgMatches, ValueEnum};
+use clap::{CommandFactory, FromArgMatches};
 use net_detect::LocationNames;
 use net_types::EntityId;
 use thiserror::Error;
 
-use crate::node::address::{self, AUTO, Endpoint, parse_host};
+use crate::node::address::{self, AUTO, Endpoint};
 use crate::node::auth::TokenSettings;
 use crate::node::cluster_settings::{self, Shared, Values};
 use crate::node::http::{HTTP_PORT, HttpSettings};
@@ -43,153 +46,6 @@ pub(crate) fn default_folder() -> Option<PathBuf> {
     let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
     let data = folder("XDG_DATA_HOME").or_else(|| Some(folder("HOME")?.join(".local/share")))?;
     Some(data.join("aspen/node"))
-}
-
-/// Where a node stores its data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum StorageBackend {
-    /// In its data folder.
-    Disk,
-    /// In memory; a restart forgets everything.
-    Inmemory,
-}
-
-/// The settings of one node, each from a flag, the environment or a file.
-#[derive(Clone, Debug, Default, clap::Parser)]
-pub(crate) struct NodeArguments {
-    /// Read settings from this TOML file; its keys are the names of these flags. The node also reads the file
-    /// node.toml of its data folder.
-    #[arg(long, env = "ASPEN_CONFIG", value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// The node's number in the consensus group [default: derived from its identity]
-    #[arg(long, env = "ASPEN_NODE_ID", value_name = "NUMBER")]
-    node_id: Option<u64>,
-    /// Data folder. It is created if it does not exist.
-    #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
-    data_dir: Option<PathBuf>,
-    /// Keep a login with all rights in this folder, for root and the node's user. Without tokens it is the
-    /// ticket, which that user's group can read too. aspen looks for it in /run/aspen.
-    #[arg(long, env = "ASPEN_CLIENT_DIR", value_name = "FOLDER")]
-    client_dir: Option<PathBuf>,
-    /// Do not start if the data folder is empty. Use it in service units: the folder is empty if its disk is
-    /// not mounted.
-    #[arg(long, env = "ASPEN_EXISTING", num_args = 0..=1, default_missing_value = "true")]
-    existing: Option<bool>,
-    /// Encrypt the files that this node stores, with a key that derives from the cluster's seal key (see
-    /// --seal-key-file). The node then needs this flag at each start
-    #[arg(long, env = "ASPEN_ENCRYPT_BLOBS", num_args = 0..=1, default_missing_value = "true")]
-    encrypt_blobs: Option<bool>,
-    /// MiB of disk for the parts of files that this node has read from others; 0 for none [default: 1024, or a
-    /// twentieth of a smaller disk]
-    #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]
-    blob_cache_mib: Option<u32>,
-    /// The secret that all nodes share [default: random, stored in the data folder]
-    #[arg(long, env = "ASPEN_COOKIE", hide_env_values = true)]
-    cookie: Option<String>,
-    /// Address to listen on: an IP address, a name, or "auto" to detect it at each start [default: 127.0.0.1]
-    #[arg(long, env = "ASPEN_HOST", value_name = "ADDRESS", value_parser = parse_host)]
-    host: Option<String>,
-    /// Address or name at which others reach this machine, if a cloud or a router maps it to that of --host
-    #[arg(long, env = "ASPEN_ADVERTISE", value_name = "ADDRESS[:PORT]")]
-    advertise: Option<Endpoint>,
-    /// UDP port to listen on [default: the port of the last start, or a free one]
-    #[arg(long, env = "ASPEN_BIND_PORT", value_name = "PORT")]
-    bind_port: Option<u16>,
-    /// Ask the router (PCP, NAT-PMP, UPnP) to forward a port, so that nodes on other networks can connect
-    #[arg(long, env = "ASPEN_MAP_PORT", num_args = 0..=1, default_missing_value = "true")]
-    map_port: Option<bool>,
-    /// Zone of the node, such as a data centre. Copies of logs and blobs go to different zones
-    #[arg(long, env = "ASPEN_ZONE", value_name = "NAME", value_parser = LocationNames::parse)]
-    zone: Option<String>,
-    /// Machine of the node. Give containers or virtual machines on one host the same name [default: the host
-    /// name]
-    #[arg(long, env = "ASPEN_MACHINE", value_name = "NAME", value_parser = LocationNames::parse)]
-    machine: Option<String>,
-    /// Tags to announce, separated by commas, such as region:eu. They can replace detected values:
-    /// hardware.memory_gb=16
-    #[arg(long, env = "ASPEN_ANNOUNCE", value_name = "TAG", value_delimiter = ',')]
-    announce: Option<Vec<String>>,
-    /// Detected values to hide, separated by commas, such as hardware.gpu. To hide everything:
-    /// hardware,software
-    #[arg(long, env = "ASPEN_WITHHOLD", value_name = "KEY", value_delimiter = ',')]
-    withhold: Option<Vec<String>>,
-    /// HTTP address for the console, /healthz, /readyz, /writablez and /metrics [default: 127.0.0.1]. Any
-    /// other address needs TLS, and the page and /metrics then need a token (Authorization: Bearer TOKEN).
-    #[arg(long, env = "ASPEN_HTTP_HOST", value_name = "ADDRESS", value_parser = parse_host)]
-    http_host: Option<String>,
-    /// HTTP port [default: 7080, or a free port if another program uses 7080. The node logs the address.]
-    #[arg(long, env = "ASPEN_HTTP_PORT", value_name = "PORT")]
-    http_port: Option<u16>,
-    /// Use TLS at all TCP ports, with a certificate that the cluster signs and renews. Clients trust the output
-    /// of `aspen cluster authority`. One member needs --seal-key-file
-    #[arg(long, env = "ASPEN_CLUSTER_TLS", num_args = 0..=1, default_missing_value = "true")]
-    cluster_tls: Option<bool>,
-    /// Certificate chain for HTTPS, in PEM, the node's own certificate first. It is read again when it changes.
-    #[arg(long, env = "ASPEN_HTTP_TLS_CERT", value_name = "FILE")]
-    http_tls_cert: Option<PathBuf>,
-    /// Private key of that certificate, in PEM.
-    #[arg(long, env = "ASPEN_HTTP_TLS_KEY", value_name = "FILE")]
-    http_tls_key: Option<PathBuf>,
-    /// Names of this machine that HTTP and etcd clients may use without TLS or with --cluster-tls, separated by
-    /// commas [default: localhost]
-    #[arg(long, env = "ASPEN_HTTP_NAMES", value_name = "NAME", value_delimiter = ',')]
-    http_names: Option<Vec<String>>,
-    /// Connections of clients with valid credentials that each TCP port keeps open. A full port closes idle
-    /// connections first. [default: 16384, or fewer if the limit of open files is low]
-    #[arg(long, env = "ASPEN_MAX_CONNECTIONS", value_name = "NUMBER")]
-    max_connections: Option<NonZeroUsize>,
-    /// Join this cluster: its ticket, or a file with the ticket that only you can read. The node waits until
-    /// you add it. (The variable ASPEN_TICKET is only for aspen.)
-    #[arg(long, env = "ASPEN_JOIN_TICKET", hide_env_values = true)]
-    ticket: Option<String>,
-    #[command(flatten)]
-    restore: RestoreSettings,
-    /// Known nodes, `ID@HOST:PORT`, separated by commas. The node waits until you add it.
-    #[arg(long, env = "ASPEN_PEERS", value_name = "PEER", value_delimiter = ',')]
-    peers: Option<Vec<String>>,
-    /// Time between heartbeats of the leader, in milliseconds [default: 250]
-    #[arg(long, env = "ASPEN_HEARTBEAT_INTERVAL_MS", value_name = "MS")]
-    heartbeat_interval_ms: Option<u64>,
-    /// Minimum election timeout, in milliseconds [default: 1000]
-    #[arg(long, env = "ASPEN_ELECTION_TIMEOUT_MIN_MS", value_name = "MS")]
-    election_timeout_min_ms: Option<u64>,
-    /// Maximum election timeout, in milliseconds [default: twice the minimum]
-    #[arg(long, env = "ASPEN_ELECTION_TIMEOUT_MAX_MS", value_name = "MS")]
-    election_timeout_max_ms: Option<u64>,
-    /// Maximum number of active clients; more are rejected [default: 200]
-    #[arg(long, env = "ASPEN_MAX_CLIENTS", value_name = "NUMBER")]
-    max_clients: Option<u16>,
-    /// Delete old revisions automatically [default: true]
-    #[arg(long, env = "ASPEN_AUTO_COMPACTION", value_name = "BOOL")]
-    auto_compaction: Option<bool>,
-    /// Number of revisions to keep [default: 100000]
-    #[arg(long, env = "ASPEN_HISTORY_REVISIONS", value_name = "NUMBER")]
-    history_revisions: Option<u64>,
-    /// Size of old values to keep, in MiB [default: 1024]
-    #[arg(long, env = "ASPEN_HISTORY_MIB", value_name = "NUMBER")]
-    history_mib: Option<u64>,
-    /// Time to keep revisions, in minutes [default: no limit]
-    #[arg(long, env = "ASPEN_HISTORY_MINUTES", value_name = "NUMBER")]
-    history_minutes: Option<u64>,
-    /// Where data is kept [default: disk]
-    #[arg(long, env = "ASPEN_STORAGE_BACKEND")]
-    storage_backend: Option<StorageBackend>,
-    /// Check access tokens. Without it, every client with the ticket may do everything.
-    #[arg(long, env = "ASPEN_ENABLE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
-    enable_token_auth: Option<bool>,
-    /// Reject requests without a token. Once a member has this flag, no member of its cluster starts without
-    /// it.
-    #[arg(long, env = "ASPEN_REQUIRE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
-    require_token_auth: Option<bool>,
-    /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen token keys`
-    /// lists]
-    #[arg(long, env = "ASPEN_TRUSTED_ROOT_KEY", value_delimiter = ',')]
-    trusted_root_key: Option<Vec<String>>,
-    /// Write a token with all rights to this file, unless the file exists.
-    #[arg(long, env = "ASPEN_OUTPUT_ROOT_TOKEN")]
-    output_root_token: Option<PathBuf>,
-    #[command(flatten)]
-    systems: SystemSettings,
 }
 
 /// Why settings cannot be used.

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::node::run_error::RunError;
 
-/// Time between two looks at the settings.
-const INTERVAL: Duration = Duration::from_secs(2);
+/// Time before a copy that has failed is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Time for a quorum to confirm the settings. Without one, a member uses those that it has.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -155,11 +155,13 @@ impl ClusterSettings {
         if let Err(error) = self.confirm_start() {
             tracing::warn!(%error, "cannot store the settings of the cluster");
         }
+        let mut watch = SETTINGS.watch(&self.site.store).consistency(Consistency::Stale);
         loop {
-            if let Err(error) = self.copy(Consistency::Stale).await {
+            watch.changed().await;
+            while let Err(error) = self.copy(Consistency::Stale).await {
                 tracing::debug!(%error, "cannot copy the settings of the cluster");
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
-            tokio::time::sleep(INTERVAL).await;
         }
     }
 }

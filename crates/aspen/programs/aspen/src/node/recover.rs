@@ -24,6 +24,8 @@ use crate::node::ticket_file::TicketFile;
 
 /// How long each of the other members has to say that it lives.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for a member to notice that it has just lost its majority.
+const DETECTION_TIME: Duration = Duration::from_secs(5);
 /// The file that tells the next start to recover the logs. It is empty without `--keep-members`.
 const MARK: &str = "recovered";
 
@@ -56,11 +58,11 @@ pub(crate) struct RecoverArguments {
 pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
     let layout = Layout::find(arguments.data_dir.clone())?;
     // Stopping the service may end a majority that still works.
-    if layout.is_service
-        && !arguments.keep_members
-        && let Some(address) = find_writable(&layout.data).await
-    {
-        return Err(RunError::NotLost(address));
+    if layout.is_service && !arguments.keep_members && find_writable(&layout.data).await.is_some() {
+        tokio::time::sleep(DETECTION_TIME).await;
+        if let Some(address) = find_writable(&layout.data).await {
+            return Err(RunError::NotLost(address));
+        }
     }
     layout.while_stopped(recover_folder(layout.data.clone(), arguments)).await
 }

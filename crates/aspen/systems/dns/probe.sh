@@ -1,5 +1,5 @@
 # DNS: each round sets a record.
-RIGHTS="full:dns:"
+RIGHTS="dns-write:"
 
 write() { aspen dns set "$SAMPLE.probe.test" TXT "$SAMPLE"; }
 

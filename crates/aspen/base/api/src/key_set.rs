@@ -23,7 +23,12 @@ pub struct KeySet(Vec<KeyRange>);
 impl KeySet {
     /// The keys that start with any of the prefixes.
     pub fn under(prefixes: impl IntoIterator<Item = Prefix>) -> Self {
-        let mut ranges: Vec<_> = prefixes.into_iter().map(KeyRange::from).collect();
+        Self::of(prefixes.into_iter().map(KeyRange::from).collect())
+    }
+
+    /// The keys that are in any of the ranges.
+    pub fn of(mut ranges: Vec<KeyRange>) -> Self {
+        ranges.retain(KeyRange::holds_any);
         ranges.sort();
         let mut all: Vec<KeyRange> = Vec::with_capacity(ranges.len());
         for range in ranges {
@@ -45,8 +50,13 @@ impl KeySet {
         Self::under(reserved).complement()
     }
 
+    /// Its ranges, in ascending order.
+    pub fn into_ranges(self) -> Vec<KeyRange> {
+        self.0
+    }
+
     /// All other keys.
-    fn complement(&self) -> Self {
+    pub fn complement(&self) -> Self {
         let mut all = Vec::with_capacity(self.0.len() + 1);
         let mut start = Some(Bytes::new());
         for range in &self.0 {

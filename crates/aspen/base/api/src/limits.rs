@@ -61,7 +61,7 @@ pub const MAX_TOKEN_BYTES: usize = 8 << 10;
 pub const MAX_TOKEN_CAPABILITIES: usize = 32;
 /// Maximum number of ranges of the set of keys over which a token gives a right; about 20 bytes each in an
 /// entry that touches a lease.
-pub const MAX_KEY_SET_RANGES: usize = 64;
+pub const MAX_KEY_SET_RANGES: usize = 128;
 /// Maximum size of an error's message in bytes.
 pub const MAX_ERROR_MESSAGE_BYTES: usize = 1 << 10;
 /// Maximum size in bytes of a text answer, such as a page of metrics.

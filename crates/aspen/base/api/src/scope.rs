@@ -60,6 +60,10 @@ numbers! {
         NixCaches = 14 as "nix",
         /// Volumes. A prefix is a whole name, or ends with `/`.
         Volumes = 15 as "volume",
+        /// DNS records. The prefix is a domain, and covers the names below it. Zones need the role `admin`.
+        Dns = 16 as "dns",
+        /// Secrets in the mount `secret`. Destroying their versions needs the role `admin`.
+        Secrets = 17 as "secret",
     }
 
     /// What a caller may do with a named thing. Each role includes the roles before it.
@@ -94,6 +98,8 @@ enum Names {
     Prefixed,
     /// The name that equals the prefix, or all names below a prefix that is empty or ends with `/`.
     Paths,
+    /// The domain that equals the prefix, and its subdomains.
+    Domains,
     /// Like `Prefixed`, without the types of jobs that need other rights.
     JobTypes,
     /// Like `JobTypes`, and pools of workers that run commands.
@@ -105,6 +111,8 @@ enum Names {
 enum Roles {
     /// Only `admin`, and its text names no role.
     One,
+    /// Like `One`, and also `read`.
+    ReadOrAll,
     /// Each role includes the roles before it.
     Nested,
     /// `write` does not include `read`, and `admin` is written `full`.
@@ -137,17 +145,16 @@ impl Scope {
     fn rules(self) -> Rules {
         match self {
             Self::Logs => Rules { roles: Roles::Separate, is_lower_case: true, ..Rules::USUAL },
-            Self::Daemons
-            | Self::Publish
-            | Self::Subscribe
-            | Self::Consume
-            | Self::Serve
-            | Self::Call => Rules { is_lower_case: true, ..Rules::ONE_ROLE },
-            Self::Documents => Rules::USUAL,
+            Self::Daemons => Rules { roles: Roles::ReadOrAll, is_lower_case: true, ..Rules::USUAL },
+            Self::Dns => Rules { names: Names::Domains, is_lower_case: true, ..Rules::USUAL },
+            Self::Publish | Self::Subscribe | Self::Consume | Self::Serve | Self::Call => {
+                Rules { is_lower_case: true, ..Rules::ONE_ROLE }
+            }
+            Self::Documents | Self::Secrets => Rules::USUAL,
             Self::NixCaches | Self::Volumes => {
                 Rules { names: Names::Paths, is_lower_case: true, ..Rules::USUAL }
             }
-            Self::Jobs => Rules { names: Names::JobTypes, ..Rules::ONE_ROLE },
+            Self::Jobs => Rules { names: Names::JobTypes, roles: Roles::ReadOrAll, ..Rules::USUAL },
             Self::Workers => Rules { names: Names::WorkerTypes, ..Rules::ONE_ROLE },
             Self::Commands => Rules { names: Names::None, ..Rules::ONE_ROLE },
             Self::Pipelines => {
@@ -168,14 +175,26 @@ impl Scope {
         self.rules().obeys_any_token
     }
 
+    fn has_role(self, role: Role) -> bool {
+        match self.rules().roles {
+            Roles::One => role == Role::Admin,
+            Roles::ReadOrAll => role != Role::Write,
+            Roles::Nested | Roles::Separate => true,
+        }
+    }
+
     fn has_names(self) -> bool {
         self.rules().names != Names::None
     }
 
     fn covers(self, prefix: &str, name: &str) -> bool {
         let is_open = || !name.starts_with(HOOK_JOBS) && (name != WASM_JOBS || prefix == name);
-        name.starts_with(prefix)
-            && match self.rules().names {
+        let names = self.rules().names;
+        (names == Names::Domains || name.starts_with(prefix))
+            && match names {
+                Names::Domains => name.strip_suffix(prefix).is_some_and(|labels| {
+                    prefix.is_empty() || labels.is_empty() || labels.ends_with('.')
+                }),
                 Names::None | Names::Prefixed => true,
                 Names::Paths => prefix == name || prefix.is_empty() || prefix.ends_with('/'),
                 Names::JobTypes => is_open() && !runs_commands(name),
@@ -191,9 +210,9 @@ impl Scope {
     /// The text of a capability before its prefix, such as `repo-read`.
     fn word(self, role: Role) -> String {
         match self.rules().roles {
-            Roles::One if role == Role::Admin => self.name().to_owned(),
+            Roles::One | Roles::ReadOrAll if role == Role::Admin => self.name().to_owned(),
             Roles::Separate if role == Role::Admin => format!("{}-full", self.name()),
-            Roles::One | Roles::Nested | Roles::Separate => {
+            Roles::One | Roles::ReadOrAll | Roles::Nested | Roles::Separate => {
                 format!("{}-{}", self.name(), role.name())
             }
         }
@@ -206,6 +225,14 @@ impl NamedRight {
         Self { scope, role: Role::Admin, prefix: String::new() }
     }
 
+    /// The narrowest right that gives a role for a name; `None` if only an administrator has that role.
+    pub fn least(role: Role, scope: Scope, name: &str) -> Option<Self> {
+        let own = if scope.has_role(role) { role } else { Role::Admin };
+        let prefix = if scope.has_names() { name } else { "" }.to_owned();
+        let rights = [Self { scope, role: own, prefix }, Self::whole(Scope::Commands)];
+        rights.into_iter().find(|right| right.allows(role, scope, name))
+    }
+
     /// Whether this gives a role for a name.
     pub fn allows(&self, role: Role, scope: Scope, name: &str) -> bool {
         let is_in_scope = match (self.scope, scope) {
@@ -215,7 +242,7 @@ impl NamedRight {
         };
         let has_role = match scope.rules().roles {
             Roles::Separate => self.role == role || self.role == Role::Admin,
-            Roles::One | Roles::Nested => self.role >= role,
+            Roles::One | Roles::ReadOrAll | Roles::Nested => self.role >= role,
         };
         is_in_scope && has_role && self.scope.covers(&self.prefix, name)
     }
@@ -242,6 +269,9 @@ impl NamedRight {
         if scope.rules().is_lower_case {
             prefix.make_ascii_lowercase();
         }
+        if scope.rules().names == Names::Domains && prefix.len() > 1 && prefix.ends_with('.') {
+            prefix.pop();
+        }
         (prefix.len() <= MAX_SCOPE_PREFIX_BYTES).then_some(Self { scope, role, prefix })
     }
 
@@ -252,7 +282,7 @@ impl NamedRight {
 
     fn kinds() -> impl Iterator<Item = (Scope, Role)> {
         let all = Scope::ALL.iter().flat_map(|scope| Role::ALL.iter().map(|role| (*scope, *role)));
-        all.filter(|(scope, role)| scope.rules().roles != Roles::One || *role == Role::Admin)
+        all.filter(|(scope, role)| scope.has_role(*role))
     }
 }
 
@@ -310,7 +340,7 @@ mod tests {
         for form in NamedRight::forms().map(|form| form.replace("PREFIX", "a:b/")) {
             assert_eq!(NamedRight::parse(&form).map(|right| right.to_string()), Some(form));
         }
-        for text in ["shell:", "job", "job-read:a", "log-admin:", "repo:a", "repo-read"] {
+        for text in ["shell:", "job", "job-write:a", "log-admin:", "repo:a", "repo-read"] {
             assert_eq!(NamedRight::parse(text), None, "{text}");
         }
     }

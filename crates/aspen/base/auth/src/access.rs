@@ -2,37 +2,100 @@
 
 use std::sync::Arc;
 
-use aspen_api::{Action, Key, KeyRange, KeySet, NamedRight, Needs, Over, Right, Role, Scope};
+use aspen_api::codec::Wire;
+use aspen_api::{Action, KeyRange, KeySet, NamedRight, Needs, Over, Prefix, Right, Role, Scope};
 use aspen_api::{WASM_JOBS, runs_commands};
 use thiserror::Error;
 
 use crate::Capability;
+use crate::rights::Rights;
 
-/// What a token does not allow.
+const ACTIONS: [Action; 3] = [Action::Read, Action::Write, Action::Delete];
+
+/// What a token does not allow, and the capability that would.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the token does not allow this caller to {0}")]
 pub struct Denied(String);
 
+impl Denied {
+    fn lacking(what: &str, capability: impl std::fmt::Display) -> Self {
+        Self(format!("{what}: it lacks the capability {capability}"))
+    }
+}
+
 /// What a verified token allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
+    rights: Arc<Rights>,
+    /// The assigned capabilities, and those of the roles among them.
     capabilities: Arc<[Capability]>,
     /// The rights among them that are about named things.
     named: Arc<[NamedRight]>,
+    /// The keys for each of [`ACTIONS`].
+    keys: Arc<[KeySet; 3]>,
+}
+
+/// The keys on which some rights allow an action.
+fn keys_for(rights: &Rights, action: Action) -> KeySet {
+    let assigned = rights.assigned.iter().filter_map(|own| own.scope(action));
+    let mut ranges: Vec<_> = assigned.map(KeyRange::from).collect();
+    for prefix in
+        rights.roles.iter().flat_map(|role| &role.capabilities).filter_map(|own| own.scope(action))
+    {
+        let is_closed = |protected: &&Prefix| !prefix.as_bytes().starts_with(protected.as_bytes());
+        let closed = KeySet::under(rights.protected.prefixes.iter().filter(is_closed).cloned());
+        ranges.extend(KeySet::under([prefix]).and(&closed.complement()).into_ranges());
+    }
+    KeySet::of(ranges)
 }
 
 impl Grant {
     pub(crate) fn new(capabilities: Vec<Capability>) -> Self {
+        Self::of(Rights::of(capabilities))
+    }
+
+    /// What some rights allow.
+    pub fn of(rights: Rights) -> Self {
+        let of_roles = rights.roles.iter().flat_map(|role| &role.capabilities);
+        let capabilities: Arc<[_]> = rights.assigned.iter().chain(of_roles).cloned().collect();
         let named = capabilities.iter().filter_map(|own| match own {
             Capability::Named { right } => Some(right.clone()),
             _ => None,
         });
-        Self { named: named.collect(), capabilities: capabilities.into() }
+        let keys = Arc::new(ACTIONS.map(|action| keys_for(&rights, action)));
+        Self { named: named.collect(), capabilities, keys, rights: Arc::new(rights) }
     }
 
-    /// Its capabilities, as the token has them.
+    /// What it comes from.
+    pub fn rights(&self) -> &Rights {
+        &self.rights
+    }
+
+    /// Its capabilities, with those of its roles. For keys, ask [`Self::keys`]: some may be protected.
     pub fn capabilities(&self) -> &[Capability] {
         &self.capabilities
+    }
+
+    /// The keys on which it allows an action. Reserved keys among them still need an administrator.
+    pub fn keys(&self, action: Action) -> &KeySet {
+        &self.keys[action as usize]
+    }
+
+    /// Whether it allows all that a capability allows.
+    pub fn covers(&self, wanted: &Capability) -> bool {
+        if wanted.prefix().is_none() {
+            return self.capabilities.iter().any(|own| own.contains(wanted));
+        }
+        ACTIONS
+            .into_iter()
+            .all(|action| self.keys(action).includes(&KeySet::under(wanted.scope(action))))
+    }
+
+    /// Whether it lacks a capability of an earlier grant. Protected keys do not count.
+    pub fn has_lost(&self, earlier: &Self) -> bool {
+        let mut all =
+            earlier.capabilities.iter().filter(|old| !matches!(old, Capability::Role { .. }));
+        all.any(|old| !self.capabilities.iter().any(|own| own.contains(old)))
     }
 
     /// Whether it allows everything.
@@ -67,7 +130,7 @@ impl Grant {
         }
         match needs {
             Needs::Open | Needs::AnyToken => Ok(None),
-            Needs::Admin(what) | Needs::AdminOf(_, what) => Err(Denied((*what).to_owned())),
+            Needs::Admin(what) | Needs::AdminOf(_, what) => Err(Denied::lacking(what, "admin")),
             Needs::Rights(rights) => rights.iter().try_fold(None, |reach, right| {
                 let own = self.right(*right)?;
                 Ok(match (reach, own) {
@@ -81,86 +144,102 @@ impl Grant {
     fn right(&self, right: Right<'_>) -> Result<Option<KeySet>, Denied> {
         let Right { action, over } = right;
         if let Some(prefix) = over.reserved_prefix() {
-            return Err(Denied(format!("reach keys under the reserved prefix {prefix:?}")));
+            return Err(Denied::lacking(
+                &format!("reach keys under the reserved prefix {prefix:?}"),
+                "admin",
+            ));
         }
+        let is_enough = |own: &NamedRight| action == Action::Read || own.role != Role::Read;
         match over {
-            Over::Key(key) | Over::Name(key) => self.key(action, key)?,
+            Over::Key(key) | Over::Name(key)
+                if self.keys(action).around(key.as_bytes()).is_some() => {}
+            Over::Key(key) | Over::Name(key) => {
+                let protection = self.protection(|prefix| prefix.contains(key));
+                let what = format!("{action} the key {key:?}{protection}");
+                return Err(Denied::lacking(&what, format_args!("{action}:{key}")));
+            }
             Over::Range(range) => self.range(action, range)?,
-            Over::Blobs if self.capabilities.iter().any(needs_blobs) => {}
-            Over::Blobs if self.named.iter().any(|own| has_volume_role(own, action)) => {}
+            Over::Blobs if self.named.iter().any(|own| needs_blobs(own, action)) => {}
             Over::Blobs => self.some(action)?,
             Over::Named(scope, name) if self.allows(action.role(), scope, name) => {}
             Over::Named(scope, name) => return Err(denied(action, scope, name)),
-            Over::AnyName(scope) if self.named.iter().any(|own| own.is_in(scope)) => {}
-            Over::AnyName(scope) => return Err(Denied(format!("use any {}", scope.name()))),
+            Over::AnyName(scope)
+                if self.named.iter().any(|own| own.is_in(scope) && is_enough(own)) => {}
+            Over::AnyName(scope) => {
+                let what = format!("use any {}", scope.name());
+                return Err(Denied::lacking(&what, least(action, scope, "PREFIX")));
+            }
             Over::AnyScope if !self.named.is_empty() => {}
             Over::AnyScope => return Err(Denied(format!("{action} any job, log or repository"))),
             Over::LeaseKeys => {
                 self.some(action)?;
-                let own =
-                    KeySet::under(self.capabilities.iter().filter_map(|own| own.scope(action)));
-                return Ok(Some(own.and(&KeySet::unreserved())));
+                let reach = self.keys(action).and(&KeySet::unreserved());
+                reach
+                    .check()
+                    .map_err(|_| Denied("use leases: its roles name too many prefixes".into()))?;
+                return Ok(Some(reach));
             }
         }
         Ok(None)
     }
 
-    fn key(&self, action: Action, key: &Key) -> Result<(), Denied> {
-        if self.capabilities.iter().any(|own| own.allows_key(action, key)) {
-            Ok(())
-        } else {
-            Err(Denied(format!("{action} the key {key:?}")))
-        }
+    /// A remark for a refusal, if it is about protected keys.
+    fn protection(&self, is_reached: impl Fn(&&Prefix) -> bool) -> String {
+        let found = self.rights.protected.prefixes.iter().find(is_reached);
+        found.map(|prefix| format!(" ({prefix} is protected from roles)")).unwrap_or_default()
     }
 
     fn range(&self, action: Action, range: &KeyRange) -> Result<(), Denied> {
-        if self.capabilities.iter().any(|own| own.allows_range(action, range)) {
-            Ok(())
-        } else {
-            Err(Denied(format!("{action} all keys of {range}")))
+        let is_inside =
+            |own: &KeyRange| own.end().is_none_or(|own| range.end().is_some_and(|end| end <= own));
+        if self.keys(action).around(range.start()).is_some_and(is_inside) {
+            return Ok(());
         }
+        let start = range.start();
+        let mut starts = (0..=start.len()).rev().map(|length| &start[..length]);
+        let common = starts.find(|prefix| range.is_within(prefix)).unwrap_or_default();
+        let protection = self.protection(|prefix| range.reaches(prefix.as_bytes()));
+        let what = format!("{action} all keys of {range}{protection}");
+        Err(Denied::lacking(
+            &what,
+            format_args!("{action}:{}", String::from_utf8_lossy(common).escape_debug()),
+        ))
     }
 
     fn some(&self, action: Action) -> Result<(), Denied> {
         if self.capabilities.iter().any(|own| own.scope(action).is_some()) {
             Ok(())
         } else {
-            Err(Denied(format!("{action} any key")))
+            Err(Denied::lacking(&format!("{action} any key"), format_args!("{action}:PREFIX")))
         }
     }
 }
 
-/// Whether a capability is about daemons or jobs, whose programs and large values are blobs.
-fn needs_blobs(capability: &Capability) -> bool {
-    capability.is_in(&[Scope::Daemons, Scope::Jobs, Scope::Workers, Scope::Commands])
+/// Whether a right allows an action on daemons, jobs or volumes. Their programs, values and files are blobs.
+fn needs_blobs(right: &NamedRight, action: Action) -> bool {
+    let scopes = [Scope::Daemons, Scope::Jobs, Scope::Workers, Scope::Commands, Scope::Volumes];
+    scopes.contains(&right.scope) && right.role >= action.role()
 }
 
-/// Whether a right allows an action in some volume, whose files are blobs.
-fn has_volume_role(right: &NamedRight, action: Action) -> bool {
-    right.scope == Scope::Volumes && right.role >= action.role()
+/// The narrowest capability for an action on a named thing.
+fn least(action: Action, scope: Scope, name: &str) -> Capability {
+    NamedRight::least(action.role(), scope, name)
+        .map_or(Capability::ClusterAdmin {}, Capability::from)
 }
 
 /// Says what a caller may not do with a named thing.
 fn denied(action: Action, scope: Scope, name: &str) -> Denied {
-    Denied(match scope {
+    let what = match scope {
         Scope::Logs => format!("{action} the logs {name}*"),
         Scope::Daemons => format!("use the daemons {name}*"),
-        Scope::Jobs if runs_commands(name) => {
-            "run commands; that needs the capability `shell`".into()
-        }
-        Scope::Jobs if name == WASM_JOBS => {
-            "run modules on nodes; that needs the capability `job:wasm`".into()
-        }
+        Scope::Jobs if runs_commands(name) => "run commands".into(),
+        Scope::Jobs if name == WASM_JOBS => "run modules on nodes".into(),
         Scope::Jobs => format!("use jobs of the type {name}"),
         Scope::Workers => format!("be a worker for jobs of the type {name}"),
-        Scope::Pipelines => {
-            "start runs, which execute commands: it lacks the capability pipelines".into()
-        }
-        _ => {
-            let needed = NamedRight { scope, role: action.role(), prefix: name.to_owned() };
-            format!("do this: it lacks the capability {needed}")
-        }
-    })
+        Scope::Pipelines => "start runs, which execute commands".into(),
+        _ => "do this".into(),
+    };
+    Denied::lacking(&what, least(action, scope, name))
 }
 
 #[cfg(test)]
@@ -177,7 +256,7 @@ mod tests {
 
     use super::*;
 
-    fn key(text: &str) -> Key {
+    fn key(text: &str) -> aspen_api::Key {
         text.parse().unwrap()
     }
 

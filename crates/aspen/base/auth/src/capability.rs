@@ -3,14 +3,15 @@
 use core::fmt;
 use core::str::FromStr;
 
-use aspen_api::{Action, Key, KeyRange, NamedRight, Prefix, Scope};
+use aspen_api::{Action, NamedRight, Prefix, Scope};
 use thiserror::Error;
 
-use crate::limits::MAX_POLICY_NAME_BYTES;
+use crate::limits::{MAX_POLICY_NAME_BYTES, MAX_ROLE_NAME_BYTES};
+use crate::rights::{ADMIN, is_role_name};
 
 aspen_api::choice! {
     /// One thing that a token allows. Text: `read:PREFIX`, `write:PREFIX`, `delete:PREFIX`, `full:PREFIX`,
-    /// `policy:NAME`, `admin`, `delegate`, or that of a [`NamedRight`].
+    /// `policy:NAME`, `role:NAME`, `admin`, `delegate`, or that of a [`NamedRight`].
     ///
     /// A prefix names the keys that start with it, but none under a reserved prefix of the cluster:
     /// those need [`Capability::ClusterAdmin`].
@@ -49,6 +50,11 @@ aspen_api::choice! {
             /// Which role, and for which names.
             right: NamedRight,
         } = 18,
+        /// What a role of the cluster allows at the time of a request. See [`crate::rights`].
+        Role {
+            /// Its name.
+            name: String [MAX_ROLE_NAME_BYTES],
+        } = 19,
     }
 }
 
@@ -59,6 +65,23 @@ impl From<NamedRight> for Capability {
 }
 
 impl Capability {
+    /// The capability that gives a role; `None` for an invalid name.
+    pub fn role(name: &str) -> Option<Self> {
+        match name {
+            ADMIN => Some(Self::ClusterAdmin {}),
+            _ => is_role_name(name).then(|| Self::Role { name: name.to_owned() }),
+        }
+    }
+
+    /// The role that this gives, if any.
+    pub fn role_name(&self) -> Option<&str> {
+        match self {
+            Self::ClusterAdmin {} => Some(ADMIN),
+            Self::Role { name } => Some(name),
+            _ => None,
+        }
+    }
+
     /// The start of the keys that this is about, if it is about keys.
     pub fn prefix(&self) -> Option<&Prefix> {
         match self {
@@ -69,6 +92,7 @@ impl Capability {
             Self::ClusterAdmin {}
             | Self::Delegate {}
             | Self::Policy { .. }
+            | Self::Role { .. }
             | Self::Named { .. } => None,
         }
     }
@@ -82,23 +106,15 @@ impl Capability {
     pub fn scope(&self, action: Action) -> Option<Prefix> {
         let (prefix, only) = match self {
             Self::ClusterAdmin {} => return Some(Prefix::ALL),
-            Self::Delegate {} | Self::Policy { .. } | Self::Named { .. } => return None,
+            Self::Delegate {} | Self::Policy { .. } | Self::Named { .. } | Self::Role { .. } => {
+                return None;
+            }
             Self::Full { prefix } => (prefix, action),
             Self::Read { prefix } => (prefix, Action::Read),
             Self::Write { prefix } => (prefix, Action::Write),
             Self::Delete { prefix } => (prefix, Action::Delete),
         };
         (action == only).then(|| prefix.clone())
-    }
-
-    /// Whether this allows an action on a key that is not reserved.
-    pub(crate) fn allows_key(&self, action: Action, key: &Key) -> bool {
-        self.scope(action).is_some_and(|scope| scope.contains(key))
-    }
-
-    /// Whether this allows an action on all keys of a range.
-    pub(crate) fn allows_range(&self, action: Action, range: &KeyRange) -> bool {
-        self.scope(action).is_some_and(|scope| range.is_within(scope.as_bytes()))
     }
 
     fn allows_prefix(&self, action: Action, prefix: &Prefix) -> bool {
@@ -116,7 +132,10 @@ impl Capability {
             Self::Full { prefix } => [Action::Read, Action::Write, Action::Delete]
                 .into_iter()
                 .all(|action| self.allows_prefix(action, prefix)),
-            Self::Policy { .. } => *self == Self::ClusterAdmin {} || self == other,
+            // A part of a role cannot be handed on: it would outlast changes, and reach protected keys.
+            Self::Policy { .. } | Self::Role { .. } => {
+                *self == Self::ClusterAdmin {} || self == other
+            }
             Self::Named { right } => match self {
                 Self::Named { right: own } => own.includes(right),
                 _ => *self == Self::ClusterAdmin {},
@@ -133,6 +152,7 @@ impl fmt::Display for Capability {
             Self::Delete { prefix } => write!(f, "delete:{prefix}"),
             Self::Full { prefix } => write!(f, "full:{prefix}"),
             Self::Policy { name } => write!(f, "policy:{name}"),
+            Self::Role { name } => write!(f, "role:{name}"),
             Self::Named { right } => right.fmt(f),
             Self::ClusterAdmin {} => f.write_str("admin"),
             Self::Delegate {} => f.write_str("delegate"),
@@ -144,7 +164,7 @@ impl fmt::Display for Capability {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "no capability: {:?}; for keys, write read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX; for secrets, \
-     policy:NAME; for other systems, {}; or admin or delegate",
+     policy:NAME; for other systems, {}; or role:NAME, admin or delegate",
     .0,
     NamedRight::forms().collect::<Vec<_>>().join(", ")
 )]
@@ -162,6 +182,7 @@ impl FromStr for Capability {
         match (text, scoped) {
             ("admin", _) => Ok(Self::ClusterAdmin {}),
             ("delegate", _) => Ok(Self::Delegate {}),
+            (_, Some(("role", Ok(name)))) => name.as_text().and_then(Self::role).ok_or_else(error),
             (_, Some(("policy", Ok(name)))) => match name.as_text() {
                 Some(name) if (1..=MAX_POLICY_NAME_BYTES).contains(&name.len()) => {
                     Ok(Self::Policy { name: name.to_owned() })

@@ -13,6 +13,7 @@ mod capability;
 mod certificate;
 pub mod limits;
 mod lineage;
+pub mod rights;
 pub mod s3;
 mod token;
 mod verify;

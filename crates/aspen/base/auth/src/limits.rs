@@ -17,3 +17,9 @@ pub const MAX_POLICY_NAME_BYTES: usize = 128;
 pub const MAX_REPO_NAME_BYTES: usize = 128;
 /// Maximum size in bytes of the name of a token's holder. A delegated token has one such name for each hand.
 pub const MAX_HOLDER_NAME_BYTES: usize = 40;
+/// Maximum size in bytes of the name of a role.
+pub const MAX_ROLE_NAME_BYTES: usize = 40;
+/// Maximum number of protected prefixes. Each cached token with a role has them all, with up to 1 KiB each.
+pub const MAX_PROTECTED_PREFIXES: usize = 32;
+/// Maximum number of removed names whose credentials one name has taken over; 32 bytes each.
+pub const MAX_PREDECESSORS: usize = 64;

@@ -33,6 +33,8 @@ const NONCE_BYTES: usize = 16;
 const HOLDER: &str = "name";
 /// The fact with the lineage of the caller for whom a member has signed the token.
 const SPONSORS: &str = "sponsors";
+/// The fact that gives a token the rights of its holder's name.
+const FOLLOWS_NAME: &str = "live";
 
 /// Why something is not a token, or cannot become one.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -142,6 +144,24 @@ impl Claims {
         self.facts.retain(|fact| fact.name != SPONSORS);
         self.facts.push(Fact { name: SPONSORS.to_owned(), value: lineage.to_bytes() });
         self
+    }
+
+    /// The same claims for a token whose rights change with those of its holder's name.
+    #[must_use]
+    pub fn following_name(mut self) -> Self {
+        self.facts.push(Fact { name: FOLLOWS_NAME.to_owned(), value: Bytes::new() });
+        self
+    }
+
+    /// Whether [`Claims::following_name`] has made them. A holder cannot claim that in a delegated token.
+    pub fn follows_name(&self) -> bool {
+        self.proof.is_none() && self.facts.iter().any(|fact| fact.name == FOLLOWS_NAME)
+    }
+
+    /// Whether only the cluster can tell what the token allows.
+    pub fn needs_resolving(&self) -> bool {
+        self.follows_name()
+            || self.capabilities.iter().any(|it| matches!(it, Capability::Role { .. }))
     }
 
     /// What [`Claims::sponsored`] has added; empty for other tokens.

@@ -62,6 +62,8 @@ pub struct Verified {
     /// The lineage of the caller for whom a member has signed it, with that member; empty for other tokens. A
     /// signer can claim any times, so a token with sponsors counts only if the cluster has recorded it.
     pub sponsors: Lineage,
+    /// See [`Claims::follows_name`](crate::Claims::follows_name).
+    pub follows_name: bool,
 }
 
 impl Verified {
@@ -125,6 +127,7 @@ impl Verifier<'_> {
             holder: holder(&chain),
             team: team(&chain),
             sponsors,
+            follows_name: chain[0].claims().follows_name(),
         })
     }
 

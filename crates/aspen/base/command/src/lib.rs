@@ -11,6 +11,7 @@ pub mod members;
 pub mod options;
 mod outcome;
 mod pages;
+pub mod rights;
 mod session;
 pub mod show;
 mod token_file;

@@ -4,7 +4,7 @@
 //! create identities, so each team has a quota of slots in the table.
 //!
 //! Invariants: a team has at most four fifths of the slots that others leave; all that a pass allows was
-//! allowed by one token, and ends when that token is revoked.
+//! allowed by one token, and ends when that token is revoked or loses a right.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use aspen_api::kv::Consistency;
 use aspen_api::service::{Caller, Origin, ShownToken};
 use aspen_api::{ApiError, ErrorCode, Prefix};
-use aspen_auth::REVOCATIONS;
+use aspen_auth::{Grant, REVOCATIONS};
 use aspen_table::Watch;
 use net_types::{QuotaRule, lock};
 use tokio::time::Instant;
@@ -32,6 +32,7 @@ pub struct PassHolder<'c> {
     team: Option<&'c str>,
     token: Option<(Origin, ShownToken)>,
     name: Option<String>,
+    grant: Option<Grant>,
 }
 
 impl<'c> PassHolder<'c> {
@@ -39,7 +40,9 @@ impl<'c> PassHolder<'c> {
     pub async fn named(site: &Site, caller: &'c Caller) -> Result<Self, ApiError> {
         let Some(token) = &caller.token else { return Ok(caller.into()) };
         match (site.check_token)(caller.origin, token.0.clone()).await {
-            Ok(token) => Ok(Self { name: Some(token.holder), ..caller.into() }),
+            Ok(token) => {
+                Ok(Self { name: Some(token.holder), grant: Some(token.grant), ..caller.into() })
+            }
             Err(error) if site.ports.tokens == crate::TokenPolicy::Required => Err(error),
             Err(_) => Ok(caller.into()),
         }
@@ -49,14 +52,14 @@ impl<'c> PassHolder<'c> {
 impl<'c> From<Option<&'c str>> for PassHolder<'c> {
     /// A client of a team, whose pass is too short to follow its token.
     fn from(team: Option<&'c str>) -> Self {
-        Self { team, token: None, name: None }
+        Self { team, ..Self::default() }
     }
 }
 
 impl<'c> From<&'c Caller> for PassHolder<'c> {
     fn from(caller: &'c Caller) -> Self {
         let token = caller.token.clone().map(|token| (caller.origin, token));
-        Self { team: caller.team.as_deref(), token, name: None }
+        Self { team: caller.team.as_deref(), token, ..Self::default() }
     }
 }
 
@@ -65,8 +68,16 @@ struct Pass<V> {
     team: Option<String>,
     token: Option<(Origin, ShownToken)>,
     name: Option<String>,
+    grant: Option<Grant>,
     until: Instant,
     value: V,
+}
+
+impl<V> Pass<V> {
+    /// Whether its token has lost a right since.
+    fn exceeds(&self, now: Option<&Grant>) -> bool {
+        now.zip(self.grant.as_ref()).is_some_and(|(now, earlier)| now.has_lost(earlier))
+    }
 }
 
 #[derive(Debug)]
@@ -101,7 +112,7 @@ pub struct Passes<K, V> {
     state: Mutex<State<K, V>>,
 }
 
-impl<K: Ord, V> Passes<K, V> {
+impl<K: Ord + Clone, V> Passes<K, V> {
     /// A table for `capacity` clients of `subject`, such as "the logs".
     pub fn new(subject: &'static str, capacity: usize) -> Self {
         let state = State { passes: BTreeMap::new(), counts: BTreeMap::new() };
@@ -117,7 +128,7 @@ impl<K: Ord, V> Passes<K, V> {
         until: Instant,
         renew: impl FnOnce(Option<V>) -> V,
     ) -> Result<(), ApiError> {
-        let PassHolder { team, token, name } = holder.into();
+        let PassHolder { team, token, name, grant } = holder.into();
         let mut state = lock(&self.state);
         let is_counted = state.passes.get(&client).is_some_and(|old| old.team.as_deref() == team);
         if !is_counted && !state.has_capacity(team, self.capacity) {
@@ -137,9 +148,12 @@ impl<K: Ord, V> Passes<K, V> {
         if let Some(team) = team.filter(|_| !is_counted) {
             *state.counts.entry(team.to_owned()).or_default() += 1;
         }
-        let old = state.passes.remove(&client).filter(|old| old.token == token);
+        let old = state
+            .passes
+            .remove(&client)
+            .filter(|old| old.token == token && !old.exceeds(grant.as_ref()));
         let value = renew(old.map(|old| old.value));
-        let pass = Pass { team: team.map(str::to_owned), token, name, until, value };
+        let pass = Pass { team: team.map(str::to_owned), token, name, grant, until, value };
         state.passes.insert(client, pass);
         Ok(())
     }
@@ -154,21 +168,26 @@ impl<K: Ord, V> Passes<K, V> {
         let mut watch = watch.consistency(Consistency::Stale);
         loop {
             watch.changed().await;
-            for (origin, token) in self.tokens() {
+            for (client, (origin, token)) in self.tokens() {
                 let checked = (site.check_token)(origin, token.0.clone()).await;
-                if checked.is_err_and(|error| error.code == ErrorCode::Unauthorized) {
-                    let ended = Some((origin, token));
-                    lock(&self.state).passes.retain(|_, pass| pass.token != ended);
+                let has_ended = |pass: &Pass<V>| match &checked {
+                    Ok(now) => pass.exceeds(Some(&now.grant)),
+                    Err(error) => error.code == ErrorCode::Unauthorized,
+                };
+                let shown = Some((origin, token));
+                let passes = &mut lock(&self.state).passes;
+                if passes.get(&client).is_some_and(|pass| pass.token == shown && has_ended(pass)) {
+                    passes.remove(&client);
                 }
             }
         }
     }
 
-    fn tokens(&self) -> Vec<(Origin, ShownToken)> {
+    fn tokens(&self) -> Vec<(K, (Origin, ShownToken))> {
         let state = lock(&self.state);
         let now = Instant::now();
-        let valid = state.passes.values().filter(|pass| pass.until > now);
-        valid.filter_map(|pass| pass.token.clone()).collect()
+        let valid = state.passes.iter().filter(|(_, pass)| pass.until > now);
+        valid.filter_map(|(client, pass)| Some((client.clone(), pass.token.clone()?))).collect()
     }
 
     /// The team with which a client was admitted last.

@@ -32,7 +32,7 @@ pub async fn end_credentials(
                     deletes.push(WriteOperation::Delete { key: row.key });
                 }
             }
-            if !is_dry_run && !deletes.is_empty() {
+            if !is_dry_run && !table.outlasts_owner() && !deletes.is_empty() {
                 store.write(deletes).await?;
             }
             scan.continuation_token = page.continuation_token;

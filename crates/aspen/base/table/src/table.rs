@@ -45,6 +45,7 @@ pub struct Table<K: 'static, V: 'static> {
     named_by: Option<fn(K) -> String>,
     aliases: Option<AliasesOf<K, V>>,
     credentials: Option<(&'static str, CredentialOf<K, V>)>,
+    outlasts_owner: bool,
     columns: &'static [Column<K, V>],
     readers: Readers<K, V>,
 }
@@ -140,6 +141,7 @@ impl<K, V> Table<K, V> {
             named_by: None,
             aliases: None,
             credentials: None,
+            outlasts_owner: false,
             columns: &[],
             readers,
         }
@@ -221,6 +223,12 @@ impl<K, V> Table<K, V> {
     #[must_use]
     pub const fn credentials(self, kind: &'static str, of: CredentialOf<K, V>) -> Self {
         Self { credentials: Some((kind, of)), ..self }
+    }
+
+    /// Like [`Self::credentials`], but an ended row is only listed. It stays, so that its system can report it.
+    #[must_use]
+    pub const fn owned(self, kind: &'static str, of: CredentialOf<K, V>) -> Self {
+        Self { outlasts_owner: true, ..self.credentials(kind, of) }
     }
 
     /// A value as it is stored. `TOO_LARGE` if it exceeds a limit of its type.
@@ -360,6 +368,9 @@ pub trait AnyTable: Send + Sync {
     /// The kind of its rows, if they are credentials.
     fn credential_kind(&self) -> Option<&'static str>;
 
+    /// See [`Table::owned`].
+    fn outlasts_owner(&self) -> bool;
+
     /// The name and the lineage of a credential. `None` for other rows, and for damaged rows.
     fn credential(&self, key: &Key, value: Bytes) -> Option<(String, Lineage)>;
 
@@ -425,6 +436,10 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
     fn aliases_of(&self, key: &Key, value: Bytes) -> Vec<(String, String)> {
         let of = |of: AliasesOf<K, V>| Some(of(self.parse(key)?, self.decode(key, value).ok()?));
         self.aliases.and_then(of).unwrap_or_default()
+    }
+
+    fn outlasts_owner(&self) -> bool {
+        self.outlasts_owner
     }
 
     fn credential_kind(&self) -> Option<&'static str> {

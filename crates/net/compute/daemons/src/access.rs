@@ -12,8 +12,10 @@ use crate::protocol::{DaemonName, DaemonsResult, Order, OrderKind};
 /// What another node wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent<'a> {
-    /// Create, change or look at the daemon with this name.
+    /// Create or change the daemon with this name.
     Daemon(&'a str),
+    /// Look at the daemon with this name.
+    ReadDaemon(&'a str),
     /// Have a daemon use the log with this name.
     Log(Use, &'a str),
     /// Run daemons together with this node.
@@ -23,7 +25,7 @@ pub enum Intent<'a> {
 impl fmt::Display for Intent<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Daemon(name) => write!(f, "use the daemon {name:?}"),
+            Self::Daemon(name) | Self::ReadDaemon(name) => write!(f, "use the daemon {name:?}"),
             Self::Log(wanted, log) => net_redex::Intent::Log(*wanted, log).fmt(f),
             Self::Host => f.write_str("run daemons with this one"),
         }
@@ -45,6 +47,15 @@ pub(crate) fn of_daemon(
     daemon: &DaemonName,
 ) -> DaemonsResult<()> {
     world.check(caller, Intent::Daemon(daemon))
+}
+
+/// The same for a request that changes nothing.
+pub(crate) fn of_reader(
+    world: &NodeWorld,
+    caller: NodeId,
+    daemon: &DaemonName,
+) -> DaemonsResult<()> {
+    world.check(caller, Intent::ReadDaemon(daemon))
 }
 
 /// The check of an order. What else a new program of a daemon needs is known once its history was read.

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-use crate::access::{of_daemon, of_hosts, of_order};
+use crate::access::{of_daemon, of_hosts, of_order, of_reader};
 use crate::client::Daemons;
 use crate::drain::{drain, remaining};
 use crate::forks::{branch, lineage};
@@ -234,11 +234,11 @@ fn for_hosts(world: &NodeWorld, seen: &Seen) -> Service {
 
 /// The methods that tell where a daemon comes from, and why it runs where it does.
 fn with_explanations(service: Service, world: &NodeWorld) -> Service {
-    let service = on(service, world, ("why", of_daemon), async |world, _, daemon: DaemonName| {
+    let service = on(service, world, ("why", of_reader), async |world, _, daemon: DaemonName| {
         let (history, spec) = find(&world, &daemon).await?;
         Ok(explain(&world, &daemon, &spec, &history).await)
     });
-    on(service, world, ("lineage", of_daemon), async |world, _, daemon: DaemonName| {
+    on(service, world, ("lineage", of_reader), async |world, _, daemon: DaemonName| {
         Ok(lineage(&world, &daemon, find(&world, &daemon).await?.1.lineage).await)
     })
 }
@@ -248,7 +248,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
     let service = on(service, world, ("order", of_order), async |world, caller, order: Order| {
         world.audit.record(caller, words(&order), grant(&world, caller, &order)).await
     });
-    let service = on(service, world, ("show", of_daemon), async |world, _, daemon: DaemonName| {
+    let service = on(service, world, ("show", of_reader), async |world, _, daemon: DaemonName| {
         exists(&world, &daemon).await?;
         show(&world, &daemon).await
     });
@@ -262,7 +262,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
         async move {
             let mut daemons = list(&world).await.map_err(DaemonsError::from);
             if let Ok(daemons) = &mut daemons {
-                let may = |name: &str| world.check(context.peer, Intent::Daemon(name)).is_ok();
+                let may = |name: &str| world.check(context.peer, Intent::ReadDaemon(name)).is_ok();
                 daemons.retain(|daemon| may(&daemon.name));
             }
             Ok::<_, RpcFailure>(daemons)

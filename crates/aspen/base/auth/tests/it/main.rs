@@ -1,7 +1,8 @@
-//! Roles in repositories, and the names of holders.
+//! Roles, the names of holders, and the certificates of a cluster.
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
-use aspen_auth::{Audience, Capability, Claims, Fact, Token, Verifier};
+use aspen_auth::rights::{Rights, RoleDefinition};
+use aspen_auth::{Audience, Capability, Claims, Fact, Grant, Token, Verifier};
 use net_crypto::EntityKeypair;
 
 #[test]
@@ -74,4 +75,49 @@ fn the_identity_of_a_cluster_keeps_its_bytes() {
     let member = signed(&key, b"aspen-member-certificate-v1", &[&cluster, &node_id.0, &[7, 1]]);
     let issued = ClusterCertificate::sign(&root, key_id, 5).issue(&key, node_id, 7, true);
     assert_eq!(issued.to_bytes(), member);
+}
+
+#[test]
+fn only_an_administrator_runs_commands_takes_jobs_or_changes_dns() {
+    for role in RoleDefinition::all_built_in() {
+        let grant = Grant::of(Rights::of(vec![Capability::role(&role.name).unwrap()]));
+        for right in [
+            "shell",
+            "worker:",
+            "job:wasm",
+            "repo-admin:a/b",
+            "policy:root",
+            "dns-write:a",
+            "admin",
+        ] {
+            assert_eq!(
+                grant.covers(&right.parse().unwrap()),
+                role.name == "admin",
+                "{} {right}",
+                role.name
+            );
+        }
+    }
+}
+
+#[test]
+fn a_role_reaches_only_the_protected_prefixes_that_it_names() {
+    let capability = |text: &str| text.parse::<Capability>().unwrap();
+    let mut rights =
+        Rights::of(["role:developer", "role:own", "write:a/b/c"].map(capability).into());
+    rights
+        .roles
+        .push(RoleDefinition { name: "own".into(), capabilities: vec![capability("read:a/")] });
+    rights.protected.prefixes = ["a/", "a/b/"].map(|it| it.parse().unwrap()).into();
+    let grant = Grant::of(rights);
+    for open in ["full:a0", "full:a.", "read:a/c", "write:a/b/c"] {
+        assert!(grant.covers(&capability(open)), "{open}");
+    }
+    for closed in ["read:", "read:a/", "write:a/c", "read:a/b/c", "delete:a"] {
+        assert!(!grant.covers(&capability(closed)), "{closed}");
+    }
+    assert!(
+        !capability("role:developer").contains(&capability("read:a/")),
+        "it could be delegated"
+    );
 }

@@ -13,10 +13,11 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen` that change them, if any does.
-const PROTECTED: [(&str, &str); 28] = [
+const PROTECTED: [(&str, &str); 29] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
+    ("_sys:access/", "role"),
     ("_sys:console/", "console"),
     ("_system:s3:key:", "s3 key"),
     ("_sys:token-key/", "token revoke-key"),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
 /// another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 26] = [
+const ANY_TOKEN: [(&str, &str); 28] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("CreateConsoleLink", "the link has only the caller's own token"),
     ("GetClusterState", "clients must find the members"),
@@ -23,12 +23,14 @@ const ANY_TOKEN: [(&str, &str); 26] = [
     ("GetProgramRights", "it is about the caller's own token"),
     ("GetQuotas", "only an administrator sees other teams than its own"),
     ("GetRaftMetrics", "the state of consensus, for monitoring"),
+    ("GetRights", "only the caller's own rights, and the protected prefixes"),
     ("GetStatus", "only without the names of locks, queues and jobs"),
     ("GetVerdict", "only without the names of logs, files and daemons"),
     ("LeaseList", "ids and times of leases, without their keys"),
     ("LeaseTimeToLive", "only without the keys of the lease"),
     ("ListAuthors", "public keys"),
     ("ListPlugins", "callers must find the plugins and their requests"),
+    ("ListRoles", "people must know which role to ask for"),
     ("LogIn", "it is about the caller's own token"),
     ("OpenSql", "it gives no access: each query shows its token"),
     ("ServiceList", "names of services; their instances need a right"),

@@ -269,4 +269,6 @@ fn an_etcd_client_certificate_has_the_capabilities_that_the_node_names() {
     let refused = put(None, a);
     assert!(refused.contains("user name is empty"), "{refused}");
     assert_eq!(put(Some("other"), a), "", "the handshake fails");
+    let protected = || Cli::of(&node).json(&["kv", "protect"]).json();
+    until("the protection", || (protected()["items"][0]["prefix"] == "a").then_some(()));
 }

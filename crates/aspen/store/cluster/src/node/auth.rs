@@ -18,12 +18,13 @@ use aspen_api::{
     Action, ApiError, ClientId, ErrorCode, KeySet, Lineage, NamedRight, Needs, RequestFrame,
     RequestId, Right,
 };
-use aspen_auth::{Rejection, TokenId, Verified, Verifier};
+use aspen_auth::{Grant, Rejection, TokenId, Verified, Verifier};
 use bytes::Bytes;
 use net_types::{EntityId, NodeId, lock};
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 
+use super::handle::Parts;
 use crate::condition::{ensure, unavailable};
 use crate::limits::MAX_REMEMBERED_TOKENS;
 use crate::net::ClusterClock;
@@ -45,7 +46,7 @@ pub struct AuthContext<'n> {
     pub(super) clock: &'n ClusterClock,
     /// The node's own identity.
     pub(super) own: EntityId,
-    pub(super) issuers: &'n Mutex<Issuers>,
+    pub(super) node: &'n Parts,
     /// Where it comes from.
     pub origin: Origin,
     /// The token that it shows.
@@ -65,16 +66,26 @@ pub struct Permit {
     pub sponsors: Lineage,
     /// The team whose quotas the caller uses; `None` for an administrator.
     pub team: Option<String>,
+    /// What the token allows, if that depends on rows of the store.
+    pub resolved: Option<Grant>,
 }
 
 impl Permit {
     /// What the holder of a valid token may do. `FORBIDDEN` if the token does not cover `needs`.
     pub(super) fn of(verified: Verified, needs: &Needs<'_>) -> Result<Self, ApiError> {
+        let is_resolved = verified.needs_resolving();
         let Verified { grant, chain, team, sponsors, .. } = verified;
         let permitted = grant.permits(needs);
         let reach =
             permitted.map_err(|error| ApiError::new(ErrorCode::Forbidden, error.to_string()))?;
-        Ok(Self { reach, rights: grant.named_rights(), tokens: chain, sponsors, team })
+        Ok(Self {
+            reach,
+            rights: grant.named_rights(),
+            tokens: chain,
+            sponsors,
+            team,
+            resolved: is_resolved.then_some(grant),
+        })
     }
 }
 
@@ -92,7 +103,9 @@ pub trait Authorizer: Send + Sync + 'static {
         let is_sure = call.knows_issuers();
         let roots = call.issuers();
         let verifier = Verifier { roots: &roots, caller: call.caller(), now: call.now() };
-        verifier.verify(record.clone()).map_err(|rejection| refusal(&rejection, is_sure))
+        call.resolve(
+            verifier.verify(record.clone()).map_err(|rejection| refusal(&rejection, is_sure))?,
+        )
     }
 
     /// Whether every holder of the mesh's secret may do everything.
@@ -184,7 +197,7 @@ impl CheckTokens {
                 && (self.has_fixed_issuers() || call.is_issuer(known.root))
         };
         if let Some(known) = known.filter(holds) {
-            return Ok(known);
+            return call.resolve(known);
         }
         let (is_sure, roots) = if self.has_fixed_issuers() {
             (true, self.roots.clone())
@@ -198,7 +211,8 @@ impl CheckTokens {
             all.clear();
         }
         all.insert(key, verified.clone());
-        Ok(verified)
+        drop(all);
+        call.resolve(verified)
     }
 }
 
@@ -245,6 +259,10 @@ impl Authorizer for CheckTokens {
 }
 
 impl AuthContext<'_> {
+    fn resolve(&self, token: Verified) -> Result<Verified, ApiError> {
+        self.node.rights.resolve(&self.node.consensus, token)
+    }
+
     /// Unix seconds.
     pub(super) fn now(&self) -> u64 {
         self.clock.latest_wall().0 / 1_000
@@ -269,7 +287,7 @@ impl AuthContext<'_> {
     /// Whether [`Self::issuers`] is complete. A node without a cluster has nothing to catch up with, and tells
     /// that to an operator who calls it through the mesh.
     fn knows_issuers(&self) -> bool {
-        let is_known = lock(self.issuers).is_complete;
+        let is_known = lock(&self.node.issuers).is_complete;
         is_known || self.caller().is_some() && self.with_members(|all| all.nodes().next().is_none())
     }
 
@@ -279,13 +297,13 @@ impl AuthContext<'_> {
         let mut issuers: Vec<_> = self.with_members(|all| {
             all.nodes().map(|(_, member)| member.0.entity_id).chain([self.own]).collect()
         });
-        issuers.extend(&lock(self.issuers).keys);
+        issuers.extend(&lock(&self.node.issuers).keys);
         issuers
     }
 
     /// Whether a key is among [`Self::issuers`].
     fn is_issuer(&self, key: EntityId) -> bool {
-        let is_recorded = lock(self.issuers).keys.contains(&key);
+        let is_recorded = lock(&self.node.issuers).keys.contains(&key);
         is_recorded || key == self.own || self.is_member(key)
     }
 

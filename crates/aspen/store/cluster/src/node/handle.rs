@@ -26,7 +26,8 @@ use super::discovery::VoterProbe;
 use super::maintenance::Maintenance;
 use super::members::{Changed, Members};
 use super::replica::{Forwarding, NodeStore, Replica, ensure_none_revoked};
-use crate::condition::{Condition, ensure};
+use super::rights::RightsCache;
+use crate::condition::{Condition, ensure, unavailable};
 use crate::limits::APPLY_TIMEOUT;
 use crate::net::{RaftService, Refused};
 use crate::state::{StoreError, StoreView};
@@ -54,6 +55,7 @@ pub(super) struct Parts {
     /// Tells when a token may have been revoked.
     pub(super) revocations: watch::Sender<()>,
     pub(super) issuers: Mutex<Issuers>,
+    pub(super) rights: RightsCache,
     /// The tables of all systems whose rows are credentials.
     pub(super) credentials: OnceLock<Vec<&'static dyn AnyTable>>,
 }
@@ -75,11 +77,20 @@ impl ClusterNode {
         Ok(verified)
     }
 
+    /// A follower may not know a new right yet, so it leaves the refusal of the leader's requests to the
+    /// leader.
+    fn refusal(&self, call: &AuthContext<'_>, kind: Kind, error: ApiError) -> ApiError {
+        let verify = |token| self.0.consensus.config.authorizer.verify(call, token).ok();
+        let may_be_stale = error.code == ErrorCode::Forbidden
+            && call.token.and_then(verify).is_some_and(|token| token.needs_resolving());
+        if may_be_stale { self.admit(kind).err().unwrap_or(error) } else { error }
+    }
+
     fn auth_context<'n>(&'n self, origin: Origin, token: Option<&'n Bytes>) -> AuthContext<'n> {
         let Consensus { config, raft, peers, .. } = &*self.0.consensus;
         let clock = &peers.agreed;
         let own = config.addr.entity_id;
-        AuthContext { raft, clock, own, issuers: &self.0.issuers, origin, token }
+        AuthContext { raft, clock, own, node: &self.0, origin, token }
     }
 
     /// Answers one message of the service `raft`. `from` is the identity that the transport has
@@ -359,12 +370,18 @@ impl Guard for ClusterNode {
         let may_be_stolen =
             |caller| (config.lacks_new_secret)(caller) && !(config.is_guest)(caller);
         call.ensure_may_stay(may_be_stolen, needs)?;
-        let mut permit = config.authorizer.authorize(&call, needs)?;
+        let may_lag = kind.is_for_leader()
+            && token.is_some()
+            && (!self.is_leader() || self.0.consensus.is_new_leader());
+        let mut permit = config
+            .authorizer
+            .authorize(&call, needs)
+            .map_err(|error| self.refusal(&call, kind, error))?;
         if let Some(token) = token.filter(|_| permit.tokens.is_empty() && needs().obeys_any_token())
         {
             permit = Permit::of(config.authorizer.verify(&call, token)?, &needs())?;
         }
-        let Permit { reach, rights, tokens, sponsors, team } = permit;
+        let Permit { reach, rights, tokens, sponsors, team, resolved } = permit;
         let is_service = call.is_service(frame)?;
         let may_name_team = is_service || origin == Origin::Process;
         let team = team.or(frame.team.as_ref().filter(|_| may_name_team).map(ToString::to_string));
@@ -376,7 +393,18 @@ impl Guard for ClusterNode {
         }
         let replica = self.0.replica.clone();
         let is_for_leader = kind.is_for_leader();
-        Ok((caller, Some(Box::pin(ensure_none_revoked(replica, tokens, sponsors, is_for_leader)))))
+        let unrevoked = ensure_none_revoked(replica, tokens, sponsors, is_for_leader);
+        let Some((grant, token)) = resolved.filter(|_| may_lag).zip(frame.token.clone()) else {
+            return Ok((caller, Some(Box::pin(unrevoked))));
+        };
+        // A new leader may not have applied the last change of rights. The first check waits for that.
+        let node = self.clone();
+        let confirmation = async move {
+            unrevoked.await?;
+            let is_same = node.verify_token(origin, token).await?.grant == grant;
+            ensure(is_same, || unavailable("the rights of the token have just changed; try again"))
+        };
+        Ok((caller, Some(Box::pin(confirmation))))
     }
 
     fn token_change(&self, origin: Origin, frame: &RequestFrame) -> BoxFuture<'static, ()> {

@@ -26,6 +26,7 @@ mod read;
 mod replica;
 mod report;
 mod revocations;
+mod rights;
 mod start;
 #[cfg(test)]
 mod tests;

@@ -206,6 +206,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         drains,
         revocations,
         issuers,
+        rights: Default::default(),
         credentials,
         audit_lines,
     }

@@ -8,6 +8,7 @@ use aspen_api::kv::{Change, Consistency, CountKeys, KeyValue, Order, ReadChanges
 use aspen_api::{Key, KeyRange, Prefix, Revision};
 use aspen_client::Client;
 use aspen_command::options::ReadOptions;
+use aspen_command::rights::without_protected;
 use aspen_command::values::{json_value, parse_token, shown_value, token_text};
 use aspen_command::{Failure, Outcome, Printer, streamed};
 use bytes::Bytes;
@@ -170,7 +171,8 @@ pub(super) async fn scan(
         revision: options.read.revision,
         ..ScanKeys::newest(range.clone())
     };
-    let mut cursor = Cursor::new(parts(&options.range.prefix, range), request, options.token)?;
+    let parts = without_protected(client, parts(&options.range.prefix, range)).await?;
+    let mut cursor = Cursor::new(parts, request, options.token)?;
     let mut rows = Rows::new(printer, ENTRY_KEYS);
     let mut revision = Revision(0);
     while left > 0
@@ -213,7 +215,7 @@ pub(super) async fn count(
     let revision = read.revision;
     let prefix = &range.prefix;
     let range = range.range()?;
-    let parts = parts(prefix, range.clone());
+    let parts = without_protected(client, parts(prefix, range.clone())).await?;
     let first = CountKeys { range, continuation_token: None, consistency, revision };
     let (count, revision) = ranges::count(client, parts, first).await?;
     Ok(Outcome::new(json!({ "count": count, "revision": revision.0 }), count.to_string()))

@@ -53,14 +53,22 @@ pub(crate) struct Stored {
 
 /// By location.
 pub(crate) const SCHEDULES: Table<String, Stored> =
-    Table::<String, Stored>::json("backup_schedules", "_sys:backup/{}").columns(&[
-        Column::text("location", |_, row| row.schedule.location.clone()),
-        Column::text("cron", |_, row| row.schedule.cron.clone()),
-        Column::number("keep", |_, row| row.schedule.keep),
-        Column::date("due_ms", |_, row| Some(row.schedule.due_ms)),
-        Column::date("last_backup_ms", |_, row| row.schedule.last_backup_ms),
-        Column::optional_text("failure", |_, row| row.schedule.failure.clone()),
-    ]);
+    Table::<String, Stored>::json("backup_schedules", "_sys:backup/{}")
+        .columns(&[
+            Column::text("location", |_, row| row.schedule.location.clone()),
+            Column::text("cron", |_, row| row.schedule.cron.clone()),
+            Column::number("keep", |_, row| row.schedule.keep),
+            Column::date("due_ms", |_, row| Some(row.schedule.due_ms)),
+            Column::date("last_backup_ms", |_, row| row.schedule.last_backup_ms),
+            Column::optional_text("failure", |_, row| row.schedule.failure.clone()),
+        ])
+        .owned("backup schedule", |_, row| {
+            (row.schedule.location, lineage(&row.owner).unwrap_or_default())
+        });
+
+fn lineage(owner: &str) -> Option<Lineage> {
+    Lineage::from_bytes(HEXLOWER.decode(owner.as_bytes()).ok()?.into()).ok()
+}
 
 fn calendar(schedule: &BackupSchedule) -> Result<Calendar, String> {
     Calendar::new(&When::Cron {
@@ -273,10 +281,8 @@ async fn back_up(
     Stored { schedule, key, owner, .. }: &Stored,
 ) -> Result<(Archive, Manifest), Failure> {
     // A schedule gives all data to its owner. It stays as a fault, so that backups do not end unnoticed.
-    let owner =
-        HEXLOWER.decode(owner.as_bytes()).ok().and_then(|it| Lineage::from_bytes(it.into()).ok());
-    let owner =
-        owner.ok_or_else(|| Failure::other("its row is damaged; set the schedule again"))?;
+    let owner = lineage(owner)
+        .ok_or_else(|| Failure::other("its row is damaged; set the schedule again"))?;
     if has_ended(&owner, &site.store, Consistency::Linearizable).await? {
         return Err(Failure::other(
             "the name or key that has set the schedule was removed, and may have the key of the backups. Replace \

@@ -41,6 +41,7 @@ impl Pipelines {
     pub(crate) async fn trusts(&self, new: &NewRun) -> ApiResult<bool> {
         match (new.repo.settings.secrets, new.patch, new.ref_name.branch()) {
             _ if !new.may_run_commands => Ok(false),
+            (SecretsFor::None, ..) => Ok(false),
             (SecretsFor::All, ..) => Ok(true),
             (SecretsFor::Approved, Some(patch), Some(base)) => {
                 let is_approved =

@@ -9,6 +9,7 @@ use aspen_ci::RunStatus;
 use aspen_ci::requests::ListRuns;
 use aspen_client::Client;
 use aspen_command::Failure;
+use aspen_command::rights::without_protected;
 use aspen_command::values::shown_value;
 use aspen_forge::requests::ListRepos;
 use aspen_jobs::JobStatus;
@@ -57,7 +58,8 @@ pub(super) async fn keys(client: &Client, prefix: &str) -> Result<List, Failure>
     let prefix: Prefix =
         prefix.parse().map_err(|error| Failure::usage(format!("the prefix: {error}")))?;
     let range = aspen_api::KeyRange::from(&prefix);
-    let mut cursor = Cursor::new(parts(&prefix, range.clone()), ScanKeys::newest(range), None)?;
+    let parts = without_protected(client, parts(&prefix, range.clone())).await?;
+    let mut cursor = Cursor::new(parts, ScanKeys::newest(range), None)?;
     let mut list = List::new(KEYS);
     let mut rows = 0;
     let mut bytes = 0;

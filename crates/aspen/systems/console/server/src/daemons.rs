@@ -34,7 +34,7 @@ fn address(name: &str, view: &str) -> String {
 }
 
 async fn info(visit: &Visit, name: &str) -> Result<DaemonInfo, ApiError> {
-    daemons(visit, name)?.show(name).await.map_err(failed)
+    crate::mesh::daemons_to_read(visit, name)?.show(name).await.map_err(failed)
 }
 
 fn state(daemon: &DaemonInfo) -> Markup {
@@ -139,7 +139,8 @@ async fn show(visit: Visit) -> PageResult {
     let is_live = !events.as_ref().is_ok_and(|it| it.is_cut);
     let fields = [("name", name.as_bytes())];
     let page = Page::new(&name).under("Daemons", "/daemons").actions(html! { div #actions data-live[is_live] {
-        @if daemon.is_wanted { a.button href=(link("/daemons/nodes", &fields)) { "Move" } (button("/daemons/stop", &fields, "Stop")) }
+        @if daemons(&visit, &name).is_err() {}
+        @else if daemon.is_wanted { a.button href=(link("/daemons/nodes", &fields)) { "Move" } (button("/daemons/stop", &fields, "Stop")) }
         @else { (button("/daemons/start", &fields, "Start")) }
     } });
     page.command(["daemon", "show", &name]).command(["daemon", "logs", &name]).show(html! {

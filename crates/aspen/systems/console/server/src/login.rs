@@ -76,6 +76,15 @@ fn own_page(link: &str) -> &str {
 
 async fn begin(visit: &Visit, person: &Person, link: &str) -> PageResult {
     let secret = Pass::Session.issue(&visit.site, person).await?;
+    // People need the console most while the cluster can write neither a session nor a line of the audit.
+    if !is_local(&secret)
+        && person.token().is_some()
+        && visit.site.ports.tokens != aspen_part::TokenPolicy::Ignored
+    {
+        let mut own = visit.clone();
+        own.person = person.clone();
+        own.ask(aspen_identity::LogIn { machine: "the console".to_owned() }).await?;
+    }
     let note = match person {
         _ if is_local(&secret) => {
             "The cluster cannot store your session. It lasts an hour, at this member only.".into()

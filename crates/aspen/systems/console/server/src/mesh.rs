@@ -64,7 +64,7 @@ fn is_special(log: &str) -> bool {
 
 pub(crate) fn to_read(visit: &Visit, log: &str) -> Result<Logs, ApiError> {
     match log.strip_prefix(&history_of("")) {
-        Some(daemon) => require(visit, daemon, |prefix| Intent::Daemons { prefix })?,
+        Some(daemon) => require(visit, daemon, |prefix| Intent::ReadDaemons { prefix })?,
         None if is_special(log) => require(visit, log, |_| Intent::Operate {})?,
         None => require(visit, log, |prefix| Intent::Read { prefix })?,
     }
@@ -91,6 +91,11 @@ pub(crate) async fn readable_logs(visit: &Visit) -> Result<Vec<LogSummary>, ApiE
 
 pub(crate) fn daemons(visit: &Visit, daemon: &str) -> Result<Daemons, ApiError> {
     require(visit, daemon, |prefix| Intent::Daemons { prefix })?;
+    daemons_to_read(visit, daemon)
+}
+
+pub(crate) fn daemons_to_read(visit: &Visit, daemon: &str) -> Result<Daemons, ApiError> {
+    require(visit, daemon, |prefix| Intent::ReadDaemons { prefix })?;
     Ok(Daemons::through(&visit.site.mesh, visit.site.mesh.node_id()))
 }
 

@@ -5,6 +5,7 @@
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_auth::Capability;
+use aspen_auth::rights::RoleDefinition;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{count, visible, when};
 use aspen_console_ui::{
@@ -13,8 +14,8 @@ use aspen_console_ui::{
 };
 use aspen_identity::limits::EXPIRY_WARNING;
 use aspen_identity::{
-    AddName, IssuedToken, ListNames, ListTokens, ListedToken, Principal, RemoveName, RemovedName,
-    RenewToken, RevokeListedToken, UserRole,
+    AddName, Dependents, IssuedToken, ListNames, ListRoles, ListTokens, ListedToken, Principal,
+    RemoveName, RemovedName, RenewToken, RevokeListedToken,
 };
 use aspen_part::TokenPolicy;
 use axum::Router;
@@ -55,14 +56,11 @@ fn kind(name: &Principal) -> &'static str {
     if name.is_person { "Person" } else { "Program" }
 }
 
-/// The role that the capabilities amount to, and those beyond it.
+/// The roles among some capabilities, and then the others.
 fn rights(all: &[Capability]) -> Markup {
-    let mut roles = UserRole::ALL.iter().map(|role| (role.name(), role.capabilities()));
-    let (role, of_role) =
-        roles.find(|(_, own)| own.iter().all(|it| all.contains(it))).unwrap_or_default();
     html! {
-        @if !role.is_empty() { span.badge { (role) } " " }
-        @for it in all.iter().filter(|it| !of_role.contains(it)) { code { (visible(it.to_string())) } " " }
+        @for role in all.iter().filter_map(Capability::role_name) { span.badge { (visible(role)) } " " }
+        @for it in all.iter().filter(|it| it.role_name().is_none()) { code { (visible(it.to_string())) } " " }
     }
 }
 
@@ -167,6 +165,8 @@ async fn show(visit: Visit) -> PageResult {
 
 async fn new(visit: Visit) -> PageResult {
     visit.person.require(&aspen_api::Needs::Admin("create tokens"))?;
+    let mut roles = visit.ask(ListRoles {}).await?.roles;
+    roles.retain(|role| RoleDefinition::built_in(&role.name).is_none());
     let page = Page::new("Add a person or program").under("People", "/people");
     let page = page.command(["user", "create", "alice", "--role", "developer"]);
     page.command(["token", "create", "billing", "--capability", "read:billing/"]).show(html! {
@@ -177,6 +177,7 @@ async fn new(visit: Visit) -> PageResult {
                 option value="viewer" { "Viewer: reads keys, logs and repositories" }
                 option value="developer" { "Developer: changes them, and runs jobs" }
                 option value="admin" { "Admin: may do everything" }
+                @for role in &roles { option { (role.name) } }
                 option value="" { "None: has only the rights below" }
             } }
             label { "Further rights, one on each line, such as read:billing/" textarea name="rights" rows="3" {} }
@@ -190,13 +191,7 @@ async fn add(visit: Visit, form: Form) -> PageResult {
     if !has_logins(&visit) {
         return Err(ApiError::new(ErrorCode::FeatureDisabled, NO_LOGINS).into());
     }
-    let role = |name: String| {
-        UserRole::ALL
-            .iter()
-            .copied()
-            .find(|it| it.name() == name)
-            .ok_or_else(|| invalid("unknown role"))
-    };
+    let role = |name: String| Capability::role(&name).ok_or_else(|| invalid("unknown role"));
     let role = form.optional("role")?.map(role).transpose()?;
     let capabilities: Result<Vec<Capability>, _> = form
         .lines("rights")?
@@ -209,10 +204,11 @@ async fn add(visit: Visit, form: Form) -> PageResult {
     if role.is_none() && capabilities.is_empty() {
         return Err(invalid("choose a role, or write at least one right").into());
     }
+    let capabilities = role.into_iter().chain(capabilities).collect();
     let name = form.required("name")?;
     let is_person = form.required("is_person")?;
     let ttl_seconds = life_seconds(&form)?;
-    issued(&visit, &visit.ask(AddName { name, is_person, role, capabilities, ttl_seconds }).await?)
+    issued(&visit, &visit.ask(AddName { name, is_person, capabilities, ttl_seconds }).await?)
 }
 
 async fn renew(visit: Visit, form: Form) -> PageResult {
@@ -275,8 +271,12 @@ async fn revoke(visit: Visit, form: Form) -> PageResult {
 
 async fn remove(visit: Visit, form: Form) -> PageResult {
     let name = shown_name(&visit, &form).await?;
-    let RemovedName { ended, issued } =
-        visit.ask(RemoveName { name: name.clone(), is_dry_run: !form.is_confirmed() }).await?;
+    let request = RemoveName {
+        name: name.clone(),
+        is_dry_run: !form.is_confirmed(),
+        dependents: Dependents::Revoke {},
+    };
+    let RemovedName { ended, dependents, issued } = visit.ask(request).await?;
     let rows = html! { @for it in &ended { tr {
         td { (it.kind) }
         td.wrap { @for one in &it.named { (visible(&one.name)) br; } @if it.count > it.named.len() as u64 { "…" } }
@@ -289,6 +289,10 @@ async fn remove(visit: Visit, form: Form) -> PageResult {
     let preview = html! {
         p { "All access of " b { (visible(&name)) } " ends at once. This cannot be undone." }
         @if !ended.is_empty() { (table(&["What ends", "Names", " Count"], rows)) }
+        @if !dependents.is_empty() {
+            p.alert.warn { "Programs may depend on some of these. To keep them working, hand them to another name instead:" }
+            (commands(&[format!("aspen user rm {name} --hand-over NAME")]))
+        }
         p {
             "Check " a href=(link("/audit", &[("who", name.as_bytes()), ("q", b"set up ")])) { "what this name has set up" }
             ": its backups stop, and the rest keeps working."
@@ -299,7 +303,13 @@ async fn remove(visit: Visit, form: Form) -> PageResult {
         }
     };
     form.confirm(
-        below(&name, format!("Remove {name}?")).command(["user", "rm", &name, "--yes"]),
+        below(&name, format!("Remove {name}?")).command([
+            "user",
+            "rm",
+            &name,
+            "--revoke-all",
+            "--yes",
+        ]),
         preview,
         "Remove",
     )?;

@@ -2,6 +2,7 @@
 
 use aspen_api::{ApiError, Key, KeyRange, Prefix};
 use aspen_client::Client;
+use aspen_command::rights::without_protected;
 use aspen_command::values::json_value;
 use aspen_command::{Columns, Failure, Outcome, Text};
 use aspen_coordination::objects::{ListObjects, ObjectKind};
@@ -31,7 +32,9 @@ impl ListOptions {
         let mut found = Vec::new();
         let mut is_truncated = false;
         // As with `kv ls`, only a prefix within the reserved keys reaches them.
-        'parts: for range in KeyRange::from(&self.prefix).visible_parts() {
+        'parts: for range in
+            without_protected(client, KeyRange::from(&self.prefix).visible_parts()).await?
+        {
             let mut pages = client.pages(ListObjects { range, kind, after: None });
             while let Some(page) = pages.next().await {
                 for name in page?.names {

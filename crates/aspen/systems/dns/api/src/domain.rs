@@ -50,11 +50,6 @@ impl Domain {
         self.0.as_text().map_or("", |text| &text[PREFIX.len()..text.len() - 1])
     }
 
-    /// The key whose rights decide about the name.
-    pub fn key(&self) -> &Key {
-        &self.0
-    }
-
     /// The name and all names above it: `a.b.c`, `b.c`, `c`.
     pub fn with_parents(&self) -> impl Iterator<Item = &str> {
         core::iter::successors(Some(self.as_str()), |name| Some(name.split_once('.')?.1))

@@ -1,22 +1,20 @@
 //! The API requests that manage DNS records and zones, and their replies.
 
-use std::sync::LazyLock;
-
 use aspen_api::kv::Consistency;
-use aspen_api::{Action, Key, Kind, Needs, Over, family, record, request};
+use aspen_api::{Key, Kind, Needs, Role, Scope, family, record, request};
 
-use crate::domain::PREFIX;
 use crate::limits::{
     MAX_DNS_DATA_BYTES, MAX_DNS_RESULTS, MAX_DOMAIN_BYTES, MAX_ZONE_DESCRIPTION_BYTES,
 };
 use crate::{Domain, RecordType};
 
-/// The key whose rights decide about all names together.
-static ALL_NAMES: LazyLock<Key> =
-    LazyLock::new(|| Key::new(PREFIX).expect("the prefix is a short text"));
+fn needs(role: Role, domain: &Domain) -> Needs<'_> {
+    Needs::role(role, Scope::Dns, domain.as_str())
+}
 
-fn all_names(action: Action) -> Needs<'static> {
-    Needs::right(action, Over::Name(&ALL_NAMES))
+/// Lists and aliases can lead to any name.
+fn read_all() -> Needs<'static> {
+    Needs::role(Role::Read, Scope::Dns, "")
 }
 
 record! {
@@ -122,7 +120,8 @@ request! {
     number: family::DNS, 0;
     reply: DnsSet;
     kind: |_| Kind::Write;
-    needs: |set| Needs::right(Action::Write, Over::Name(set.domain.key()));
+    needs: |set| needs(Role::Write, &set.domain);
+    audit: |it| format!("set the DNS record {} {} to {:.200}", it.domain, it.record_type, it.data_json);
 
     /// Reads the records of a name as they are stored.
     pub struct DnsGetRecords {
@@ -134,7 +133,7 @@ request! {
     number: family::DNS, 1;
     reply: DnsGot;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |get| Needs::right(Action::Read, Over::Name(get.domain.key()));
+    needs: |get| needs(Role::Read, &get.domain);
 
     /// Deletes records of a name.
     pub struct DnsDeleteRecords {
@@ -146,7 +145,11 @@ request! {
     number: family::DNS, 2;
     reply: DnsDeleted;
     kind: |_| Kind::Write;
-    needs: |delete| Needs::right(Action::Delete, Over::Name(delete.domain.key()));
+    needs: |delete| needs(Role::Write, &delete.domain);
+    audit: |it| match &it.record_type {
+        Some(record_type) => format!("remove the DNS record {} {record_type}", it.domain),
+        None => format!("remove the DNS records of {}", it.domain),
+    };
 
     /// Lists records.
     pub struct DnsScanRecords {
@@ -160,7 +163,7 @@ request! {
     number: family::DNS, 3;
     reply: DnsScanned;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| all_names(Action::Read);
+    needs: |_| read_all();
     next: |scan, page| page.next_after.clone().map(|after| Self {
         after: Some(after),
         ..scan.clone()
@@ -177,7 +180,7 @@ request! {
     number: family::DNS, 4;
     reply: DnsResolved;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| all_names(Action::Read);
+    needs: |_| read_all();
 
     /// Creates or changes a zone.
     pub struct DnsSetZone {
@@ -193,7 +196,8 @@ request! {
     number: family::DNS, 5;
     reply: DnsSet;
     kind: |_| Kind::Write;
-    needs: |_| all_names(Action::Write);
+    needs: |it| needs(Role::Admin, &it.name);
+    audit: |it| format!("set the DNS zone {}", it.name);
 
     /// Reads a zone.
     pub struct DnsGetZone {
@@ -203,7 +207,7 @@ request! {
     number: family::DNS, 6;
     reply: DnsZoneGot;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| all_names(Action::Read);
+    needs: |it| needs(Role::Read, &it.name);
 
     /// Lists zones.
     pub struct DnsListZones {
@@ -215,7 +219,7 @@ request! {
     number: family::DNS, 7;
     reply: DnsZonesListed;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| all_names(Action::Read);
+    needs: |_| read_all();
     next: |list, page| page.next_after.clone().map(|after| Self {
         after: Some(after),
         ..list.clone()
@@ -231,6 +235,6 @@ request! {
     number: family::DNS, 8;
     reply: DnsZoneDeleted;
     kind: |_| Kind::Write;
-    needs: |_| all_names(Action::Delete);
+    needs: |it| needs(Role::Admin, &it.name);
     audit: |it| format!("remove the DNS zone {}", it.name);
 }

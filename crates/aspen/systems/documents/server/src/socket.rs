@@ -137,7 +137,13 @@ impl Client {
 
     async fn check_token(&self) -> Result<(), ApiError> {
         let Some(token) = &self.token else { return Ok(()) };
-        (self.library.site.check_token)(ORIGIN, token.clone()).await.map(drop)
+        let rights =
+            (self.library.site.check_token)(ORIGIN, token.clone()).await?.grant.named_rights();
+        // Editors connect again by themselves, and then have the new rights.
+        let changed = || {
+            ApiError::new(ErrorCode::ServiceUnavailable, "your rights have changed; connect again")
+        };
+        (rights == self.caller.rights).then_some(()).ok_or_else(changed)
     }
 
     /// Serves a WebSocket until either side ends it.

@@ -2,9 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
-use aspen_api::ErrorCode;
+use aspen_api::kv::Consistency;
 use aspen_api::service::Origin;
+use aspen_api::{Action, ErrorCode, Prefix};
+use aspen_auth::rights::{GetRights, ProtectKeys};
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_listener::{ClientAuthority, ListenerContext, WebPart};
 use aspen_part::{InvalidSetting, Site, TokenPolicy};
@@ -16,6 +19,10 @@ use net_listener::Listener;
 
 use crate::listener::EtcdListener;
 
+/// The protected prefix if clients may write all keys.
+const KUBERNETES: &str = "/registry/";
+/// Time between two attempts to protect keys while the cluster has no leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const CLIENT_CA: &str = "--etcd-client-ca";
 const NEEDS_TLS: &str = "add --cluster-tls, or --http-tls-cert and --http-tls-key";
 
@@ -35,6 +42,7 @@ pub struct Settings {
     #[arg(long, env = "ASPEN_ETCD_CLIENT_CA", value_name = "FILE")]
     pub etcd_client_ca: Option<PathBuf>,
     /// What clients with such a certificate may do, such as full:/registry/. Separate several with commas.
+    /// The node protects the keys that they may write: see "aspen kv protect".
     #[arg(
         long,
         env = "ASPEN_ETCD_CLIENT_CAPABILITY",
@@ -61,7 +69,11 @@ struct CertificateClients {
 
 /// The etcd API as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
-    let part = WebPart::from(aspen_part::Part::default().tables(&[&crate::admin::URLS]));
+    let mut part = aspen_part::Part::default().tables(&[&crate::admin::URLS]);
+    if !settings.etcd_client_capability.is_empty() {
+        part = part.work(protect(site.clone(), settings.etcd_client_capability.clone()));
+    }
+    let part = WebPart::from(part);
     let Some(port) = settings.etcd_port else {
         let given = [
             ("--etcd-host", settings.etcd_host.is_some()),
@@ -89,6 +101,29 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         opening.config.addr.set_ip(host);
         server(opening, tokens, certified, settings.etcd_advertise)
     }))
+}
+
+/// Closes the keys that clients with a certificate write to the roles of people. Never returns.
+async fn protect(site: Site, capabilities: Vec<Capability>) {
+    let own = |prefix| if prefix == Prefix::ALL { KUBERNETES.parse().ok() } else { Some(prefix) };
+    for prefix in capabilities.iter().filter_map(|it| own(it.scope(Action::Write)?)) {
+        let request = ProtectKeys { prefix, is_protected: true };
+        let attempt = || async {
+            let rights = GetRights { name: None, consistency: Consistency::Linearizable };
+            if site.others.ask(&rights).await?.protected.prefixes.contains(&request.prefix) {
+                return Ok(());
+            }
+            site.others.ask(&request).await.map(drop)
+        };
+        while let Err(error) = attempt().await {
+            if error.code == ErrorCode::TooLarge {
+                tracing::warn!(%error, prefix = %request.prefix, "roles reach the keys of etcd clients");
+                break;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+    std::future::pending::<()>().await;
 }
 
 fn certified(

@@ -14,6 +14,8 @@ numbers! {
         Approved = 1 as "approved",
         /// All runs. Everyone who may start a run can read the secrets.
         All = 2 as "all",
+        /// No run. A repository begins so unless its creator is an administrator of it.
+        None = 3 as "none",
     }
 }
 

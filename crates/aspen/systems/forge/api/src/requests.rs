@@ -200,7 +200,8 @@ pub const GIT_METHOD: &str = "connect";
 const READ: Kind = Kind::Read(Consistency::Linearizable);
 
 request! {
-    /// Creates an empty repository. Needs the role `admin` for its name. `CONFLICT` if it exists.
+    /// Creates an empty repository. Needs the role `write` for its name, and `admin` to give its runs secrets.
+    /// `CONFLICT` if it exists.
     pub struct CreateRepo {
         /// Its name.
         pub name: RepoName,
@@ -212,7 +213,10 @@ request! {
     number: family::FORGE, 0;
     reply: Repo;
     kind: |_| Kind::Write;
-    needs: |request| request.name.needs(Role::Admin);
+    needs: |request| match request.settings.secrets {
+        None | Some(SecretsFor::None) => request.name.needs(Role::Write),
+        Some(_) => request.name.needs(Role::Admin),
+    };
 
     /// Changes settings. Needs the role `admin`.
     pub struct ConfigureRepo {

@@ -176,7 +176,7 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     require_run: Option<bool>,
     /// The runs that get secrets and trusted pools. protected: those of protected branches and tags, as in a
-    /// new repository. approved: also those of approved patches. all: every run.
+    /// new repository. approved: also those of approved patches. all: every run. none: no run.
     #[arg(long, value_name = "RUNS", value_parser = parse_secrets)]
     secrets: Option<SecretsFor>,
 }
@@ -205,7 +205,7 @@ fn parse_role(text: &str) -> Result<Role, &'static str> {
 
 fn parse_secrets(text: &str) -> Result<SecretsFor, &'static str> {
     let found = SecretsFor::ALL.iter().copied().find(|runs| runs.name() == text);
-    found.ok_or("write protected, approved or all")
+    found.ok_or("write protected, approved, all or none")
 }
 
 fn parse_scope(text: &str) -> Result<String, &'static str> {

@@ -2,8 +2,9 @@
 //!
 //! Another token of the same person does not keep an approval alive: the revoked token may have been stolen.
 
+use aspen_api::KeyValueStore;
 use aspen_api::kv::Consistency;
-use aspen_auth::{TokenId, Verified, has_ended};
+use aspen_auth::{TokenId, Verified, has_ended, issued_key};
 use aspen_forge::{Credential, State, Summary};
 
 use crate::edit::retry;
@@ -31,6 +32,11 @@ impl Forge {
                 marks.by_ref().take(chain.len() / size_of::<TokenId>()).filter(|is| *is).count();
             let has_ended = || has_ended(sponsors, &self.site.store, Consistency::Linearizable);
             approval.is_lapsed = revoked > 0 || *expires_ms <= now_ms || retry(has_ended).await?;
+            // The tokens of a name that has handed its credentials over only lose their rows.
+            if let Some(id) = chain.first_chunk().filter(|_| !sponsors.sponsors.is_empty()) {
+                let row = retry(|| self.site.store.get(issued_key(&TokenId(*id)))).await?;
+                approval.is_lapsed |= row.item.is_none();
+            }
         }
         Ok(())
     }

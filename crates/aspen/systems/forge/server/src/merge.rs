@@ -114,13 +114,28 @@ fn message(review: &Review, patch: &Patch, how: &MergeOptions<'_>) -> ApiResult<
     }
 }
 
+/// Returns the first author in lines of `NAME<EMAIL`, and names the others at the end of a message.
+fn credit(authors: &str, message: &mut String) -> Option<(String, String)> {
+    let mut seen = std::collections::BTreeSet::new();
+    let authors = authors.lines().filter_map(|line| line.split_once('<'));
+    let mut authors =
+        authors.filter(|(name, email)| name.contains(char::is_alphanumeric) && seen.insert(*email));
+    let (name, email) = authors.next()?;
+    let trailers = authors.map(|(name, email)| format!("Co-authored-by: {name} <{email}>\n"));
+    let trailers: String = trailers.filter(|line| !message.contains(line)).collect();
+    if !trailers.is_empty() {
+        *message += &format!("\n{trailers}");
+    }
+    Some((name.to_owned(), email.to_owned()))
+}
+
 /// Writes the commit that merges or squashes a patch.
 async fn commit(
     git: &Git,
     [onto, head, result]: [Oid; 3],
     strategy: Strategy,
     merger: &Holder,
-    message: String,
+    mut message: String,
 ) -> ApiResult<Oid> {
     let onto = onto.to_string();
     let head = head.to_string();
@@ -132,13 +147,17 @@ async fn commit(
     let mut author = (person.to_owned(), email.clone());
     let mut arguments = vec!["commit-tree", &tree, "-p", &onto];
     if strategy == Strategy::Squash {
-        let found =
-            git.call(["log", "-1", "--no-mailmap", "--format=%an%n%ae", &head]).text().await?;
-        let found = found
-            .trim_end()
-            .split_once('\n')
-            .filter(|(name, _)| name.contains(char::is_alphanumeric));
-        author = found.map_or(author, |(name, email)| (name.to_owned(), email.to_owned()));
+        let commits = format!("{onto}..{head}");
+        let log = [
+            "log",
+            "-1000",
+            "--reverse",
+            "--no-merges",
+            "--no-mailmap",
+            "--format=%an<%ae",
+            &commits,
+        ];
+        author = credit(&git.call(log).text().await?, &mut message).unwrap_or(author);
     } else {
         arguments.extend(["-p", &head]);
     }
@@ -165,4 +184,15 @@ async fn pack(
     let objects = Quarantine::new(forge, cache).await?;
     objects.check(&path).await?;
     Ok(objects)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_squash_belongs_to_the_first_author_and_names_the_others_once() {
+        let mut message = "Fix\n".to_owned();
+        let author = super::credit("Ann<a@x\nBob<b@x\nAnn<a@x\nBob<b@x\n", &mut message);
+        assert_eq!(author, Some(("Ann".into(), "a@x".into())));
+        assert_eq!(message, "Fix\n\nCo-authored-by: Bob <b@x>\n");
+    }
 }

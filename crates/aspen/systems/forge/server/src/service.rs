@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use aspen_api::family;
 use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
+use aspen_api::{Role, Scope};
+use aspen_forge::SecretsFor;
 use aspen_forge::requests::{
     ChangeReview, ClearRepo, ConfigureRepo, CreatePijulPassword, CreateRepo, GetPatchDiff,
     GetPatchStatus, GetRepo, GetReview, ListRepos, ListReviews, OpenIssue, OpenPatch, RemoveRepo,
@@ -63,7 +65,11 @@ impl Service for ForgeService {
 
 fn repo_routes(forge: &Arc<Forge>) -> Routes {
     Routes::default()
-        .on(forge, |forge, caller, request: CreateRepo| async move {
+        .on(forge, |forge, caller, mut request: CreateRepo| async move {
+            // Otherwise a writer could reach trusted workers, and the secrets of a former repository.
+            if !request.is_pijul && !caller.may(Role::Admin, Scope::Repos, request.name.as_str()) {
+                request.settings.secrets = Some(SecretsFor::None);
+            }
             forge.create(&request.name, &request.settings, request.is_pijul, nonce(&caller)).await
         })
         .on(forge, |forge, caller, request: ConfigureRepo| async move {

@@ -2,7 +2,8 @@
 //!
 //! A name has a random id. Each of its tokens has this id among its sponsors, so each credential that such a
 //! token creates inherits it: S3 access keys, hook URLs, tokens for secrets, invitations. To remove a name, one
-//! row revokes the id. All systems obey that row already, since it looks like the revocation of a key.
+//! row revokes the id. All systems obey that row already, since it looks like the revocation of a key. To
+//! hand the credentials over, the heir takes the id instead, and only the tokens of the name end.
 //!
 //! Invariants: a token belongs to exactly one name, also if another name has asked for it; a name that is added
 //! again has a new id; no row has the text of a token.
@@ -13,15 +14,18 @@ mod requests;
 mod roles;
 pub mod settings;
 
+pub use aspen_auth::rights::Principal;
 pub use requests::{
-    AddName, Identity, IssueToken, IssuedToken, ListNames, ListTokens, ListedToken, LogIn,
-    NameList, Principal, RemoveName, RemovedName, RenewToken, RevokeListedToken, TokenList, WhoAmI,
+    AddName, Dependents, Identity, IssueToken, IssuedToken, ListNames, ListTokens, ListedToken,
+    LogIn, NameList, RemoveName, RemovedName, RenewToken, RevokeListedToken, TokenList, WhoAmI,
 };
-pub use roles::UserRole;
+pub use roles::{ChangeName, ChangeRole, ListRoles, RemoveRole, RightsChange, RoleList};
 
 /// Visits every request of this crate.
 pub fn each_request(visitor: &mut impl aspen_api::RequestVisitor) {
     requests::each_request(visitor);
+    roles::each_request(visitor);
+    aspen_auth::rights::each_request(visitor);
     invitations::each_request(visitor);
     settings::each_request(visitor);
 }

@@ -22,3 +22,7 @@ pub const MAX_SETTINGS: usize = 64;
 pub const MAX_SETTING_BYTES: usize = 2_048;
 /// Maximum number of names of a cluster. Each login and each certificate has them all.
 pub const MAX_CLUSTER_NAMES: usize = 8;
+/// Maximum number of roles, the built-in roles included. One answer lists them, with up to 4 KiB each.
+pub const MAX_ROLES: usize = 1_000;
+/// Maximum size in bytes of the capabilities of a role or a name.
+pub const MAX_RIGHTS_BYTES: usize = 4_000;

@@ -6,32 +6,28 @@ use aspen_api::limits::{MAX_CREDENTIAL_KINDS, MAX_TOKEN_CAPABILITIES};
 use aspen_api::{Kind, Lineage, Needs, Scope, SecretText, family, record, request};
 use aspen_auth::Capability;
 use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
-use net_types::EntityId;
+use aspen_auth::rights::Principal;
 
-use crate::UserRole;
 use crate::limits::{MAX_HOLDER_BYTES, MAX_ISSUED_TOKENS, MAX_NAMES};
 
 const READ: Kind = Kind::Read(Consistency::Linearizable);
 
-record! {
-    /// A person or a program.
-    pub struct Principal {
-        /// The name, such as `alice`.
-        pub name: String [MAX_HOLDER_NAME_BYTES],
-        /// The sponsor of its credentials. No key has these bytes.
-        pub id: EntityId,
-        /// Whether it is a person.
-        pub is_person: bool,
-        /// Its role, if it has one.
-        pub role: Option<UserRole>,
-        /// What a renewed token allows, those of the role included.
-        pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
-        /// When it was added, in Unix milliseconds.
-        pub created_ms: u64,
-        /// Names the request that has added it, so that a repetition is no conflict; 0 if that had no id.
-        pub request: u64,
+aspen_api::choice! {
+    /// What becomes of the credentials that a removed name has created for programs.
+    pub enum Dependents {
+        /// The removal fails if there are any.
+        Refuse {} = 1,
+        /// They end.
+        Revoke {} = 2,
+        /// They keep working, and belong to another name.
+        HandOver {
+            /// That name.
+            heir: String [MAX_HOLDER_NAME_BYTES],
+        } = 3,
     }
+}
 
+record! {
     /// The answer to [`ListNames`].
     pub struct NameList {
         /// By name.
@@ -64,6 +60,8 @@ record! {
         pub issued_ms: u64,
         /// Who has asked for it, and so has seen it; empty for a caller without a token.
         pub issued_by: String [MAX_HOLDER_BYTES],
+        /// Whether its rights change with those of its name.
+        pub follows_name: bool,
     }
 
     /// Some tokens.
@@ -76,6 +74,9 @@ record! {
     pub struct RemovedName {
         /// The credentials that end with it.
         pub ended: Vec<EndedCredentials> [MAX_CREDENTIAL_KINDS],
+        /// The credentials that programs may depend on. They are among the ended ones, unless they are handed
+        /// over.
+        pub dependents: Vec<EndedCredentials> [MAX_CREDENTIAL_KINDS],
         /// The tokens of other names that it has asked for. They stay valid.
         pub issued: Vec<ListedToken> [MAX_ISSUED_TOKENS],
     }
@@ -84,19 +85,17 @@ record! {
     pub struct Identity {
         /// The holder of the request's token; absent without a token.
         pub holder: Option<String> [MAX_HOLDER_BYTES],
-        /// The role of the name that the token belongs to, if the token has all its rights.
-        pub role: Option<UserRole>,
         /// The cluster's ticket for guests; absent unless the cluster requires tokens.
         pub ticket: Option<SecretText>,
     }
 }
 
 /// A token that a caller shows limits it here, also on a node that checks no tokens.
-fn admin(what: &'static str) -> Needs<'static> {
+pub(crate) fn admin(what: &'static str) -> Needs<'static> {
     Needs::AdminOf(Scope::Repos, what)
 }
 
-fn listed(capabilities: &[Capability]) -> String {
+pub(crate) fn listed(capabilities: &[Capability]) -> String {
     capabilities.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
@@ -108,9 +107,7 @@ request! {
         pub name: String [MAX_HOLDER_NAME_BYTES],
         /// Whether it is a person.
         pub is_person: bool,
-        /// Its role.
-        pub role: Option<UserRole>,
-        /// What it may do beside.
+        /// Its roles, and what it may do beside.
         pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
         /// How long the token is valid, in seconds; at most five years.
         pub ttl_seconds: u64,
@@ -121,11 +118,10 @@ request! {
     needs: |_| admin("create tokens");
     audit: |it| {
         let kind = if it.is_person { "user" } else { "program" };
-        let rights = it.role.map(|role| format!("the role {} ", role.name())).unwrap_or_default();
-        format!("add the {kind} {} with {rights}{}", it.name, listed(&it.capabilities)).trim_end().to_owned()
+        format!("add the {kind} {} with {}", it.name, listed(&it.capabilities))
     };
 
-    /// Gives a further token of a name, with other rights than the name's. Adds a person if the name is new.
+    /// Gives a further token of a name, with fixed rights of its own. Adds a person if the name is new.
     pub struct IssueToken {
         /// The name.
         pub holder: String [MAX_HOLDER_NAME_BYTES],
@@ -181,19 +177,24 @@ request! {
     needs: |_| admin("revoke tokens");
     audit: |it| format!("revoke the token {} of {}", it.id, it.holder);
 
-    /// Removes a name, and ends its tokens and all credentials that belong to it. `NOT_FOUND` for an unknown
-    /// name, `CONFLICT` for the caller's own.
+    /// Removes a name, and ends its tokens and invitations. `NOT_FOUND` for an unknown name, `CONFLICT` for the
+    /// caller's own, and for [`Dependents::Refuse`].
     pub struct RemoveName {
         /// The name.
         pub name: String [MAX_HOLDER_NAME_BYTES],
         /// Whether to change nothing, and only tell what would end.
         pub is_dry_run: bool,
+        /// What becomes of its other credentials.
+        pub dependents: Dependents,
     }
     number: family::IDENTITY, 6;
     reply: RemovedName;
     kind: |_| Kind::Write;
     needs: |_| admin("revoke tokens");
-    audit: |it| (!it.is_dry_run).then(|| format!("remove the name {} with all its access", it.name));
+    audit: |it| (!it.is_dry_run).then(|| match &it.dependents {
+        Dependents::HandOver { heir } => format!("remove the name {}, and hand its credentials to {heir}", it.name),
+        Dependents::Refuse {} | Dependents::Revoke {} => format!("remove the name {} with all its access", it.name),
+    });
 
     /// Checks the token of the request, and tells whose it is.
     pub struct WhoAmI {}
@@ -225,28 +226,26 @@ mod tests {
     fn requests_and_rows_are_pinned() {
         let name = || "a".to_owned();
         let capabilities = || vec![Capability::ClusterAdmin {}];
-        let role = Some(UserRole::Viewer);
-        let add = AddName {
-            name: name(),
-            is_person: true,
-            role,
-            capabilities: capabilities(),
-            ttl_seconds: 9,
-        };
-        assert_eq!(add.to_bytes(), &b"\x01a\x01\x01\x03\x01\x06\x09"[..]);
-        assert_eq!(RemoveName { name: name(), is_dry_run: true }.to_bytes(), &b"\x01a\x01"[..]);
-        let id = EntityId([7; 32]);
+        let add =
+            AddName { name: name(), is_person: true, capabilities: capabilities(), ttl_seconds: 9 };
+        assert_eq!(add.to_bytes(), &b"\x01a\x01\x01\x06\x09"[..]);
+        assert_eq!(
+            RemoveName { name: name(), is_dry_run: true, dependents: Dependents::Revoke {} }
+                .to_bytes(),
+            &b"\x01a\x01\x02"[..]
+        );
+        let id = net_types::EntityId([7; 32]);
         let lineage = Lineage::default();
         let row = Principal {
             name: name(),
             id,
             is_person: false,
-            role: None,
+            predecessors: Vec::new(),
             capabilities: capabilities(),
             created_ms: 1,
             request: 2,
         };
-        assert_eq!(row.to_bytes(), [&b"\x01a"[..], &[7; 32], b"\0\0\x01\x06\x01\x02"].concat());
+        assert_eq!(row.to_bytes(), [&b"\x01a"[..], &[7; 32], b"\0\x01\x06\x01\x02\0"].concat());
         let token = ListedToken {
             id: name(),
             lineage,
@@ -255,8 +254,9 @@ mod tests {
             expires_ms: 2,
             issued_ms: 1,
             issued_by: name(),
+            follows_name: true,
         };
-        assert_eq!(token.to_bytes(), &b"\x01a\0\x01a\x01\x06\x02\x01\x01a"[..]);
+        assert_eq!(token.to_bytes(), &b"\x01a\0\x01a\x01\x06\x02\x01\x01a\x01"[..]);
         assert_eq!([AddName::NUMBER, LogIn::NUMBER].map(|it| it.to_string()), ["160.0", "160.8"]);
     }
 }

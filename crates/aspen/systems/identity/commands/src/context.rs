@@ -59,7 +59,7 @@ Examples:
         /// Its new name.
         new_name: String,
     },
-    /// Log out: remove a context, and its settings of git.
+    /// Remove a context, and its settings of git.
     #[command(after_help = "Example:\n  aspen context rm staging")]
     Rm {
         /// The context.
@@ -162,6 +162,23 @@ pub(crate) fn run(session: &Session, command: ContextCommand) -> Result<Outcome,
         ContextCommand::Create { name } => create(session, &name),
         ContextCommand::Rename { name, new_name } => rename(&saved(&name)?, &unused(&new_name)?),
         ContextCommand::Rm { name, yes } => remove(&saved(&name)?, yes),
+    }
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  aspen logout\n  aspen --context staging logout")]
+pub(crate) struct LogoutArguments {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub(crate) fn log_out(session: &Session, arguments: &LogoutArguments) -> Result<Outcome, Failure> {
+    match session.given()?.map_or_else(|| Choice::find(None, None), Ok)? {
+        Choice::Context(context) => remove(&saved(context.name())?, arguments.yes),
+        Choice::Ticket { source, .. } => {
+            Err(Failure::not_found(format!("commands use {source}, and no saved login")))
+        }
     }
 }
 

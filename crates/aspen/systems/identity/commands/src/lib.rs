@@ -1,7 +1,10 @@
 //! The CLI commands for logins, contexts, people and tokens.
 
+mod can_i;
 pub mod context;
 mod login;
+mod protect;
+mod role;
 mod token;
 mod user;
 
@@ -14,6 +17,12 @@ pub fn entries() -> Vec<Entry> {
             "login",
             "Save a login as a context, and set up git",
             async |session, command| login::login(session, command).await,
+        )
+        .section(Section::Access),
+        Entry::arguments(
+            "logout",
+            "Remove the login of the current context from this machine",
+            async |session, command| context::log_out(session, &command),
         )
         .section(Section::Access),
         Entry::subcommands(
@@ -33,6 +42,16 @@ pub fn entries() -> Vec<Entry> {
             async |session, (): ()| login::whoami(session.cluster()?).await,
         )
         .examples("Examples:\n  aspen user whoami\n  aspen --token billing.token user whoami"),
+        Entry::subcommands(
+            "role",
+            "Define what groups of people may do",
+            async |session, command| role::run(session.client()?, command).await,
+        )
+        .section(Section::Access),
+        Entry::arguments("can-i", "Tell whether a command is allowed, and why", can_i::run)
+            .section(Section::Access),
+        Entry::arguments("kv protect", "Close the keys of a program to roles", protect::protect),
+        Entry::arguments("kv unprotect", "Open protected keys to roles again", protect::unprotect),
         Entry::subcommands(
             "token",
             "Create, list, renew and revoke the access tokens of programs",

@@ -3,8 +3,10 @@
 use std::io::{BufRead, Read};
 
 use aspen_api::{ClusterId, ClusterTicket};
+use aspen_auth::rights::role_names;
 use aspen_auth::{LOGIN, Token};
 use aspen_client::{Context, Target};
+use aspen_command::rights::grant_of;
 use aspen_command::show::shown_time;
 use aspen_command::{
     Cluster, Columns, Credentials, Failure, Outcome, Session, TokenSource, columns,
@@ -174,10 +176,16 @@ pub(super) async fn whoami(cluster: &Cluster) -> Result<Outcome, Failure> {
     let token = token_of(source);
     let claims = token.as_ref().map(Token::claims);
     let requires_tokens = identity.ticket.is_some();
+    let assigned = match claims {
+        Some(claims) if claims.follows_name() && requires_tokens => {
+            grant_of(client, None).await?.rights().assigned.clone()
+        }
+        _ => claims.map(|it| it.capabilities.clone()).unwrap_or_default(),
+    };
     let columns: Columns<()> = columns!(|()| {
         name: identity.holder,
-        role: identity.role.map(|role| role.name()),
-        capabilities: claims.map(|it| rights(&it.capabilities)).unwrap_or_default(),
+        role: role_names(&assigned),
+        capabilities: rights(&assigned),
         expires_ms: claims.map(|it| it.expires_at.saturating_mul(1_000)),
         context: target.context.as_ref().map(Context::name),
         requires_tokens: requires_tokens,

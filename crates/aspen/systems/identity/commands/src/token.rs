@@ -13,7 +13,7 @@ use aspen_client::Client;
 use aspen_command::members::known_members;
 use aspen_command::values::parse_life;
 use aspen_command::{Columns, Failure, Outcome, columns};
-use aspen_identity::{AddName, ListTokens, RenewToken, RevokeListedToken, UserRole};
+use aspen_identity::{AddName, Dependents, ListTokens, RemoveName, RenewToken, RevokeListedToken};
 use aspen_secrets::RevokeToken;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -47,9 +47,9 @@ Examples:
         /// The name of the program.
         #[arg(value_name = "NAME", required_unless_present = "key_file", conflicts_with = "name")]
         holder: Option<String>,
-        /// admin, developer or viewer; see "user create".
-        #[arg(long, value_parser = super::user::parse_role)]
-        role: Option<UserRole>,
+        /// Its roles, separated by commas; see "role ls".
+        #[arg(long, value_parser = super::user::parse_role, value_delimiter = ',')]
+        role: Vec<Capability>,
         /// Print the token together with the cluster's ticket.
         #[arg(long, conflicts_with = "key_file")]
         login: bool,
@@ -151,8 +151,9 @@ pub(crate) struct Issue {
     /// or doc-admin:PREFIX for documents; publish:PREFIX, subscribe:PREFIX or consume:PREFIX (with queue
     /// groups) for channels; serve:PREFIX or call:PREFIX for methods; nix-read:NAME, nix-write:NAME or
     /// nix-admin:NAME for Nix caches; volume-read:NAME, volume-write:NAME or volume-admin:NAME for volumes;
-    /// admin or delegate. Repeat it for more.
-    #[arg(long = "capability", value_name = "CAPABILITY")]
+    /// secret-read:PREFIX or secret-write:PREFIX; dns-read:DOMAIN or dns-write:DOMAIN; job-read:PREFIX;
+    /// daemon-read:PREFIX; admin or delegate. Repeat it for more.
+    #[arg(long = "capability", alias = "grant", value_name = "CAPABILITY")]
     pub(crate) capabilities: Vec<Capability>,
     /// With --key-file: who may use it, an entity id or `bearer` [default: bearer]
     #[arg(long, value_name = "WHO", value_parser = parse_audience, requires = "key_file")]
@@ -182,7 +183,7 @@ impl TokenCommand {
             Self::Create { holder, role, issue, .. } if issue.key_file.is_some() => {
                 let mut issue =
                     Issue { name: holder.clone().or(issue.name.clone()), ..issue.clone() };
-                issue.capabilities.extend(role.map(UserRole::capabilities).unwrap_or_default());
+                issue.capabilities.extend(role.iter().cloned());
                 generate(&issue, None)
             }
             Self::Offline(command) => offline(command),
@@ -256,7 +257,7 @@ fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
 }
 
 /// A remark about a prefix that ends within a word, and so covers more keys than one may think.
-fn open_prefix(capabilities: &[Capability]) -> Option<String> {
+pub(super) fn open_prefix(capabilities: &[Capability]) -> Option<String> {
     let mut prefixes = capabilities.iter().filter_map(|one| Some((one, one.prefix()?)));
     let ends_in_word = |last: &u8| last.is_ascii_alphanumeric();
     let (capability, prefix) =
@@ -313,8 +314,7 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
             let request = AddName {
                 name,
                 is_person: false,
-                role,
-                capabilities: issue.capabilities,
+                capabilities: [role, issue.capabilities].concat(),
                 ttl_seconds,
             };
             Ok(listed::issued(&client.send(request).await.map_err(aspen_command::taken)?, login))
@@ -343,7 +343,12 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
             revoke(client, &token).await
         }
         TokenCommand::Revoke { token: name, yes, .. } => {
-            user::remove(client, name, false, yes).await
+            user::remove(
+                client,
+                RemoveName { name, is_dry_run: false, dependents: Dependents::Revoke {} },
+                yes,
+            )
+            .await
         }
         TokenCommand::Keys => keys(client).await,
         TokenCommand::RevokeKey(arguments) => revoke_key::run(client, arguments).await,

@@ -83,6 +83,7 @@ mod tests {
             expires_ms,
             issued_ms,
             issued_by,
+            follows_name: true,
         }
     }
 

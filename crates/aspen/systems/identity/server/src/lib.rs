@@ -3,6 +3,8 @@
 mod expiry;
 pub mod limits;
 mod names;
+mod removal;
+mod roles;
 mod rows;
 mod service;
 mod tokens;

@@ -1,17 +1,13 @@
-//! Adds and removes names: the accounts of people and programs.
+//! Adds names: the accounts of people and programs.
 
 use std::sync::Arc;
 
-use aspen_api::codec::Wire;
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, Sponsor, invalid};
-use aspen_auth::{Capability, key_revocation};
+use aspen_api::{ApiError, ErrorCode, Lineage};
+use aspen_auth::Capability;
 use aspen_identity::limits::MAX_NAMES;
-use aspen_identity::{
-    AddName, Identity, IssueToken, IssuedToken, Principal, RemoveName, RemovedName, RenewToken,
-};
+use aspen_identity::{AddName, Identity, IssueToken, IssuedToken, Principal, RenewToken};
 use aspen_part::Site;
-use aspen_table::end_credentials;
 use net_types::EntityId;
 use rand_core::{OsRng, RngCore};
 
@@ -55,17 +51,13 @@ async fn find(site: &Site, name: &str) -> Result<Option<Principal>, ApiError> {
     Ok(NAMES.get(&site.store, &name.to_owned()).await?.map(|row| row.value))
 }
 
-fn has(lineage: &Lineage, name: &Principal) -> Option<Sponsor> {
-    lineage.sponsors.iter().find(|sponsor| sponsor.key == name.id).cloned()
-}
-
 impl Identities {
     pub(crate) async fn names(&self) -> Result<Vec<Principal>, ApiError> {
         let rows = NAMES.scan().all(&self.site.store).await?.complete()?;
         Ok(rows.into_iter().map(|row| row.value).collect())
     }
 
-    async fn named(&self, name: &str) -> Result<Principal, ApiError> {
+    pub(crate) async fn named(&self, name: &str) -> Result<Principal, ApiError> {
         find(&self.site, name).await?.ok_or_else(|| {
             let text = format!(
                 "no person or program is called {name:?}; list them with \"aspen user ls\""
@@ -82,7 +74,15 @@ impl Identities {
         let id = new_id();
         let request = caller.request_id.map_or(0, of_request);
         let created_ms = self.site.member.wall().0;
-        Principal { name, id, is_person: true, role: None, capabilities, created_ms, request }
+        Principal {
+            name,
+            id,
+            is_person: true,
+            capabilities,
+            created_ms,
+            request,
+            predecessors: Vec::new(),
+        }
     }
 
     /// Issues a token of a new name. If the name exists and `may_exist` agrees, the token belongs to that one.
@@ -90,6 +90,7 @@ impl Identities {
         &self,
         (caller, ttl_seconds): (&Caller, u64),
         new: Principal,
+        fixed: Option<Vec<Capability>>,
         may_exist: impl Fn(&Principal) -> bool,
     ) -> Result<IssuedToken, ApiError> {
         let _adding = self.adding.lock().await;
@@ -98,7 +99,7 @@ impl Identities {
             let name = &new.name;
             let text = format!(
                 "the name {name} is taken. Get a new token of it with \"aspen token renew {name}\", or \
-                 remove it first with \"aspen user rm {name}\""
+                 change its rights with \"aspen user set {name}\""
             );
             return Err(ApiError::new(ErrorCode::Conflict, text));
         }
@@ -110,7 +111,7 @@ impl Identities {
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
         let owner = known.as_ref().unwrap_or(&new);
-        self.issue(caller, (owner, known.is_none()), new.capabilities.clone(), ttl_seconds).await
+        self.issue(caller, (owner, known.is_none()), fixed, ttl_seconds).await
     }
 
     pub(crate) async fn add_name(
@@ -118,13 +119,13 @@ impl Identities {
         caller: Caller,
         request: AddName,
     ) -> Result<IssuedToken, ApiError> {
-        let AddName { name, is_person, role, capabilities, ttl_seconds } = request;
-        let mut all = role.map(|role| role.capabilities()).unwrap_or_default();
-        all.extend(capabilities);
-        let new = Principal { is_person, role, ..self.principal(&caller, name, all) };
+        let AddName { name, is_person, capabilities, ttl_seconds } = request;
+        let new = Principal { is_person, ..self.principal(&caller, name, capabilities) };
         let request = new.request;
-        self.add((&caller, ttl_seconds), new, |known| request != 0 && known.request == request)
-            .await
+        self.add((&caller, ttl_seconds), new, None, |known| {
+            request != 0 && known.request == request
+        })
+        .await
     }
 
     pub(crate) async fn issue_token(
@@ -132,8 +133,8 @@ impl Identities {
         caller: Caller,
         request: IssueToken,
     ) -> Result<IssuedToken, ApiError> {
-        let new = self.principal(&caller, request.holder, request.capabilities);
-        self.add((&caller, request.ttl_seconds), new, |_| true).await
+        let new = self.principal(&caller, request.holder, request.capabilities.clone());
+        self.add((&caller, request.ttl_seconds), new, Some(request.capabilities), |_| true).await
     }
 
     pub(crate) async fn renew_token(
@@ -143,55 +144,19 @@ impl Identities {
     ) -> Result<IssuedToken, ApiError> {
         let _adding = self.adding.lock().await;
         let owner = self.named(&request.name).await?;
-        self.issue(&caller, (&owner, false), owner.capabilities.clone(), request.ttl_seconds).await
-    }
-
-    /// The row that revokes the id decides. The name goes last, so that a repetition finishes the work.
-    pub(crate) async fn remove_name(
-        self: Arc<Self>,
-        caller: Caller,
-        RemoveName { name, is_dry_run }: RemoveName,
-    ) -> Result<RemovedName, ApiError> {
-        if name.is_empty() {
-            return Err(invalid("the name is empty"));
-        }
-        let _adding = self.adding.lock().await;
-        let Site { store, tables, .. } = &self.site;
-        let owner = self.named(&name).await?;
-        if self.token_of(&caller).await?.is_some_and(|own| has(&own.sponsors, &owner).is_some()) {
-            let text = format!("{name} is your own name. Ask another administrator to remove it");
-            return Err(ApiError::new(ErrorCode::Conflict, text));
-        }
-        if !is_dry_run {
-            store.set(key_revocation(&owner.id), 0_u64.to_bytes()).await?;
-        }
-        let ends = |lineage: &Lineage| has(lineage, &owner);
-        let ended = end_credentials(store, tables.all(), &ends, is_dry_run).await?;
-        let mut issued = self.tokens().await?;
-        issued.retain(|token| token.issued_by == name && token.holder != name);
-        if !is_dry_run {
-            store.write(vec![NAMES.delete(&name)?]).await?;
-        }
-        Ok(RemovedName { ended, issued })
+        self.issue(&caller, (&owner, false), None, request.ttl_seconds).await
     }
 
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<Identity, ApiError> {
         let ticket = guest_ticket(&self.site).await?.map(|ticket| ticket.to_text());
-        let Some(token) = self.token_of(caller).await? else {
-            return Ok(Identity { holder: None, role: None, ticket });
-        };
-        let owner = find(&self.site, &token.holder).await?;
-        let is_whole = |owner: &Principal| {
-            has(&token.sponsors, owner).is_some()
-                && token.grant.capabilities() == owner.capabilities
-        };
-        let role = owner.filter(is_whole).and_then(|owner| owner.role);
-        Ok(Identity { holder: Some(token.holder), role, ticket })
+        Ok(Identity { holder: self.token_of(caller).await?.map(|token| token.holder), ticket })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use aspen_api::Sponsor;
+
     use super::*;
 
     #[test]
@@ -205,7 +170,7 @@ mod tests {
             name,
             id: new_id(),
             is_person: true,
-            role: None,
+            predecessors: Vec::new(),
             capabilities,
             created_ms: 0,
             request: 0,

@@ -1,16 +1,17 @@
 //! The tables of names and tokens.
 
+use aspen_auth::rights::{ProtectedKeys, RoleDefinition, role_names};
 use aspen_identity::invitations::{INVITATIONS, INVITED};
 use aspen_identity::settings::SETTINGS;
 use aspen_identity::{ListedToken, Principal};
-use aspen_table::{AnyTable, Column, Table};
+use aspen_table::{AnyTable, Column, Only, Table};
 
 /// The people and programs, by name.
 pub(crate) const NAMES: Table<String, Principal> =
     Table::<String, Principal>::new("names", "_sys:name/{}").key_columns(1).columns(&[
         Column::text("name", |name, _| name.clone()),
         Column::flag("is_person", |_, row| row.is_person),
-        Column::optional_text("role", |_, row| row.role.map(|role| role.name().to_owned())),
+        Column::optional_text("role", |_, row| role_names(&row.capabilities)),
         Column::date("created_ms", |_, row| Some(row.created_ms)),
     ]);
 
@@ -26,4 +27,18 @@ pub(crate) const TOKENS: Table<String, ListedToken> =
         ])
         .credentials("token", |id, token| (format!("{id:.12} of {}", token.holder), token.lineage));
 
-pub(crate) const TABLES: &[&dyn AnyTable] = &[&NAMES, &TOKENS, &INVITATIONS, &INVITED, &SETTINGS];
+/// The roles that administrators have defined, by name.
+pub(crate) const ROLES: Table<String, RoleDefinition> =
+    Table::<String, RoleDefinition>::new("roles", "_sys:access/role/{}").key_columns(1).columns(&[
+        Column::text("name", |name, _| name.clone()),
+        Column::text("capabilities", |_, row| {
+            Vec::from_iter(row.capabilities.iter().map(ToString::to_string)).join(" ")
+        }),
+    ]);
+
+/// The keys that are closed to roles.
+pub(crate) const PROTECTED: Table<Only, ProtectedKeys> =
+    Table::new("protected_keys", "_sys:access/protected");
+
+pub(crate) const TABLES: &[&dyn AnyTable] =
+    &[&NAMES, &TOKENS, &INVITATIONS, &INVITED, &SETTINGS, &ROLES, &PROTECTED];

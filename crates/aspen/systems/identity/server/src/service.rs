@@ -65,6 +65,12 @@ impl Service for Identities {
             .on(&self, Self::renew_token)
             .on(&self, Self::revoke_token)
             .on(&self, Self::remove_name)
+            .on(&self, Self::change_name)
+            .on(&self, Self::list_roles)
+            .on(&self, Self::change_role)
+            .on(&self, Self::remove_role)
+            .on(&self, Self::protect_keys)
+            .on(&self, Self::rights)
             .on(
                 &self,
                 |own, _, _: ListNames| async move { Ok(NameList { names: own.names().await? }) },

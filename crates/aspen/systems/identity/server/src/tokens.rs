@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aspen_api::kv::{BatchRead, Consistency, Lifetime, WriteOperation};
 use aspen_api::limits::MAX_SPONSORS;
 use aspen_api::service::{Caller, Origin};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, invalid};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, Scope, invalid};
 use aspen_auth::{Audience, Capability, Claims, LOGIN, Token, TokenId, has_ended, revocation_key};
 use aspen_identity::limits::MAX_ISSUED_TOKENS;
 use aspen_identity::{IssuedToken, ListedToken, Principal, RevokeListedToken, TokenList};
@@ -62,19 +62,25 @@ impl Identities {
         Ok(valid)
     }
 
-    /// Signs a token of `owner`, and stores its row. Stores the name too if it `is_new`. The caller holds
-    /// [`Identities::adding`].
+    /// Signs a token of `owner`, and stores its row. Stores the name too if it `is_new`. Without `fixed`
+    /// rights, the token follows those of the name. The caller holds [`Identities::adding`].
     pub(crate) async fn issue(
         &self,
         caller: &Caller,
         (owner, is_new): (&Principal, bool),
-        capabilities: Vec<Capability>,
+        fixed: Option<Vec<Capability>>,
         ttl_seconds: u64,
     ) -> Result<IssuedToken, ApiError> {
+        // A caller without a token must not get the rights to secrets that the name may gain later.
+        let is_known = caller.token.is_some() || self.site.ports.tokens == TokenPolicy::Required;
+        let follows_name = fixed.is_none() && is_known;
+        let capabilities = fixed.unwrap_or_else(|| owner.capabilities.clone());
         check(&capabilities, ttl_seconds)?;
         let issued_by = self.issuer(caller, &capabilities).await?;
+        self.ensure_roles_exist(&capabilities).await?;
         let sponsors = self.sponsors(caller, owner).await?;
-        let token = self.sign(&owner.name, &capabilities, ttl_seconds, &sponsors).await?;
+        let token =
+            self.sign(&owner.name, (&capabilities, follows_name), ttl_seconds, &sponsors).await?;
         if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
             let advice = "revoke some with \"aspen token revoke\"";
             let text = format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}");
@@ -89,6 +95,7 @@ impl Identities {
             expires_ms: claims.expires_at * 1_000,
             issued_ms: claims.issued_at * 1_000,
             issued_by,
+            follows_name,
         };
         let login = guest_ticket(&self.site)
             .await?
@@ -105,7 +112,9 @@ impl Identities {
             }
             // An administrator needs a token to free space.
             txn.allow_on_full_disk();
-            txn.set(&NAMES, &owner.name, owner);
+            if is_new {
+                txn.set(&NAMES, &owner.name, owner);
+            }
             txn.set(&TOKENS, &row.id, row);
             Ok(())
         };
@@ -115,12 +124,19 @@ impl Identities {
 
     /// Who asks for a token. Secrets need a token also where other requests need none, so a caller without one
     /// gets no right to them.
-    async fn issuer(&self, caller: &Caller, wanted: &[Capability]) -> Result<String, ApiError> {
+    pub(crate) async fn issuer(
+        &self,
+        caller: &Caller,
+        wanted: &[Capability],
+    ) -> Result<String, ApiError> {
         if let Some(token) = self.token_of(caller).await? {
             return Ok(token.holder);
         }
-        let opens_secrets =
-            |it: &Capability| matches!(it, Capability::ClusterAdmin {} | Capability::Policy { .. });
+        let opens_secrets = |it: &Capability| {
+            it.role_name().is_some()
+                || it.is_in(&[Scope::Secrets])
+                || matches!(it, Capability::Policy { .. })
+        };
         if self.site.ports.tokens != TokenPolicy::Required && wanted.iter().any(opens_secrets) {
             let text = "roles, admin and policy:NAME give rights to secrets, so you need an administrator's token. \
                         Create it on a member: aspen token create --key-file DATA_DIR/node_key --capability admin";
@@ -152,7 +168,7 @@ impl Identities {
     async fn sign(
         &self,
         holder: &str,
-        capabilities: &[Capability],
+        (capabilities, follows_name): (&[Capability], bool),
         ttl_seconds: u64,
         sponsors: &Lineage,
     ) -> Result<Token, ApiError> {
@@ -169,6 +185,7 @@ impl Identities {
         OsRng.fill_bytes(&mut nonce);
         let claims = Claims { nonce: Some(nonce.into()), ..claims }.named(holder);
         let claims = claims.map_err(|error| invalid(error.to_string()))?;
+        let claims = if follows_name { claims.following_name() } else { claims };
         let sign = |claims| {
             Token::sign_with(claims, &*self.site.sign).map_err(|error| invalid(error.to_string()))
         };
@@ -194,6 +211,12 @@ impl Identities {
             let marks = self.site.store.batch_read(read).await?.items;
             let valid = batch.iter().zip(marks).filter(|(_, mark)| mark.is_none());
             tokens.extend(valid.map(|((_, token), _)| token.clone()));
+        }
+        let names = self.names().await?;
+        for token in tokens.iter_mut().filter(|token| token.follows_name) {
+            if let Ok(at) = names.binary_search_by(|owner| owner.name.cmp(&token.holder)) {
+                token.capabilities.clone_from(&names[at].capabilities);
+            }
         }
         tokens.sort_by(|one, other| {
             (&one.holder, one.expires_ms).cmp(&(&other.holder, other.expires_ms))

@@ -149,6 +149,10 @@ fn needs(id: &JobId) -> Needs<'_> {
     Needs::Rights(vec![right(&id.job_type)])
 }
 
+fn needs_to_read(id: &JobId) -> Needs<'_> {
+    Needs::right(Action::Read, Over::Named(Scope::Jobs, id.job_type.as_str()))
+}
+
 fn needs_to_submit(jobs: &[NewJob]) -> Needs<'_> {
     let awaited = jobs.iter().flat_map(|job| &job.after).map(|id| &id.job_type);
     Needs::Rights(jobs.iter().map(|job| &job.job_type).chain(awaited).map(right).collect())
@@ -184,7 +188,7 @@ request! {
     number: family::JOB, 1;
     reply: JobDetails;
     kind: |_| READ;
-    needs: |get| needs(&get.id);
+    needs: |get| needs_to_read(&get.id);
     waits: |get| get.wait_ms;
 
     /// Lists the jobs that the caller may see, the newest first.
@@ -219,7 +223,7 @@ request! {
     number: family::JOB, 3;
     reply: JobLog;
     kind: |_| READ;
-    needs: |read| needs(&read.id);
+    needs: |read| needs_to_read(&read.id);
     waits: |read| read.wait_ms;
 
     /// Cancels a job. A job that runs is cancelled once its worker has stopped it, or completes if that was too

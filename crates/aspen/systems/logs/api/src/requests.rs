@@ -50,6 +50,11 @@ choice! {
             /// Whether daemons are listed, and not logs.
             of_daemons: bool,
         } = 8,
+        /// Look at daemons.
+        ReadDaemons {
+            /// The start of their names.
+            prefix: Prefix,
+        } = 9,
     }
 }
 
@@ -106,6 +111,7 @@ fn right(want: &Intent) -> Option<(Role, Scope, &str)> {
         Intent::Write { prefix } => (Role::Write, Scope::Logs, prefix),
         Intent::Remove { prefix } => (Role::Admin, Scope::Logs, prefix),
         Intent::Daemons { prefix } => (Role::Write, Scope::Daemons, prefix),
+        Intent::ReadDaemons { prefix } => (Role::Read, Scope::Daemons, prefix),
         Intent::Consume { prefix } => (Role::Write, Scope::Consume, prefix),
         Intent::Operate {} | Intent::Allowed {} | Intent::List { .. } => return None,
     };
@@ -120,7 +126,7 @@ impl Intent {
             Self::Allowed {} => Self::allowed_for(caller),
             Self::List { prefix: under, of_daemons } => {
                 let is_listed = |want: &Self| match (want, of_daemons) {
-                    (Self::Read { prefix }, false) | (Self::Daemons { prefix }, true) => {
+                    (Self::Read { prefix }, false) | (Self::ReadDaemons { prefix }, true) => {
                         prefix.as_bytes().starts_with(under.as_bytes())
                     }
                     _ => false,
@@ -138,6 +144,7 @@ impl Intent {
                 Self::Write { prefix: prefix.clone() },
                 Self::Remove { prefix: prefix.clone() },
                 Self::Consume { prefix: prefix.clone() },
+                Self::ReadDaemons { prefix: prefix.clone() },
                 Self::Daemons { prefix },
             ]
         };
@@ -168,6 +175,7 @@ impl Intent {
             Self::Write { prefix } => Self::Write { prefix: lower(prefix) },
             Self::Remove { prefix } => Self::Remove { prefix: lower(prefix) },
             Self::Daemons { prefix } => Self::Daemons { prefix: lower(prefix) },
+            Self::ReadDaemons { prefix } => Self::ReadDaemons { prefix: lower(prefix) },
             Self::Consume { prefix } => Self::Consume { prefix: lower(prefix) },
             Self::List { prefix, of_daemons } => Self::List { prefix: lower(prefix), of_daemons },
             Self::Operate {} | Self::Allowed {} => self,

@@ -89,14 +89,16 @@ pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure>
             wants.extend(of_program(input, output.as_deref())?);
             Ok(wants)
         }
-        DaemonCommand::Ls => Ok(vec![daemon("")?]),
+        DaemonCommand::Ls => Ok(vec![Intent::ReadDaemons { prefix: prefix("")? }]),
         DaemonCommand::Fork(fork) => Ok(vec![daemon(&fork.parent)?, daemon(&fork.name)?]),
         DaemonCommand::Show { name }
         | DaemonCommand::Why { name }
         | DaemonCommand::Lineage { name }
-        | DaemonCommand::Skip { name, .. }
+        | DaemonCommand::Logs { name, .. } => {
+            Ok(vec![Intent::ReadDaemons { prefix: prefix(name)? }])
+        }
+        DaemonCommand::Skip { name, .. }
         | DaemonCommand::Rewind { name, .. }
-        | DaemonCommand::Logs { name, .. }
         | DaemonCommand::Migrate { name, .. }
         | DaemonCommand::Update { name, .. }
         | DaemonCommand::Stop { name }

@@ -40,7 +40,7 @@ pub fn entries() -> Vec<Entry> {
 async fn open(client: &Client, wants: Vec<Intent>, is_list: bool) -> Result<ClusterLogs, ApiError> {
     let part = match wants.first().filter(|_| is_list).cloned() {
         Some(Intent::Read { prefix }) => Some(Intent::List { prefix, of_daemons: false }),
-        Some(Intent::Daemons { prefix }) => Some(Intent::List { prefix, of_daemons: true }),
+        Some(Intent::ReadDaemons { prefix }) => Some(Intent::List { prefix, of_daemons: true }),
         _ => None,
     };
     match (ClusterLogs::open(client, wants).await, part) {

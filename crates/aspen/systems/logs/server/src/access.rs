@@ -95,10 +95,20 @@ impl Clients {
         })
     }
 
+    /// Whether a node may look at a daemon.
+    pub fn may_read_daemon(&self, node: NodeId, daemon: &str) -> bool {
+        self.may(node, |want| match want {
+            Intent::Daemons { prefix } | Intent::ReadDaemons { prefix } => {
+                daemon.as_bytes().starts_with(prefix.as_bytes())
+            }
+            _ => false,
+        })
+    }
+
     /// Whether a node may do something with a log.
     pub fn may_use_log(&self, node: NodeId, wanted: Use, log: &str) -> bool {
         if let Some(daemon) = log.strip_prefix(HISTORIES) {
-            let is_open = wanted == Use::Read && self.may_use_daemon(node, daemon);
+            let is_open = wanted == Use::Read && self.may_read_daemon(node, daemon);
             return is_open || self.may_operate(node);
         }
         if wanted == Use::Consume && !self.may_use_log(node, Use::Read, log) {

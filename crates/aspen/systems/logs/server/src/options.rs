@@ -32,6 +32,7 @@ pub fn options(
             || match want {
                 Intent::Daemon(name) => users.may_use_daemon(node, name),
                 Intent::Log(wanted, log) => users.may_use_log(node, wanted, log),
+                Intent::ReadDaemon(name) => users.may_read_daemon(node, name),
                 Intent::Host => users.may_operate(node),
             }
     });

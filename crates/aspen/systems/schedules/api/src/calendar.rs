@@ -156,6 +156,21 @@ impl Calendar {
     }
 }
 
+/// Rejects a step such as `*/90` for minutes, which would mean "hourly".
+fn check_steps(expression: &str) -> Result<(), String> {
+    for (field, values) in expression.split_whitespace().zip([60_u64, 24, 31, 12, 7]) {
+        let mut steps =
+            field.split(',').filter_map(|item| item.split_once('/')?.1.parse::<u64>().ok());
+        if let Some(step) = steps.find(|step| *step > values) {
+            return Err(format!(
+                "invalid cron expression {expression:?}: the step {step} exceeds the {values} values of its \
+                 field. Use an interval, such as --every 90m"
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn cron(expression: &str) -> Result<Cron, String> {
     let is_elapsed = expression.split_whitespace().take(2).any(|field| field.starts_with('*'));
     let rule = if is_elapsed || expression.trim().eq_ignore_ascii_case("@hourly") {
@@ -163,7 +178,14 @@ fn cron(expression: &str) -> Result<Cron, String> {
     } else {
         FixedTimeRule::All
     };
-    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
+    check_steps(expression)?;
+    // In a crontab, either the day or the weekday must match only if neither begins with `*`.
+    let needs_both =
+        expression.split_whitespace().skip(2).step_by(2).any(|field| field.starts_with('*'));
+    let parser = CronParser::builder()
+        .dom_and_dow(needs_both)
+        .seconds(Seconds::Disallowed)
+        .year(Year::Disallowed);
     parser.fixed_time_rule(rule).build().parse(expression).map_err(|error| {
         format!(
             "invalid cron expression {expression:?} ({error}). Write minute, hour, day, month and weekday: \
@@ -196,6 +218,14 @@ mod tests {
     fn on(day: &str, runs: &[u64], timezone: &str) -> Vec<String> {
         let times = runs.iter().map(|time| local_time(*time, timezone));
         times.filter_map(|time| Some(time.strip_prefix(day)?.trim().to_owned())).collect()
+    }
+
+    #[test]
+    fn days_and_steps_mean_what_they_mean_in_a_crontab() {
+        let january = |expression| on("2027-01", &year(expression, "UTC"), "UTC").len();
+        assert_eq!(january("0 0 */2 * 1"), 2, "the Mondays on odd days");
+        assert_eq!(january("0 0 1 * 1"), 5, "the first day, and each Monday");
+        assert!(calendar("*/90 * * * *", "UTC").unwrap_err().contains("--every"));
     }
 
     #[test]

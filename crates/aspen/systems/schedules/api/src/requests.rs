@@ -144,7 +144,7 @@ request! {
     number: family::SCHEDULE, 1;
     reply: Schedule;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| Needs::Rights(vec![EXISTING]);
+    needs: |_| Needs::right(Action::Read, Over::AnyName(Scope::Jobs));
 
     /// Lists the schedules whose jobs the caller may use.
     #[derive(Default)]
@@ -155,7 +155,7 @@ request! {
     number: family::SCHEDULE, 2;
     reply: SchedulePage;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| Needs::Rights(vec![EXISTING]);
+    needs: |_| Needs::right(Action::Read, Over::AnyName(Scope::Jobs));
     next: |_, page| page.after.clone().map(|after| Self { after: Some(after) });
 
     /// Pauses a schedule, or resumes it. The runs of a pause are not made up for.

@@ -49,11 +49,9 @@ fn check_owner(caller: &Caller, stored: &Stored) -> ApiResult<()> {
 }
 
 /// A schedule whose jobs the caller may use.
-async fn read(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Option<Stored>> {
+async fn read(txn: &Txn, caller: &Caller, role: Role, name: &Tag) -> ApiResult<Option<Stored>> {
     match rows::read(txn, name).await? {
-        Some(stored)
-            if !caller.may(Role::Write, Scope::Jobs, stored.schedule.spec.job_type.as_str()) =>
-        {
+        Some(stored) if !caller.may(role, Scope::Jobs, stored.schedule.spec.job_type.as_str()) => {
             let text = format!(
                 "the token does not allow this caller to use the jobs of the schedule {name}. All teams share \
                  the names of schedules, so give your own schedule another name"
@@ -64,9 +62,9 @@ async fn read(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Option<Stored
     }
 }
 
-async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Stored> {
+async fn find(txn: &Txn, caller: &Caller, role: Role, name: &Tag) -> ApiResult<Stored> {
     let missing = || ApiError::new(ErrorCode::NotFound, format!("there is no schedule {name}"));
-    let stored = read(txn, caller, name).await?.ok_or_else(missing)?;
+    let stored = read(txn, caller, role, name).await?.ok_or_else(missing)?;
     check_owner(caller, &stored).map(|()| stored)
 }
 
@@ -119,7 +117,7 @@ impl ScheduleService {
         let SetSchedule { spec, data, file } = set;
         let team = Team::of(caller);
         let first_ms = Calendar::new(&spec.when).map_err(invalid)?.after(self.0.member.wall().0);
-        let old = read(&txn, caller, &spec.name).await?;
+        let old = read(&txn, caller, Role::Write, &spec.name).await?;
         old.iter().try_for_each(|old| check_owner(caller, old))?;
         let never = || invalid("the schedule has no time in the future");
         let (next_ms, rewound_from_ms) =
@@ -150,7 +148,7 @@ impl ScheduleService {
     }
 
     async fn get(self: Arc<Self>, caller: Caller, get: GetSchedule) -> ApiResult<Schedule> {
-        Ok(find(&self.0.transactor().begin(), &caller, &get.name).await?.schedule)
+        Ok(find(&self.0.transactor().begin(), &caller, Role::Read, &get.name).await?.schedule)
     }
 
     async fn list(self: Arc<Self>, caller: Caller, list: ListSchedules) -> ApiResult<SchedulePage> {
@@ -171,7 +169,7 @@ impl ScheduleService {
         let name = &pause.name;
         let now_ms = self.0.member.wall().0;
         let change = |txn| async move {
-            let mut stored = find(&txn, caller, name).await?;
+            let mut stored = find(&txn, caller, Role::Write, name).await?;
             let schedule = &mut stored.schedule;
             if schedule.is_paused && schedule.next_ms.is_some_and(|next_ms| next_ms <= now_ms) {
                 let calendar = Calendar::new(&schedule.spec.when).map_err(invalid)?;
@@ -186,7 +184,7 @@ impl ScheduleService {
 
     async fn run(self: Arc<Self>, caller: Caller, run: RunSchedule) -> ApiResult<Admitted> {
         let txn = self.0.transactor().begin();
-        let stored = find(&txn, &caller, &run.name).await?;
+        let stored = find(&txn, &caller, Role::Write, &run.name).await?;
         let request = caller
             .request_id
             .map(|id| format!("{:032x}{:x}", u128::from_be_bytes(id.client.0), id.counter));
@@ -197,7 +195,7 @@ impl ScheduleService {
         let caller = &caller;
         let name = &remove.name;
         let remove = |txn| async move {
-            find(&txn, caller, name).await?;
+            find(&txn, caller, Role::Write, name).await?;
             txn.delete(&SCHEDULES, name);
             txn.delete(&DATA, name);
             txn.delete(&FILES, name);

@@ -1,6 +1,7 @@
 //! The CLI commands for secrets, encryption keys and certificates.
 
 mod pki;
+mod policy;
 pub mod run;
 mod secret;
 pub mod secrets_call;
@@ -26,6 +27,11 @@ pub fn entries() -> Vec<Entry> {
             "secret transit",
             "Encrypt and sign with keys that stay in the cluster",
             transit::run,
+        ),
+        Entry::subcommands(
+            "secret policy",
+            "Edit the policies that give rights to secrets",
+            policy::run,
         ),
         Entry::subcommands("secret pki", "Issue and revoke certificates", pki::run),
     ]

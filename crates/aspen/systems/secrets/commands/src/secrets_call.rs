@@ -91,8 +91,8 @@ impl<'c> Secrets<'c> {
         Ok(SecretsResponse { status: reply.status, data: body["data"].take(), errors })
     }
 
-    /// Like [`Secrets::ask`], but a refusal is a failure.
-    pub(crate) async fn call(
+    /// Gives the data of an answer. A refusal is a failure.
+    pub async fn call(
         &self,
         operation: Operation,
         path: &str,

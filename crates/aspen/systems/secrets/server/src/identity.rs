@@ -1,8 +1,8 @@
 //! Identifies the caller: finds the token of a call and its policies.
 
 use aspen_api::service::Origin;
-use aspen_api::{ErrorCode, Lineage, SecretText};
-use aspen_auth::TokenId;
+use aspen_api::{ErrorCode, Lineage, NamedRight, Scope, SecretText};
+use aspen_auth::{Grant, TokenId};
 
 use crate::Failure;
 use crate::policy;
@@ -21,6 +21,8 @@ pub(crate) struct Identity {
     pub(crate) holder: Option<String>,
     pub(crate) text: SecretText,
     pub(crate) policies: Vec<String>,
+    /// Capabilities such as `secret-read:PREFIX`.
+    pub(crate) granted: Vec<NamedRight>,
     /// The token, if it is one of this system.
     pub(crate) known: Option<Known>,
     /// A capability token and the tokens that it was delegated from.
@@ -31,7 +33,22 @@ pub(crate) struct Identity {
     pub(crate) seconds_left: u64,
 }
 
+/// The policies and the capabilities that a token of the cluster has here.
+pub(crate) fn rights_of(grant: &Grant) -> (Vec<String>, Vec<NamedRight>) {
+    let Some(named) = grant.named_rights() else {
+        return (policy::names([ROOT, DEFAULT]), Vec::new());
+    };
+    let mut policies = policy::names(grant.policies().chain([DEFAULT]));
+    // Else a policy named "root" would allow everything.
+    policies.retain(|name| name != ROOT);
+    (policies, named.iter().filter(|own| own.scope == Scope::Secrets).cloned().collect())
+}
+
 impl Identity {
+    pub(crate) fn acl<'a>(&'a self, view: &'a View) -> policy::Acl<'a> {
+        policy::Acl::new(&view.policies.rules, &self.policies).with(&self.granted)
+    }
+
     pub(crate) fn is_root(&self) -> bool {
         self.policies.iter().any(|name| name == ROOT)
     }
@@ -87,6 +104,7 @@ impl System {
         let identity = Identity {
             name: known.accessor.clone(),
             holder: None,
+            granted: Vec::new(),
             text: text.clone(),
             policies: known.token.policies.clone(),
             seconds_left: known.token.seconds_left(now_ms),
@@ -132,24 +150,19 @@ impl System {
         if is_any_revoked(&self.rows, &issuers).await? {
             return Err(refused("the token was revoked"));
         }
-        let mut policies = policy::names(verified.grant.policies());
-        if verified.grant.is_admin() {
-            policies = vec![ROOT.to_owned()];
-        } else {
-            // Else a policy named "root" would allow everything.
-            policies.retain(|name| name != ROOT);
-        }
-        if policies.is_empty() {
+        let (policies, granted) = rights_of(&verified.grant);
+        let has_policy = verified.grant.policies().any(|name| policy::name(name) != ROOT);
+        if !has_policy && granted.is_empty() && !verified.grant.is_admin() {
             return Err(refused(
-                "the capability token gives no rights to secrets: create one with policy:NAME or admin",
+                "the capability token gives no rights to secrets: it needs secret-read:PREFIX, policy:NAME or admin",
             ));
         }
-        policies.push(DEFAULT.to_owned());
         Ok(Identity {
             name: capability.id().to_string(),
             holder: Some(verified.holder.clone()),
             text: text.clone(),
-            policies: policy::names(policies),
+            policies,
+            granted,
             known: None,
             issuers,
             lineage: verified.lineage(),

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use aspen_api::{NamedRight, Role, Scope};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -213,27 +214,69 @@ impl Rule {
     }
 }
 
-/// The policies of one token.
-pub(crate) struct Acl<'p>(Vec<&'p Rule>);
+/// The mount that capabilities such as `secret-read:PREFIX` are about.
+const MOUNT: &str = "secret/";
+
+/// The name of the secret in a path, and what a role for that secret allows with the path.
+fn rights_of_role(role: Role, path: &str) -> Option<(&str, Rights)> {
+    let path = path.strip_prefix(MOUNT)?;
+    let (kind, secret) = path.split_once('/').unwrap_or((path, ""));
+    let read = Rights::READ.and(Rights::LIST);
+    let all = [Rights::CREATE, Rights::UPDATE, Rights::PATCH, Rights::DELETE]
+        .into_iter()
+        .fold(read, Rights::and);
+    // Metadata limits the versions, so to write it can destroy data.
+    match (kind, role) {
+        ("data" | "delete" | "undelete", Role::Write | Role::Admin)
+        | ("metadata" | "destroy", Role::Admin) => Some((secret, all)),
+        ("data" | "metadata" | "subkeys", _) => Some((secret, read)),
+        _ => None,
+    }
+}
+
+/// The narrowest capability that allows something with a path, if any does.
+pub(crate) fn least_capability(wanted: Rights, path: &str) -> Option<NamedRight> {
+    Role::ALL.iter().find_map(|role| {
+        let (secret, _) = rights_of_role(*role, path).filter(|(_, rights)| rights.has(wanted))?;
+        NamedRight::least(*role, Scope::Secrets, secret)
+    })
+}
+
+/// The policies of one token, and its capabilities. These add to the policies, but do not beat `deny`.
+pub(crate) struct Acl<'p>(Vec<&'p Rule>, &'p [NamedRight]);
 
 impl<'p> Acl<'p> {
     /// The policies with these names, as far as they exist.
     pub(crate) fn new(all: &'p BTreeMap<String, Vec<Rule>>, names: &[String]) -> Self {
-        Self(names.iter().filter_map(|text| all.get(&name(text))).flatten().collect())
+        Self(names.iter().filter_map(|text| all.get(&name(text))).flatten().collect(), &[])
+    }
+
+    /// The same with the capabilities of a token of the cluster.
+    pub(crate) fn with(self, granted: &'p [NamedRight]) -> Self {
+        Self(self.0, granted)
+    }
+
+    fn granted(&self, path: &str) -> Rights {
+        let of = |own: &NamedRight| {
+            rights_of_role(own.role, path)
+                .filter(|(secret, _)| own.allows(own.role, Scope::Secrets, secret))
+        };
+        self.1.iter().filter_map(of).fold(Rights::default(), |all, (_, rights)| all.and(rights))
     }
 
     /// What the token may do with a path.
     pub(crate) fn rights(&self, path: &str) -> Rights {
-        self.decide(path, |rule| rule.matches(path))
+        self.decide(path, self.granted(path), |rule| rule.matches(path))
     }
 
     /// Whether the token may list the names below a path. A policy writes such a path with or without a slash.
     pub(crate) fn may_list(&self, path: &str) -> bool {
         let folder = format!("{path}/");
-        self.decide(path, |rule| rule.matches(path) || rule.matches(&folder)).has(Rights::LIST)
+        self.decide(path, self.granted(&folder), |rule| rule.matches(path) || rule.matches(&folder))
+            .has(Rights::LIST)
     }
 
-    fn decide(&self, path: &str, is_about: impl Fn(&Rule) -> bool) -> Rights {
+    fn decide(&self, path: &str, granted: Rights, is_about: impl Fn(&Rule) -> bool) -> Rights {
         // Only the path of the call tells where a name is: a rule may have wildcards before it.
         let at = name_part(path);
         let spelled = self.0.iter().map(|&rule| match at {
@@ -242,16 +285,16 @@ impl<'p> Acl<'p> {
         });
         let matching: Vec<_> = spelled.filter(|rule| is_about(rule)).collect();
         let Some(best) = matching.iter().max_by_key(|rule| rule.weight()) else {
-            return Rights::default();
+            return granted;
         };
         let same = matching.iter().filter(|rule| rule.path == best.path);
-        let rights = same.fold(Rights::default(), |all, rule| all.and(rule.rights));
+        let rights = same.fold(granted, |all, rule| all.and(rule.rights));
         if rights.has(Rights::DENY) { Rights::default() } else { rights }
     }
 
     /// Whether the token may do anything below a mount.
     pub(crate) fn reaches(&self, mount: &str) -> bool {
-        self.0.iter().any(|rule| rule.reaches(mount))
+        self.0.iter().any(|rule| rule.reaches(mount)) || mount == MOUNT && !self.1.is_empty()
     }
 }
 

@@ -38,6 +38,21 @@ path "sys/wrapping/lookup" { capabilities = ["update"] }
 path "sys/wrapping/unwrap" { capabilities = ["update"] }
 "#;
 
+/// Where the guides put the credentials of backups, pipelines, the cold tier and Nix's builders.
+const CLOSED_FOLDERS: [&str; 4] = ["backup", "ci", "cold", "nix"];
+const DEVELOPER_POLICY: &str = r#"# Developers read and write secrets, but destroy no version.
+path "secret/data/*" { capabilities = ["create", "read", "update", "patch", "delete"] }
+path "secret/delete/*" { capabilities = ["update"] }
+path "secret/undelete/*" { capabilities = ["update"] }
+path "secret/metadata/*" { capabilities = ["read", "list"] }
+
+# They only see the names of the cluster's own credentials. Unlike "deny", this lets another role add more.
+"#;
+
+const VIEWER_POLICY: &str = r#"# Viewers see the names and versions of secrets, but no values.
+path "secret/metadata/*" { capabilities = ["read", "list"] }
+"#;
+
 /// The texts of the policies by their names.
 pub(crate) type Texts = BTreeMap<String, String>;
 
@@ -60,7 +75,15 @@ impl Policies {
 
 /// The policies of a new cluster.
 pub(crate) fn initial_policies() -> Texts {
-    Texts::from([(DEFAULT.to_owned(), DEFAULT_POLICY.to_owned())])
+    let mut developer = DEVELOPER_POLICY.to_owned();
+    for folder in CLOSED_FOLDERS {
+        for kind in ["data", "delete", "undelete"] {
+            developer +=
+                &format!("path \"secret/{kind}/{folder}/*\" {{ capabilities = [\"list\"] }}\n");
+        }
+    }
+    let all = [(DEFAULT, DEFAULT_POLICY), ("developer", &developer), ("viewer", VIEWER_POLICY)];
+    all.map(|(name, text)| (name.to_owned(), text.to_owned())).into()
 }
 
 /// Sets a policy, or deletes it.

@@ -121,6 +121,13 @@ impl<'c> Task<'c> {
         };
         let own = || who.policies.iter().filter(|name| *name != DEFAULT);
         let team = || {
+            if let Some(holder) = who
+                .holder
+                .as_ref()
+                .filter(|_| !who.granted.is_empty() && !own().any(|it| gives(&it)))
+            {
+                return TeamName::new(holder.split('/').next().unwrap_or(holder));
+            }
             let name = own().find(gives).or_else(|| own().next()).map_or(DEFAULT, String::as_str);
             TeamName::new(&format!("of the policy {name}"))
         };
@@ -380,7 +387,7 @@ impl System {
         if who.is_root() {
             return Ok(());
         }
-        let acl = Acl::new(&view.policies.rules, &who.policies);
+        let acl = who.acl(view);
         let rights = acl.rights(task.path);
         let is_allowed = match task.operation {
             Operation::Read => rights.has(Rights::READ),
@@ -399,8 +406,32 @@ impl System {
         }) && task.operation == Operation::Delete;
         let needs_sudo = is_authority
             || matches!(task.path, "auth/token/accessors" | "auth/token/create-orphan");
-        if is_allowed && (!needs_sudo || rights.has(Rights::SUDO)) { Ok(()) } else { Err(denied()) }
+        if is_allowed && (!needs_sudo || rights.has(Rights::SUDO)) {
+            Ok(())
+        } else if who.holder.is_some() {
+            Err(lacking(task))
+        } else {
+            Err(denied())
+        }
     }
+}
+
+/// The refusal of a token of the cluster, which names the missing right.
+fn lacking(task: &Task<'_>) -> Failure {
+    let (wanted, end) = match task.operation {
+        Operation::Read => (Rights::READ, ""),
+        Operation::List => (Rights::LIST, "/"),
+        Operation::Write => (Rights::UPDATE, ""),
+        Operation::Patch => (Rights::PATCH, ""),
+        Operation::Delete => (Rights::DELETE, ""),
+    };
+    let capability = policy::least_capability(wanted, &format!("{}{end}", task.path));
+    let capability = capability.map(|it| format!("the capability {it}, or ")).unwrap_or_default();
+    let text = format!(
+        "permission denied (this needs {capability}a policy with \"{}\")",
+        wanted.names().concat()
+    );
+    Failure { text, ..denied() }
 }
 
 #[cfg(test)]

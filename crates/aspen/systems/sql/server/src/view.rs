@@ -10,9 +10,7 @@ use aspen_auth::Verified;
 use aspen_part::{Site, TokenPolicy};
 use async_trait::async_trait;
 use net_query::wire::ColumnType::{self, Flag, Integer, Text};
-use net_query::wire::{
-    Cell, ErrorKind, PageWriter, QueryResult, Range, RangeSet, Scan, TableSchema,
-};
+use net_query::wire::{Cell, ErrorKind, PageWriter, QueryResult, RangeSet, Scan, TableSchema};
 use net_query::{Catalog, Credentials, Cursor, Resource, View, query_error};
 use net_types::{EntityId, NodeId};
 use tokio::sync::OnceCell;
@@ -87,8 +85,8 @@ impl ClusterView {
         if !grant.is_admin() {
             self.caller =
                 Caller { origin, rights: grant.named_rights(), team, ..Caller::process() };
-            let prefixes = grant.capabilities().iter().filter_map(|own| own.scope(Action::Read));
-            self.keys = prefixes.map(|prefix| Range::prefix(prefix.as_bytes())).collect();
+            self.keys =
+                grant.keys(Action::Read).clone().into_ranges().iter().map(range_of).collect();
         }
     }
 
@@ -109,7 +107,7 @@ impl View for ClusterView {
         match resource {
             _ if self.caller.rights.is_none() => true,
             Resource::Operations => false,
-            Resource::Daemon(name) => self.caller.may(Role::Write, Scope::Daemons, name),
+            Resource::Daemon(name) => self.caller.may(Role::Read, Scope::Daemons, name),
             Resource::Log(name) => match name.strip_prefix("daemon/") {
                 Some(daemon) => self.may_read(Resource::Daemon(daemon)),
                 None => !name.starts_with("sys/") && self.caller.may(Role::Read, Scope::Logs, name),

@@ -12,7 +12,7 @@ use aspen_backup::{ClusterAccess, new_cluster_keys};
 use aspen_client::{Client, ClientOptions};
 use aspen_identity::invitations::CreateInvitation;
 use aspen_identity::limits::INVITATION_LIFE;
-use aspen_identity::{AddName, ListNames, RenewToken, UserRole};
+use aspen_identity::{AddName, ListNames, RenewToken};
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret};
 use aspen_part::write_private;
 use aspen_secrets::SetClusterKeys;
@@ -146,21 +146,17 @@ async fn change_secret(folder: &Path) -> Result<Client, RunError> {
 async fn login(client: &Client) -> Result<String, ApiError> {
     let name = ADMIN.to_owned();
     let ttl_seconds = LIVES.0;
-    let role = Some(UserRole::Admin);
+    let admin = Capability::ClusterAdmin {};
     let names = client.send(ListNames {}).await?.names;
     let issued = match names.iter().find(|known| known.name == name) {
-        Some(known) if known.role == role => client.send(RenewToken { name, ttl_seconds }).await?,
+        Some(known) if known.capabilities.contains(&admin) => {
+            client.send(RenewToken { name, ttl_seconds }).await?
+        }
         // A cluster without tokens may have this name, for a person with fewer rights.
         known => {
             let name = if known.is_some() { format!("{name}-{}", names.len()) } else { name };
             client
-                .send(AddName {
-                    name,
-                    is_person: true,
-                    role,
-                    capabilities: Vec::new(),
-                    ttl_seconds,
-                })
+                .send(AddName { name, is_person: true, capabilities: vec![admin], ttl_seconds })
                 .await?
         }
     };

@@ -1,5 +1,7 @@
 //! One token at all listeners, and the end of a name at all of them.
 
+mod teams;
+
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
@@ -43,7 +45,7 @@ impl Listeners<'_> {
     }
 }
 
-/// A cluster of one node with a repository, a secret, and a policy for developers.
+/// A cluster of one node with a repository and a secret.
 fn cluster() -> (Machine, String) {
     let mut node = Machine::new();
     let [.., login] = node.init(&["--etcd-port", "2379", "--s3-port", "9000"]);
@@ -52,9 +54,6 @@ fn cluster() -> (Machine, String) {
     fs::write(node.path("ca.pem"), authority.stdout).unwrap();
     node.json("repo create team/app");
     node.json("secret put app password=x");
-    let policy = r#"{"policy": "path \"secret/*\" { capabilities = [\"read\"] }"}"#;
-    let more = ["-H", &format!("X-Vault-Token: {login}"), "-X", "PUT", "-d", policy];
-    assert_eq!(Listeners(&node).status(7080, "/v1/sys/policies/acl/developer", &more), 204);
     (node, login)
 }
 
@@ -130,7 +129,7 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     assert!(opens_s3(&own) && opens_s3(&of_billing));
     assert_eq!(laptop.cli("--json user rm alice --yes").refusal().1, "CONFLICT");
 
-    let removed = node.json("user rm alice --yes");
+    let removed = node.json("user rm alice --revoke-all --yes");
     assert_eq!(removed["issued_for_others"][0]["name"], "billing");
     assert_eq!(
         removed["ended"].as_array().unwrap().iter().find(|it| it["kind"] == "token").unwrap()["count"],
@@ -186,7 +185,7 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
             serde_json::from_slice(&fs::read(node.path("body")).unwrap()).unwrap();
         let token = answer["auth"]["client_token"].as_str().unwrap();
         assert_eq!(listeners.opened_by(token), "vault");
-        assert!(node.json("user rm alice --yes")["ended"].to_string().contains("JWT"));
+        assert!(node.json("user rm alice --revoke-all --yes")["ended"].to_string().contains("JWT"));
         assert_eq!((log_in(), &*listeners.opened_by(token)), (400, ""), "{of_alice}");
     }
     until("the audit", || {

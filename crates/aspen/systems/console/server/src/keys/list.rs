@@ -105,6 +105,9 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let prefix = wanted.as_bytes();
     let mut ranges: Vec<_> =
         readable.iter().flat_map(|it| KeyRange::from(it).visible_parts()).collect();
+    if let Person::Holder(_, token) = &visit.person {
+        ranges = aspen_api::KeySet::of(ranges).and(token.grant.keys(Action::Read)).into_ranges();
+    }
     ranges.retain(|range| visit.may(&ScanKeys::newest(range.clone())));
     ranges.sort_by(|a, b| a.start().cmp(b.start()));
     let Some(first) = readable.first().filter(|_| !ranges.is_empty()) else {

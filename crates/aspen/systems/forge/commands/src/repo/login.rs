@@ -136,13 +136,22 @@ async fn obtain(
     if name.is_some() {
         return Err(Failure::usage("the token has a name already. Leave out --name"));
     }
-    if !token.claims().capabilities.iter().any(|one| one.is_in(&[Scope::Repos])) {
+    if !may_use_git(&token) {
         return Err(Failure::usage(
             "the token allows nothing in repositories. Ask an administrator for a token of \"aspen repo token\"",
         ));
     }
     let holder = client.send(WhoAmI {}).await?.holder;
     Ok((token, holder.ok_or_else(|| Failure::other("the cluster ignored the token"))?))
+}
+
+/// Any role may get rights to repositories later.
+fn may_use_git(token: &Token) -> bool {
+    token
+        .claims()
+        .capabilities
+        .iter()
+        .any(|one| one.role_name().is_some() || one.is_in(&[Scope::Repos]))
 }
 
 fn token_file(ticket: &ClusterTicket) -> Result<TokenFile, Failure> {
@@ -292,9 +301,7 @@ pub async fn set_up_git(
     token: Token,
     urls: Vec<String>,
 ) -> Result<GitSetup, Failure> {
-    let rights = &token.claims().capabilities;
-    let is_admin = rights.contains(&Capability::ClusterAdmin {});
-    if !is_admin && !rights.iter().any(|one| one.is_in(&[Scope::Repos])) {
+    if !may_use_git(&token) {
         return Ok(GitSetup::default());
     }
     git(&["version"])?;

@@ -10,7 +10,6 @@ use crate::arguments::Arguments;
 use crate::failure::{invalid, unknown_path, unsupported};
 use crate::identity::denied;
 use crate::mounts::{Mount, Mounts};
-use crate::policy::Acl;
 use crate::reply::Outcome;
 use crate::state::MOUNTS;
 
@@ -273,7 +272,7 @@ fn shown(mounts: &Mounts) -> Value {
 /// learns nothing.
 fn near(allowed: &Allowed<'_>, path: &str) -> Result<Outcome, Failure> {
     let (at, mount, _) = allowed.view.mounts.find(path).ok_or_else(denied)?;
-    let acl = Acl::new(&allowed.view.policies.rules, &allowed.who.policies);
+    let acl = allowed.who.acl(allowed.view);
     if !allowed.who.is_root() && !acl.reaches(at) {
         return Err(denied());
     }

@@ -1,5 +1,8 @@
 //! The paths for policies, and for what a token is allowed.
 
+use aspen_api::NamedRight;
+use aspen_auth::rights::Rights;
+use aspen_auth::{Capability, Grant};
 use aspen_secrets::Operation;
 use serde_json::{Map, Value, json};
 
@@ -36,9 +39,18 @@ impl System {
             }
             (["capabilities-self"], Operation::Write) => {
                 allowed.accept_own_token();
-                capabilities(allowed, &allowed.who.policies)
+                capabilities(allowed, &allowed.who.policies, &allowed.who.granted)
             }
             (["capabilities"], Operation::Write) => {
+                // `aspen can-i` asks about a name, whose token it lacks.
+                if let Some(texts) = task.arguments().list("aspen_capabilities")? {
+                    let all: Result<Vec<Capability>, _> =
+                        texts.iter().map(|text| text.parse()).collect();
+                    let grant =
+                        Grant::of(Rights::of(all.map_err(|error| invalid(error.to_string()))?));
+                    let (policies, granted) = crate::identity::rights_of(&grant);
+                    return capabilities(allowed, &policies, &granted);
+                }
                 let text =
                     task.arguments().text("token")?.ok_or_else(|| invalid("missing token"))?;
                 let known =
@@ -46,6 +58,7 @@ impl System {
                 capabilities(
                     allowed,
                     &known.ok_or_else(|| invalid("invalid token"))?.token.policies,
+                    &[],
                 )
             }
             _ => Err(unknown_path(task.path)),
@@ -97,7 +110,11 @@ impl System {
 const MAX_PATHS: usize = 100;
 
 /// What policies allow with the paths in the arguments.
-fn capabilities(allowed: &Allowed<'_>, policies: &[String]) -> Result<Outcome, Failure> {
+fn capabilities(
+    allowed: &Allowed<'_>,
+    policies: &[String],
+    granted: &[NamedRight],
+) -> Result<Outcome, Failure> {
     let arguments = allowed.task.arguments();
     let paths = arguments.list(arguments.either("paths", "path")?)?;
     let paths =
@@ -105,7 +122,7 @@ fn capabilities(allowed: &Allowed<'_>, policies: &[String]) -> Result<Outcome, F
     if paths.len() > MAX_PATHS {
         return Err(invalid(format!("at most {MAX_PATHS} paths")));
     }
-    let acl = Acl::new(&allowed.view.policies.rules, policies);
+    let acl = Acl::new(&allowed.view.policies.rules, policies).with(granted);
     let is_root = policies.iter().any(|name| name == ROOT);
     let names =
         |path: &str| if is_root { vec![ROOT] } else { acl.rights(&policy::path(path)).names() };

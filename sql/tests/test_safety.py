@@ -103,3 +103,13 @@ class Safety(Case):
         for table, code in [("audit", 3), ("blobs", 3), ("issued_tokens", 3), ("log('B/log')", 5), ("log('sys/notes')", 5)]:
             self.it.cli("sql", f"SELECT * FROM {table}", code=code, ASPEN_TOKEN=token)
         self.assertEqual(self.it.sql("SELECT key FROM kv WHERE starts_with(key, '_')"), [])
+
+    def test_a_viewer_reads_jobs_and_no_protected_keys(self):
+        for key in ["kube/open", "kube/secrets/a"]:
+            self.it.cli("kv", "set", key, "x")
+        self.it.cli("kv", "protect", "kube/secrets/")
+        self.it.cli("job", "submit", "report")
+        token = self.it.token("dashboard", "role:viewer")
+        for table in ["kv", "kv_history"]:
+            self.assertEqual(self.it.sql(f"SELECT key FROM {table} WHERE key LIKE 'kube%'", ASPEN_TOKEN=token), [("kube/open",)])
+        self.assertIn(("report",), self.it.sql("SELECT type FROM jobs", ASPEN_TOKEN=token))

@@ -387,6 +387,36 @@ func (c *Cluster) Secret(ctx context.Context, path string, options ...SecretOpti
 	return decoded[map[string]any](c.native.do(ctx, "secret", path, optional(only(options).Mount)))
 }
 
+// UserTokenOptions are the options of [Cluster.UserToken].
+type UserTokenOptions struct {
+	// TTL is the life of the token, by default and at most an hour.
+	TTL time.Duration
+}
+
+// UserToken returns a token for a user of this program, with these capabilities and the user's grants.
+func (c *Cluster) UserToken(ctx context.Context, user string, capabilities []string, options ...UserTokenOptions) (string, error) {
+	value, err := c.native.do(ctx, "user_token", user, capabilities, lasting(only(options).TTL))
+	token, _ := value.(string)
+	return token, err
+}
+
+// Grant gives a user rights to documents or channels, such as "doc-read:notes/plan". Open connections follow.
+func (c *Cluster) Grant(ctx context.Context, user string, capabilities []string) error {
+	_, err := c.native.do(ctx, "grant", user, capabilities)
+	return err
+}
+
+// Revoke removes a user's grants for these documents or channels, whichever role they give.
+func (c *Cluster) Revoke(ctx context.Context, user string, capabilities []string) error {
+	_, err := c.native.do(ctx, "revoke", user, capabilities)
+	return err
+}
+
+// Grants returns the grants of a user, the oldest first.
+func (c *Cluster) Grants(ctx context.Context, user string) ([]string, error) {
+	return decoded[[]string](c.native.do(ctx, "grants", user))
+}
+
 // SetSecret writes a new version of a secret, and returns its number.
 func (c *Cluster) SetSecret(ctx context.Context, path string, fields any, options ...SecretOptions) (uint64, error) {
 	text, err := toJSON(fields)

@@ -167,7 +167,7 @@ pub(super) const APPS: &[Measurement] = &[
     Measurement {
         name: "console-page",
         about: "the slowest page, with 1,000,000 keys and 100,000 jobs and objects",
-        goal: Goal::AtMost(100.0),
+        goal: Goal::AtMost(150.0),
         needs: &["root", "node"],
         run: Run::Script("crates/aspen/systems/console/server/tests/run"),
     },

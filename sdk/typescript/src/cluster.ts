@@ -195,6 +195,26 @@ export class Cluster extends Node {
     return await run<number>(this.#native, "set_secret", [path, toJson(fields), options.mount], options);
   }
 
+  /** A token for a user of this program, with `capabilities` and the user's grants. It lasts an hour at most. */
+  async userToken(user: string, capabilities: string[] = [], options: WaitOptions & { ttlMs?: number } = {}): Promise<string> {
+    return await run<string>(this.#native, "user_token", [user, capabilities, seconds(options.ttlMs)], options);
+  }
+
+  /** Gives a user rights to documents or channels, such as `doc-read:notes/plan`. Open connections follow. */
+  async grant(user: string, capabilities: string[], options?: WaitOptions): Promise<void> {
+    await run(this.#native, "grant", [user, capabilities], options);
+  }
+
+  /** Removes a user's grants for these documents or channels, whichever role they give. */
+  async revoke(user: string, capabilities: string[], options?: WaitOptions): Promise<void> {
+    await run(this.#native, "revoke", [user, capabilities], options);
+  }
+
+  /** The grants of a user, the oldest first. */
+  async grants(user: string, options?: WaitOptions): Promise<string[]> {
+    return await run<string[]>(this.#native, "grants", [user], options);
+  }
+
   /** A queue of work, which exists as soon as it has a message. */
   queue(name: string): Queue {
     return new Queue(now(this.#native, "queue", name));

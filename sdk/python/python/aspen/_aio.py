@@ -92,6 +92,10 @@ async def _start(*terms: Optional[str]) -> Cluster:
     return Cluster(await _native.engine().call("start", *terms))
 
 
+def _texts(given: Sequence[str]) -> List[str]:
+    return [given] if isinstance(given, str) else list(given)
+
+
 class Node:
     """The part of a :class:`Cluster` that a mesh has too: events, calls, logs, files and daemons."""
 
@@ -706,6 +710,25 @@ class Cluster(Node):
     async def set_secret(self, path: str, fields: Dict[str, Any], *, mount: Optional[str] = None) -> int:
         """Writes a new version of a secret, and returns its number."""
         return await self._native.call("set_secret", path, to_json(fields), mount)  # type: ignore[no-any-return]
+
+    async def user_token(self, user: str, capabilities: Sequence[str] = (), *, ttl: Optional[float] = None) -> str:
+        """A token for a user of this program, with ``capabilities`` and the user's grants.
+
+        It lasts ``ttl`` seconds, by default and at most an hour, and ends with this program's token.
+        """
+        return await self._native.call("user_token", user, _texts(capabilities), ttl)  # type: ignore[no-any-return]
+
+    async def grant(self, user: str, capabilities: Sequence[str]) -> None:
+        """Gives a user rights to documents or channels, such as ``doc-read:notes/plan``. Open connections follow."""
+        await self._native.call("grant", user, _texts(capabilities))
+
+    async def revoke(self, user: str, capabilities: Sequence[str]) -> None:
+        """Removes a user's grants for these documents or channels, whichever role they give."""
+        await self._native.call("revoke", user, _texts(capabilities))
+
+    async def grants(self, user: str) -> List[str]:
+        """The grants of a user, the oldest first."""
+        return await self._native.call("grants", user)  # type: ignore[no-any-return]
 
     async def sql(self, query: str, *parameters: Any, partial: bool = False, timeout: Optional[float] = None) -> Rows:
         """Runs one query. ``parameters`` are the values of ``$1``, ``$2`` and so on.

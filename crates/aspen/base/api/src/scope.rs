@@ -54,7 +54,7 @@ numbers! {
         Call = 11 as "call",
         /// Channels, to subscribe to them, also in a queue group.
         Consume = 12 as "consume",
-        /// Documents.
+        /// Documents. A prefix is a whole name, or ends with `/`.
         Documents = 13 as "doc",
         /// Binary caches for Nix. A prefix is a whole name, or empty for all caches.
         NixCaches = 14 as "nix",
@@ -64,6 +64,8 @@ numbers! {
         Dns = 16 as "dns",
         /// Secrets in the mount `secret`. Destroying their versions needs the role `admin`.
         Secrets = 17 as "secret",
+        /// S3 buckets. A prefix is a whole name, or empty for all. Creating one needs the role `admin`.
+        Buckets = 18 as "bucket",
     }
 
     /// What a caller may do with a named thing. Each role includes the roles before it.
@@ -150,8 +152,9 @@ impl Scope {
             Self::Publish | Self::Subscribe | Self::Consume | Self::Serve | Self::Call => {
                 Rules { is_lower_case: true, ..Rules::ONE_ROLE }
             }
-            Self::Documents | Self::Secrets => Rules::USUAL,
-            Self::NixCaches | Self::Volumes => {
+            Self::Secrets => Rules::USUAL,
+            Self::Documents => Rules { names: Names::Paths, ..Rules::USUAL },
+            Self::NixCaches | Self::Volumes | Self::Buckets => {
                 Rules { names: Names::Paths, is_lower_case: true, ..Rules::USUAL }
             }
             Self::Jobs => Rules { names: Names::JobTypes, roles: Roles::ReadOrAll, ..Rules::USUAL },

@@ -66,6 +66,13 @@ impl Grant {
         Self { named: named.collect(), capabilities, keys, rights: Arc::new(rights) }
     }
 
+    /// The same with further rights over named things, which [`Self::rights`] does not list.
+    pub(crate) fn and(self, more: Vec<NamedRight>) -> Self {
+        let further = more.iter().cloned().map(Capability::from);
+        let capabilities = self.capabilities.iter().cloned().chain(further).collect();
+        Self { capabilities, named: self.named.iter().cloned().chain(more).collect(), ..self }
+    }
+
     /// What it comes from.
     pub fn rights(&self) -> &Rights {
         &self.rights

@@ -9,6 +9,7 @@
 //! its holder, with signatures in place of shared keys.
 
 mod access;
+mod app_user;
 mod capability;
 mod certificate;
 pub mod limits;
@@ -19,6 +20,7 @@ mod token;
 mod verify;
 
 pub use access::{Denied, Grant};
+pub use app_user::{AppUser, Ceiling, UserGrants};
 pub use capability::{Capability, CapabilityError};
 pub use certificate::{ClusterCertificate, MemberCertificate};
 pub use lineage::{has_ended, kept_before, key_revocation, lineage_of};

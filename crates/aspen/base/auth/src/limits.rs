@@ -23,3 +23,9 @@ pub const MAX_ROLE_NAME_BYTES: usize = 40;
 pub const MAX_PROTECTED_PREFIXES: usize = 32;
 /// Maximum number of removed names whose credentials one name has taken over; 32 bytes each.
 pub const MAX_PREDECESSORS: usize = 64;
+/// Maximum number of S3 access keys in one reply.
+pub const MAX_LISTED_S3_KEYS: usize = 50;
+/// Maximum size in bytes of the id of an application's user.
+pub const MAX_APP_USER_BYTES: usize = 128;
+/// Maximum number of grants of an application's user. One row has them all, with about 50 bytes each.
+pub const MAX_USER_GRANTS: usize = 1_000;

@@ -18,7 +18,7 @@ use net_types::EntityId;
 use crate::limits::{
     MAX_HOLDER_NAME_BYTES, MAX_PREDECESSORS, MAX_PROTECTED_PREFIXES, MAX_ROLE_NAME_BYTES,
 };
-use crate::{Capability, Grant, TokenId, Verified, revocation_key};
+use crate::{AppUser, Capability, Grant, TokenId, UserGrants, Verified, revocation_key};
 
 /// The role that allows everything.
 pub const ADMIN: &str = "admin";
@@ -29,12 +29,12 @@ const BUILT_IN: [(&str, &str); 3] = [
     (
         "developer",
         "full: log-full: daemon: job: repo-write: doc-admin: nix-read: volume-write: dns-read: pipelines \
-         publish: subscribe: consume: serve: call: policy:developer",
+         bucket-admin: publish: subscribe: consume: serve: call: policy:developer",
     ),
     (
         "viewer",
         "read: log-read: daemon-read: job-read: repo-read: doc-read: nix-read: volume-read: dns-read: \
-         subscribe: policy:viewer",
+         bucket-read: subscribe: policy:viewer",
     ),
 ];
 
@@ -176,11 +176,15 @@ impl Verified {
     /// Whether the token's rights depend on rows of the store.
     pub fn needs_resolving(&self) -> bool {
         self.follows_name
+            || self.app_user.is_some()
             || self.grant.rights().assigned.iter().any(|it| matches!(it, Capability::Role { .. }))
     }
 
     /// The same token with the rights that it has now.
     pub fn resolve(mut self, read: ReadRow<'_>) -> Result<Self, ApiError> {
+        if let Some(user) = &self.app_user {
+            return Ok(Self { grant: self.within_backend(user, read)?, ..self });
+        }
         let mut assigned = self.grant.rights().assigned.clone();
         // Without the row, the token keeps its first rights: either this node lags, or the token has ended.
         if self.follows_name
@@ -190,13 +194,35 @@ impl Verified {
             assigned = owner.capabilities;
             self.team = (!assigned.contains(&Capability::ClusterAdmin {})).then_some(owner.name);
         }
-        let mut rights = Rights::of(assigned);
-        for name in rights.undefined_roles() {
-            rights.roles.extend(row(read, &format!("_sys:access/role/{name}"))?);
-        }
-        if !rights.roles.is_empty() {
-            rights.protected = row(read, "_sys:access/protected")?.unwrap_or_default();
-        }
-        Ok(Self { grant: Grant::of(rights), ..self })
+        Ok(Self { grant: with_roles(assigned, read)?, ..self })
     }
+
+    /// The capabilities and the grants of an application's user, as far as the backend still has them.
+    fn within_backend(&self, user: &AppUser, read: ReadRow<'_>) -> Result<Grant, ApiError> {
+        let ceiling = match &user.ceiling {
+            Some(fixed) => fixed.capabilities.clone(),
+            None => row::<Principal>(read, &format!("_sys:name/{}", user.backend))?
+                .filter(|owner| self.sponsors.has(owner.id))
+                .map_or_else(Vec::new, |owner| owner.capabilities),
+        };
+        let backend = with_roles(ceiling, read)?;
+        let mut own = self.grant.rights().assigned.clone();
+        own.retain(|it| backend.covers(it));
+        let grants = row::<UserGrants>(read, &user.grants_key().to_string())?;
+        let mut granted = grants.unwrap_or_default().rights;
+        granted.retain(|it| backend.covers(&it.clone().into()));
+        Ok(Grant::new(own).and(granted))
+    }
+}
+
+/// What some capabilities allow, with the roles among them as they are now.
+fn with_roles(assigned: Vec<Capability>, read: ReadRow<'_>) -> Result<Grant, ApiError> {
+    let mut rights = Rights::of(assigned);
+    for name in rights.undefined_roles() {
+        rights.roles.extend(row(read, &format!("_sys:access/role/{name}"))?);
+    }
+    if !rights.roles.is_empty() {
+        rights.protected = row(read, "_sys:access/protected")?.unwrap_or_default();
+    }
+    Ok(Grant::of(rights))
 }

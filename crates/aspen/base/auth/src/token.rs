@@ -17,10 +17,10 @@ use net_types::EntityId;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::Capability;
 use crate::limits::{
     MAX_FACT_NAME_BYTES, MAX_FACT_VALUE_BYTES, MAX_HOLDER_NAME_BYTES, MAX_TOKEN_FACTS,
 };
+use crate::{AppUser, Capability};
 
 /// The kind of a login's text, `aspen-login-TICKET-TOKEN`: see [`aspen_api::ClusterTicket::with_credential`].
 pub const LOGIN: &str = "login";
@@ -35,6 +35,10 @@ const HOLDER: &str = "name";
 const SPONSORS: &str = "sponsors";
 /// The fact that gives a token the rights of its holder's name.
 const FOLLOWS_NAME: &str = "live";
+/// The fact with an [`AppUser`].
+const APP_USER: &str = "user";
+/// The fact of a token from single sign-on.
+const SESSION: &str = "session";
 
 /// Why something is not a token, or cannot become one.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -158,9 +162,37 @@ impl Claims {
         self.proof.is_none() && self.facts.iter().any(|fact| fact.name == FOLLOWS_NAME)
     }
 
+    /// The same claims for a user of an application.
+    #[must_use]
+    pub fn for_app_user(mut self, user: &AppUser) -> Self {
+        self.facts.push(Fact { name: APP_USER.to_owned(), value: user.to_bytes() });
+        self
+    }
+
+    /// What [`Claims::for_app_user`] has added.
+    pub(crate) fn app_user(&self) -> Result<Option<AppUser>, TokenError> {
+        let fact = self.facts.iter().find(|fact| fact.name == APP_USER);
+        Ok(fact.map(|fact| AppUser::from_bytes(fact.value.clone())).transpose()?)
+    }
+
+    /// The same claims for a session of single sign-on. `address` is the argument of `aspen login`, and is
+    /// empty for the console.
+    #[must_use]
+    pub fn for_session(mut self, address: &str) -> Self {
+        self.facts.push(Fact { name: SESSION.to_owned(), value: address.to_owned().into() });
+        self
+    }
+
+    /// The address of [`Claims::for_session`]; `None` for other tokens.
+    pub fn session(&self) -> Option<&str> {
+        let fact = self.facts.iter().find(|fact| fact.name == SESSION && self.proof.is_none())?;
+        str::from_utf8(&fact.value).ok()
+    }
+
     /// Whether only the cluster can tell what the token allows.
     pub fn needs_resolving(&self) -> bool {
         self.follows_name()
+            || self.facts.iter().any(|fact| fact.name == APP_USER)
             || self.capabilities.iter().any(|it| matches!(it, Capability::Role { .. }))
     }
 

@@ -1,6 +1,8 @@
 //! Verifies a token: its signatures, lifetime and audience, and that its chain only narrows from a trusted
 //! root.
 
+use std::sync::Arc;
+
 use aspen_api::Lineage;
 use bytes::Bytes;
 use net_crypto::limits::TOKEN_CLOCK_SKEW;
@@ -8,7 +10,7 @@ use net_types::EntityId;
 use thiserror::Error;
 
 use crate::limits::MAX_DELEGATION_DEPTH;
-use crate::{Audience, Capability, Grant, Token, TokenError, TokenId};
+use crate::{AppUser, Audience, Capability, Grant, Token, TokenError, TokenId};
 
 /// Why a token is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -47,7 +49,8 @@ pub struct Verified {
     /// What it allows.
     pub grant: Grant,
     /// All that can be revoked to end it: the token, the tokens that it was delegated from, and last the key of
-    /// the trusted issuer, unless that key is among the [`Self::sponsors`].
+    /// the trusted issuer, unless that key is among the [`Self::sponsors`]. For an application's user, the
+    /// backend's chain comes first.
     pub chain: Vec<TokenId>,
     /// First and last Unix second at which it holds, clock skew included.
     pub valid: (u64, u64),
@@ -64,9 +67,28 @@ pub struct Verified {
     pub sponsors: Lineage,
     /// See [`Claims::follows_name`](crate::Claims::follows_name).
     pub follows_name: bool,
+    /// The token's own id.
+    pub id: TokenId,
+    /// Whether it is a session of single sign-on.
+    pub is_session: bool,
+    /// Who holds it, if that is a user of an application.
+    pub app_user: Option<Arc<AppUser>>,
 }
 
 impl Verified {
+    /// The same token for a user of an application.
+    fn of_app_user(mut self, user: AppUser, expires_at: u64) -> Self {
+        let backend = user.chain.as_chunks().0.iter().map(|id| TokenId(*id));
+        // The token has no row that could vouch for its date, so it ends with its signer in any case.
+        self.chain = backend.chain([self.id, TokenId::of_issuer(&self.root)]).collect();
+        // The cluster's clock has dated it, so it needs no tolerance.
+        self.valid.1 = self.valid.1.min(expires_at);
+        self.holder = format!("{}/{}", user.backend, user.user);
+        self.team = Some(user.backend.clone());
+        self.app_user = Some(Arc::new(user));
+        self
+    }
+
     /// All keys that the token depends on. A signer can name any sponsors, but cannot leave itself out.
     pub fn lineage(&self) -> Lineage {
         let sponsors = self.sponsors.clone();
@@ -119,7 +141,7 @@ impl Verifier<'_> {
         chain.iter().rev().try_for_each(Token::check_signature)?;
         let sponsors = root.sponsors()?;
         let signer = (!sponsors.has(root.issuer)).then(|| TokenId::of_issuer(&root.issuer));
-        Ok(Verified {
+        let verified = Verified {
             grant: Grant::new(chain[0].claims().capabilities.clone()),
             chain: chain.iter().map(Token::id).chain(signer).collect(),
             valid,
@@ -128,7 +150,15 @@ impl Verifier<'_> {
             team: team(&chain),
             sponsors,
             follows_name: chain[0].claims().follows_name(),
-        })
+            id: chain[0].id(),
+            is_session: chain[0].claims().session().is_some(),
+            app_user: None,
+        };
+        match root.app_user()? {
+            Some(_) if self.now > root.expires_at => Err(Rejection::Expired),
+            Some(user) => Ok(verified.of_app_user(user, root.expires_at)),
+            None => Ok(verified),
+        }
     }
 
     /// The first and last second of `valid` at which a token holds too, if it does now.

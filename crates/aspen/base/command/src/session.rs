@@ -327,9 +327,15 @@ fn explain(context: &Context, failure: Failure) -> Failure {
     }
     let why = failure.message.trim_end_matches("; pass a token with --token or ASPEN_TOKEN");
     let name = context.name();
-    let message = format!(
-        "{why}. It is the token of your context {name}. Ask an administrator for a new login"
-    );
+    let token = context.read().ok().flatten().and_then(|target| target.token);
+    let message = match token.as_ref().and_then(|token| token.claims().session()) {
+        Some(address) => {
+            format!("your session in the context {name} has ended. Run: aspen login {address}")
+        }
+        None => format!(
+            "{why}. It is the token of your context {name}. Ask an administrator for a new login"
+        ),
+    };
     Failure { message, ..failure }
 }
 

@@ -149,21 +149,33 @@ impl Web {
             Access::Everyone => routes,
             Access::Callers | Access::Machine => routes.layer(from_fn(move |request, next| {
                 let services = services.clone();
-                async move { admit(&services, request, next).await }
+                let check = self.url_tokens.clone();
+                async move { admit(&services, check, request, next).await }
             })),
         }
     }
 }
 
 /// Answers a request if the token of its caller is valid, or the caller needs none.
-async fn admit(services: &Services, request: Request, next: Next) -> Response {
+/// Only a page with `url_tokens` serves the users of applications.
+async fn admit(
+    services: &Services,
+    url_tokens: Option<TokenCheck>,
+    request: Request,
+    next: Next,
+) -> Response {
     let admitted = match Credentials::of(request.headers()) {
-        // Every valid token allows this request, and the node answers it from memory.
-        Ok(caller) => services.call(caller.token(), GetLeader {}).await,
+        Ok(caller) => match url_tokens.zip(caller.token().cloned()) {
+            Some((check, token)) => {
+                check(Origin::Listener(HttpListener::NAME), token).await.map(drop)
+            }
+            // Every other valid token allows this request, and the node answers it from memory.
+            None => services.call(caller.token(), GetLeader {}).await.map(drop),
+        },
         Err(error) => Err(error.into()),
     };
     match admitted {
-        Ok(_) => next.run(request).await,
+        Ok(()) => next.run(request).await,
         Err(error) => Refusal(error).into_response(),
     }
 }

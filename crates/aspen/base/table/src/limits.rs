@@ -29,6 +29,10 @@ pub const MAX_CELL_BYTES: usize = 32 << 10;
 /// Maximum number of rows that a node decodes for one page of a table, whether the caller may read them or not:
 /// a few milliseconds of work. The store ends a page earlier if the rows are large.
 pub const MAX_EXAMINED_ROWS: usize = 1_000;
+/// Maximum number of times that a search examines so many rows for one page. Other tasks run in between.
+pub const MAX_SEARCH_STEPS: usize = 10;
+/// Number of matches after which a search takes no further step.
+pub const ENOUGH_MATCHES: usize = 100;
 /// Size in bytes of cells after which a page of a table ends. Its last row may exceed them.
 pub const MAX_TABLE_PAGE_BYTES: usize = 256 << 10;
 /// Maximum size in bytes of the cursor of a page: the store's token, a position, and what encryption adds. Each

@@ -48,6 +48,17 @@ choice! {
     }
 }
 
+impl core::fmt::Display for Cell {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Null {} => Ok(()),
+            Self::Text { text } => f.write_str(text),
+            Self::Number { number } => write!(f, "{number}"),
+            Self::Flag { is_set } => f.write_str(if *is_set { "yes" } else { "no" }),
+        }
+    }
+}
+
 record! {
     /// A column of a table.
     pub struct ColumnInfo {
@@ -114,6 +125,8 @@ request! {
         pub after: Option<Bytes> [MAX_CURSOR_BYTES],
         /// The revision to read; absent reads the newest. A cursor brings its own.
         pub revision: Option<Revision>,
+        /// Only the rows with this text in a cell, in small or capital letters; empty for all rows.
+        pub containing: String [MAX_CELL_BYTES] = String::new(),
     }
     number: family::TABLE, 1;
     reply: TablePage;

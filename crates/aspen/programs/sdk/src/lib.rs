@@ -20,6 +20,7 @@ mod secrets;
 mod sql;
 mod surface;
 mod transaction;
+mod users;
 mod watch;
 mod worker;
 

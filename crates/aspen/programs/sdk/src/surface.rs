@@ -14,6 +14,7 @@ use crate::job_worker::{JobWorker, RunningJob};
 use crate::jobs::{JobInfo, Jobs};
 use crate::queue::EnqueueOptions;
 use crate::transaction::{Condition, Step};
+use crate::users::texts;
 use crate::{
     Change, Cluster, Committed, Entry, Handle, Lease, Lock, LockOptions, Message, Queue, Scan,
     Watch, Worker,
@@ -133,6 +134,12 @@ operations! {
         set_secret(path: String, fields: Json, mount: Option<String>) => {
             kv.set_secret(&path, fields.parse()?, mount.as_deref()).await
         };
+        user_token(user: String, capabilities: Vec<String>, ttl: Option<Duration>) => {
+            kv.user_token(&user, &texts(&capabilities), ttl).await
+        };
+        grant(user: String, capabilities: Vec<String>) => kv.grant(&user, &texts(&capabilities)).await;
+        revoke(user: String, capabilities: Vec<String>) => kv.revoke(&user, &texts(&capabilities)).await;
+        grants(user: String) => Ok(Json::from(&serde_json::json!(kv.grants(&user).await?)));
         operator(key: Option<String>, program: Option<String>) => Ok(Arc::new(kv.operator(key, program)));
         sql(query: String, parameters: Json, partial: Option<bool>, timeout: Option<Duration>) => {
             kv.sql(query, &parameters, partial == Some(true), timeout).await

@@ -10,6 +10,11 @@ pub trait Member: Send + Sync + 'static {
     /// The node's number.
     fn id(&self) -> MemberId;
 
+    /// The start of the cluster's id, as people see it; absent while the node belongs to no cluster.
+    fn short_cluster_id(&self) -> Option<String> {
+        None
+    }
+
     /// The leader, if one is known.
     fn leader_id(&self) -> Option<MemberId>;
 

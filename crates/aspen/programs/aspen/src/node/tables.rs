@@ -1,19 +1,23 @@
 //! Lists and reads the tables of all systems. It names no system: each table declares its columns and readers.
 //!
-//! Invariant: a page costs one page of the store, however few of its rows the caller may see.
+//! Invariant: a page costs one page of the store, however few of its rows the caller may see. A search costs a
+//! fixed number of them at most, and only its matches travel.
 
 mod cursor;
 
+use std::fmt::Write;
 use std::sync::Arc;
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{KeyValue, ScanKeys, ScanResult};
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
-use aspen_api::{ApiError, ClusterTime, ErrorCode, KeyValueStore, family};
+use aspen_api::{ApiError, ClusterTime, ErrorCode, KeyValueStore, Revision, family};
 use aspen_part::{Part, Site};
 use aspen_table::AnyTable;
-use aspen_table::limits::{MAX_EXAMINED_ROWS, MAX_TABLE_PAGE_BYTES};
-use aspen_table::requests::{ListTables, ReadTable, TableList, TablePage, TableRow};
+use aspen_table::limits::{
+    ENOUGH_MATCHES, MAX_EXAMINED_ROWS, MAX_SEARCH_STEPS, MAX_TABLE_PAGE_BYTES,
+};
+use aspen_table::requests::{Cell, ListTables, ReadTable, TableList, TablePage, TableRow};
 use cursor::{CURSOR_KEY, Cursor};
 
 pub(crate) fn part(site: &Site) -> Part {
@@ -58,56 +62,95 @@ fn find(site: &Site, caller: &Caller, name: &str) -> Result<&'static dyn AnyTabl
 async fn read(site: Arc<Site>, caller: Caller, read: ReadTable) -> Result<TablePage, ApiError> {
     let table = find(&site, &caller, &read.table)?;
     let range = table.range(&read.prefix)?;
-    let from = match &read.after {
+    let mut from = match &read.after {
         Some(sealed) => Cursor::open(&site, &range, sealed).await?,
         None => Cursor { revision: read.revision, token: None, skip: 0 },
     };
-    let scan = ScanKeys {
-        limit: Some(MAX_EXAMINED_ROWS as u32),
-        continuation_token: from.token.clone(),
-        revision: from.revision,
-        ..ScanKeys::newest(range.clone())
-    };
-    let ScanResult { entries, continuation_token, revision } = site.store.scan(scan).await?;
     let columns = table.info().columns;
-    let mut page = TablePage { columns, rows: Vec::new(), damaged_count: 0, revision, next: None };
-    let now = ClusterTime { wall_ms: site.member.wall().0, log_time: site.member.log_time() };
-    let count = entries.len() as u32;
-    let mut rest = entries.into_iter().skip(from.skip as usize);
-    fill(&mut page, table, &caller, &mut rest, &now);
-    let (token, skip) = match (rest.len() as u32, continuation_token) {
-        (0, None) => return Ok(page),
-        // The store may have ended this page earlier than when it was read before.
-        (0, token) => (token, from.skip.saturating_sub(count)),
-        (left, _) => (from.token, count - left),
+    let page = TablePage {
+        columns,
+        rows: Vec::new(),
+        damaged_count: 0,
+        revision: Revision(0),
+        next: None,
     };
-    let next = Cursor { revision: Some(revision), token, skip };
-    Ok(TablePage { next: Some(next.seal(&site, &range).await?), ..page })
+    let mut found =
+        Found { page, bytes: 0, wanted: read.containing.to_lowercase(), text: String::new() };
+    let now = ClusterTime { wall_ms: site.member.wall().0, log_time: site.member.log_time() };
+    for _ in 0..MAX_SEARCH_STEPS {
+        let scan = ScanKeys {
+            limit: Some(MAX_EXAMINED_ROWS as u32),
+            continuation_token: from.token.clone(),
+            revision: from.revision,
+            ..ScanKeys::newest(range.clone())
+        };
+        let ScanResult { entries, continuation_token, revision } = site.store.scan(scan).await?;
+        let count = entries.len() as u32;
+        let mut rest = entries.into_iter().skip(from.skip as usize);
+        found.page.revision = revision;
+        found.fill(table, &caller, &mut rest, &now);
+        let (token, skip) = match (rest.len() as u32, continuation_token) {
+            (0, None) => return Ok(found.page),
+            // The store may have ended this page earlier than when it was read before.
+            (0, token) => (token, from.skip.saturating_sub(count)),
+            (left, _) => (from.token, count - left),
+        };
+        from = Cursor { revision: Some(revision), token, skip };
+        if found.wanted.is_empty() || found.is_full() || found.page.rows.len() >= ENOUGH_MATCHES {
+            break;
+        }
+    }
+    Ok(TablePage { next: Some(from.seal(&site, &range).await?), ..found.page })
 }
 
-/// Adds the rows that a caller may read, until the page is full.
-fn fill(
-    page: &mut TablePage,
-    table: &dyn AnyTable,
-    caller: &Caller,
-    entries: impl Iterator<Item = KeyValue>,
-    now: &ClusterTime,
-) {
-    let mut bytes = 0;
-    for entry in entries {
-        match table.cells(caller, entry, now) {
-            Ok(Some(cells)) => {
-                bytes += cells.iter().map(Wire::size_hint).sum::<usize>();
-                page.rows.push(TableRow { cells });
-            }
-            Ok(None) => {}
-            Err(error) => {
-                tracing::warn!(%error, "a row is left out");
-                page.damaged_count += 1;
-            }
+/// A page that is being filled.
+struct Found {
+    page: TablePage,
+    /// Of its cells.
+    bytes: usize,
+    /// What a row must contain, in small letters.
+    wanted: String,
+    /// The cells of the latest row. One buffer serves all rows.
+    text: String,
+}
+
+impl Found {
+    fn is_full(&self) -> bool {
+        self.bytes >= MAX_TABLE_PAGE_BYTES || self.page.rows.len() >= MAX_EXAMINED_ROWS
+    }
+
+    fn matches(&mut self, cells: &[Cell]) -> bool {
+        self.text.clear();
+        for cell in cells {
+            // Writing to a string cannot fail.
+            let _ = writeln!(self.text, "{cell}");
         }
-        if bytes >= MAX_TABLE_PAGE_BYTES {
-            return;
+        self.text.to_lowercase().contains(&self.wanted)
+    }
+
+    /// Adds the matching rows that a caller may read, until the page is full.
+    fn fill(
+        &mut self,
+        table: &dyn AnyTable,
+        caller: &Caller,
+        entries: impl Iterator<Item = KeyValue>,
+        now: &ClusterTime,
+    ) {
+        for entry in entries {
+            match table.cells(caller, entry, now) {
+                Ok(Some(cells)) if self.wanted.is_empty() || self.matches(&cells) => {
+                    self.bytes += cells.iter().map(Wire::size_hint).sum::<usize>();
+                    self.page.rows.push(TableRow { cells });
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "a row is left out");
+                    self.page.damaged_count += 1;
+                }
+            }
+            if self.is_full() {
+                return;
+            }
         }
     }
 }

@@ -397,7 +397,7 @@ fn no_ref_gets_a_history_that_the_cluster_lacks() {
 }
 
 #[test]
-fn a_removed_repository_leaves_no_rows_and_gives_nothing_to_its_successor() {
+fn a_removed_repository_leaves_only_its_name_and_gives_nothing_to_its_successor() {
     let folder = TempDir::new().unwrap();
     let (node, url, work) = forge(&folder);
     let cli = Cli::of(&node);
@@ -405,7 +405,7 @@ fn a_removed_repository_leaves_no_rows_and_gives_nothing_to_its_successor() {
     work.git(&["push", "origin", "main"]);
     cli.json(&["repo", "rm", APP, "--yes"]).json();
     assert!(work.refused(&["fetch"]).contains("no repository is called team/app"));
-    until("the deletion of the rows", || (rows(&node, "forge:") == 0).then_some(()));
+    until("the deletion of the rows", || (rows(&node, "forge:") == 1).then_some(()));
     cli.json(&["repo", "create", APP]).json();
     assert_eq!(work.git(&["ls-remote", &url]), "");
     Work::init(&folder, "later", &url).refused(&["fetch", "origin", &old]);

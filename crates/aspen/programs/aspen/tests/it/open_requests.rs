@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
 /// another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 28] = [
+const ANY_TOKEN: [(&str, &str); 32] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
+    ("ChangeGrants", "the handler keeps it within the caller's own rights and users"),
     ("CreateConsoleLink", "the link has only the caller's own token"),
     ("GetClusterState", "clients must find the members"),
     ("GetClusterTicket", "it has the mesh secret only for callers that have shown it"),
+    ("GetGrants", "only those of the caller's own users"),
     ("GetLeader", "clients must find the leader"),
     ("GetMemberReport", "counts for charts, without keys or names"),
     ("GetMembers", "clients must find the members"),
@@ -32,8 +34,10 @@ const ANY_TOKEN: [(&str, &str); 28] = [
     ("ListPlugins", "callers must find the plugins and their requests"),
     ("ListRoles", "people must know which role to ask for"),
     ("LogIn", "it is about the caller's own token"),
+    ("LogOut", "it is about the caller's own token"),
     ("OpenSql", "it gives no access: each query shows its token"),
     ("ServiceList", "names of services; their instances need a right"),
+    ("SignUserToken", "the handler keeps it within the caller's own rights"),
     (
         "SyncProgram",
         "it enters the caller with its own rights, and shows the peers that they reach",
@@ -42,7 +46,8 @@ const ANY_TOKEN: [(&str, &str); 28] = [
 ];
 
 /// Requests that need no capability token.
-const OPEN: [(&str, &str); 9] = [
+const OPEN: [(&str, &str); 10] = [
+    ("AcceptInvitation", "it carries the secret of an invitation"),
     ("CheckToken", "it carries a token for secrets, and only the node's own listeners may ask"),
     ("EnterCluster", "a new node has no token: the handler checks its invitation"),
     ("GetHealth", "load balancers have no token"),

@@ -376,3 +376,45 @@ fn a_job_of_another_user_gets_and_keeps_only_that_users_files() {
     assert!(has(&run["jobs"][1]["note"], "Permission denied"), "{run}");
     assert!(has(&run["jobs"][0]["note"], "key leads out of the folder"), "{run}");
 }
+
+#[test]
+#[ignore = "cargo xtask test jobs"]
+fn a_failed_job_keeps_the_artifacts_of_its_last_attempt() {
+    let folder = TempDir::new().unwrap();
+    let (node, _worker) = guarded(&folder);
+    let alice = User::owner(&folder, &node);
+    let file = pipeline(&[
+        json!({ "name": "test", "script": "echo attempt $ASPEN_ATTEMPT > report; exit 3", "retry_count": 1,
+                "artifacts": ["report", "missing"], "allow_failure": true,
+                "cache": { "key": "k", "paths": "report" } }),
+        json!({ "name": "none", "script": "exit 4", "artifacts": "report", "allow_failure": true }),
+        json!({ "name": "ship", "script": "true", "artifact_from": "test" }),
+    ]);
+    alice.push(FILE, file, &[]);
+    let run = alice.ended(1, "success").0;
+    assert_eq!(states(&run), ["failed", "failed", "skipped"]);
+    assert!(
+        has(&run["jobs"][0]["note"], "exit code 3") && has(&run["jobs"][1]["note"], "exit code 4")
+    );
+    assert!(alice.run("ci artifacts team/app/1 test -o -").text().contains("attempt 2"));
+    assert_eq!(alice.json("ci artifacts team/app/1")["count"], 1);
+    assert_eq!(alice.json("ci cache ls --repo team/app")["count"], 0);
+}
+
+#[test]
+fn closing_a_patch_or_deleting_its_branch_stops_only_its_run() {
+    let folder = TempDir::new().unwrap();
+    let node = start(&folder, "1", &[]);
+    let alice = User::owner(&folder, &node);
+    alice.push(FILE, pipeline(&[json!({ "name": "j", "script": "true" })]), &[]);
+    for branch in ["one", "two"] {
+        alice.work.git(&["switch", "--quiet", "-c", branch]);
+        alice.push(branch, 1, &["-o", "patch=Title"]);
+    }
+    alice.json("repo patch close 1 --repo team/app");
+    assert_eq!(alice.ended(2, "cancelled").0["note"], "alice closed the patch");
+    assert_eq!(alice.json("ci show team/app/3")["status"], "queued");
+    alice.work.git(&["push", "--quiet", "origin", ":two"]);
+    alice.ended(3, "cancelled");
+    assert_eq!(alice.json("ci show team/app/1")["status"], "queued");
+}

@@ -9,6 +9,7 @@ use std::fmt::Write;
 use aspen_api::codec::DecodeError;
 use aspen_api::{ErrorCode, Request, RequestVisitor};
 use aspen_client::{Client, ClientOptions, token_from};
+use aspen_identity::people::LogOut;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -47,6 +48,8 @@ struct Sender {
     /// One for each of [`CALLERS`], and last one with a revoked token.
     clients: Vec<Client>,
     callers: BTreeMap<&'static str, String>,
+    /// A logout ends the tokens, so it comes last.
+    is_at_end: bool,
 }
 
 impl Sender {
@@ -60,6 +63,9 @@ impl Sender {
 
 impl RequestVisitor for Sender {
     fn visit<R: Request>(&mut self) {
+        if R::NAME == LogOut::NAME && !self.is_at_end {
+            return;
+        }
         let decode = |bytes: &[u8]| R::from_bytes(bytes.to_vec().into());
         let bytes = (0..101)
             .find_map(|order| example((b"", order), &|bytes| decode(bytes).map(drop), &mut 2_000));
@@ -130,7 +136,7 @@ fn scenario_15_each_request_lets_in_the_roles_of_its_line() {
         ("gone", "--role admin"),
     ];
     let logins = rights.map(|(name, rights)| {
-        admin(&format!("user create {name} {rights}"))["login"].as_str().unwrap().to_owned()
+        admin(&format!("user create {name} {rights} --login"))["login"].as_str().unwrap().to_owned()
     });
     admin("user rm gone --yes");
     let runtime = Runtime::new().unwrap();
@@ -145,8 +151,10 @@ fn scenario_15_each_request_lets_in_the_roles_of_its_line() {
         runtime.block_on(async { Client::connect(&ticket, options) }).unwrap()
     };
     let clients = [None].into_iter().chain(tokens).map(connect).collect();
-    let mut sender = Sender { runtime, clients, callers: BTreeMap::new() };
+    let mut sender = Sender { runtime, clients, callers: BTreeMap::new(), is_at_end: false };
     each_request(&mut sender);
+    sender.is_at_end = true;
+    sender.visit::<LogOut>();
 
     let mut declared = declaring("needs: |");
     // The macro has no name, and the program lacks the example of a system.

@@ -187,7 +187,7 @@ fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
     laptop.json("kv set greeting hello");
 
     // A second person's login replaces the first only by its name, and after a question.
-    let alice = laptop.text("user create alice --role developer", "login");
+    let alice = laptop.text("user create alice --role developer --login", "login");
     assert_eq!(laptop.cli(&format!("login {alice} --no-git --as default")).code, 2);
     assert_ne!(laptop.text(&format!("login {alice} --no-git"), "context"), "default");
     laptop.json("context use default");

@@ -160,7 +160,13 @@ async fn pages_are_bounded_and_their_cursors_reveal_no_key() {
     all.send(Transact::always(large.chain([damaged]))).await.unwrap();
 
     let prefix = vec!["x".parse().unwrap()];
-    let read = ReadTable { table: "log_names".into(), prefix, after: None, revision: None };
+    let read = ReadTable {
+        table: "log_names".into(),
+        prefix,
+        after: None,
+        revision: None,
+        containing: String::new(),
+    };
     let first = own.send(read.clone()).await.unwrap();
     let cursor = first.next.unwrap();
     assert_eq!((first.rows.len(), cursor.len()), (0, MAX_CURSOR_BYTES));

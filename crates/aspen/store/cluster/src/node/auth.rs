@@ -241,7 +241,16 @@ impl Authorizer for CheckTokens {
                 Err(unauthorized("a token is required"))
             }
             (_, None) => Ok(Permit::default()),
-            (_, Some(record)) => Permit::of(self.check(call, caller, record)?, &needs),
+            (_, Some(record)) => {
+                let token = self.check(call, caller, record)?;
+                // These requests describe the cluster. Only a client in the mesh needs them.
+                let is_outside = token.app_user.is_some() && caller.is_none();
+                ensure(!is_outside || needs != Needs::AnyToken, || {
+                    let text = "the token of an application's user cannot ask about the cluster";
+                    ApiError::new(ErrorCode::Forbidden, text)
+                })?;
+                Permit::of(token, &needs)
+            }
         }
     }
 

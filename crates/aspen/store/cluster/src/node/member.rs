@@ -30,6 +30,11 @@ impl Member for ClusterNode {
         self.0.consensus.peers.agreed.latest_wall()
     }
 
+    fn short_cluster_id(&self) -> Option<String> {
+        let ticket = self.ticket().ok().filter(|_| self.is_initialized())?;
+        Some(ticket.cluster_id.to_string()[..8].to_owned())
+    }
+
     fn audit(
         &self,
         lines: Vec<(String, String, bool)>,

@@ -13,9 +13,12 @@ use super::consensus::Consensus;
 use crate::condition::unavailable;
 use crate::limits::MAX_REMEMBERED_TOKENS;
 
-/// Resolved tokens, each with the revision of the last change of rights before it.
+/// Of the last change of rights, and of the grants of an application's user.
+type Revisions = [Option<Revision>; 2];
+
+/// Resolved tokens, each with the state that it was resolved in.
 #[derive(Default)]
-pub(super) struct RightsCache(Mutex<HashMap<TokenId, (Option<Revision>, Verified)>>);
+pub(super) struct RightsCache(Mutex<HashMap<TokenId, (Revisions, Verified)>>);
 
 fn unreadable<E>(_: E) -> ApiError {
     unavailable("this node cannot read the rights of the token: ask another member")
@@ -28,15 +31,18 @@ impl RightsCache {
         consensus: &Consensus,
         token: Verified,
     ) -> Result<Verified, ApiError> {
-        let Some(&id) = token.chain.first().filter(|_| token.needs_resolving()) else {
+        if !token.needs_resolving() {
             return Ok(token);
-        };
+        }
+        let id = token.id;
         let state = consensus.store.view().map_err(unreadable)?;
         let read = |key| {
             let read = ReadKey { key, consistency: Consistency::Stale, revision: None };
             state.view().read(&read).map(|found| found.item).map_err(unreadable)
         };
-        let changed = read(change_key())?.map(|item| item.mod_revision);
+        // Grants change often, so they leave the tokens of all others in the cache.
+        let grants = token.app_user.as_ref().map(|user| read(user.grants_key())).transpose()?;
+        let changed = [read(change_key())?, grants.flatten()].map(|row| Some(row?.mod_revision));
         if let Some((_, known)) =
             lock(&self.0).get(&id).filter(|(revision, _)| *revision == changed)
         {

@@ -133,8 +133,12 @@ fn next_state(spec: &JobSpec, jobs: &[RunJob], left_out: &[bool]) -> (JobState, 
     if awaited.any(|job| !job.state.is_final()) {
         return (JobState::Waiting, None);
     }
-    match spec.artifact_from.iter().map(|source| &jobs[*source]).find(|job| job.artifact.is_none())
-    {
+    // The artifacts of a failed job may be incomplete, so only people get them.
+    let mut sources = spec.artifact_from.iter().map(|source| &jobs[*source]);
+    match sources.find(|job| job.state != JobState::Success || job.artifact.is_none()) {
+        Some(job) if job.artifact.is_some() => {
+            (JobState::Skipped, Some(format!("{} failed", job.name)))
+        }
         Some(job) => (JobState::Skipped, Some(format!("{} left no artifacts", job.name))),
         None => (JobState::Queued, Some(spec.queue_note())),
     }

@@ -143,7 +143,7 @@ record! {
         pub started_ms: Option<u64>,
         /// When it ended, if it had started.
         pub finished_ms: Option<u64>,
-        /// The files that it has kept. Only a job that succeeded has some.
+        /// The files that it has kept. After a failure, they may be incomplete.
         pub artifact: Option<Archive>,
     }
 

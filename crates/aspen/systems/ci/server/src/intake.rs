@@ -16,14 +16,15 @@ use crate::limits::{EVENT_ATTEMPT_TIME, MAX_PIPELINE_ATTEMPTS};
 use crate::rows::{EventId, RunId};
 use crate::{Pipelines, if_found, unavailable};
 
-fn new_run(repo: Repo, event: &Event) -> NewRun {
+fn new_run(repo: Repo, event: &Event) -> Option<NewRun> {
     let (trigger, patch) = match event.cause {
         Cause::Push => (Trigger::Push, None),
         Cause::Merge => (Trigger::Merge, None),
         Cause::Patch => (Trigger::Patch, event.patch),
         Cause::Approval => (Trigger::Approval, event.patch),
+        Cause::Closed => return None,
     };
-    NewRun {
+    Some(NewRun {
         repo,
         trigger,
         actor: event.actor.clone(),
@@ -33,7 +34,7 @@ fn new_run(repo: Repo, event: &Event) -> NewRun {
         may_run_commands: event.may_run_commands,
         was_protected: event.is_protected,
         needs_tip: false,
-    }
+    })
 }
 
 impl Pipelines {
@@ -55,9 +56,12 @@ impl Pipelines {
 
     /// Deletes an event, and creates its run if it has one.
     async fn handle(&self, key: &EventId, event: &Event, is_last_attempt: bool) -> ApiResult<()> {
+        if let (Cause::Closed, Some(patch)) = (event.cause, event.patch) {
+            self.supersede(key, event, patch).await?;
+        }
         let repo = if_found(self.forge.repo(&event.repo).await)?;
         if let Some(new) =
-            repo.filter(|repo| repo.id == event.repo_id).map(|repo| new_run(repo, event))
+            repo.filter(|repo| repo.id == event.repo_id).and_then(|repo| new_run(repo, event))
             && self.is_news(&new, is_last_attempt).await?
         {
             let definition = match self.wanted_pipeline(event, new.patch.is_some()).await {
@@ -135,6 +139,7 @@ impl Pipelines {
             Cause::Approval => {
                 format!("{} approved the patch, which starts a new run", event.actor)
             }
+            Cause::Closed => format!("{} closed the patch", event.actor),
             Cause::Push | Cause::Merge | Cause::Patch => {
                 format!("the patch has the newer commit {:.8}, or another base", event.commit)
             }

@@ -7,7 +7,7 @@ use aspen_api::{ApiError, ErrorCode, Revision, SHELL_JOBS};
 use aspen_blobs::Hold;
 use aspen_ci::limits::{MAX_RUN_NOTE_BYTES, MAX_RUN_WAIT_MS};
 use aspen_ci::{Archive, Glob, JobSpec, JobState, RunJob, RunSummary, cut};
-use aspen_forge_server::ApiResult;
+use aspen_forge_server::{ApiResult, REPOS};
 use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, SubmitJobs, Until};
 use aspen_jobs::shell::{Network, Pack, Packed, ShellJob, Unpack};
 use aspen_jobs::{Job, JobId, JobOptions, JobStatus, JobType, NewJob, Policy, Start};
@@ -87,9 +87,11 @@ impl Driver {
         }
         let mut own = rows.run.jobs[index].clone();
         update(&mut own, &found.job, &self.pipeline.jobs[index]);
-        if own.state == JobState::Success {
+        if matches!(own.state, JobState::Success | JobState::Failed) {
             match self.collect(rows, index, &found, hold).await {
                 Ok(artifact) => own.artifact = artifact,
+                // The job's own error says more.
+                Err(_) if self.is_last_attempt && own.state == JobState::Failed => {}
                 Err(error) if self.is_last_attempt => {
                     set(
                         &mut own,
@@ -222,10 +224,15 @@ impl Driver {
         });
         let new_cache = spec.cache.as_ref().and_then(|cache| pack(CACHE, &cache.paths));
         let secrets = spec.secrets.iter().filter(|_| run.is_trusted);
+        let repo = REPOS.get(&self.node.site.store, &run.repo).await?.map(|row| row.value);
+        let repo = repo.filter(|row| row.repo.id == rows.id.repo);
+        // A run of a removed repository must not get the secrets of its successor.
+        let secrets = secrets.filter(|_| repo.is_some());
         Ok(ShellJob {
             args: spec.args.clone(),
             env: self.pipeline.variables(spec, run),
             secrets: secrets.map(|name| run.secret_path(name)).collect(),
+            secrets_since_ms: repo.and_then(|row| row.name_freed_ms),
             input: String::new(),
             image: None,
             network: spec.needs_network.then_some(Network::Host),
@@ -235,7 +242,7 @@ impl Driver {
         })
     }
 
-    /// Keeps the cache of a completed job, and returns its artifact.
+    /// Returns the artifact of a finished job, and keeps its cache if it has succeeded.
     ///
     /// The worker writes the result only if it was told to pack. Otherwise the command writes it, and could
     /// name the blob of another repository. So only what was asked for is read.
@@ -248,13 +255,15 @@ impl Driver {
     ) -> ApiResult<Option<Archive>> {
         let spec = &self.pipeline.jobs[index];
         let packed: Packed = serde_json::from_slice(&job.result).unwrap_or_default();
+        let has_failed = job.job.status == JobStatus::Failed;
         if let Some(cache) = &spec.cache
+            && !has_failed
             && let Some(new) = packed.get(CACHE)
             && let Err(error) = self.node.save_cache(rows, cache, new).await
         {
             tracing::warn!(%error, run = rows.run.summary.id(), "cannot keep the cache of a pipeline");
         }
-        if spec.artifacts.is_empty() {
+        if spec.artifacts.is_empty() || has_failed && !packed.contains_key(ARTIFACTS) {
             return Ok(None);
         }
         let artifact =

@@ -1,7 +1,11 @@
 //! The web console's page for the files of `aspen blob put`. As on the command line, knowing a file's hash
-//! allows reading it, and only administrators list files.
+//! allows reading it, and only administrators list the files of others.
 
+mod access_keys;
+pub(crate) mod buckets;
+mod folder;
 mod transfer;
+pub(crate) mod volumes;
 
 use aspen_api::kv::ScanKeys;
 use aspen_api::service::Services;
@@ -15,6 +19,7 @@ use aspen_console_ui::{
 };
 use aspen_part::Tables;
 use axum::Router;
+use axum::response::{IntoResponse, Redirect};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -22,10 +27,12 @@ use maud::{Markup, html};
 use net_blobs::{BlobError, BlobHash, BlobInfo};
 use net_console::size;
 
-use crate::limits::{MAX_SEARCHED_FILES, MESH_TIMEOUT};
+use crate::limits::{MAX_SEARCHED_BLOB_PAGES, MAX_SEARCHED_FILES, MESH_TIMEOUT};
 use crate::mesh::{Members, audit, blobs, failed};
 use crate::values::entry;
 pub(crate) use transfer::send_blob;
+
+const TITLES: [&str; 5] = ["Name", "Hash", " Size", "Stored on", "Added"];
 
 pub(crate) fn routes() -> Router<Services> {
     Router::new()
@@ -64,8 +71,12 @@ async fn info(visit: &Visit, hash: BlobHash) -> Result<BlobInfo, ApiError> {
     found.and_then(|found| found.ok_or(BlobError::NotFound(hash))).map_err(failed)
 }
 
-async fn row(visit: &Visit, members: &Members, (hash, name): (BlobHash, String)) -> Markup {
-    let found = info(visit, hash).await;
+fn row(
+    visit: &Visit,
+    members: &Members,
+    (hash, name): (BlobHash, String),
+    found: Result<BlobInfo, ApiError>,
+) -> Markup {
     html! { tr {
         td { (entry(name.as_bytes(), &file_link("file", hash, &name), found.as_ref().is_ok_and(|it| it.is_folder))) }
         td.id.soft { (format!("{:.12}", hash.to_string())) }
@@ -110,41 +121,92 @@ async fn list(visit: &Visit) -> Result<Markup, ApiError> {
     let next = page.entries.get(PAGE_ROWS).or(unread.as_ref());
     let next =
         next.map(|it| link("/files", &[("q", wanted.as_bytes()), ("from", it.key.as_bytes())]));
-    let members = Members::of(visit).await?;
-    let rows = join_all(
-        page.entries.iter().take(PAGE_ROWS).filter_map(pin_of).map(|pin| row(visit, &members, pin)),
-    )
-    .await;
+    let members = &Members::of(visit).await?;
+    let rows =
+        join_all(page.entries.iter().take(PAGE_ROWS).filter_map(pin_of).map(|pin| async move {
+            let found = info(visit, pin.0).await;
+            row(visit, members, pin, found)
+        }))
+        .await;
     Ok(html! {
         (search("q", &wanted, "Find a file by its name or hash", &[]))
-        @if !rows.is_empty() { (table(&["Name", "Hash", " Size", "Stored on", "Added"], html! { @for row in &rows { (row) } })) }
+        @if !rows.is_empty() { (table(&TITLES, html! { @for row in &rows { (row) } })) }
         @else if next.is_none() { (empty("No files found", "Upload a file. The cluster keeps copies on several members.", &["aspen blob put FILE"])) }
         @if next.is_some() && rows.len() < PAGE_ROWS { p.notice { "This page has searched only some files. Continue with Next." } }
         (pager(None, next))
     })
 }
 
+/// The files that a team has stored. Only their holders know the team, so this searches all blobs.
+async fn uploads(visit: &Visit, team: &str) -> Result<Markup, ApiError> {
+    let blobs = blobs(visit, Rights::Write)?.with_timeout(MESH_TIMEOUT);
+    let members = Members::of(visit).await?;
+    let mut after: Option<BlobHash> = visit.query.optional("after")?;
+    let mut rows = Vec::new();
+    let mut is_unsure = false;
+    'pages: for _ in 0..MAX_SEARCHED_BLOB_PAGES {
+        let page = blobs.list_page(after).await.map_err(failed)?;
+        is_unsure |= !page.silent.is_empty();
+        for blob in page.blobs.iter().filter(|blob| blob.team.as_deref() == Some(team)) {
+            if rows.len() >= PAGE_ROWS {
+                break 'pages;
+            }
+            let names = blob.names.keys().filter(|name| check_name(visit, name).is_ok());
+            rows.extend(
+                names.map(|name| row(visit, &members, (blob.hash, name.clone()), Ok(blob.clone()))),
+            );
+            after = Some(blob.hash);
+        }
+        after = page.next;
+        // A hash allows reading, so a link has only the start of another's hash.
+        let Some(last) = &mut after else { break };
+        last.0[12..].fill(u8::MAX);
+    }
+    Ok(html! {
+        h2 { "Your uploads" }
+        @if is_unsure { p.notice { "Some members do not answer, so files may be missing here." } }
+        @if !rows.is_empty() { (table(&TITLES, html! { @for row in &rows { (row) } })) }
+        @else if after.is_none() { p.card.soft { "No files found." } }
+        @if after.is_some() && rows.len() < PAGE_ROWS { p.notice { "This page has searched only some files. Continue with Next." } }
+        (pager(None, after.map(|hash| format!("/files?after={hash}"))))
+    })
+}
+
+/// The tabs that the person may open.
+fn kinds(visit: &Visit, current: &str) -> Markup {
+    let all = [
+        ("Blobs", "/files", blobs(visit, Rights::Read).is_ok()),
+        ("S3 buckets", "/buckets", visit.person.may_open("/buckets")),
+        ("Volumes", "/volumes", visit.person.may_open("/volumes")),
+        ("Access keys", access_keys::PATH, access_keys::may_open(&visit.person)),
+    ];
+    let open = all.into_iter().filter(|(.., is_open)| *is_open);
+    tabs("Kinds of files", open.map(|(title, path, _)| (title, path.to_owned(), path == current)))
+}
+
 async fn index(visit: Visit) -> PageResult {
     let mut page = Page::new("Files");
     let may = |rights| blobs(&visit, rights).is_ok();
+    if !may(Rights::Read) && visit.person.may_open("/buckets") {
+        return Ok(Redirect::to("/buckets").into_response());
+    }
     let files = if may(Rights::Manage) {
         page = page.command(["blob", "ls"]);
         list(&visit).await?
     } else {
         page = page.command(["blob", "show", "HASH"]);
+        let own = match visit.person.team().filter(|_| may(Rights::Write)) {
+            Some(team) => uploads(&visit, team).await?,
+            None => Markup::default(),
+        };
         html! {
-            p.soft { "Only administrators list files. Keep the link or the hash of each file that you need." }
+            p.soft { "To open a file of another person, you need its link or its hash." }
             form.bar action="/files/file" { input.grow name="hash" required placeholder="The hash of a file" aria-label="Hash"; button { "Open" } }
+            (own)
         }
     };
-    let views = [
-        ("Blobs", "/files"),
-        ("S3 buckets", "/tables/s3_buckets"),
-        ("S3 objects", "/tables/s3_objects"),
-        ("Volumes", "/tables/volumes"),
-    ];
     page.show(html! {
-        (tabs("Kinds of files", views.map(|(title, path)| (title, path.to_owned(), path == "/files"))))
+        (kinds(&visit, "/files"))
         @if may(Rights::Write) {
             form.card.bar.upload method="post" action="/files/upload" {
                 input.grow type="file" name="name" required aria-label="File to upload";

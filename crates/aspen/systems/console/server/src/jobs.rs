@@ -1,15 +1,16 @@
 //! The web console's jobs page: counts for each type, the newest jobs, and pausing.
 
 mod job;
+pub(crate) mod schedules;
 
-use aspen_api::invalid;
 use aspen_api::service::Services;
+use aspen_api::{Needs, invalid};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{
-    Form, Page, PageResult, Visit, button, done, empty, link, notice, pager, table, tabs,
+    Form, Page, PageResult, Visit, button, done, empty, link, notice, pager, search, table, tabs,
 };
-use aspen_jobs::requests::{GetJobStats, JobStats, ListJobs, SetJobRules};
+use aspen_jobs::requests::{GetJobStats, JobStats, ListJobs, SetJobRules, right};
 use aspen_jobs::{Job, JobId, JobStatus, JobType};
 use axum::Router;
 use axum::routing::{get, post};
@@ -29,6 +30,7 @@ pub(crate) fn routes() -> Router<Services> {
         .route("/", get(list))
         .route("/pause", post(pause))
         .route("/job", get(job::show))
+        .route("/log", get(job::download_log))
         .route("/retry", post(job::retry))
         .route("/cancel", post(job::cancel))
         .route("/remove", post(job::remove))
@@ -38,13 +40,22 @@ fn job_link(id: &JobId) -> String {
     link("/jobs/job", &[("id", id.to_string().as_bytes())])
 }
 
-fn list_link(job_type: &str, status: &str, before: Option<u64>) -> String {
+fn may_change(visit: &Visit, job_type: &JobType) -> bool {
+    visit.person.require(&Needs::Rights(vec![right(job_type)])).is_ok()
+}
+
+fn list_link(job_type: &str, status: &str) -> String {
+    tagged_link(job_type, status, "", None)
+}
+
+fn tagged_link(job_type: &str, status: &str, tag: &str, before: Option<u64>) -> String {
     let before = before.map(|number| number.to_string()).unwrap_or_default();
     link(
         "/jobs",
         &[
             ("type", job_type.as_bytes()),
             ("status", status.as_bytes()),
+            ("tag", tag.as_bytes()),
             ("before", before.as_bytes()),
         ],
     )
@@ -60,29 +71,33 @@ fn badge(job: &Job) -> Markup {
     html! { span class={ "badge " (colour) } { (if job.is_cancelling { "cancelling" } else { job.status.name() }) } }
 }
 
-fn types(stats: &JobStats) -> Markup {
+fn types(visit: &Visit, stats: &JobStats) -> Markup {
+    let may_pause = |job_type: &JobType| {
+        visit.may(&SetJobRules { is_paused: Some(true), ..SetJobRules::of(job_type.clone()) })
+    };
+    let has_actions = stats.types.iter().any(|it| may_pause(&it.job_type));
     let rows = html! {
         @for it in stats.types.iter().take(PAGE_ROWS) {
             @let name = it.job_type.as_str();
             @let is_paused = it.rules.is_paused;
             @let workers = stats.workers.iter().filter(|worker| worker.types.contains(&it.job_type)).count();
             tr {
-                td { a href=(list_link(name, "", None)) { (name) } @if is_paused { " " span.badge.warn { "paused" } } }
+                td { a href=(list_link(name, "")) { (name) } @if is_paused { " " span.badge.warn { "paused" } } }
                 @for status in COUNTED { td.number {
                     @if it.of(status) == 0 { span.soft { "0" } } @else {
-                        a.bad[status == JobStatus::Failed] href=(list_link(name, status.name(), None)) { (Number(it.of(status))) }
+                        a.bad[status == JobStatus::Failed] href=(list_link(name, status.name())) { (Number(it.of(status))) }
                     }
                 } }
                 td.number { @if workers == 0 && it.of(JobStatus::Pending) > 0 { b.warn { "none" } } @else { (workers) } }
-                td.number {
+                @if has_actions { td.number { @if may_pause(&it.job_type) {
                     @let fields = [("type", name.as_bytes()), ("paused", if is_paused { b"false" } else { b"true" })];
                     (button("/jobs/pause", &fields, if is_paused { "Resume" } else { "Pause" }))
-                }
+                } } }
             }
         }
     };
     html! {
-        (table(&["Type", " Pending", " Running", " Retrying", " Failed", " Completed", " Workers", " Action"], rows))
+        (table(&["Type", " Pending", " Running", " Retrying", " Failed", " Completed", " Workers", " Action"][..7 + usize::from(has_actions)], rows))
         @if stats.types.len() > PAGE_ROWS { (notice(html! { "There are more types. See " code { "aspen job status" } "." })) }
     }
 }
@@ -108,33 +123,35 @@ async fn list(visit: Visit) -> PageResult {
         return Err(invalid("jobs have no such status").into());
     }
     let job_type = visit.query.optional("type")?;
+    let label = visit.query.text("tag")?;
+    let tag = visit.query.optional("tag")?;
     let before = visit.query.optional("before")?;
     let found = visit
-        .ask(ListJobs { status, job_type, before, tag: None, limit: Some(PAGE_ROWS as u32) })
+        .ask(ListJobs { status, job_type, before, tag, limit: Some(PAGE_ROWS as u32) })
         .await?;
     let mut stats = visit.ask(GetJobStats {}).await?;
     stats.types.retain(|it| name.is_empty() || it.job_type.as_str() == name);
     let statuses =
         [("all", "")].into_iter().chain(JobStatus::ALL.iter().map(|it| (it.name(), it.name())));
-    let flags = [["--type", &name], ["--status", &wanted]]
+    let flags = [["--type", &name], ["--status", &wanted], ["--tag", &label]]
         .into_iter()
         .filter(|[_, value]| !value.is_empty());
     let page =
         if name.is_empty() { Page::new("Jobs") } else { Page::new(&name).under("Jobs", "/jobs") };
-    let schedules = html! { a.button href="/tables/schedules" { "Schedules" } };
-    page.actions(schedules).command(["job", "status"]).command(["job", "ls"].into_iter().chain(flags.flatten())).show(html! {
+    page.command(["job", "status"]).command(["job", "ls"].into_iter().chain(flags.flatten())).show(html! {
         div #jobs data-live {
             @if stats.types.is_empty() && found.jobs.is_empty() && found.before.is_none() {
                 @let lines = ["aspen job worker start --type hello -- cat", "aspen job submit hello --data '\"world\"'"];
                 (empty("No jobs", "A job completes even if its worker dies. Start a worker, and submit a job:", &lines))
             } @else {
-                (types(&stats))
+                (types(&visit, &stats))
                 h2 { "Newest jobs" }
-                (tabs("Status", statuses.map(|(title, word)| (title, list_link(&name, word, None), word == wanted))))
+                (search("tag", &label, "Find jobs by a tag", &[("type", name.as_bytes()), ("status", wanted.as_bytes())]))
+                (tabs("Status", statuses.map(|(title, word)| (title, tagged_link(&name, word, &label, None), word == wanted))))
                 @if !found.jobs.is_empty() { (jobs(&visit, &found.jobs)) } @else {
                     p.card.soft { @if found.before.is_some() { "None so far. Next searches older jobs." } @else { "No such jobs." } }
                 }
-                (pager(None, found.before.map(|before| list_link(&name, &wanted, Some(before)))))
+                (pager(None, found.before.map(|before| tagged_link(&name, &wanted, &label, Some(before)))))
             }
         }
     })
@@ -144,7 +161,7 @@ async fn pause(visit: Visit, form: Form) -> PageResult {
     let job_type: JobType = form.required("type")?;
     let is_paused: bool = form.required("paused")?;
     let name = job_type.as_str();
-    let back = list_link(job_type.as_str(), "", None);
+    let back = list_link(job_type.as_str(), "");
     if is_paused {
         let question =
             Page::new(format!("Pause {name}?")).under(name, &back).command(["job", "pause", name]);

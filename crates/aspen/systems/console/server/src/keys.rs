@@ -1,5 +1,7 @@
 //! The web console's page for one key, with its history.
 
+mod deleted;
+mod diff;
 mod edit;
 mod list;
 
@@ -7,9 +9,9 @@ use aspen_api::kv::{Item, ReadChanges, ReadKey};
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, Key, Revision, invalid};
 use aspen_blobs::large::Reference;
-use aspen_console_ui::text::when;
+use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{
-    Fields, Page, PageResult, Visit, alert, button, download, facts, link, pager, table,
+    Fields, Page, PageResult, Visit, alert, button, copy, download, facts, link, pager, table,
 };
 use axum::routing::{get, post};
 use axum::{Extension, Router};
@@ -19,7 +21,7 @@ use net_console::{age, size};
 use net_listener::Client;
 
 use crate::limits::{MAX_LISTED_CELL_CHARS, MAX_LISTED_VERSIONS};
-use crate::values::{boxed, excerpt, in_folders};
+use crate::values::{boxed, editable, excerpt, in_folders};
 
 pub(crate) fn routes() -> Router<Services> {
     Router::new()
@@ -58,7 +60,11 @@ fn with_command(page: Page, verb: &str, key: &[u8], more: &[&str]) -> Page {
 
 async fn read(visit: &Visit, key: &Key, revision: Option<Revision>) -> Result<Item, ApiError> {
     let found = visit.ask(ReadKey { revision, ..ReadKey::newest(key.clone()) }).await?;
-    found.item.ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("there is no key {key}")))
+    found.item.ok_or_else(|| no_key(key))
+}
+
+fn no_key(key: &Key) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, format!("there is no key {key}"))
 }
 
 fn size_of_value(item: &Item) -> String {
@@ -71,6 +77,13 @@ fn value_cells(item: &Item) -> Markup {
         @if Reference::of(&item.value).is_some() { td.soft { "stored as a blob" } }
         @else { td { code { (excerpt(&item.value, MAX_LISTED_CELL_CHARS)) } } }
         td.number.soft { (size_of_value(item)) }
+    }
+}
+
+fn shown_value(item: &Item) -> Markup {
+    html! {
+        @if Reference::of(&item.value).is_some() { p.notice { "The value is stored as a blob. Download it to see it." } }
+        @else { (boxed(&item.value)) }
     }
 }
 
@@ -97,16 +110,20 @@ async fn history(visit: &Visit, key: &Key, newest: Item) -> Markup {
         let changes =
             visit.ask(ReadChanges { limit: Some(1), ..ReadChanges::since(key, revision) }).await;
         let date = changes.ok().and_then(|page| Some(page.changes.first()?.committed_at_ms));
-        rows.push(html! { tr {
-            td { a href=[date.map(|_| key_link("key", key, Some(revision)))] { "Version " (item.version) } }
-            (value_cells(item))
-            td.soft { @if let Some(date) = date { (when(date, visit.now_ms())) } @else { "unknown" } }
-        } });
-        next = if revision > item.create_revision {
+        let older = if revision > item.create_revision {
             Some(read(visit, key, Some(Revision(revision.0 - 1))).await)
         } else {
             None
         };
+        let changes = html! { @if let Some(Ok(older)) = &older { tr { td.changed colspan="4" {
+            details open[rows.is_empty()] { summary.soft { "Changes" } (diff::diff(&older.value, &item.value)) }
+        } } } };
+        rows.push(html! { tr {
+            td { a href=[date.map(|_| key_link("key", key, Some(revision)))] { "Version " (item.version) } }
+            (value_cells(item))
+            td.soft { @if let Some(date) = date { (when(date, visit.now_ms())) } @else { "unknown" } }
+        } (changes) });
+        next = older;
     }
     html! {
         (table(&["Version", "Value", " Size", "Written"], html! { @for row in rows { (row) } }))
@@ -122,7 +139,12 @@ async fn history(visit: &Visit, key: &Key, newest: Item) -> Markup {
 async fn show(visit: Visit) -> PageResult {
     let key = key_of(&visit.query)?;
     let revision = visit.query.optional("revision")?;
-    let item = read(&visit, &key, revision).await?;
+    let found = visit.ask(ReadKey { revision, ..ReadKey::newest(key.clone()) }).await?;
+    let item = match found.item {
+        None if revision.is_none() => return deleted::show(&visit, &key, found.revision).await,
+        item => item.ok_or_else(|| no_key(&key))?,
+    };
+    let name = html! { code { (visible(&key)) } @if let Some(text) = editable(key.as_bytes()) { (copy(text)) } };
     let history = history(&visit, &key, item.clone()).await;
     let number = item.mod_revision.to_string();
     let asked = visit.query.text("revision")?;
@@ -138,9 +160,8 @@ async fn show(visit: Visit) -> PageResult {
         @if revision.is_some() {
             p.notice { "This is the key at revision " (asked) ". " a href=(key_link("key", &key, None)) { "Show the newest version" } "." }
         }
-        @if Reference::of(&item.value).is_some() { p.notice { "The value is stored as a blob. Download it to see it." } }
-        @else { (boxed(&item.value)) }
-        (facts([("Revision", html! { (number) }), ("Expires", html! { (lifetime(&visit, &item)) })]))
+        (shown_value(&item))
+        (facts([("Key", name), ("Revision", html! { (number) }), ("Expires", html! { (lifetime(&visit, &item)) })]))
         h2 { "History" }
         (history)
     })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Maximum number of pages of 1,000 rows that one search of a table reads. A link then continues the search.
+/// Maximum number of pages of 1,000 rows that one list of a table reads. A link then continues the list.
 pub const MAX_SEARCHED_PAGES: usize = 10;
 /// Maximum number of characters in a cell in a list. The page of the row has all.
 pub const MAX_LISTED_CELL_CHARS: usize = 120;
@@ -50,5 +50,21 @@ pub const MAX_DAEMON_OUTPUTS: u64 = 20;
 pub const MAX_DAEMON_RECORDS: u64 = 500;
 /// Time for an answer about a blob or a log.
 pub const MESH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Life of a line of the audit about a blob, a log or a daemon.
-pub const MESH_AUDIT_LIFE: Duration = Duration::from_secs(400 * 86_400);
+/// Maximum number of keys in one scan of a search.
+pub const KEYS_PER_SEARCH_SCAN: u32 = 5_000;
+/// Maximum number of scans of one search for keys. A link then continues the search.
+pub const MAX_KEY_SEARCH_SCANS: usize = 5;
+/// Maximum number of reads in which a page looks for the deletion of a key. Each examines up to 10,000 changes.
+pub const MAX_DELETION_READS: usize = 8;
+/// Maximum number of lines of each side in which a diff looks for common lines. The work is its square.
+pub const MAX_COMPARED_LINES: usize = 400;
+/// Maximum number of lines of a diff on a page.
+pub const MAX_DIFF_LINES: usize = 100;
+/// Maximum number of pages of all blobs in which one page looks for a person's uploads. A link then continues.
+pub const MAX_SEARCHED_BLOB_PAGES: usize = 20;
+/// Bytes of a volume's file that a transfer moves at once. It holds about four times as many.
+pub const VOLUME_STEP_BYTES: usize = 2 << 20;
+/// Maximum number of items of a queue, or of dead letters of a log, on one page. Each is read whole.
+pub const MAX_SHOWN_ITEMS: usize = 20;
+/// Maximum size in bytes of a request of `aspen login NAME`, whose caller is not authenticated yet.
+pub const MAX_SIGN_ON_BYTES: usize = 16 << 10;

@@ -1,20 +1,24 @@
-//! Login and logout of the web console. A user logs in with a link from `aspen console`, or with a pasted
-//! token.
+//! Login and logout of the web console. A user logs in by single sign-on, with a link from `aspen console`, or
+//! with a pasted invitation or token.
+
+pub(crate) mod sso;
 
 use std::sync::Arc;
 
 use aspen_api::service::{Caller, Routes, Services};
 use aspen_api::{ApiError, SecretText};
 use aspen_console::{ConsoleLink, CreateConsoleLink};
-use aspen_console_ui::limits::LINK_LIFE;
+use aspen_console_ui::limits::{LINK_LIFE, LOGIN_TIMEOUT};
 use aspen_console_ui::session::{Pass, is_local};
-use aspen_console_ui::{Form, PageResult, Person, Visit, done};
+use aspen_console_ui::{Form, Page, PageResult, Person, Visit, copy, done, hidden, notice};
+use aspen_identity::people::{AcceptInvitation, LogOut};
 use aspen_listener::Credentials;
 use aspen_part::Site;
 use axum::Router;
 use axum::http::header::SET_COOKIE;
 use axum::response::{AppendHeaders, IntoResponse};
 use axum::routing::{get, post};
+use maud::html;
 
 /// The requests that the console answers itself. The node adds those of the overview, which need all its parts.
 pub fn requests(site: &Site) -> Routes {
@@ -41,7 +45,10 @@ async fn create_link(
 
 pub(crate) fn routes() -> Router<Services> {
     // A link must outlast the `HEAD` of a program that checks it.
-    Router::new().route("/", get(with_link).head(async || ()).post(with_token))
+    Router::new()
+        .route("/", get(with_link).head(async || ()).post(with_token))
+        .route("/sso", get(sso::start))
+        .route("/callback", get(sso::callback))
 }
 
 pub(crate) fn logout_routes() -> Router<Services> {
@@ -61,10 +68,28 @@ async fn with_link(visit: Visit) -> PageResult {
     }
 }
 
+async fn holder_of(visit: &Visit, login: &str) -> Result<Person, ApiError> {
+    let shown: Credentials = login.parse()?;
+    Person::of(&visit.site, Some(shown.token().cloned().unwrap_or_default())).await
+}
+
 async fn with_token(visit: Visit, form: Form) -> PageResult {
-    let shown: Credentials = form.text("token")?.parse()?;
-    let token = shown.token().cloned().unwrap_or_default();
-    begin(&visit, &Person::of(&visit.site, Some(token)).await?, own_page(&form.text("next")?)).await
+    let text = form.text("token")?;
+    let Some((_, request)) = AcceptInvitation::parse(&text)? else {
+        return begin(&visit, &holder_of(&visit, &text).await?, own_page(&form.text("next")?))
+            .await;
+    };
+    let issued = visit.site.others.ask(&request).await?;
+    visit.mark_audited();
+    let login = issued.login.unwrap_or(issued.token);
+    let login = login.expose();
+    // A session ends after some hours, so the person needs the login itself.
+    Page::new(format!("Welcome, {}", request.name)).show(html! {
+        (notice(html! { "Save this login in your password manager. The cluster cannot show it again." }))
+        p { "It opens this console, and it works with " code { "aspen login" } "." }
+        div.copyable { pre #login .commands.credential { (login) } (copy(login)) }
+        form method="post" action="/login" { (hidden("token", login)) button.primary { "Continue" } }
+    })
 }
 
 /// The link, unless a browser could take it for another site.
@@ -102,6 +127,13 @@ async fn log_out(visit: Visit) -> PageResult {
         && (is_local(secret) || Pass::Session.end(&visit.site, secret).await.is_err())
     {
         note = "This browser has logged out. The cluster could not end the session, so a copy of its cookie still works.";
+    }
+    // After `aspen console`, the token is that of the command line, and stays.
+    let token =
+        visit.person.token().and_then(|record| aspen_auth::Token::decode(record.clone()).ok());
+    if token.is_some_and(|token| token.claims().session() == Some("")) {
+        // Only the session has had the token, so a failure leaves nothing open.
+        let _ = tokio::time::timeout(LOGIN_TIMEOUT, visit.ask(LogOut {})).await;
     }
     with_cookie(&visit, "", done("/login", note))
 }

@@ -1,5 +1,6 @@
 //! The web console's pages that list logs, show their events live, and append to them.
 
+mod consumers;
 mod events;
 
 use aspen_api::service::Services;
@@ -7,7 +8,7 @@ use aspen_api::{Role, Scope};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{count, visible};
 use aspen_console_ui::{
-    Form, Page, PageResult, Person, Visit, done, empty, hidden, link, pager, search, table,
+    Form, Page, PageResult, Visit, done, empty, hidden, link, pager, search, table, tabs,
 };
 use aspen_logs::is_internal;
 use axum::Router;
@@ -16,7 +17,7 @@ use maud::{Markup, html};
 use net_console::Number;
 use net_redex::{LogsError, Settings};
 
-use crate::mesh::{Members, audit, failed, name_of, readable_logs, to_append, to_read};
+use crate::mesh::{Members, audit, failed, has_role, name_of, readable_logs, to_append, to_read};
 use crate::values::editor;
 pub(crate) use events::Events;
 
@@ -26,6 +27,9 @@ pub(crate) fn routes() -> Router<Services> {
         .route("/log", get(show))
         .route("/new", get(new))
         .route("/append", post(append))
+        .route("/consumers", get(consumers::list))
+        .route("/group", get(consumers::show))
+        .route("/retry", post(consumers::retry))
 }
 
 fn address(name: &str, from: Option<u64>) -> String {
@@ -38,12 +42,9 @@ pub(crate) fn log_link(visit: &Visit, name: &str) -> Markup {
     html! { a href=[to_read(visit, name).ok().map(|_| address(name, None))] { (visible(name)) } }
 }
 
-fn may_create(visit: &Visit) -> bool {
-    let Person::Holder(_, token) = &visit.person else { return true };
-    token
-        .grant
-        .named_rights()
-        .is_none_or(|all| all.iter().any(|it| it.allows(Role::Write, Scope::Logs, &it.prefix)))
+fn views(current: &str) -> Markup {
+    let all = [("Logs", "/logs"), ("Consumers", "/logs/consumers")];
+    tabs("Views", all.map(|(title, path)| (title, path.to_owned(), path == current)))
 }
 
 async fn list(visit: Visit) -> PageResult {
@@ -62,9 +63,9 @@ async fn list(visit: Visit) -> PageResult {
         @else { td.number.soft { "unknown" } td { span.badge.bad { "no leader" } } }
         td.soft { (members.names(log.manifest.members.iter().copied())) }
     } } };
-    let actions =
-        html! { @if may_create(&visit) { a.button.primary href="/logs/new" { "New log" } } };
+    let actions = html! { @if has_role(&visit, Role::Write, Scope::Logs) { a.button.primary href="/logs/new" { "New log" } } };
     Page::new("Logs").actions(actions).command(["log", "ls"]).show(html! {
+        (views("/logs"))
         (search("q", &wanted, "Find a log", &[]))
         @if logs.is_empty() {
             (empty("No logs found", "A log keeps events in order. Logs that your token may read appear here.", &["aspen log append clicks hello"]))
@@ -97,7 +98,8 @@ async fn show(visit: Visit) -> PageResult {
         "--from",
         &range.start.to_string(),
     ]);
-    page.show(html! {
+    let groups = link("/logs/consumers", &[("q", name.as_bytes())]);
+    page.actions(html! { a.button href=(groups) { "Consumers" } }).show(html! {
         @if to_append(&visit, &name).is_ok() {
             form.bar method="post" action="/logs/append" {
                 (hidden("name", &name))

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use aspen_api::cluster::GetMembers;
-use aspen_api::{ApiError, ErrorCode, Prefix, Request, invalid};
+use aspen_api::{ApiError, ErrorCode, Prefix, Request, Role, Scope, invalid};
 use aspen_blobs::{OpenBlobs, Rights};
+use aspen_console_ui::limits::ACTION_LINE_LIFE;
 use aspen_console_ui::text::visible;
 use aspen_console_ui::{Fields, Person, Visit};
 use aspen_logs::{Intent, OpenLogs, is_internal};
@@ -16,7 +17,7 @@ use net_daemons::{Daemons, history_of};
 use net_redex::{LogSummary, Logs};
 use net_types::{Exit, Failure, NodeId};
 
-use crate::limits::{MESH_AUDIT_LIFE, MESH_TIMEOUT};
+use crate::limits::MESH_TIMEOUT;
 
 /// An error of the mesh as an error of a page.
 pub(crate) fn failed(error: impl Into<Failure>) -> ApiError {
@@ -82,6 +83,20 @@ pub(crate) fn to_append(visit: &Visit, log: &str) -> Result<Logs, ApiError> {
     all_logs(visit)
 }
 
+pub(crate) fn to_consume(visit: &Visit, log: &str) -> Result<Logs, ApiError> {
+    require(visit, log, |prefix| Intent::Consume { prefix })?;
+    to_read(visit, log)
+}
+
+/// Whether the person has a role for any name of a scope.
+pub(crate) fn has_role(visit: &Visit, role: Role, scope: Scope) -> bool {
+    let Person::Holder(_, token) = &visit.person else { return visit.person.is_admin() };
+    token
+        .grant
+        .named_rights()
+        .is_none_or(|all| all.iter().any(|it| it.allows(role, scope, &it.prefix)))
+}
+
 /// The logs that the person may read, by name. The histories of daemons are among them.
 pub(crate) async fn readable_logs(visit: &Visit) -> Result<Vec<LogSummary>, ApiError> {
     let (mut logs, _) = all_logs(visit)?.list().await.map_err(failed)?;
@@ -107,7 +122,8 @@ pub(crate) async fn audit(visit: &Visit, what: String) -> Result<(), ApiError> {
         String::new()
     };
     let line = (holder, format!("ask the console to {what}"), true);
-    match visit.site.member.audit(vec![line.clone()], MESH_AUDIT_LIFE).await {
+    visit.mark_audited();
+    match visit.site.member.audit(vec![line.clone()], ACTION_LINE_LIFE).await {
         // As for requests: removing a file is a way out of full disks.
         Err(error) if error.code.is_out_of_space() => {
             tracing::warn!(?line, "the store has no space for this line of the audit");

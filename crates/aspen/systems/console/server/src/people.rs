@@ -2,20 +2,23 @@
 //!
 //! Invariant: the text of a token is only in the answer to the `POST` that has created it.
 
+mod change;
+
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_auth::Capability;
 use aspen_auth::rights::RoleDefinition;
 use aspen_console_ui::limits::PAGE_ROWS;
-use aspen_console_ui::text::{count, visible, when};
+use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{
-    Form, Page, PageResult, Person, Visit, button, commands, done, empty, facts, hidden, link,
-    notice, pager, search, table,
+    Form, Page, PageResult, Person, Visit, button, copy, done, empty, facts, hidden, link, notice,
+    pager, search, table,
 };
 use aspen_identity::limits::EXPIRY_WARNING;
+use aspen_identity::people::InvitePerson;
 use aspen_identity::{
-    AddName, Dependents, IssuedToken, ListNames, ListRoles, ListTokens, ListedToken, Principal,
-    RemoveName, RemovedName, RenewToken, RevokeListedToken,
+    AddName, IssuedToken, ListNames, ListRoles, ListTokens, ListedToken, Principal, RenewToken,
+    RevokeListedToken,
 };
 use aspen_part::TokenPolicy;
 use axum::Router;
@@ -33,10 +36,11 @@ pub(crate) fn routes() -> Router<Services> {
         .route("/add", post(add))
         .route("/renew", post(renew))
         .route("/revoke", post(revoke))
-        .route("/remove", post(remove))
+        .route("/remove", post(change::remove))
+        .route("/rights", get(change::edit).post(change::save))
 }
 
-fn address(name: &str) -> String {
+pub(crate) fn address(name: &str) -> String {
     link("/people/person", &[("name", name.as_bytes())])
 }
 
@@ -57,10 +61,10 @@ fn kind(name: &Principal) -> &'static str {
 }
 
 /// The roles among some capabilities, and then the others.
-fn rights(all: &[Capability]) -> Markup {
+pub(crate) fn rights(all: &[Capability]) -> Markup {
     html! {
-        @for role in all.iter().filter_map(Capability::role_name) { span.badge { (visible(role)) } " " }
-        @for it in all.iter().filter(|it| it.role_name().is_none()) { code { (visible(it.to_string())) } " " }
+        @for role in all.iter().filter_map(Capability::role_name) { a.badge href=(crate::roles::address(role)) { (visible(role)) } " " }
+        @for it in all.iter().filter(|it| it.role_name().is_none()) { code.capability { (visible(it.to_string())) } " " }
     }
 }
 
@@ -104,7 +108,7 @@ async fn list(visit: Visit) -> PageResult {
         .map(|it| link("/people", &[("q", wanted.as_bytes()), ("from", it.name.as_bytes())]));
     let rows = html! { @for it in found.iter().take(PAGE_ROWS) { tr {
         @let ends = tokens.tokens.iter().filter(|token| token.holder == it.name).map(|token| token.expires_ms);
-        td { a href=(address(&it.name)) { (visible(&it.name)) } @if is_own(&visit, &it.name) { " " small { "you" } } }
+        td { a href=(address(&it.name)) { (visible(&it.name)) } @if is_own(&visit, &it.name) { " " span.badge { "you" } } }
         td { (kind(it)) }
         td { (rights(&it.capabilities)) }
         td.number { (ends.clone().count()) }
@@ -145,6 +149,7 @@ async fn show(visit: Visit) -> PageResult {
         td.number { (button("/people/revoke", &[field, ("token", it.id.as_bytes())], "Revoke")) }
     } } };
     let actions = html! {
+        a.button href=(link("/people/rights", &[field])) { "Change roles" }
         a.button href=(link("/audit", &[("who", name.as_bytes())])) { "Show actions" }
         @if !is_own(&visit, &name) { (button("/people/remove", &[field, ("owner", owner.as_bytes())], "Remove")) }
     };
@@ -208,12 +213,31 @@ async fn add(visit: Visit, form: Form) -> PageResult {
     let name = form.required("name")?;
     let is_person = form.required("is_person")?;
     let ttl_seconds = life_seconds(&form)?;
+    if is_person {
+        return invite(&visit, InvitePerson { name, capabilities, ttl_seconds }).await;
+    }
     issued(&visit, &visit.ask(AddName { name, is_person, capabilities, ttl_seconds }).await?)
+}
+
+async fn invite(visit: &Visit, request: InvitePerson) -> PageResult {
+    let name = &request.name.clone();
+    let text = visit.ask(request).await?.text;
+    below(name, format!("Invitation for {name}")).show(html! {
+        (notice(html! { "Copy it now. It works once, within a week." }))
+        p.soft { (name) " pastes it into the login page, or gives it to " code { "aspen login" } "." }
+        div.copyable { pre #invitation .commands.credential { (text.expose()) } (copy(text.expose())) }
+        a.button.primary href=(address(name)) { "Done" }
+    })
 }
 
 async fn renew(visit: Visit, form: Form) -> PageResult {
     let request =
         RenewToken { name: shown_name(&visit, &form).await?, ttl_seconds: life_seconds(&form)? };
+    if visit.ask(ListNames {}).await?.names.iter().any(|it| it.name == request.name && it.is_person)
+    {
+        let RenewToken { name, ttl_seconds } = request;
+        return invite(&visit, InvitePerson { name, capabilities: Vec::new(), ttl_seconds }).await;
+    }
     issued(&visit, &visit.ask(request).await?)
 }
 
@@ -234,11 +258,11 @@ fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> 
         @if let Some(login) = login {
             h2 { "Login" }
             p.soft { "For this console, for " code { "aspen login" } " and for " code { "ASPEN_TICKET" } "." }
-            pre #login .commands.credential { (login.expose()) }
+            div.copyable { pre #login .commands.credential { (login.expose()) } (copy(login.expose())) }
         }
         h2 { "Token" }
         p.soft { "For HTTP, and for programs that have the cluster's ticket." }
-        pre.commands.credential { (token.expose()) }
+        div.copyable { pre.commands.credential { (token.expose()) } (copy(token.expose())) }
         a.button.primary href=(address(name)) { "Done" }
     })
 }
@@ -267,51 +291,4 @@ async fn revoke(visit: Visit, form: Form) -> PageResult {
     )?;
     visit.ask(RevokeListedToken { holder: holder.clone(), id }).await?;
     done(&address(&holder), "The token is revoked.")
-}
-
-async fn remove(visit: Visit, form: Form) -> PageResult {
-    let name = shown_name(&visit, &form).await?;
-    let request = RemoveName {
-        name: name.clone(),
-        is_dry_run: !form.is_confirmed(),
-        dependents: Dependents::Revoke {},
-    };
-    let RemovedName { ended, dependents, issued } = visit.ask(request).await?;
-    let rows = html! { @for it in &ended { tr {
-        td { (it.kind) }
-        td.wrap { @for one in &it.named { (visible(&one.name)) br; } @if it.count > it.named.len() as u64 { "…" } }
-        td.number { (it.count) }
-    } } };
-    let revocations: Vec<_> = issued
-        .iter()
-        .map(|it| format!("aspen token revoke {} --id {:.12}", it.holder, it.id))
-        .collect();
-    let preview = html! {
-        p { "All access of " b { (visible(&name)) } " ends at once. This cannot be undone." }
-        @if !ended.is_empty() { (table(&["What ends", "Names", " Count"], rows)) }
-        @if !dependents.is_empty() {
-            p.alert.warn { "Programs may depend on some of these. To keep them working, hand them to another name instead:" }
-            (commands(&[format!("aspen user rm {name} --hand-over NAME")]))
-        }
-        p {
-            "Check " a href=(link("/audit", &[("who", name.as_bytes()), ("q", b"set up ")])) { "what this name has set up" }
-            ": its backups stop, and the rest keeps working."
-        }
-        @if !issued.is_empty() {
-            p { "It has created " (count(issued.len() as u64, "token")) " for others, and may have copies. Renew and revoke them:" }
-            (commands(&revocations))
-        }
-    };
-    form.confirm(
-        below(&name, format!("Remove {name}?")).command([
-            "user",
-            "rm",
-            &name,
-            "--revoke-all",
-            "--yes",
-        ]),
-        preview,
-        "Remove",
-    )?;
-    done("/people", &format!("{name} is removed."))
 }

@@ -4,13 +4,14 @@
 
 mod calls;
 mod edit;
+pub(crate) mod policies;
 
 use aspen_api::ErrorCode;
 use aspen_api::service::Services;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{
-    Form, PageResult, Visit, alert, button, empty, encode, facts, pager, table,
+    Form, PageResult, Visit, alert, button, copy, empty, encode, facts, pager, table,
 };
 use aspen_secrets::Operation;
 use axum::Router;
@@ -40,10 +41,21 @@ async fn list(visit: Visit) -> PageResult {
     if !folder.path.is_empty() && !folder.path.ends_with('/') {
         return show(visit.clone()).await;
     }
-    let arguments = json!({ "limit": PAGE_ROWS + 1, "after": visit.query.text("after")? });
-    let found = folder.call(Operation::List, "metadata", arguments).await;
-    let may = folder.rights().await;
+    let after = visit.query.text("after")?;
+    let arguments = json!({ "limit": PAGE_ROWS + 1, "after": after });
+    let granted: Vec<_> = folder.granted_names().into_iter().filter(|name| *name > after).collect();
+    let found = match folder.call(Operation::List, "metadata", arguments).await {
+        Err(error) if error.code == ErrorCode::Forbidden && !granted.is_empty() => {
+            Ok(json!({ "keys": granted }))
+        }
+        found => found,
+    };
+    let listed: Vec<_> = found.iter().flat_map(|it| texts(&it["keys"])).take(PAGE_ROWS).collect();
+    let (may, closed) = tokio::join!(folder.rights(), folder.closed(&listed));
     let row = |name: &str| {
+        if closed.contains(name) {
+            return html! { tr { td { (visible(name)) " " span.badge { "no access" } } } };
+        }
         let link = folder.link(
             if name.ends_with('/') { "" } else { "/secret" },
             format!("{}{name}", folder.path),
@@ -153,7 +165,7 @@ async fn reveal(visit: Visit, form: Form) -> PageResult {
         .collect();
     let shown = |value: &Value| {
         html! {
-            @if let Some(text) = plain(value) { code.revealed { (text) } }
+            @if let Some(text) = plain(value) { code.revealed { (text) } (copy(text)) }
             @else { code.revealed { (visible(value.to_string())) } " " span.badge { "JSON" } }
         }
     };

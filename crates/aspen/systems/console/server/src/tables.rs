@@ -1,7 +1,9 @@
 //! The web console's pages for tables: a list and a page for each row, generated from the table's declaration.
-//! This module names no system.
+//! Only [`names`] knows the systems.
 //!
 //! Keys may hold secrets, so links name a row by its first cells: as few as tell it from its neighbours.
+
+mod names;
 
 use aspen_api::codec::Wire;
 use aspen_api::service::Services;
@@ -21,6 +23,7 @@ use maud::{Markup, html};
 use net_console::size;
 
 use crate::limits::{MAX_LISTED_CELL_CHARS, MAX_SEARCHED_PAGES};
+use names::{heading, page_of};
 
 pub(crate) fn routes() -> Router<Services> {
     Router::new()
@@ -36,7 +39,7 @@ async fn index(visit: Visit) -> PageResult {
     let rows = html! {
         @for it in &tables { tr {
             td { a href={ "/tables/" (encode(&it.name)) } { (it.name) } }
-            td.soft.wrap { (it.columns.iter().map(|column| &*column.name).collect::<Vec<_>>().join(", ")) }
+            td.soft.wrap { (it.columns.iter().map(heading).collect::<Vec<_>>().join(", ")) }
         } }
     };
     Page::new("Tables").command(["sql", "table", "ls"]).show(html! {
@@ -49,17 +52,8 @@ async fn index(visit: Visit) -> PageResult {
     })
 }
 
-fn plain(cell: &Cell) -> String {
-    match cell {
-        Cell::Null {} => String::new(),
-        Cell::Text { text } => text.clone(),
-        Cell::Number { number } => number.to_string(),
-        Cell::Flag { is_set } => (if *is_set { "yes" } else { "no" }).to_owned(),
-    }
-}
-
 fn shown(visit: &Visit, column: &ColumnInfo, cell: &Cell, most_chars: usize) -> Markup {
-    let text = plain(cell);
+    let text = cell.to_string();
     let start: String = text.chars().take(most_chars).collect();
     match cell {
         Cell::Number { number } if column.column_type == ColumnType::Date => {
@@ -71,6 +65,10 @@ fn shown(visit: &Visit, column: &ColumnInfo, cell: &Cell, most_chars: usize) -> 
         _ if text.trim().is_empty() => html! { span.soft { "–" } },
         _ => html! { (visible_lines(&start)) @if start.len() < text.len() { "…" } },
     }
+}
+
+fn linked(page: Option<String>, cell: Markup) -> Markup {
+    html! { @if let Some(page) = page { a href=(page) { (cell) } } @else { (cell) } }
 }
 
 fn digest(cells: &[Cell]) -> String {
@@ -92,14 +90,22 @@ fn request(visit: &Visit, table: &str) -> Result<ReadTable, ApiError> {
         .map(|part| Key::new(part.clone()).map_err(|error| invalid(error.to_string())));
     let after = (!after.is_empty()).then(|| after.into());
     let prefix = prefix.collect::<Result<_, _>>()?;
-    Ok(ReadTable { table: table.to_owned(), prefix, after, revision: None })
+    Ok(ReadTable {
+        table: table.to_owned(),
+        prefix,
+        after,
+        revision: None,
+        containing: visit.query.text("q")?,
+    })
 }
 
 fn address(read: &ReadTable, page: &str, more: &[(&str, &[u8])]) -> String {
     let after = cursor(read);
     let keys = read.prefix.iter().map(|part| ("key", part.as_bytes()));
-    let fields: Vec<_> =
-        keys.chain(more.iter().copied()).chain([("after", after.as_bytes())]).collect();
+    let fields: Vec<_> = keys
+        .chain(more.iter().copied())
+        .chain([("q", read.containing.as_bytes()), ("after", after.as_bytes())])
+        .collect();
     link(&format!("/tables/{}{page}", encode(&read.table)), &fields)
 }
 
@@ -108,10 +114,18 @@ fn row_link(visit: &Visit, read: &ReadTable, page: &TablePage, index: usize) -> 
     let shape =
         visit.site.tables.all().iter().find(|it| it.name() == read.table).map(|it| it.key_shape());
     let key = shape.filter(|(shown, all)| shown == all).and_then(|(parts, _)| {
-        cells.iter().take(parts).map(|cell| Key::new(plain(cell)).ok()).collect::<Option<Vec<_>>>()
+        cells
+            .iter()
+            .take(parts)
+            .map(|cell| Key::new(cell.to_string()).ok())
+            .collect::<Option<Vec<_>>>()
     });
     if let Some(prefix) = key {
-        return address(&ReadTable { prefix, after: None, ..read.clone() }, "/row", &[]);
+        return address(
+            &ReadTable { prefix, after: None, containing: String::new(), ..read.clone() },
+            "/row",
+            &[],
+        );
     }
     let others = page.rows.iter().enumerate().filter(|(other, _)| *other != index);
     let shared =
@@ -134,21 +148,20 @@ struct Found {
     next: Option<String>,
 }
 
-async fn find(visit: &Visit, mut read: ReadTable, wanted: &str) -> Result<Found, ApiError> {
+async fn find(visit: &Visit, mut read: ReadTable) -> Result<Found, ApiError> {
     let mut found = Found::default();
-    let needle = wanted.to_lowercase();
     let mut skip: usize = visit.query.optional("skip")?.unwrap_or(0);
     let from = |read: &ReadTable, skip: usize| {
-        Some(address(read, "", &[("q", wanted.as_bytes()), ("skip", skip.to_string().as_bytes())]))
+        Some(address(read, "", &[("skip", skip.to_string().as_bytes())]))
     };
-    for _ in 0..MAX_SEARCHED_PAGES {
+    // The leader reads several pages for a search by itself.
+    let pages = if read.containing.is_empty() { MAX_SEARCHED_PAGES } else { 1 };
+    for _ in 0..pages {
         let page = visit.ask(read.clone()).await?;
         found.columns.clone_from(&page.columns);
         found.damaged += u64::from(page.damaged_count);
         for (index, row) in page.rows.iter().enumerate().skip(std::mem::take(&mut skip)) {
-            if !row.cells.iter().any(|cell| plain(cell).to_lowercase().contains(&needle)) {
-                continue;
-            } else if found.rows.len() == PAGE_ROWS {
+            if found.rows.len() == PAGE_ROWS {
                 return Ok(Found { next: from(&read, index), ..found });
             }
             found.rows.push((row_link(visit, &read, &page, index), row.cells.clone()));
@@ -172,18 +185,20 @@ fn with_command(page: Page, read: &ReadTable) -> Page {
 async fn list(visit: Visit, Path(name): Path<String>) -> PageResult {
     let read = request(&visit, &name)?;
     let wanted = visit.query.text("q")?;
-    let Found { columns, rows, damaged, next } = find(&visit, read.clone(), &wanted).await?;
+    let Found { columns, rows, damaged, next } = find(&visit, read.clone()).await?;
     let is_number = |column: &ColumnInfo| column.column_type == ColumnType::Number;
     let titles: Vec<_> = columns
         .iter()
-        .map(|it| format!("{}{}", if is_number(it) { " " } else { "" }, it.name))
+        .map(|it| format!("{}{}", if is_number(it) { " " } else { "" }, heading(it)))
+        .chain([" Row".to_owned()])
         .collect();
     let body = html! {
         @for (link, cells) in &rows { tr {
             @for (index, (column, cell)) in columns.iter().zip(cells).enumerate() {
                 @let cell = shown(&visit, column, cell, MAX_LISTED_CELL_CHARS);
-                td.number[is_number(column)] { @if index == 0 { a href=(link) { (cell) } } @else { (cell) } }
+                td.number[is_number(column)] { (linked(page_of(&visit, &name, &columns, cells, index), cell)) }
             }
+            td.number { a href=(link) { "Details" } }
         } }
     };
     let kept: Vec<_> = read.prefix.iter().map(|part| ("key", part.as_bytes())).collect();
@@ -221,15 +236,19 @@ async fn show(visit: Visit, Path(name): Path<String>) -> PageResult {
         )
     };
     let cells = page.rows.iter().map(|row| &row.cells).find(is_meant).ok_or_else(gone)?;
-    let names =
-        cells.iter().take(read.prefix.len().max(1)).map(plain).collect::<Vec<_>>().join(" / ");
+    let names = cells
+        .iter()
+        .take(read.prefix.len().max(1))
+        .map(Cell::to_string)
+        .collect::<Vec<_>>()
+        .join(" / ");
     let title: String = names.chars().take(MAX_LISTED_CELL_CHARS).collect();
     let frame =
         Page::new(if title.trim().is_empty() { "Row" } else { &title }).under("Tables", "/tables");
-    let all = page
-        .columns
-        .iter()
-        .zip(cells)
-        .map(|(column, cell)| (&*column.name, shown(&visit, column, cell, usize::MAX)));
+    let titles: Vec<_> = page.columns.iter().map(heading).collect();
+    let all = page.columns.iter().zip(cells).enumerate().map(|(at, (column, cell))| {
+        let page = page_of(&visit, &name, &page.columns, cells, at);
+        (&*titles[at], linked(page, shown(&visit, column, cell, usize::MAX)))
+    });
     with_command(frame.under(&name, format!("/tables/{}", encode(&name))), &read).show(facts(all))
 }

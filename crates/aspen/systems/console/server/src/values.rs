@@ -1,7 +1,8 @@
 //! Renders user data on a page of the web console, and shows names with slashes as folders.
 
+use aspen_api::{ApiError, ErrorCode};
 use aspen_console_ui::text::visible;
-use aspen_console_ui::{Page, notice};
+use aspen_console_ui::{Fields, Page, copy, hidden, notice};
 use maud::{Markup, html};
 use net_console::size;
 
@@ -27,14 +28,70 @@ pub(crate) fn excerpt(bytes: &[u8], most_bytes: usize) -> String {
     lines.join("\n") + if end < bytes.len() { "…" } else { "" }
 }
 
-/// A value in a box.
+/// Whether a value is an object or a list in JSON.
+pub(crate) fn is_json(bytes: &[u8]) -> bool {
+    matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'['))
+        && serde_json::from_slice::<serde_json::Value>(bytes).is_ok()
+}
+
+/// JSON with one field on each line, if a page can show all of it. Only blanks change: a parser would sort the
+/// fields and round the numbers.
+pub(crate) fn indented(json: &[u8]) -> Option<Vec<u8>> {
+    if json.len() > MAX_SHOWN_VALUE_BYTES || !is_json(json) {
+        return None;
+    }
+    let mut out = Vec::new();
+    let mut depth = 0;
+    let mut rest = json.iter().copied();
+    while let Some(byte) = rest.find(|byte| !byte.is_ascii_whitespace()) {
+        let is_first = matches!(out.last(), Some(b'{' | b'['));
+        let is_end = matches!(byte, b'}' | b']');
+        depth = depth + usize::from(is_first) - usize::from(is_end);
+        if is_first != is_end || out.last() == Some(&b',') {
+            out.push(b'\n');
+            out.resize(out.len() + 2 * depth, b' ');
+        }
+        out.push(byte);
+        out.extend((byte == b':').then_some(b' '));
+        if byte == b'"' {
+            while let Some(inner) = rest.next().filter(|inner| *inner != b'"') {
+                out.push(inner);
+                out.extend(if inner == b'\\' { rest.next() } else { None });
+            }
+            out.push(b'"');
+        }
+        if out.len() > MAX_SHOWN_VALUE_BYTES {
+            return None;
+        }
+    }
+    Some(out)
+}
+
+/// A field that remembers what a form has shown, for things without a revision.
+pub(crate) fn seen(state: impl AsRef<[u8]>) -> Markup {
+    hidden("seen", blake3::hash(state.as_ref()).to_string())
+}
+
+/// `CONFLICT` unless a thing is still as the form has [`seen`] it.
+pub(crate) fn ensure_seen(form: &Fields, state: impl AsRef<[u8]>) -> Result<(), ApiError> {
+    let text =
+        "this has changed since you opened the page, so nothing was done. Load the page again";
+    let is_same = form.text("seen")? == blake3::hash(state.as_ref()).to_string();
+    is_same.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Conflict, text))
+}
+
+/// A value in a box. Its button copies the stored text.
 pub(crate) fn boxed(bytes: &[u8]) -> Markup {
-    html! { div.box {
+    let json = indented(bytes);
+    let whole =
+        Some(bytes).filter(|it| (1..=MAX_SHOWN_VALUE_BYTES).contains(&it.len())).and_then(editable);
+    html! { div.box.copyable {
         @if bytes.len() > MAX_SHOWN_VALUE_BYTES {
             (notice(html! { "These are the first " (size(MAX_SHOWN_VALUE_BYTES as u64)) "." }))
         }
         @if bytes.is_empty() { p.plain.soft { "The value is empty." } }
-        @else { pre.plain.value tabindex="0" { "\n" (excerpt(bytes, MAX_SHOWN_VALUE_BYTES)) } }
+        @else { pre.plain.value tabindex="0" { "\n" (excerpt(json.as_deref().unwrap_or(bytes), MAX_SHOWN_VALUE_BYTES)) } }
+        @if let Some(text) = whole { (copy(text)) }
     } }
 }
 

@@ -8,11 +8,18 @@ import time
 
 from cluster import Cluster
 from nodes import eventually, report
+from test_first_week import add_data
 
 PERCENT = int(os.environ.get("BENCH_PERCENT", 100))
 PAGES = """/ /keys /keys?prefix=flat/ /keys?prefix=tree/ /keys/key?key=flat/7 /secrets /files /logs /daemons /jobs /jobs?status=failed
            /jobs?status=pending /jobs?type=a /repos /people /audit /sql /tables /tables/open_jobs /tables/open_jobs?q=absent
-           /tables/s3_objects /tables/s3_objects?q=absent""".split()
+           /tables/s3_objects /tables/s3_objects?q=absent /keys?q=absent /keys/key?key=absent /keys/key?key=shop/config /keys/new
+           /secrets?path=shop/ /secrets/secret?path=shop/db /policies /policies/policy?name=developer /roles /roles/role?name=shop
+           /people/person?name=admin /people/rights?name=admin /audit?q=absent /dns /dns?q=absent /dns/zones
+           /dns/record?name=www.shop.test&type=A /event-hooks /event-hooks/hook?name=a /buckets /buckets/bucket?name=bench /buckets/keys
+           /volumes /volumes/volume?name=shop /queues /queues/queue?name=shop/orders /schedules /schedules/schedule?name=shop.nightly
+           /jobs?tag=absent /logs/log?name=shop/clicks /logs/consumers /daemons/daemon?name=shop /repos/shop/app /repos/shop/app/settings
+           /repos/shop/app/patches/new /repos/shop/app/patches/2 /repos/shop/app/runs""".split()
 
 
 def add_keys(cluster, pattern, count):
@@ -51,6 +58,7 @@ def get(connection, path, cookie=""):
 
 
 with Cluster() as cluster:
+    add_data(cluster)
     fill(cluster)
     connection = http.client.HTTPSConnection("127.0.0.1", 7080 + (cluster.leader() + 1) % 3, context=ssl._create_unverified_context())
     login, _ = get(connection, "/" + cluster.cli("console").strip().split("/", 3)[3])
@@ -58,7 +66,8 @@ with Cluster() as cluster:
     medians = []
     for path in PAGES:
         responses, times = zip(*(get(connection, path, cookie) for _ in range(9)))
-        print(f"{path:30} HTTP {responses[-1].status}   first {times[0]:7.1f} ms   median {statistics.median(times):7.1f} ms", flush=True)
-        assert all(it.status == 200 for it in responses), f"the page {path[1:]} failed"
+        print(f"{path:40} HTTP {responses[-1].status}   first {times[0]:7.1f} ms   median {statistics.median(times):7.1f} ms", flush=True)
+        status = 404 if path.endswith("key=absent") else 200
+        assert all(it.status == status for it in responses), f"the page {path[1:]} failed"
         medians.append(statistics.median(times))
     report("console-page", "ms", max(medians))

@@ -15,9 +15,10 @@ HOSTILE = "\"'></textarea></title><script>alert(1)</script><img src=x onerror=al
 AXE = Path(sys.prefix) / "node_modules/axe-core/axe.min.js"
 INJECTED = """[...document.querySelectorAll('*')].filter(it => it.matches('body script, iframe, object, embed, base, img[src=x]')
     || it.getAttributeNames().some(name => name.startsWith('on')) || /^javascript/i.test(it.protocol)).map(it => it.outerHTML)"""
-SERIOUS = """axe.run({preload: false, resultTypes: ['violations']}).then(all => all.violations
-    .filter(it => ['serious', 'critical'].includes(it.impact)).map(it => `${it.id}: ${it.nodes[0].html}`))"""
-expect.set_options(timeout=120_000)
+VIOLATIONS = """axe.run({preload: false, resultTypes: ['violations']}).then(all => all.violations
+    .map(it => `${it.id}: ${it.nodes[0].html}`))"""
+WAIT_MS = int(os.environ.get("CONSOLE_WAIT", 120)) * 1000
+expect.set_options(timeout=WAIT_MS)
 
 
 @functools.cache
@@ -34,6 +35,8 @@ def address(member):
 class Case(unittest.TestCase):
     """Each test has a name of its own for its things, called `self.name`."""
 
+    maxDiff = None
+
     def setUp(self):
         self.cluster, self.name, self.problems = shared_cluster(), f"t{next(NUMBERS)}", []
         self.cli = self.cluster.cli
@@ -45,7 +48,7 @@ class Case(unittest.TestCase):
         """A page of a new browser profile. Its addresses may be paths."""
         context = browser().new_context(base_url=address(member), ignore_https_errors=True, **options)
         self.addCleanup(context.close)
-        context.set_default_timeout(120_000)
+        context.set_default_timeout(WAIT_MS)
         page = context.new_page()
         page.on("dialog", lambda dialog: (self.problems.append("a foreign script has run"), dialog.dismiss()))
         page.on("pageerror", lambda error: self.problems.append(str(error)))
@@ -78,4 +81,4 @@ class Case(unittest.TestCase):
                 page.screenshot(path=f"{folder}/{name}-{scheme}.png", full_page=True, caret="initial")
             with self.subTest(f"{name}, {scheme}"):
                 self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth"), width)
-                self.assertEqual(page.evaluate(SERIOUS), [])
+                self.assertEqual(page.evaluate(VIOLATIONS), [])

@@ -61,6 +61,38 @@ class Keys(Data):
         press(page, "Delete", "Delete")
         self.cli("kv", "get", key, code=3)
 
+    def test_search_json_diff_and_undelete(self):
+        key, old = f"{self.name}/prod/checkout", '{"z":[1e3,{}],"a":"\\",{","replicas":3}'
+        page = self.open("/keys/new", permissions=["clipboard-read", "clipboard-write"])
+        page.locator("[name=key]").fill(key + " ")
+        page.locator("textarea").fill(old)
+        press(page, "Save")
+        expect(page.get_by_role("alert")).to_contain_text("with a space")
+        page.locator("[name=key]").fill(key)
+        press(page, "Save", "Copy")
+        self.assertEqual(page.locator(".value").inner_text(), json.dumps(json.loads(old), indent=2).replace("1000.0", "1e3"))
+        eventually(lambda: page.evaluate("navigator.clipboard.readText()") == old)
+        self.cli("kv", "set", key, old.replace(":3", ":4"))
+        page.reload()
+        expect(page.locator(".removed, .added")).to_have_text(['- "replicas": 3', '+ "replicas": 4'])
+        self.judge(page, "key-json")
+        press(page, "Edit")
+        page.locator("textarea").fill("{,}")
+        press(page, "Save")
+        expect(page.get_by_role("alert")).to_contain_text("invalid JSON")
+        self.judge(page, "key-warning")
+        page.get_by_label("Save it anyway").check()
+        press(page, "Save", "Delete", "Delete")
+        page.goto(f"/keys?q={key}")
+        press(page, "Look for its history")
+        self.judge(page, "key-deleted")
+        press(page, "Restore", "Save")
+        self.assertEqual(self.cli("kv", "get", key).strip(), "{,}")
+        page.goto(f"/keys?prefix={self.name}/&q=CHECK")
+        expect(page.locator("tbody a")).to_have_text(["prod/checkout"])
+        self.judge(page, "keys-search")
+        self.assertEqual(page.goto(f"/keys/key?key={key}/never").status, 404)
+
     def test_an_untouched_form_keeps_bytes_and_lifetime(self):
         page, lease = self.open("/keys"), self.cluster.json("kv", "lease", "grant", "1h")["lease_id"]
         for value, life in (b"\n\ta\nb \n", ["--ttl", "1h"]), (b"a\r\nb\r", ["--lease", lease]), (bytes(range(256)), []):

@@ -51,6 +51,19 @@ class Overview(Case):
 
 
 class People(Case):
+    def accept(self, page):
+        """The login for the invitation that a page shows."""
+        invitation, own = page.locator("#invitation").inner_text(), self.outsider()
+        own.goto("/login")
+        own.get_by_label("invitation").fill(invitation)
+        own.get_by_role("button", name="Log in").click()
+        login = own.locator("#login").inner_text()
+        self.judge(own, "welcome")
+        own.get_by_role("button", name="Continue").click()
+        expect(own.locator(".account")).to_contain_text(self.name)
+        self.assertEqual(self.post(own, "/login", token=invitation), 401)
+        return login
+
     def test_a_person_is_added_renewed_revoked_and_removed(self):
         page = self.open("/people")
         self.judge(page, "people")
@@ -59,7 +72,7 @@ class People(Case):
         page.get_by_label("Further rights").fill(f"write:{HOSTILE}")
         self.judge(page, "people-new")
         page.get_by_role("button", name="Add").click()
-        first = page.locator("#login").inner_text()
+        first = self.accept(page)
         self.judge(page, "people-login")
         works = lambda login: self.name in self.cli("user", "whoami", code=None, ASPEN_TICKET=login)
         page.get_by_role("link", name="Done").click()
@@ -68,7 +81,7 @@ class People(Case):
         self.assertTrue(works(first))
         page.get_by_role("button", name="Revoke").click()
         page.get_by_role("button", name="Create a token").click()
-        second = page.locator("#login").inner_text()
+        second = self.accept(page)
         self.assertEqual([works(first), works(second)], [False, True])
         page.get_by_role("link", name="Done").click()
         expect(page.locator("tbody")).to_contain_text("<img src=x")

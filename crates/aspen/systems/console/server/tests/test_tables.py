@@ -14,14 +14,16 @@ class Tables(Case):
         expect(page.locator("tbody tr")).to_have_count(50)
         page.get_by_role("link", name="Next").click()
         expect(page.locator("tbody tr")).to_have_count(2)
-        page.get_by_role("link", name="v51").click()
+        expect(page.locator("th")).to_have_text(["Name", "ID", "Quota", "Created", "Row"])
+        expect(page.get_by_role("link", name="v51")).to_have_attribute("href", f"/volumes/volume?name={self.name}/v51")
+        page.get_by_role("link", name="Details").last.click()
         expect(page.locator("h1")).to_have_text(f"{self.name}/v51")
 
     def test_a_reader_sees_no_foreign_row(self):
         for name in "own", "foreign":
             self.cli("volume", "create", f"{self.name}/{name}")
         page = self.open("/tables/volumes", self.cluster.login(f"volume-read:{self.name}/own"))
-        expect(page.locator("tbody a")).to_have_text([f"{self.name}/own"])
+        expect(page.locator("tbody a")).to_have_text([f"{self.name}/own", "Details"])
         self.assertEqual(page.goto(f"/tables/volumes/row?key={self.name}/foreign").status, 404)
         self.assertEqual(page.goto("/tables/volume_entries").status, 403)
 

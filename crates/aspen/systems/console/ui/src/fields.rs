@@ -9,8 +9,10 @@ use aspen_api::{ApiError, ErrorCode, invalid};
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
 use maud::{Markup, html};
+use net_types::lock;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
+use crate::audit::SharedAction;
 use crate::limits::{FORM_TIME, MAX_FORM_FIELDS};
 use crate::visit::Admission;
 use crate::{Page, Stop, hidden};
@@ -96,6 +98,7 @@ impl Fields {
 pub struct Form {
     fields: Fields,
     action: String,
+    audited: SharedAction,
 }
 
 impl Deref for Form {
@@ -121,8 +124,9 @@ impl<S: Send + Sync> FromRequest<S> for Form {
         })?;
         // The sender decides when the body arrives.
         admission.check_again().await?;
-        let action = admission.address;
-        Ok(Self { fields: Fields::parse(&body)?, action })
+        let fields = Fields::parse(&body)?;
+        lock(&admission.action).form = fields.clone();
+        Ok(Self { fields, action: admission.address, audited: admission.action })
     }
 }
 
@@ -138,6 +142,7 @@ impl Form {
         if self.is_confirmed() {
             return Ok(());
         }
+        lock(&self.audited).is_question = true;
         let back = question.trail.last().map_or("/", |(_, link)| link).to_owned();
         let form = html! {
             form.card.confirm method="post" action=(self.action) {

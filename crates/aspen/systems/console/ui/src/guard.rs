@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use net_listener::Client;
 use percent_encoding::percent_decode_str;
 
+use crate::audit::{Recorder, SharedAction, error_of};
 use crate::limits::SESSION_LIFE;
 use crate::page::NOTE;
 use crate::session::Pass;
@@ -50,7 +51,8 @@ impl Pass {
     }
 }
 
-fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
+/// The value of a cookie of a request.
+pub fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
     let pairs = headers
         .get_all(header::COOKIE)
         .iter()
@@ -129,7 +131,10 @@ impl Guard {
         let permit = permit
             .transpose()
             .map_err(|full| ApiError::new(ErrorCode::AtCapacity, full.to_string()));
+        let action: SharedAction = request.extensions().get().cloned().unwrap_or_default();
+        net_types::lock(&action).person = Some(person.clone());
         let admission = Admission {
+            action,
             site: self.site.clone(),
             person: person.clone(),
             session,
@@ -142,7 +147,13 @@ impl Guard {
         }
     }
 
-    async fn answer(self, request: Request, next: Next) -> Response {
+    async fn has_sso(&self) -> bool {
+        let request =
+            aspen_identity::sso::GetSso { consistency: aspen_api::kv::Consistency::Stale };
+        self.site.others.ask(&request).await.is_ok_and(|status| status.settings.is_some())
+    }
+
+    async fn answer(self, mut request: Request, next: Next) -> Response {
         let is_get = request.method() == Method::GET;
         if is_get
             && request.headers().get(header::ACCEPT).is_some_and(|it| it == "text/event-stream")
@@ -152,12 +163,16 @@ impl Guard {
         let address = self.address(&request);
         let note = cookie(request.headers(), NOTE)
             .map(|note| percent_decode_str(&note).decode_utf8_lossy().into_owned());
+        let recorder = Recorder::attach(&self.site, &address, &mut request);
         let (person, mut response) = self.run(request, next).await;
+        recorder.finish(response.status(), error_of(&response)).await;
         let back = if is_get { &address } else { "/" };
-        let error = response.extensions().get().map(|error| Page::of_error(error, back));
+        let has_sso = response.status() == 401 && self.has_sso().await;
+        let error = response.extensions().get().map(|error| Page::of_error(error, back, has_sso));
         if let Some(page) = error.or_else(|| response.extensions_mut().remove()) {
+            let cluster = frame::cluster_name(&self.site, &person).await;
             *response.body_mut() =
-                frame::document(&page, &person, &address, note.as_deref()).0.into();
+                frame::document(&page, &person, &cluster, &address, note.as_deref()).0.into();
             let headers = response.headers_mut();
             headers.remove(header::CONTENT_LENGTH);
             headers

@@ -23,20 +23,25 @@
 //! `assets/console.js`.
 
 mod assets;
+mod audit;
 mod fields;
 mod frame;
 mod guard;
 pub mod limits;
+mod lines;
 mod live;
 mod page;
 pub mod session;
+mod terminal;
 pub mod text;
 mod visit;
 mod widgets;
 
 pub use assets::assets;
 pub use fields::{Fields, Form, encode, link};
-pub use guard::{open_pages, pages};
+pub use guard::{cookie, open_pages, pages};
+pub use lines::Lines;
 pub use page::{Page, PageResult, Stop, done, download};
+pub use terminal::Terminal;
 pub use visit::{Person, Visit};
 pub use widgets::*;

@@ -96,16 +96,24 @@ impl Page {
     }
 
     /// The headers and the whole document, for a handler that sends it in pieces. `path` selects the section.
-    pub fn framed(&self, person: &crate::Person, path: &str) -> (axum::http::HeaderMap, String) {
+    pub async fn framed(
+        &self,
+        visit: &crate::Visit,
+        path: &str,
+    ) -> (axum::http::HeaderMap, String) {
+        let cluster = crate::frame::cluster_name(&visit.site, &visit.person).await;
         let headers = [(header::CONTENT_SECURITY_POLICY, crate::assets::POLICY.clone())];
-        (headers.into_iter().collect(), crate::frame::document(self, person, path, None).0)
+        (
+            headers.into_iter().collect(),
+            crate::frame::document(self, &visit.person, &cluster, path, None).0,
+        )
     }
 
     /// `back` is the page to show after a login.
-    pub(crate) fn of_error(error: &ApiError, back: &str) -> Self {
+    pub(crate) fn of_error(error: &ApiError, back: &str, has_sso: bool) -> Self {
         let title = match error.code {
             ErrorCode::Unauthorized => {
-                return Self { main: login(error, back), ..Self::new("Log in") };
+                return Self { main: login(error, back, has_sso), ..Self::new("Log in") };
             }
             ErrorCode::NotFound => "Not found",
             ErrorCode::Forbidden => "No access",
@@ -128,15 +136,18 @@ impl IntoResponse for Page {
     }
 }
 
-fn login(error: &ApiError, back: &str) -> Markup {
+fn login(error: &ApiError, back: &str, has_sso: bool) -> Markup {
     html! {
         @if !error.message.is_empty() { (alert(error)) }
         form.card.stack.narrow method="post" action="/login" {
-            p { "Run this command, and open the link that it prints:" }
+            @if has_sso {
+                div { a.button.primary href=(crate::link("/login/sso", &[("next", back.as_bytes())])) { "Use single sign-on" } }
+            }
+            p { @if has_sso { "Or run" } @else { "Run" } " this command, and open the link that it prints:" }
             pre.commands { "aspen console" }
             (hidden("next", back))
-            label { "Or paste your login or token" input type="password" name="token" required autocomplete="current-password"; }
-            div { button.primary { "Log in" } }
+            label { "Or paste your invitation, login or token" input type="password" name="token" required autocomplete="current-password"; }
+            div { button.primary[!has_sso] { "Log in" } }
         }
     }
 }

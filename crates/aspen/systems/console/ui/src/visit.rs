@@ -12,7 +12,9 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use net_listener::Listener;
+use net_types::lock;
 
+use crate::audit::SharedAction;
 use crate::{Fields, Stop};
 
 const HTTP_ORIGIN: Origin = Origin::Listener(HttpListener::NAME);
@@ -33,10 +35,14 @@ impl Person {
     #[net_task::boxed]
     pub async fn of(site: &Site, token: Option<Bytes>) -> Result<Self, ApiError> {
         match (token, site.ports.tokens.at(site.ports.host)) {
-            (Some(token), _) => Ok(Self::Holder(
-                token.clone(),
-                Arc::new((site.check_token)(HTTP_ORIGIN, token).await?),
-            )),
+            (Some(token), _) => {
+                let verified = (site.check_token)(HTTP_ORIGIN, token.clone()).await?;
+                if verified.app_user.is_some() {
+                    let text = "the console is not for the users of an application";
+                    return Err(ApiError::new(ErrorCode::Unauthorized, text));
+                }
+                Ok(Self::Holder(token, Arc::new(verified)))
+            }
             (None, Some(TokenPolicy::Ignored | TokenPolicy::Optional)) => Ok(Self::Trusted),
             (None, _) => Err(ApiError::new(
                 ErrorCode::Unauthorized,
@@ -87,6 +93,7 @@ pub(crate) struct Admission {
     pub(crate) session: Option<String>,
     /// The path and the query.
     pub(crate) address: String,
+    pub(crate) action: SharedAction,
 }
 
 impl Admission {
@@ -113,6 +120,7 @@ pub struct Visit {
     /// The node. It has all rights: call [`Person::require`] before you use more than its clock and its tables.
     pub site: Arc<Site>,
     services: Services,
+    action: SharedAction,
 }
 
 impl FromRequestParts<Services> for Visit {
@@ -121,10 +129,10 @@ impl FromRequestParts<Services> for Visit {
     async fn from_request_parts(parts: &mut Parts, services: &Services) -> Result<Self, Stop> {
         let unguarded =
             || ApiError::new(ErrorCode::InternalError, "the page is no part of the console");
-        let Admission { site, person, session, .. } =
+        let Admission { site, person, session, action, .. } =
             parts.extensions.get().cloned().ok_or_else(unguarded)?;
         let query = Fields::parse(parts.uri.query().unwrap_or_default().as_bytes())?;
-        Ok(Self { person, query, session, site, services: services.clone() })
+        Ok(Self { person, query, session, site, services: services.clone(), action })
     }
 }
 
@@ -144,18 +152,29 @@ impl Visit {
             let is_write = request.kind() == aspen_api::Kind::Write;
             if is_write {
                 self.await_leader().await?;
+                lock(&self.action).has_written = true;
             }
             let answer = self.services.of(origin).ask(token, &request).await;
+            // The node removes the line of a request that has surely failed.
+            let has_failed = answer.as_ref().is_err_and(|error| error.code != ErrorCode::Timeout);
+            if !has_failed && request.audit().is_some() {
+                self.mark_audited();
+            }
             answer.map_err(|error| if is_write { with_doubt(error) } else { error })
         })
+    }
+
+    /// Says that this action has a line in the audit already, so that the console adds none.
+    pub fn mark_audited(&self) {
+        lock(&self.action).is_audited = true;
     }
 
     /// `UNAUTHORIZED` if the session or the token has ended since the request began. Call it during long
     /// transfers.
     #[net_task::boxed]
     pub async fn check_again(&self) -> Result<(), ApiError> {
-        let Self { site, person, session, .. } = self.clone();
-        Admission { site, person, session, address: String::new() }.check_again().await
+        let Self { site, person, session, action, .. } = self.clone();
+        Admission { site, person, session, address: String::new(), action }.check_again().await
     }
 
     /// As whom a request is sent. A node that checks no tokens refuses all listeners.

@@ -84,7 +84,14 @@ pub fn notice(text: Markup) -> Markup {
 
 /// Commands to copy.
 pub fn commands(lines: &[impl AsRef<str>]) -> Markup {
-    html! { pre.commands { (lines.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("\n")) } }
+    let text = lines.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("\n");
+    html! { div.copyable { pre.commands { (text) } (copy(&text)) } }
+}
+
+/// A button that copies a text. Inside a `.copyable`, it sits in the upper right corner.
+pub fn copy(text: &str) -> Markup {
+    let picture = crate::frame::icon("M5.5 5.5h8v8h-8zM10.5 5.5v-3h-8v8h3");
+    html! { button.copy type="button" data-copy=(text) title="Copy" aria-label="Copy" { (picture) } }
 }
 
 /// Links to the pages before and after this one.

@@ -178,14 +178,20 @@ async fn list(
     prefixes.retain(|it| {
         it.starts_with(&request.prefix) && caller.may(Role::Read, Scope::Documents, it)
     });
+    // A right to one document does not cover longer names.
+    let is_folder = |prefix: &str| caller.may(Role::Read, Scope::Documents, &format!("{prefix}\0"));
     prefixes.sort();
-    prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
+    prefixes.dedup_by(|longer, shorter| is_folder(shorter) && longer.starts_with(*shorter));
     let mut documents = Vec::new();
     for prefix in prefixes {
         let scan = DOCUMENTS.scan().starting_with(prefix).continuing(request.after.as_ref());
-        let page = scan.limit(MAX_LISTED - documents.len()).page(&library.site.store).await?;
-        let has_more = page.next.is_some();
-        documents.extend(page.values().map(|row| row.about));
+        let is_folder = is_folder(prefix);
+        let limit = if is_folder { MAX_LISTED - documents.len() } else { 1 };
+        let page = scan.limit(limit).page(&library.site.store).await?;
+        let has_more = is_folder && page.next.is_some();
+        documents.extend(
+            page.values().map(|row| row.about).filter(|it| is_folder || it.name == *prefix),
+        );
         if has_more || documents.len() == MAX_LISTED {
             return Ok(DocumentList {
                 after: documents.last().map(|it| it.name.clone()),

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use net_task::Permit;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, timeout};
 
@@ -44,7 +44,9 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(crate) struct Client {
     pub(crate) library: Arc<Library>,
     token: Option<Bytes>,
-    caller: Caller,
+    team: Option<String>,
+    /// What the token allowed at its last check; `None` for everything.
+    rights: watch::Sender<Option<Arc<[NamedRight]>>>,
     /// The start of the names of the documents that it creates.
     prefix: Option<String>,
 }
@@ -99,14 +101,19 @@ impl Client {
         query: &str,
     ) -> Result<Arc<Self>, ApiError> {
         let mut caller = Caller::process();
+        // The user of an application gets grants at any time. They do not decide where new documents go.
+        let mut of_user = None;
         if let Some(token) = &token {
             let verified = (library.site.check_token)(ORIGIN, token.clone()).await?;
+            of_user = verified.app_user.map(|_| verified.grant.rights().assigned.clone());
             (caller.rights, caller.team) = (verified.grant.named_rights(), verified.team);
         }
         let forbidden = |text| Err(ApiError::new(ErrorCode::Forbidden, text));
         let rights = caller.rights.iter().flat_map(|rights| rights.iter());
-        let rights: Vec<_> = rights.filter(|right| right.is_in(Scope::Documents)).collect();
-        if caller.rights.is_some() && rights.is_empty() {
+        let mut rights: Vec<_> = rights.filter(|right| right.is_in(Scope::Documents)).collect();
+        if let Some(signed) = of_user {
+            rights.retain(|right| signed.contains(&NamedRight::clone(right).into()));
+        } else if caller.rights.is_some() && rights.is_empty() {
             return forbidden("the token needs doc-read:PREFIX or doc-write:PREFIX");
         }
         let mut prefix =
@@ -124,26 +131,29 @@ impl Client {
                 _ => return Err(invalid("the URL may only have the parameters token and prefix")),
             }
         }
-        Ok(Arc::new(Self { library, token, caller, prefix }))
+        let rights = watch::Sender::new(caller.rights);
+        Ok(Arc::new(Self { library, token, team: caller.team, rights, prefix }))
     }
 
     fn may(&self, role: Role, name: &str) -> bool {
-        self.caller.may(role, Scope::Documents, name)
+        self.rights
+            .borrow()
+            .as_ref()
+            .is_none_or(|all| all.iter().any(|it| it.allows(role, Scope::Documents, name)))
     }
 
     fn charge(&self, bytes: usize) -> Result<Permit, ApiError> {
-        Ok(self.library.sync_memory.try_acquire(self.caller.team.as_deref(), bytes as u64)?)
+        Ok(self.library.sync_memory.try_acquire(self.team.as_deref(), bytes as u64)?)
     }
 
     async fn check_token(&self) -> Result<(), ApiError> {
         let Some(token) = &self.token else { return Ok(()) };
         let rights =
             (self.library.site.check_token)(ORIGIN, token.clone()).await?.grant.named_rights();
-        // Editors connect again by themselves, and then have the new rights.
-        let changed = || {
-            ApiError::new(ErrorCode::ServiceUnavailable, "your rights have changed; connect again")
-        };
-        (rights == self.caller.rights).then_some(()).ok_or_else(changed)
+        if *self.rights.borrow() != rights {
+            self.rights.send_replace(rights);
+        }
+        Ok(())
     }
 
     /// Serves a WebSocket until either side ends it.

@@ -125,6 +125,34 @@ const drills = {
     await until("the expiry", () => brief.closed === 1008);
   },
 
+  async "rights: grants change while a connection lives"() {
+    const url = await create("team/shared");
+    const change = (verb, role) => cli("token", "user", verb, "ann", `doc-${role}:team/shared`);
+    const shown = (await cli("token", "user", "create", "ann")).token;
+    const [raw, repo] = [await Raw.open(2, shown), await editor(2, shown)];
+    const socket = repo.networkSubsystem.adapters[0].socket;
+    raw.sync(url);
+    await raw.next("doc-unavailable");
+    await change("grant", "read");
+    await raw.next("sync");
+    const handle = await repo.find(url);
+    await change("grant", "write");
+    // The member has the grant once it has a later change.
+    await cli("doc", "set", "team/shared", "open", "true");
+    await until("the change", () => handle.doc().open);
+    handle.change((doc) => (doc.by = "ann"));
+    await until("the edit", async () => (await get("team/shared")).by === "ann");
+    await change("revoke", "write");
+    await cli("doc", "set", "team/shared", "private", "true");
+    await raw.next("doc-unavailable");
+    await create("team/later").then(async (later) => {
+      await cli("token", "user", "grant", "ann", "doc-read:team/later");
+      await repo.find(later);
+    });
+    assert.deepEqual([handle.doc().private, raw.closed, socket.readyState], [undefined, undefined, 1]);
+    raw.socket.close();
+  },
+
   async "a node is killed after each confirmation"() {
     const url = await create("team/kills");
     for (let round = 0; round < 6; round++) {

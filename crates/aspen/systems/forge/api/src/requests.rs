@@ -18,7 +18,7 @@ use crate::limits::{
     MAX_REMARK_BYTES, MAX_TITLE_BYTES,
 };
 use crate::{
-    Branch, Oid, Repo, RepoName, Review, ReviewKind, SecretsFor, State, Strategy, Summary,
+    Branch, Holder, Oid, Repo, RepoName, Review, ReviewKind, SecretsFor, State, Strategy, Summary,
     TagPattern,
 };
 
@@ -120,6 +120,9 @@ record! {
         pub is_pijul: bool = false,
         /// Its Pijul channels, by name.
         pub channels: Vec<Branch> [MAX_PIJUL_CHANNELS] = Vec::<Branch>::new(),
+        /// Its creator, who may change its settings and create its protected refs with only the role `write`.
+        /// That ends when an administrator sets more than the description, so such a repository has no secrets.
+        pub maintainer: Option<Holder> = None::<Holder>,
     }
 
     /// The answer to [`CreatePijulPassword`].
@@ -218,7 +221,7 @@ request! {
         Some(_) => request.name.needs(Role::Admin),
     };
 
-    /// Changes settings. Needs the role `admin`.
+    /// Changes settings. Needs the role `admin`, except for the [maintainer](RepoDetails::maintainer).
     pub struct ConfigureRepo {
         /// The repository.
         pub name: RepoName,
@@ -228,7 +231,7 @@ request! {
     number: family::FORGE, 1;
     reply: Repo;
     kind: |_| Kind::Write;
-    needs: |request| request.name.needs(Role::Admin);
+    needs: |request| request.name.needs(request.settings.secrets.map_or(Role::Write, |_| Role::Admin));
     audit: |it| format!("change the settings of the repository {}", it.name);
 
     /// Removes a repository with its reviews and pipelines, and returns it. Needs the role `admin`.

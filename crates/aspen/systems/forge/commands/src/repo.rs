@@ -345,7 +345,7 @@ async fn create(client: &Client, request: CreateRepo) -> Result<Outcome, Failure
         )
     };
     let notes: Vec<_> = [steps].into_iter().chain(warning(&repo)).collect();
-    let repo = RepoDetails { repo, is_pijul, channels: Vec::new() };
+    let repo = RepoDetails { repo, is_pijul, channels: Vec::new(), maintainer: None };
     Ok(Outcome::new(details(&repo, &addresses).json, url).with_note(notes.join("\n")))
 }
 
@@ -384,12 +384,15 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
 }
 
 fn details(
-    RepoDetails { repo, is_pijul, channels }: &RepoDetails,
+    RepoDetails { repo, is_pijul, channels, maintainer }: &RepoDetails,
     addresses: &[String],
 ) -> Outcome {
     let name = &repo.name;
     let urls: Vec<_> = addresses.iter().map(|address| name.clone_url(address, *is_pijul)).collect();
     let mut outcome = Outcome::record(&REPO, repo);
+    if let Some(maintainer) = maintainer {
+        outcome = outcome.with("maintainer", maintainer.as_str());
+    }
     let mut hidden = Vec::from_iter(repo.settings.description.is_empty().then_some("description"));
     let mut lines = Vec::new();
     if *is_pijul {

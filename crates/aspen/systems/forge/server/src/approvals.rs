@@ -12,6 +12,14 @@ use crate::{ApiResult, Forge, rows};
 
 /// What an approval remembers of a token.
 pub(crate) fn credential(token: &Verified) -> Credential {
+    // A review outlasts a session of single sign-on, so the approval depends on the person alone.
+    if token.is_session {
+        return Credential {
+            chain: Default::default(),
+            expires_ms: u64::MAX,
+            sponsors: token.sponsors.clone(),
+        };
+    }
     let chain = token.chain.iter().flat_map(|id| id.0).collect();
     let expires_ms = token.valid.1.saturating_add(1).saturating_mul(1_000);
     Credential { chain, expires_ms, sponsors: token.sponsors.clone() }

@@ -26,6 +26,8 @@ numbers! {
         Patch = 2 as "patch",
         /// A person has approved the head of a patch.
         Approval = 3 as "approval",
+        /// A patch was closed without a merge, so its runs are to stop.
+        Closed = 4 as "closed",
     }
 }
 

@@ -336,7 +336,7 @@ impl Push {
                 (true, Some(_)) => Err(
                     "protected branch: push another branch with -o patch=TITLE, and merge the patch",
                 ),
-                (true, None) if !self.is_admin => {
+                (true, None) if !self.creates_protected_refs(edit) => {
                     Err("protected branch: only an administrator of the repository creates it")
                 }
                 _ if command.new.is_none() && branch == settings.default_branch => {
@@ -364,6 +364,10 @@ impl Push {
         }
     }
 
+    fn creates_protected_refs(&self, edit: &Edit) -> bool {
+        self.is_admin || edit.row.maintainer.as_ref() == Some(&self.actor.name)
+    }
+
     /// Keeps protected tags as they are, and new refs from standing in for protected ones.
     fn judge_name(
         &self,
@@ -382,7 +386,7 @@ impl Push {
         }
         match name.tag().filter(|_| settings.protects(name)) {
             Some(_) if !is_new => Err("protected tag: it cannot be moved or deleted"),
-            Some(_) if !self.is_admin => {
+            Some(_) if !self.creates_protected_refs(edit) => {
                 Err("protected tag: only an administrator of the repository creates it")
             }
             Some(tag) if folded.has_branch(tag) => Err(

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aspen_api::{ApiError, ErrorCode};
 use aspen_forge::limits::{MAX_APPROVALS, MAX_FORGE_PAGE, MAX_PROTECTED_BRANCHES, MAX_REPOS};
 use aspen_forge::requests::{ListRepos, NewSettings, RepoList};
-use aspen_forge::{FoldedRefs, RefName, Repo, RepoId, RepoName, RepoSettings, Role};
+use aspen_forge::{FoldedRefs, Holder, RefName, Repo, RepoId, RepoName, RepoSettings, Role};
 use aspen_part::{Undo, copied_id};
 use aspen_table::Txn;
 use tokio::time::Instant;
 
 use crate::edit::{Edit, retry, too_many_conflicts};
 use crate::limits::{FORGE_RETRY_TIME, MAX_EDIT_ATTEMPTS};
-use crate::rows::{self, REFS, REMOVED, REPOS, Receipt, RepoRow};
+use crate::rows::{self, FREED_NAMES, FreedName, REFS, REMOVED, REPOS, Receipt, RepoRow};
 use crate::{ApiResult, Forge, Person, conflict, invalid, random, too_large};
 
 /// Checks a title or a description.
@@ -24,8 +25,13 @@ pub(crate) fn one_line(what: &str, text: &str) -> ApiResult<()> {
     }
 }
 
+/// Whether a change has more than the description.
+fn changes_rules(new: &NewSettings) -> bool {
+    (NewSettings { description: None, ..new.clone() }) != NewSettings::default()
+}
+
 fn apply(settings: &mut RepoSettings, new: &NewSettings, is_pijul: bool) -> ApiResult<()> {
-    if is_pijul && (NewSettings { description: None, ..new.clone() }) != NewSettings::default() {
+    if is_pijul && changes_rules(new) {
         return Err(invalid(
             "a Pijul repository has only the setting --description; leave out the others",
         ));
@@ -134,6 +140,7 @@ impl Forge {
         name: &RepoName,
         new: &NewSettings,
         is_pijul: bool,
+        maintainer: Option<Holder>,
         nonce: u64,
     ) -> ApiResult<Repo> {
         let mut settings = RepoSettings::default();
@@ -166,10 +173,23 @@ impl Forge {
             open_patches: 0,
         };
         let receipts = vec![Receipt { nonce, number: 0 }];
-        let row = &RepoRow { repo, version: 1, last_pack: 0, last_number: 0, receipts, is_pijul };
+        let row = &RepoRow {
+            repo,
+            version: 1,
+            last_pack: 0,
+            last_number: 0,
+            receipts,
+            is_pijul,
+            name_freed_ms: None,
+            maintainer,
+        };
         let create = |txn: Txn| async move {
             match txn.get(&REPOS, name).await? {
-                None => txn.set(&REPOS, name, row),
+                None => {
+                    let name_freed_ms = txn.get(&FREED_NAMES, name).await?.map(|it| it.freed_ms);
+                    txn.delete(&FREED_NAMES, name);
+                    txn.set(&REPOS, name, &RepoRow { name_freed_ms, ..row.clone() });
+                }
                 Some(known) if known.receipts.contains(&row.receipts[0]) => return Ok(known.repo),
                 Some(_) => return Err(conflict(format!("the repository {name} exists already"))),
             }
@@ -178,16 +198,26 @@ impl Forge {
         self.site.transactor().run(create).await
     }
 
+    /// `writer` is the caller, unless that is an administrator of the repository.
     pub(crate) async fn configure(
         self: &Arc<Self>,
         name: &RepoName,
         new: &NewSettings,
+        writer: Option<Holder>,
         nonce: u64,
     ) -> ApiResult<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, name, nonce).await?;
             if edit.receipt().is_some() {
                 return Ok(edit.row.repo);
+            }
+            if writer.is_some() && writer != edit.row.maintainer {
+                let text = format!("changing the settings needs the capability repo-admin:{name}");
+                return Err(ApiError::new(ErrorCode::Forbidden, text));
+            }
+            // The creator must not undo the rules of an administrator, or reach the secrets behind them.
+            if writer.is_none() && changes_rules(new) {
+                edit.row.maintainer = None;
             }
             apply(&mut edit.row.repo.settings, new, edit.row.is_pijul)?;
             if !new.protect.is_empty() || !new.protect_tags.is_empty() {
@@ -232,6 +262,7 @@ impl Forge {
             let repo = edit.row.repo.clone();
             edit.set(&REMOVED, &repo.id, name);
             edit.set(&REMOVED, &repo.content_id, name);
+            edit.set(&FREED_NAMES, name, &FreedName { freed_ms: self.site.member.wall().0 });
             if edit.commit_removal().await? {
                 return Ok(repo);
             }

@@ -48,6 +48,9 @@ pub const REPOS: Table<RepoName, RepoRow> =
 /// The ids of removed repositories and contents whose rows are not deleted yet.
 pub const REMOVED: Table<RepoId, RepoName> =
     Table::new("removed_repos", "forge:removed/{}").part_of(KIND, PartRole::Removal);
+/// The names of removed repositories, until a new repository takes the name.
+pub(crate) const FREED_NAMES: Table<RepoName, FreedName> =
+    Table::new("freed_repo_names", "forge:freed/{}");
 /// By sequence number. The objects of a pack may refer to objects of earlier packs.
 pub(crate) const PACKS: Table<(RepoId, Hex), PackRow> = Table::new("packs", "forge:pack/{}/{}")
     .blobs(BLOB_NAME, |pack: &PackRow| vec![pack.blob.0])
@@ -115,6 +118,7 @@ pub(crate) const OPEN_PATCHES: Table<(RepoId, Branch), OpenRow> =
 pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &REPOS,
     &REMOVED,
+    &FREED_NAMES,
     &PACKS,
     &LFS_OBJECTS,
     &REFS,
@@ -169,6 +173,16 @@ record! {
         pub receipts: Vec<Receipt> [REMEMBERED_EDITS],
         /// Whether it is for Pijul, and not for git.
         pub is_pijul: bool = false,
+        /// When a former repository of this name was removed. Runs get no secrets from before that time.
+        pub name_freed_ms: Option<u64> = None::<u64>,
+        /// See [`RepoDetails::maintainer`](aspen_forge::requests::RepoDetails::maintainer).
+        pub maintainer: Option<Holder> = None::<Holder>,
+    }
+
+    /// The name of a removed repository.
+    pub struct FreedName {
+        /// The time of the removal, in Unix milliseconds.
+        pub freed_ms: u64,
     }
 
     /// A ref.
@@ -319,8 +333,16 @@ mod tests {
             open_patches: 8,
         };
         let receipts = vec![Receipt { nonce: 12, number: 13 }];
-        let row =
-            RepoRow { repo, version: 9, last_pack: 10, last_number: 11, receipts, is_pijul: false };
+        let row = RepoRow {
+            repo,
+            version: 9,
+            last_pack: 10,
+            last_number: 11,
+            receipts,
+            is_pijul: false,
+            name_freed_ms: None,
+            maintainer: None,
+        };
         let bytes = b"\x03a/b\x01\x02\x01d\x01m\x01\x01m\x03\x01\x01v\x01\x02\x04\x01\x05\x06\x07\x08\x09\x0a\x0b\x01\x0c\x0d";
         assert_eq!(row.to_bytes(), bytes[..]);
         assert_eq!(RepoRow { is_pijul: true, ..row }.to_bytes(), [&bytes[..], &[1]].concat());

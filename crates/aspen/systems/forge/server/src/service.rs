@@ -6,11 +6,11 @@ use std::time::Duration;
 use aspen_api::family;
 use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
 use aspen_api::{Role, Scope};
-use aspen_forge::SecretsFor;
 use aspen_forge::requests::{
     ChangeReview, ClearRepo, ConfigureRepo, CreatePijulPassword, CreateRepo, GetPatchDiff,
     GetPatchStatus, GetRepo, GetReview, ListRepos, ListReviews, OpenIssue, OpenPatch, RemoveRepo,
 };
+use aspen_forge::{Holder, RepoName, SecretsFor};
 use net_node::Served;
 use net_types::lock;
 use prometheus::core::Collector;
@@ -63,17 +63,30 @@ impl Service for ForgeService {
     }
 }
 
+/// The name of a caller who is no administrator of a repository.
+async fn writer(forge: &Forge, caller: &Caller, repo: &RepoName) -> ApiResult<Option<Holder>> {
+    let person = forge.caller(caller).await?;
+    if person.may(Role::Admin, repo) && caller.may(Role::Admin, Scope::Repos, repo.as_str()) {
+        return Ok(None);
+    }
+    person.holder().cloned().map(Some)
+}
+
 fn repo_routes(forge: &Arc<Forge>) -> Routes {
     Routes::default()
         .on(forge, |forge, caller, mut request: CreateRepo| async move {
-            // Otherwise a writer could reach trusted workers, and the secrets of a former repository.
-            if !request.is_pijul && !caller.may(Role::Admin, Scope::Repos, request.name.as_str()) {
+            let writer = writer(&forge, &caller, &request.name).await?;
+            // Otherwise a writer could reach trusted workers, and the secrets that are stored for this name.
+            if !request.is_pijul && writer.is_some() {
                 request.settings.secrets = Some(SecretsFor::None);
             }
-            forge.create(&request.name, &request.settings, request.is_pijul, nonce(&caller)).await
+            forge
+                .create(&request.name, &request.settings, request.is_pijul, writer, nonce(&caller))
+                .await
         })
         .on(forge, |forge, caller, request: ConfigureRepo| async move {
-            forge.configure(&request.name, &request.settings, nonce(&caller)).await
+            let writer = writer(&forge, &caller, &request.name).await?;
+            forge.configure(&request.name, &request.settings, writer, nonce(&caller)).await
         })
         .on(forge, |forge, _, request: RemoveRepo| async move { forge.remove(&request.name).await })
         .on(forge, |forge, caller, request: ClearRepo| async move {

@@ -240,6 +240,9 @@ impl Edit {
         if !review.apply(&change) {
             return Ok(false);
         }
+        if matches!(change.action, Action::Close {}) {
+            self.tell_of_patch(actor, Cause::Closed, &review.summary);
+        }
         self.store(change, &review.summary, loaded.review.summary.state == State::Open);
         loaded.review = review;
         Ok(true)

@@ -6,11 +6,12 @@
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_ci::requests::{CancelRun, GetRun, RepeatRun};
 use aspen_console_ui::{Form, Page, PageResult, Visit, button, done, facts, hidden};
-use aspen_forge::requests::{ChangeReview, FileLine, GetReview, OpenIssue, Step};
+use aspen_forge::requests::{ChangeReview, FileLine, GetReview, OpenIssue, OpenPatch, Step};
 use aspen_forge::{Patch, RepoName, ReviewKind, State, Strategy, Summary};
 use axum::http::Uri;
 use maud::{Markup, html};
 
+use crate::pages::settings;
 use crate::text::visible;
 use crate::url::{self, Links};
 use crate::visit::not_found;
@@ -116,6 +117,10 @@ pub(crate) async fn carry_out(visit: Visit, uri: Uri, form: Form) -> PageResult 
     let action_on = Action { links: Links::of(&repo), visit, form, repo };
     match action {
         ["issues", "new"] => action_on.new_issue().await,
+        ["patches", "new"] => action_on.new_patch().await,
+        ["settings", verb] => {
+            settings::change(&action_on.visit, &action_on.form, action_on.repo, verb).await
+        }
         ["issues", number, verb] => {
             action_on.review(ReviewKind::Issue, url::number(number)?, verb).await
         }
@@ -142,6 +147,17 @@ impl Action {
         let text = self.form.lines("text")?;
         let issue = self.visit.ask(OpenIssue { repo: self.repo, title, text }).await?;
         done(&page_of(&self.links, &issue), "The issue is open.")
+    }
+
+    async fn new_patch(self) -> PageResult {
+        let request = OpenPatch {
+            repo: self.repo,
+            title: self.form.text("title")?,
+            text: self.form.lines("text")?,
+            branch: self.form.required("branch")?,
+            base: self.form.optional("base")?,
+        };
+        done(&page_of(&self.links, &self.visit.ask(request).await?), "The patch is open.")
     }
 
     /// The patch, if it still is as the form's page has shown it.

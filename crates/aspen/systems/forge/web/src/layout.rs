@@ -15,6 +15,7 @@ pub(crate) enum Tab {
     Issues,
     Patches,
     Runs,
+    Settings,
 }
 
 impl Visit {
@@ -35,12 +36,15 @@ impl Visit {
             (Tab::Issues, "Issues", links.page("issues"), repo.open_issues),
             (Tab::Patches, "Patches", links.page("patches"), repo.open_patches),
             (Tab::Runs, "Runs", links.page("runs"), 0),
+            (Tab::Settings, "Settings", links.page("settings"), 0),
         ];
         let tabs = tabs
             .into_iter()
+            .filter(|(tab, ..)| *tab != Tab::Settings || self.may_configure())
             .filter(|(tab, ..)| !self.is_pijul || matches!(tab, Tab::Files | Tab::Issues));
+        // The name is the heading of a page that has no other.
         let header = html! {
-            p.repo { (name) }
+            @if main.0.contains("<h1") { p.repo { (name) } } @else { h1.repo { (name) } }
             nav.tabs aria-label="Repository" {
                 @for (own, name, link, open) in tabs {
                     a href=(link) aria-current=[(own == tab).then_some("page")] {
@@ -59,7 +63,7 @@ impl Visit {
             Tab::Files => page.program("git", ["clone", &self.clone_url()]),
             Tab::History => page.program("git", ["log", "--patch"]),
             Tab::Refs => page.program("git", ["ls-remote", &self.clone_url()]),
-            Tab::Issues | Tab::Patches | Tab::Runs => page,
+            Tab::Issues | Tab::Patches | Tab::Runs | Tab::Settings => page,
         }
     }
 }

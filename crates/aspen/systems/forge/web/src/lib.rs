@@ -2,7 +2,7 @@
 //! console, and `actions.rs` has their forms.
 //!
 //! The node's other APIs share this origin, so a script in a page could use them. Three things prevent one:
-//! - Templates escape all text. Only `markdown.rs` and `code.rs` turn text into HTML themselves.
+//! - Templates escape all text. Only `markdown.rs` turns text into HTML itself.
 //! - Every answer has a Content-Security-Policy that allows only the console's script.
 //! - Raw files are plain text, images or downloads, in a sandbox (`pages/raw.rs`).
 //!
@@ -17,7 +17,6 @@ pub mod limits;
 mod markdown;
 mod pages;
 mod read;
-mod terminal;
 mod url;
 mod visit;
 
@@ -32,7 +31,6 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::get;
 
-use crate::url::Query;
 use crate::visit::{Pages, Visit, not_found};
 
 /// The pages at `/repos`. Callers who may clone without a token may also read them without a login.
@@ -41,7 +39,8 @@ pub fn page(forge: Arc<Forge>) -> Web {
     let answer = get(move |console, OwnAddress(origin), request: Parts| async move {
         route(pages, console, origin, &request).await.map_err(Stop::from)
     });
-    let routes = Router::new().route("/", answer.clone()).fallback(answer.post(actions::carry_out));
+    let list = answer.clone().post(pages::repos::create);
+    let routes = Router::new().route("/", list).fallback(answer.post(actions::carry_out));
     open_pages(&forge.site, url::ROOT, routes)
 }
 
@@ -57,11 +56,10 @@ async fn route(
         console::Person::Anonymous => pages.forge.visitor(&request.headers).await?,
         _ => pages.forge.caller(&Caller { token, ..Caller::process() }).await?,
     };
-    let query = Query(console.query.clone());
     let words: Vec<&str> = request.uri.path().split('/').filter(|word| !word.is_empty()).collect();
     let (visit, page) = match &words[..] {
-        [] => return pages::repos::list(&pages, &person, None, &query, origin).await,
-        [team] => return pages::repos::list(&pages, &person, Some(team), &query, origin).await,
+        [] => return pages::repos::list(&pages, &person, None, &console, origin).await,
+        [team] => return pages::repos::list(&pages, &person, Some(team), &console, origin).await,
         [team, name, page @ ..] => {
             (Visit::admit(pages, &person, team, name, console, origin).await?, page)
         }
@@ -78,7 +76,10 @@ async fn route(
         ["issues"] => pages::reviews::issues(visit).await,
         ["issues", number] => pages::review::issue(visit, url::number(number)?).await,
         ["patches"] => pages::reviews::patches(visit).await,
+        ["patches", "new"] => pages::compare::show(visit).await,
         ["patches", number] => pages::review::patch(visit, url::number(number)?).await,
+        ["reviews", number] => pages::reviews::find(visit, url::number(number)?).await,
+        ["settings"] if !visit.is_pijul => visit.render(pages::settings::show).await,
         ["runs"] => pages::runs::list(visit).await,
         ["runs", run] => pages::runs::show(visit, url::number(run)?).await,
         ["runs", run, "log", job] => pages::job::log(visit, url::number(run)?, job).await,

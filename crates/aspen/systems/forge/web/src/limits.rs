@@ -20,6 +20,8 @@ pub const MAX_PAGE_LISTING_BYTES: usize = 4 << 20;
 pub const FOLDER_ENTRIES_PER_PAGE: usize = 1_000;
 /// Maximum number of commits, refs, reviews or runs on one page.
 pub const ROWS_PER_PAGE: usize = 50;
+/// Maximum number of branches, the newest ones, that a form suggests. People can type any other.
+pub const MAX_SUGGESTED_BRANCHES: usize = 200;
 /// Maximum number of commits that the page of a patch lists.
 pub const MAX_SHOWN_PATCH_COMMITS: usize = 100;
 /// Maximum size in bytes of a commit's message that a page shows.
@@ -28,8 +30,6 @@ pub const MAX_SHOWN_MESSAGE_BYTES: usize = 64 << 10;
 pub const MAX_SHOWN_FILE_BYTES: usize = 1 << 20;
 /// Maximum number of lines of a file or of all diffs on one page; about 200 bytes of HTML each.
 pub const MAX_SHOWN_LINES: usize = 10_000;
-/// Maximum size in bytes of a line that a page shows.
-pub const MAX_SHOWN_LINE_BYTES: usize = 10_000;
 /// Maximum number of bytes of code that one page highlights; they become up to 20 times as much HTML.
 pub const MAX_HIGHLIGHTED_BYTES: usize = 256 << 10;
 /// Maximum size in bytes of a line in JavaScript or TypeScript that gets colours. The time for a line can grow

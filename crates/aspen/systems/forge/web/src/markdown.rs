@@ -1,13 +1,18 @@
 //! Renders the Markdown of READMEs and comments as HTML for the forge's web pages.
 //!
-//! Invariants: HTML in the text never reaches the page as HTML; a link leads to `http`, `https`, `mailto` or a
-//! page of the repository; an image comes from the repository, so readers send nothing to other hosts.
+//! Invariants: HTML in the text never reaches the page as it was written (`markdown/tags.rs`); a link leads to
+//! `http`, `https`, `mailto` or a page of the repository; an image comes from the repository, so readers send
+//! nothing to other hosts.
+
+mod tags;
 
 use std::collections::HashMap;
 use std::fmt;
 
 use maud::{Markup, PreEscaped, html};
-use pulldown_cmark::{CodeBlockKind, Event, LinkType, Options, Parser, Tag, TagEnd};
+use pulldown_cmark::{
+    CodeBlockKind, Event, LinkType, Options, Parser, Tag, TagEnd, TextMergeStream,
+};
 
 use crate::code::{Highlighter, Language};
 use crate::limits::{MAX_MARKDOWN_BYTES, MAX_MARKDOWN_HTML_BYTES, MAX_MARKDOWN_LINKS};
@@ -20,7 +25,7 @@ const ANCHOR: &str = "md-";
 /// The kind of a text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
-    /// A file. Its HTML tags are dropped, and its headings get anchors.
+    /// A file. Most of its HTML tags are dropped, and its headings get anchors.
     Document,
     /// A comment. Its HTML is shown as text, such as `Vec<String>`, and its line breaks stay.
     Comment,
@@ -77,7 +82,8 @@ impl<'a> Markdown<'a> {
         let options =
             Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
         let mut out = Bounded { html: String::new(), limit: self.html_left };
-        let mut rest = Parser::new_ext(text, options).collect::<Vec<_>>().into_iter();
+        let mut rest =
+            TextMergeStream::new(Parser::new_ext(text, options)).collect::<Vec<_>>().into_iter();
         let is_link = |own: &&Event<'_>| matches!(own, Event::End(TagEnd::Link | TagEnd::Image));
         self.links_left =
             self.links_left.checked_sub(rest.as_slice().iter().filter(is_link).count())?;
@@ -88,6 +94,8 @@ impl<'a> Markdown<'a> {
         self.html_left = written.map_or(0, |()| self.html_left - out.html.len());
         // The policy of the pages forbids the attribute `style`.
         let html = out.html.replace("<th style=\"text-align: ", "<th class=\"");
+        // A wide table scrolls, also with the keyboard.
+        let html = html.replace("<table>", "<table tabindex=\"0\">");
         written.ok().map(|()| html.replace("<td style=\"text-align: ", "<td class=\""))
     }
 
@@ -101,15 +109,23 @@ impl<'a> Markdown<'a> {
         let is_comment = self.style == Style::Comment;
         Some(match event {
             Event::Start(Tag::CodeBlock(kind)) => self.code(&kind, &block(rest)),
-            Event::Start(Tag::HtmlBlock) => {
-                let text = if is_comment { block(rest) } else { without_tags(&block(rest)) };
-                Event::Html(html! { @if !text.trim().is_empty() { p { (text) } } }.0.into())
+            Event::Start(Tag::HtmlBlock) if is_comment => {
+                Event::Html(html! { p { (block(rest)) } }.0.into())
             }
+            Event::Start(Tag::HtmlBlock) => Event::Html(self.html_block(&block(rest)).into()),
             Event::InlineHtml(tag) if matches!(&*tag, "<br>" | "<br/>" | "<br />") => {
                 Event::HardBreak
             }
+            Event::Html(text) | Event::InlineHtml(text) if is_comment => Event::Text(text),
             Event::Html(text) | Event::InlineHtml(text) => {
-                is_comment.then_some(Event::Text(text))?
+                Event::InlineHtml(self.rewrite(&text).into())
+            }
+            Event::Text(text) if is_comment && open.is_empty() && text.contains('#') => {
+                Event::InlineHtml(self.with_references(&text).0.into())
+            }
+            Event::TaskListMarker(is_done) => {
+                let marker = html! { input type="checkbox" aria-label="Done" disabled checked[is_done]; " " };
+                Event::InlineHtml(marker.0.into())
             }
             Event::SoftBreak if is_comment => Event::HardBreak,
             Event::Start(Tag::Heading { level, .. }) => {
@@ -126,6 +142,22 @@ impl<'a> Markdown<'a> {
         })
     }
 
+    /// Links each word such as `#1` to its issue or patch.
+    fn with_references(&self, text: &str) -> Markup {
+        let ends_word = |c: char| !c.is_alphanumeric() && !"#/&_".contains(c);
+        html! {
+            @for piece in text.split_inclusive(ends_word) {
+                @let word = piece.trim_end_matches(ends_word);
+                @match word.strip_prefix('#').and_then(|digits| digits.parse::<u64>().ok()) {
+                    Some(number) if !word.starts_with("#0") => {
+                        a href=(self.links.page(format_args!("reviews/{number}"))) { (word) } (&piece[word.len()..])
+                    }
+                    _ => (piece),
+                }
+            }
+        }
+    }
+
     fn code(&mut self, kind: &CodeBlockKind<'_>, text: &str) -> Event<'static> {
         let language = match kind {
             CodeBlockKind::Fenced(words) => {
@@ -134,7 +166,9 @@ impl<'a> Markdown<'a> {
             CodeBlockKind::Indented => None,
         };
         let lines = self.highlighter.lines(text, language);
-        Event::Html(html! { pre { code { @for line in lines { (line) "\n" } } } }.0.into())
+        Event::Html(
+            html! { pre tabindex="0" { code { @for line in lines { (line) "\n" } } } }.0.into(),
+        )
     }
 
     /// A link or an image with a safe address. An image of another host becomes a link, unless it is in one.
@@ -221,18 +255,6 @@ fn block<'t>(events: &mut impl Iterator<Item = Event<'t>>) -> String {
     all
 }
 
-/// The words between the tags of HTML. The result is escaped like other text.
-fn without_tags(mut html: &str) -> String {
-    let mut text = String::new();
-    while let Some((before, tag)) = html.split_once('<') {
-        text.push_str(before);
-        let ends = [("!--", "-->"), ("script", "</script>"), ("style", "</style>")];
-        let end = ends.iter().find(|(start, _)| tag.starts_with(start)).map_or(">", |own| own.1);
-        html = tag.split_once(end).map_or("", |(_, after)| after);
-    }
-    (text + html).replace("&nbsp;", " ").replace("&amp;", "&")
-}
-
 /// A text that refuses to grow beyond a limit.
 struct Bounded {
     html: String,
@@ -285,7 +307,9 @@ mod tests {
     #[test]
     fn html_is_dropped_from_files_and_shown_in_comments() {
         let text = "<p align=center>Hi<!-- a > b --><script>x</script></p>\n\nA Vec<String>";
-        assert!(render(Style::Document, text).contains("<p>Hi\n</p>\n<p>A Vec</p>"));
+        assert!(
+            render(Style::Document, text).contains("<p class=\"center\">Hi\n</p>\n<p>A Vec</p>")
+        );
         assert!(render(Style::Comment, text).contains("A Vec&lt;String&gt;"));
     }
 
@@ -331,13 +355,17 @@ mod tests {
         "- ",
         "*",
         "{onx=y}",
+        "<img src='a.png' onx=y alt='",
+        "'>",
+        "<details onx=y>",
+        "#1",
     ];
 
     proptest::proptest! {
         #[test]
         fn only_known_tags_and_safe_addresses_come_out(pieces in vec(select(PIECES), 0..20)) {
             let known = "div p a img pre code span mark em strong del ul ol li blockquote br hr \
-                         table thead tbody tr th td input h1 h2 h3 h4 h5 h6";
+                         table thead tbody tr th td input details summary h1 h2 h3 h4 h5 h6";
             for style in [Style::Document, Style::Comment] {
                 let html = render(style, &pieces.concat());
                 for tag in html.split('<').skip(1).map(|rest| rest.split_once('>').unwrap().0) {
@@ -347,10 +375,10 @@ mod tests {
                     for [name, value] in parts.as_chunks().0 {
                         let starts: &[&str] = match name.rsplit(' ').next().unwrap() {
                             "href=" if value.is_empty() => &[""],
-                            "href=" => &["/repos/t/r/tree/", "#", "http:", "https:", "mailto:"],
+                            "href=" => &["/repos/t/r/", "#", "http:", "https:", "mailto:"],
                             "src=" => &["/repos/t/r/raw/"],
                             "class=" | "id=" | "alt=" | "title=" | "start=" => &[""],
-                            "type=" | "disabled=" | "checked=" => &[""],
+                            "type=" | "aria-label=" | "tabindex=" => &[""],
                             _ => &[],
                         };
                         assert!(starts.iter().any(|start| value.starts_with(start)), "{html}");

@@ -109,6 +109,11 @@ pub(crate) async fn location(open: &OpenRepo, words: &[&str]) -> ApiResult<Optio
     }
 }
 
+/// The commit of a ref.
+pub(crate) async fn tip(git: &Git, name: &RefName) -> ApiResult<Option<Oid>> {
+    Ok(git.objects(&[format!("{name}^{{commit}}")]).await?.pop().flatten().map(|(id, _)| id))
+}
+
 /// A command with paths after its words.
 pub(crate) fn call(git: &Git, words: &[&str], paths: &[&[u8]]) -> GitCall {
     let paths = paths.iter().filter(|path| !path.is_empty()).map(|path| OsStr::from_bytes(path));

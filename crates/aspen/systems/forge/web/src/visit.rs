@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_console_ui::Page;
 use aspen_forge::requests::RepoDetails;
-use aspen_forge::{Branch, Repo, RepoName, Role};
+use aspen_forge::{Branch, Holder, Repo, RepoName, Role};
 use aspen_forge_server::{ApiResult, Forge, OpenRepo, Person};
 use axum::response::{IntoResponse, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -95,6 +95,8 @@ pub(crate) struct Visit {
     pub(crate) repo: Repo,
     pub(crate) is_pijul: bool,
     pub(crate) channels: Vec<Branch>,
+    pub(crate) maintainer: Option<Holder>,
+    is_maintainer: bool,
     pub(crate) links: Links,
     pub(crate) query: Query,
     /// The node as the browser names it, such as `http://127.0.0.1:7080`.
@@ -116,11 +118,14 @@ impl Visit {
         let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
         let name = name.parse::<RepoName>().map_err(|error| not_found(error.to_string()))?;
         person.ensure(Role::Read, &name)?;
-        let RepoDetails { repo, is_pijul, channels } = pages.forge.details(&name).await?;
+        let RepoDetails { repo, is_pijul, channels, maintainer } =
+            pages.forge.details(&name).await?;
         Ok(Self {
             repo,
             is_pijul,
             channels,
+            is_maintainer: person.holder().is_ok_and(|own| Some(own) == maintainer.as_ref()),
+            maintainer,
             links: Links::of(&name),
             query: Query(console.query.clone()),
             console,
@@ -133,6 +138,14 @@ impl Visit {
 
     pub(crate) fn may_write(&self) -> bool {
         self.console.person.require(&self.repo.name.needs(Role::Write)).is_ok()
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.console.person.require(&self.repo.name.needs(Role::Admin)).is_ok()
+    }
+
+    pub(crate) fn may_configure(&self) -> bool {
+        self.is_admin() || self.is_maintainer && self.may_write()
     }
 
     pub(crate) fn forge(&self) -> &Arc<Forge> {

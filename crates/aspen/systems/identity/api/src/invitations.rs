@@ -59,7 +59,7 @@ record! {
 
     /// The answer to [`CreateInvitation`].
     pub struct CreatedInvitation {
-        /// The text for `aspen join`.
+        /// The text for `aspen join`, or for `aspen login` if a person is invited.
         pub text: SecretText,
         /// When it ends, in Unix milliseconds.
         pub expires_ms: u64,

@@ -8,11 +8,14 @@
 //! Invariants: a token belongs to exactly one name, also if another name has asked for it; a name that is added
 //! again has a new id; no row has the text of a token.
 
+pub mod app_users;
 pub mod invitations;
 pub mod limits;
+pub mod people;
 mod requests;
 mod roles;
 pub mod settings;
+pub mod sso;
 
 pub use aspen_auth::rights::Principal;
 pub use requests::{
@@ -27,5 +30,8 @@ pub fn each_request(visitor: &mut impl aspen_api::RequestVisitor) {
     roles::each_request(visitor);
     aspen_auth::rights::each_request(visitor);
     invitations::each_request(visitor);
+    app_users::each_request(visitor);
+    people::each_request(visitor);
+    sso::each_request(visitor);
     settings::each_request(visitor);
 }

@@ -26,3 +26,15 @@ pub const MAX_CLUSTER_NAMES: usize = 8;
 pub const MAX_ROLES: usize = 1_000;
 /// Maximum size in bytes of the capabilities of a role or a name.
 pub const MAX_RIGHTS_BYTES: usize = 4_000;
+/// Time in which a person can accept an invitation.
+pub const PERSON_INVITATION_LIFE: Duration = Duration::from_secs(7 * 86_400);
+/// Maximum life of the token of an application's user.
+pub const MAX_USER_TOKEN_LIFE: Duration = Duration::from_secs(3_600);
+/// Maximum number of grants to channels for one user. The roster sends them to each peer of that user.
+pub const MAX_CHANNEL_GRANTS: usize = 96;
+/// Maximum number of rules that give roles to groups. One row has them all, with up to 300 bytes each.
+pub const MAX_GROUP_ROLES: usize = 256;
+/// Maximum size in bytes of a URL of single sign-on.
+pub const MAX_URL_BYTES: usize = 4_096;
+/// Time in which a person must finish a login at the identity provider.
+pub const SIGN_ON_TIME: Duration = Duration::from_secs(600);

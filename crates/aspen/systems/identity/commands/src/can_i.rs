@@ -38,7 +38,7 @@ const NEEDS: &[(&str, &str, &str)] = &[
     ("volume", "create", "volume-admin:"),
     ("dns", "get", "dns-read:"),
     ("dns", "set rm", "dns-write:"),
-    ("user", "create set rm ls show", "admin"),
+    ("user", "create invite set rm ls show", "admin"),
     ("role", "create set rm", "admin"),
     ("token", "create renew revoke ls", "admin"),
 ];

@@ -168,14 +168,51 @@ pub(crate) fn run(session: &Session, command: ContextCommand) -> Result<Outcome,
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  aspen logout\n  aspen --context staging logout")]
 pub(crate) struct LogoutArguments {
+    /// Also end all copies of the login. A session of single sign-on always ends.
+    #[arg(long)]
+    revoke: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
 
-pub(crate) fn log_out(session: &Session, arguments: &LogoutArguments) -> Result<Outcome, Failure> {
+/// Removes a context. A session of single sign-on ends too, since the person can begin another one.
+async fn leave(
+    session: &Session,
+    context: &Context,
+    arguments: &LogoutArguments,
+) -> Result<Outcome, Failure> {
+    let token = context.read().ok().flatten().and_then(|target| target.token);
+    let is_session = token.as_ref().is_some_and(|token| token.claims().session().is_some());
+    if !is_session && !arguments.revoke {
+        return remove(context, arguments.yes);
+    }
+    if !is_session && !arguments.yes {
+        confirm("End all copies of this login? To log in again, you need a new invitation.")?;
+    }
+    let own = aspen_command::Credentials { token, ..Default::default() };
+    let note = match session.cluster_with(own)?.client.send(aspen_identity::people::LogOut {}).await
+    {
+        Err(error) if error.code != aspen_api::ErrorCode::Unauthorized => {
+            if arguments.revoke {
+                return Err(error.into());
+            }
+            format!(
+                "the cluster has not ended the session, so a copy of it still works: {}",
+                error.message
+            )
+        }
+        _ => "the login has ended".to_owned(),
+    };
+    Ok(remove(context, true)?.with_note(note))
+}
+
+pub(crate) async fn log_out(
+    session: &Session,
+    arguments: &LogoutArguments,
+) -> Result<Outcome, Failure> {
     match session.given()?.map_or_else(|| Choice::find(None, None), Ok)? {
-        Choice::Context(context) => remove(&saved(context.name())?, arguments.yes),
+        Choice::Context(context) => leave(session, &saved(context.name())?, arguments).await,
         Choice::Ticket { source, .. } => {
             Err(Failure::not_found(format!("commands use {source}, and no saved login")))
         }
@@ -261,7 +298,7 @@ fn remove(context: &Context, yes: bool) -> Result<Outcome, Failure> {
     let target = context.read().ok().flatten();
     if !yes && target.as_ref().is_some_and(|it| it.token.is_some()) {
         confirm(&format!(
-            "Remove the context {name}? To log in again, you need a copy of its login."
+            "Remove the context {name}? To log in again, you need a copy of its login, or a new invitation."
         ))?;
     }
     std::fs::remove_file(context.file()).map_err(|error| failed(context, &error))?;

@@ -1,10 +1,13 @@
 //! The CLI commands for logins, contexts, people and tokens.
 
+mod app_user;
 mod can_i;
 pub mod context;
 mod login;
 mod protect;
 mod role;
+mod sign_on;
+mod sso;
 mod token;
 mod user;
 
@@ -15,14 +18,14 @@ pub fn entries() -> Vec<Entry> {
     vec![
         Entry::arguments(
             "login",
-            "Save a login as a context, and set up git",
+            "Log in to a cluster, and set up git",
             async |session, command| login::login(session, command).await,
         )
         .section(Section::Access),
         Entry::arguments(
             "logout",
             "Remove the login of the current context from this machine",
-            async |session, command| context::log_out(session, &command),
+            async |session, command| context::log_out(session, &command).await,
         )
         .section(Section::Access),
         Entry::subcommands(
@@ -48,6 +51,12 @@ pub fn entries() -> Vec<Entry> {
             async |session, command| role::run(session.client()?, command).await,
         )
         .section(Section::Access),
+        Entry::subcommands(
+            "sso",
+            "Let people log in with your identity provider",
+            async |session, command| sso::run(session.client()?, command).await,
+        )
+        .section(Section::Access),
         Entry::arguments("can-i", "Tell whether a command is allowed, and why", can_i::run)
             .section(Section::Access),
         Entry::arguments("kv protect", "Close the keys of a program to roles", protect::protect),
@@ -61,5 +70,10 @@ pub fn entries() -> Vec<Entry> {
             },
         )
         .section(Section::Access),
+        Entry::subcommands(
+            "token user",
+            "Let the users of your application in",
+            async |session, command| app_user::run(session.client()?, command).await,
+        ),
     ]
 }

@@ -2,16 +2,17 @@
 
 use std::io::{BufRead, Read};
 
-use aspen_api::{ClusterId, ClusterTicket};
+use aspen_api::{ClusterId, ClusterTicket, ErrorCode};
 use aspen_auth::rights::role_names;
 use aspen_auth::{LOGIN, Token};
-use aspen_client::{Context, Target};
+use aspen_client::{Client, ClientOptions, Context, Target};
 use aspen_command::rights::grant_of;
 use aspen_command::show::shown_time;
 use aspen_command::{
     Cluster, Columns, Credentials, Failure, Outcome, Session, TokenSource, columns,
 };
 use aspen_forge_commands::repo::login::{GitSetup, parse_address, set_up_git};
+use aspen_identity::people::AcceptInvitation;
 use aspen_identity::{LogIn, WhoAmI};
 use clap::Args;
 use net_commands::input::confirm;
@@ -25,16 +26,18 @@ const LONGEST_LINE: u64 = 64 << 10;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A login comes from \"aspen init\" or \"aspen user create\". Other users of this machine can read the
-arguments of a command, so prefer standard input there.
+With single sign-on, give the name of the cluster. Otherwise give your invitation, or the login
+that \"aspen init\" has printed. Other users of this machine can read the arguments of a command,
+so prefer standard input there.
 
 Examples:
-  aspen login aspen-login-...
+  aspen login aspen.example.com                 opens the browser, or prints a code
+  aspen login aspen-welcome-...
   aspen login - --as staging < login.txt
   aspen login                                   tell git of new members
   aspen --ticket FILE --token FILE login        make a login of a ticket and a token")]
 pub(crate) struct LoginArguments {
-    /// The login, or - to read it from standard input [default: the one in use]
+    /// The name of the cluster, an invitation or a login; - reads standard input [default: the login in use]
     login: Option<String>,
     /// The name of the context [default: your context for this cluster, or a new one]
     #[arg(long = "as", value_name = "CONTEXT")]
@@ -48,26 +51,76 @@ pub(crate) struct LoginArguments {
     /// Do not ask before the context loses the login of another person or cluster.
     #[arg(long, short)]
     yes: bool,
+    #[command(flatten)]
+    sign_on: crate::sign_on::SignOnOptions,
 }
 
 impl LoginArguments {
-    /// The login that the user gives. No error shows it.
-    pub(crate) fn text(&self) -> Result<Option<String>, Failure> {
+    /// What the user gives. No error shows it, unless it is an address.
+    fn text(&self) -> Result<Option<String>, Failure> {
         let Some(mut text) = self.login.clone() else { return Ok(None) };
         if text == "-" {
             text.clear();
             let read = std::io::stdin().lock().take(LONGEST_LINE).read_line(&mut text);
             read.map_err(|error| Failure::usage(format!("cannot read the login: {error}")))?;
         }
-        match ClusterTicket::split(LOGIN, &text) {
-            Some(Ok((_, token))) if token.parse::<Token>().is_ok() => {
-                Ok(Some(text.trim().to_owned()))
-            }
-            Some(_) => Err(Failure::usage("the login is damaged; copy it again, whole")),
-            None => Err(Failure::usage(
-                "a login starts with aspen-login-. An administrator creates one with: aspen user create NAME",
-            )),
+        Ok(Some(text.trim().to_owned()))
+    }
+
+    /// The context for a login. Asks before it replaces another one.
+    fn context(
+        &self,
+        session: &Session,
+        used: Option<Context>,
+        cluster: ClusterId,
+        name: &str,
+    ) -> Result<Context, Failure> {
+        // With a login to save, --context has no other meaning.
+        let global = session.globals.context.as_deref().filter(|_| self.login.is_some());
+        let context = location(self.save_as.as_deref().or(global), used, cluster, name)?;
+        if !self.yes && !is_free(&context, cluster, name) {
+            confirm(&format!(
+                "The context {} has another person's login or another cluster. Replace it?",
+                context.name()
+            ))?;
         }
+        Ok(context)
+    }
+
+    /// The login for an address, an invitation or a login.
+    async fn obtain(&self, session: &Session) -> Result<Option<String>, Failure> {
+        let Some(text) = self.text()? else { return Ok(None) };
+        if let Some((ticket, request)) = AcceptInvitation::parse(&text)? {
+            return self.accept(session, &ticket, request).await.map(Some);
+        }
+        match ClusterTicket::split(LOGIN, &text) {
+            Some(Ok((_, token))) if token.parse::<Token>().is_ok() => Ok(Some(text)),
+            Some(_) => Err(Failure::usage("the login is damaged; copy it again, whole")),
+            None => self.sign_on.run(session, text).await.map(Some),
+        }
+    }
+
+    /// An invitation works once, so this asks all questions first, and saves the login at once.
+    async fn accept(
+        &self,
+        session: &Session,
+        ticket: &ClusterTicket,
+        request: AcceptInvitation,
+    ) -> Result<String, Failure> {
+        let context = self.context(session, None, ticket.cluster_id, &request.name)?;
+        let options =
+            ClientOptions { deadline: session.globals.timeout, ..ClientOptions::default() };
+        let client = Client::connect(ticket, options)
+            .map_err(|error| Failure::not_connected(error.to_string()))?;
+        let issued = client.send(request).await;
+        client.shutdown().await;
+        let issued = issued.map_err(|error| match error.code {
+            ErrorCode::Unauthorized => Failure { message: error.message.clone(), ..error.into() },
+            _ => error.into(),
+        })?;
+        let login = issued.login.ok_or_else(|| Failure::other("the cluster has no logins"))?;
+        context.save(login.expose()).map_err(|error| failed(&context, &error))?;
+        Ok(login.expose().to_owned())
     }
 }
 
@@ -91,13 +144,13 @@ fn is_free(context: &Context, cluster: ClusterId, person: &str) -> bool {
 /// The context for a login: the named one, else the person's context for this cluster, else a new one.
 fn location(
     named: Option<&str>,
-    target: &Target,
+    used: Option<Context>,
     cluster: ClusterId,
     person: &str,
 ) -> Result<Context, Failure> {
     let is_usable = |it: &Context| it.is_saved() && it.name() != Context::MESH;
     let is_ours = |it: &Context| is_usable(it) && is_free(it, cluster, person);
-    let known = target.context.clone().into_iter().chain(Context::current()).chain(Context::all());
+    let known = used.into_iter().chain(Context::current()).chain(Context::all());
     let short = format!("{:.8}", cluster.to_string());
     let person_name = person.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     let new =
@@ -118,7 +171,7 @@ pub(super) async fn login(
     session: &Session,
     arguments: LoginArguments,
 ) -> Result<Outcome, Failure> {
-    let own = Credentials { ticket: arguments.text()?, ..Credentials::default() };
+    let own = Credentials { ticket: arguments.obtain(session).await?, ..Credentials::default() };
     let Cluster { client, target, source, .. } = session.cluster_with(own)?;
     let identity = client.send(WhoAmI {}).await?;
     let ticket = identity.ticket.and_then(|text| text.expose().parse::<ClusterTicket>().ok());
@@ -128,19 +181,7 @@ pub(super) async fn login(
             "this cluster requires no tokens, so it has no logins. For git, run: aspen repo login",
         ));
     };
-    // With a login to save, --context has no other meaning.
-    let named = arguments.save_as.as_deref().or(session
-        .globals
-        .context
-        .as_deref()
-        .filter(|_| arguments.login.is_some()));
-    let context = location(named, target, ticket.cluster_id, &name)?;
-    if !arguments.yes && !is_free(&context, ticket.cluster_id, &name) {
-        confirm(&format!(
-            "The context {} has another person's login or another cluster. Replace it?",
-            context.name()
-        ))?;
-    }
+    let context = arguments.context(session, target.context.clone(), ticket.cluster_id, &name)?;
     client.send(LogIn { machine: net_node::host_name().chars().take(16).collect() }).await?;
     context
         .write(&ticket, &token)

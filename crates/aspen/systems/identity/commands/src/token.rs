@@ -152,7 +152,8 @@ pub(crate) struct Issue {
     /// groups) for channels; serve:PREFIX or call:PREFIX for methods; nix-read:NAME, nix-write:NAME or
     /// nix-admin:NAME for Nix caches; volume-read:NAME, volume-write:NAME or volume-admin:NAME for volumes;
     /// secret-read:PREFIX or secret-write:PREFIX; dns-read:DOMAIN or dns-write:DOMAIN; job-read:PREFIX;
-    /// daemon-read:PREFIX; admin or delegate. Repeat it for more.
+    /// daemon-read:PREFIX; bucket-read:NAME, bucket-write:NAME or bucket-admin:NAME for S3; admin or delegate.
+    /// Repeat it for more.
     #[arg(long = "capability", alias = "grant", value_name = "CAPABILITY")]
     pub(crate) capabilities: Vec<Capability>,
     /// With --key-file: who may use it, an entity id or `bearer` [default: bearer]

@@ -6,8 +6,10 @@ use std::time::Duration;
 use aspen_auth::Capability;
 use aspen_auth::rights::role_names;
 use aspen_client::Client;
+use aspen_command::show::shown_time;
 use aspen_command::values::parse_life;
 use aspen_command::{Columns, Exit, Failure, Outcome, columns, taken};
+use aspen_identity::people::InvitePerson;
 use aspen_identity::{
     AddName, ChangeName, Dependents, ListNames, Principal, RemoveName, RemovedName, RightsChange,
     WhoAmI,
@@ -37,7 +39,7 @@ const USER: Columns<Principal> = columns!(|it| {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Add a person, and print a login for them.
+    /// Add a person, and print an invitation that works once.
     #[command(after_help = "\
 Built-in roles:
   admin       everything
@@ -46,8 +48,7 @@ Built-in roles:
 
 Examples:
   aspen user create alice --role developer
-  aspen user create bob --role viewer --capability repo-admin:team/
-  aspen token renew alice --login               a new login for alice")]
+  aspen user create bob --role viewer --capability repo-admin:team/")]
     Create {
         /// Small letters, digits and the characters . _ - @
         name: String,
@@ -57,6 +58,18 @@ Examples:
         /// A further right, as for "token create". Repeat it for more.
         #[arg(long = "capability", alias = "grant", value_name = "CAPABILITY")]
         capabilities: Vec<Capability>,
+        /// Time until the login expires, like 12h or 30d.
+        #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_life)]
+        expires_in: Duration,
+        /// Print the login itself, for a script.
+        #[arg(long)]
+        login: bool,
+    },
+    /// Print a new invitation for a person, such as for a second machine.
+    #[command(after_help = "Example:\n  aspen user invite alice")]
+    Invite {
+        /// The person.
+        name: String,
         /// Time until the login expires, like 12h or 30d.
         #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_life)]
         expires_in: Duration,
@@ -145,9 +158,37 @@ async fn set(
     Ok(notes.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
 }
 
+async fn invite(
+    client: &Client,
+    name: String,
+    capabilities: Vec<Capability>,
+    life: Duration,
+) -> Result<Outcome, Failure> {
+    ensure_logins(client).await?;
+    let warning = open_prefix(&capabilities);
+    let request = InvitePerson { name: name.clone(), capabilities, ttl_seconds: life.as_secs() };
+    let created = client.send(request).await.map_err(taken)?;
+    let text = created.text.expose();
+    let end = shown_time(created.expires_ms);
+    let outcome = Outcome::new(
+        json!({ "name": name, "invitation": text, "expires_ms": created.expires_ms }),
+        text,
+    )
+    .with_note(format!(
+        "this invitation works once, until {end}. {name} runs: aspen login INVITATION"
+    ));
+    Ok(warning.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
+}
+
 pub(super) async fn run(client: &Client, command: UserCommand) -> Result<Outcome, Failure> {
     match command {
-        UserCommand::Create { name, role, capabilities, expires_in } => {
+        UserCommand::Invite { name, expires_in } => {
+            invite(client, name, Vec::new(), expires_in).await
+        }
+        UserCommand::Create { name, role, capabilities, expires_in, login: false } => {
+            invite(client, name, [role, capabilities].concat(), expires_in).await
+        }
+        UserCommand::Create { name, role, capabilities, expires_in, login: true } => {
             ensure_logins(client).await?;
             let request = AddName {
                 name,

@@ -9,6 +9,7 @@ use net_types::lock;
 
 use crate::limits::MIN_WATCHED_LIFE;
 use crate::service::Identities;
+use crate::sso::SSO;
 
 /// Time between two looks at the tokens.
 const INTERVAL: Duration = Duration::from_secs(20);
@@ -20,7 +21,10 @@ fn warnings(tokens: &[ListedToken], now_ms: u64) -> Vec<String> {
     let ends_soon = |token: &&ListedToken| {
         let life = Duration::from_millis(token.expires_ms.saturating_sub(token.issued_ms));
         let left = Duration::from_millis(token.expires_ms.saturating_sub(now_ms));
-        life >= MIN_WATCHED_LIFE && !left.is_zero() && left < EXPIRY_WARNING.min(life / 3)
+        token.issued_by != SSO
+            && life >= MIN_WATCHED_LIFE
+            && !left.is_zero()
+            && left < EXPIRY_WARNING.min(life / 3)
     };
     let is_last = |token: &&ListedToken| {
         let same = |other: &&ListedToken| {

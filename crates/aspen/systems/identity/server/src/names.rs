@@ -13,6 +13,7 @@ use rand_core::{OsRng, RngCore};
 
 use crate::rows::NAMES;
 use crate::service::{Identities, guest_ticket};
+use crate::tokens::Terms;
 
 /// The start of each [`Principal::id`]. To find a key with it takes 2^128 attempts.
 const ID_START: &[u8; 16] = b"aspen-name-id-v1";
@@ -47,7 +48,7 @@ pub async fn lineage_for(site: &Site, caller: &Caller, name: &str) -> Result<Lin
     })
 }
 
-async fn find(site: &Site, name: &str) -> Result<Option<Principal>, ApiError> {
+pub(crate) async fn find(site: &Site, name: &str) -> Result<Option<Principal>, ApiError> {
     Ok(NAMES.get(&site.store, &name.to_owned()).await?.map(|row| row.value))
 }
 
@@ -67,7 +68,12 @@ impl Identities {
     }
 
     /// A name that is not stored yet.
-    fn principal(&self, caller: &Caller, name: String, capabilities: Vec<Capability>) -> Principal {
+    pub(crate) fn principal(
+        &self,
+        caller: &Caller,
+        name: String,
+        capabilities: Vec<Capability>,
+    ) -> Principal {
         let of_request = |id: aspen_api::RequestId| {
             u128::from_le_bytes(id.client.0) as u64 ^ id.counter.rotate_left(32)
         };
@@ -90,15 +96,27 @@ impl Identities {
         &self,
         (caller, ttl_seconds): (&Caller, u64),
         new: Principal,
-        fixed: Option<Vec<Capability>>,
+        terms: Terms<'_>,
         may_exist: impl Fn(&Principal) -> bool,
     ) -> Result<IssuedToken, ApiError> {
         let _adding = self.adding.lock().await;
+        let known = self.check_new(&new, may_exist).await?;
+        self.issue(caller, (known.as_ref().unwrap_or(&new), known.is_none()), terms, ttl_seconds)
+            .await
+    }
+
+    /// Fails unless a name can be added. Returns the stored name instead if `may_exist` accepts that.
+    pub(crate) async fn check_new(
+        &self,
+        new: &Principal,
+        may_exist: impl Fn(&Principal) -> bool,
+    ) -> Result<Option<Principal>, ApiError> {
         let known = find(&self.site, &new.name).await?;
         if known.as_ref().is_some_and(|known| !may_exist(known)) {
             let name = &new.name;
+            let command = if new.is_person { "user invite" } else { "token renew" };
             let text = format!(
-                "the name {name} is taken. Get a new token of it with \"aspen token renew {name}\", or \
+                "the name {name} is taken. Give it new access with \"aspen {command} {name}\", or \
                  change its rights with \"aspen user set {name}\""
             );
             return Err(ApiError::new(ErrorCode::Conflict, text));
@@ -110,8 +128,7 @@ impl Identities {
                 format!("the cluster has {MAX_NAMES} names; remove some with \"aspen user rm\"");
             return Err(ApiError::new(ErrorCode::TooLarge, text));
         }
-        let owner = known.as_ref().unwrap_or(&new);
-        self.issue(caller, (owner, known.is_none()), fixed, ttl_seconds).await
+        Ok(known)
     }
 
     pub(crate) async fn add_name(
@@ -122,7 +139,7 @@ impl Identities {
         let AddName { name, is_person, capabilities, ttl_seconds } = request;
         let new = Principal { is_person, ..self.principal(&caller, name, capabilities) };
         let request = new.request;
-        self.add((&caller, ttl_seconds), new, None, |known| {
+        self.add((&caller, ttl_seconds), new, Terms::OfName, |known| {
             request != 0 && known.request == request
         })
         .await
@@ -134,7 +151,8 @@ impl Identities {
         request: IssueToken,
     ) -> Result<IssuedToken, ApiError> {
         let new = self.principal(&caller, request.holder, request.capabilities.clone());
-        self.add((&caller, request.ttl_seconds), new, Some(request.capabilities), |_| true).await
+        self.add((&caller, request.ttl_seconds), new, Terms::Fixed(request.capabilities), |_| true)
+            .await
     }
 
     pub(crate) async fn renew_token(
@@ -144,7 +162,7 @@ impl Identities {
     ) -> Result<IssuedToken, ApiError> {
         let _adding = self.adding.lock().await;
         let owner = self.named(&request.name).await?;
-        self.issue(&caller, (&owner, false), None, request.ttl_seconds).await
+        self.issue(&caller, (&owner, false), Terms::OfName, request.ttl_seconds).await
     }
 
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<Identity, ApiError> {

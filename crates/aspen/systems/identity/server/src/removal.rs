@@ -16,12 +16,14 @@ use aspen_identity::{Dependents, Principal, RemoveName, RemovedName};
 use aspen_table::{AnyTable, Txn, end_credentials};
 use net_types::EntityId;
 
+use crate::people::WELCOMES;
 use crate::roles::note_change;
 use crate::rows::{NAMES, TOKENS};
 use crate::service::Identities;
+use crate::sso::ACCOUNTS;
 
 /// The credentials that always end with their name.
-const PERSONAL: &[&dyn AnyTable] = &[&TOKENS, &INVITATIONS];
+const PERSONAL: &[&dyn AnyTable] = &[&TOKENS, &INVITATIONS, &WELCOMES];
 
 fn conflict(text: String) -> ApiError {
     ApiError::new(ErrorCode::Conflict, text)
@@ -117,6 +119,7 @@ async fn finish(txn: Txn, owner: &Principal, heir: Option<&Principal>) -> Result
         txn.set(&NAMES, name, &heir);
         note_change(&txn);
     }
+    txn.delete(&ACCOUNTS, &owner.name);
     txn.delete(&NAMES, &owner.name);
     Ok(())
 }

@@ -4,23 +4,24 @@ use std::sync::Arc;
 
 use aspen_api::cluster::Done;
 use aspen_api::codec::Wire;
-use aspen_api::kv::{Lifetime, WriteOperation};
+use aspen_api::kv::{Consistency, Lifetime, WriteOperation};
 use aspen_api::limits::MAX_TOKEN_CAPABILITIES;
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, Lineage, Prefix, invalid};
-use aspen_auth::Capability;
 use aspen_auth::limits::{MAX_PROTECTED_PREFIXES, MAX_ROLE_NAME_BYTES};
 use aspen_auth::rights::{
     GetRights, ProtectKeys, Rights, RoleDefinition, change_key, is_role_name,
 };
+use aspen_auth::{Capability, Grant};
 use aspen_identity::invitations::INVITATIONS;
 use aspen_identity::limits::{MAX_RIGHTS_BYTES, MAX_ROLES};
 use aspen_identity::{
     ChangeName, ChangeRole, ListRoles, Principal, RemoveRole, RightsChange, RoleList,
 };
 use aspen_part::TokenPolicy;
-use aspen_table::{Only, Txn, end_credentials};
+use aspen_table::{AnyStore, Only, Txn, end_credentials};
 
+use crate::people::WELCOMES;
 use crate::rows::{NAMES, PROTECTED, ROLES};
 use crate::service::Identities;
 
@@ -32,6 +33,32 @@ pub(crate) fn note_change(txn: &Txn) {
         value: Default::default(),
         lifetime: Lifetime::Forever {},
     }));
+}
+
+/// What the owner of a credential may do with named things, by this node's copy of the rows. `None` once that
+/// name is removed.
+#[net_task::boxed]
+pub async fn grant_of(
+    store: &AnyStore,
+    owner: &str,
+    lineage: &Lineage,
+) -> Result<Option<Grant>, ApiError> {
+    let row = NAMES.get_with(store, &owner.to_owned(), Consistency::Stale).await?;
+    let Some(row) = row.filter(|row| lineage.has(row.value.id)) else { return Ok(None) };
+    let rights = Rights::of(row.value.capabilities);
+    Ok(Some(Grant::of(with_roles(store, rights, Consistency::Stale).await?)))
+}
+
+/// Adds the definitions of the cluster's own roles.
+async fn with_roles(
+    store: &AnyStore,
+    mut rights: Rights,
+    consistency: Consistency,
+) -> Result<Rights, ApiError> {
+    for name in rights.undefined_roles() {
+        rights.roles.extend(ROLES.get_with(store, &name, consistency).await?.map(|row| row.value));
+    }
+    Ok(rights)
 }
 
 fn no_role(name: &str) -> ApiError {
@@ -60,7 +87,11 @@ fn touched(change: &RightsChange) -> Vec<Capability> {
 }
 
 /// Changes the capabilities of the role or the name `owner`.
-fn apply(owner: &str, all: &mut Vec<Capability>, change: &RightsChange) -> Result<(), ApiError> {
+pub(crate) fn apply(
+    owner: &str,
+    all: &mut Vec<Capability>,
+    change: &RightsChange,
+) -> Result<(), ApiError> {
     if let Some(absent) = change.revoke.iter().find(|it| !all.contains(it)) {
         let own: Vec<_> = all.iter().map(ToString::to_string).collect();
         let text =
@@ -156,6 +187,14 @@ impl Identities {
         let name = &request.name;
         ensure_custom(name)?;
         let _adding = self.adding.lock().await;
+        if self
+            .provider()
+            .await?
+            .is_some_and(|it| it.settings.roles.iter().any(|rule| rule.role == *name))
+        {
+            let text = format!("a group has the role {name}. Change that with \"aspen sso set\"");
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
         let mut holders = self.names().await?;
         holders.retain(|it| it.capabilities.iter().any(|own| own.role_name() == Some(name)));
         if !holders.is_empty() {
@@ -203,12 +242,16 @@ impl Identities {
             Ok(owner)
         };
         let owner = self.site.update(caller.request_id, update).await?;
-        // With an invitation, a former administrator could add a node, and read everything there.
         if is_demoted {
-            let owns = |lineage: &Lineage| lineage.sponsors.iter().find(|it| it.key == id).cloned();
-            end_credentials(&self.site.store, &[&INVITATIONS], &owns, false).await?;
+            self.end_invitations(id).await?;
         }
         Ok(owner)
+    }
+
+    /// With an invitation, a former administrator could add a node or become another person.
+    pub(crate) async fn end_invitations(&self, id: net_types::EntityId) -> Result<(), ApiError> {
+        let owns = |lineage: &Lineage| lineage.sponsors.iter().find(|it| it.key == id).cloned();
+        end_credentials(&self.site.store, &[&INVITATIONS, &WELCOMES], &owns, false).await.map(drop)
     }
 
     pub(crate) async fn protect_keys(
@@ -258,7 +301,7 @@ impl Identities {
         // This read comes first, so that the caller's token is resolved from a state as fresh.
         let protected = PROTECTED.get_with(store, &Only, request.consistency).await?;
         let unlimited = || Rights::of(vec![Capability::ClusterAdmin {}]);
-        let mut rights = match &request.name {
+        let rights = match &request.name {
             Some(name) => Rights::of(self.named(name).await?.capabilities),
             None if self.site.ports.tokens == TokenPolicy::Ignored => unlimited(),
             None => self
@@ -266,11 +309,7 @@ impl Identities {
                 .await?
                 .map_or_else(unlimited, |own| own.grant.rights().clone()),
         };
-        for name in rights.undefined_roles() {
-            rights.roles.extend(
-                ROLES.get_with(store, &name, request.consistency).await?.map(|row| row.value),
-            );
-        }
+        let rights = with_roles(store, rights, request.consistency).await?;
         Ok(Rights { protected: protected.map(|row| row.value).unwrap_or_default(), ..rights })
     }
 }

@@ -1,10 +1,14 @@
 //! The tables of names and tokens.
 
+use aspen_auth::UserGrants;
 use aspen_auth::rights::{ProtectedKeys, RoleDefinition, role_names};
 use aspen_identity::invitations::{INVITATIONS, INVITED};
 use aspen_identity::settings::SETTINGS;
 use aspen_identity::{ListedToken, Principal};
 use aspen_table::{AnyTable, Column, Only, Table};
+
+use crate::people::WELCOMES;
+use crate::sso::{ACCOUNTS, PROVIDER, SESSIONS};
 
 /// The people and programs, by name.
 pub(crate) const NAMES: Table<String, Principal> =
@@ -40,5 +44,21 @@ pub(crate) const ROLES: Table<String, RoleDefinition> =
 pub(crate) const PROTECTED: Table<Only, ProtectedKeys> =
     Table::new("protected_keys", "_sys:access/protected");
 
-pub(crate) const TABLES: &[&dyn AnyTable] =
-    &[&NAMES, &TOKENS, &INVITATIONS, &INVITED, &SETTINGS, &ROLES, &PROTECTED];
+/// The grants of the users of applications, by [`aspen_auth::AppUser::row_name`].
+pub(crate) const GRANTS: Table<String, UserGrants> =
+    Table::new("user_grants", "_sys:access/grants/{}");
+
+pub(crate) const TABLES: &[&dyn AnyTable] = &[
+    &NAMES,
+    &TOKENS,
+    &INVITATIONS,
+    &INVITED,
+    &SETTINGS,
+    &ROLES,
+    &PROTECTED,
+    &GRANTS,
+    &WELCOMES,
+    &PROVIDER,
+    &ACCOUNTS,
+    &SESSIONS,
+];

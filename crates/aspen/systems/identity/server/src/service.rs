@@ -9,7 +9,9 @@ use aspen_auth::Verified;
 use aspen_identity::{ListNames, ListTokens, LogIn, NameList, TokenList, WhoAmI};
 use aspen_part::{InvalidSetting, Part, Site, TokenPolicy};
 use net_types::lock;
+use tokio::sync::Semaphore;
 
+use crate::limits::MAX_PROVIDER_CALLS;
 use crate::rows::TABLES;
 
 /// There are none.
@@ -22,13 +24,27 @@ pub(crate) struct Identities {
     pub(crate) adding: tokio::sync::Mutex<()>,
     /// About tokens that end soon, while this node leads.
     pub(crate) warnings: Mutex<Vec<String>>,
+    /// Why the last renewal of a session has failed.
+    pub(crate) provider_problem: Mutex<Option<String>>,
+    /// Limits the logins that wait for the identity provider.
+    pub(crate) provider_calls: Arc<Semaphore>,
 }
 
 /// Names and tokens as a part of a node.
 pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
-    let (adding, warnings) = Default::default();
-    let service = Arc::new(Identities { site: site.clone(), adding, warnings });
-    let mut part = Part::default().tables(TABLES).work(service.clone().watch_expiry());
+    let (adding, warnings, provider_problem) = Default::default();
+    let provider_calls = Arc::new(Semaphore::new(MAX_PROVIDER_CALLS));
+    let service = Arc::new(Identities {
+        site: site.clone(),
+        adding,
+        warnings,
+        provider_problem,
+        provider_calls,
+    });
+    let mut part = Part::default()
+        .tables(TABLES)
+        .work(service.clone().watch_expiry())
+        .work(service.clone().renew_sessions());
     part.services.push(service);
     Ok(part)
 }
@@ -71,6 +87,17 @@ impl Service for Identities {
             .on(&self, Self::remove_role)
             .on(&self, Self::protect_keys)
             .on(&self, Self::rights)
+            .on(&self, Self::sign_user_token)
+            .on(&self, Self::change_grants)
+            .on(&self, Self::grants)
+            .on(&self, Self::invite_person)
+            .on(&self, Self::accept_invitation)
+            .on(&self, Self::log_out)
+            .on(&self, Self::get_sso)
+            .on(&self, Self::set_sso)
+            .on(&self, Self::link_name)
+            .on(&self, Self::begin_sign_on)
+            .on(&self, Self::finish_sign_on)
             .on(
                 &self,
                 |own, _, _: ListNames| async move { Ok(NameList { names: own.names().await? }) },
@@ -84,6 +111,8 @@ impl Service for Identities {
 
     fn health_problems(&self) -> Vec<HealthReason> {
         let warning = |text: &String| HealthReason { prevents: None, text: text.clone() };
-        lock(&self.warnings).iter().map(warning).collect()
+        let provider =
+            lock(&self.provider_problem).clone().filter(|_| self.site.member.is_leader());
+        lock(&self.warnings).iter().chain(&provider).map(warning).collect()
     }
 }

@@ -15,8 +15,10 @@ use rand_core::{OsRng, RngCore};
 
 use crate::limits::MAX_ISSUED_TOKEN_SECONDS;
 use crate::names::handed_to;
+use crate::people::Welcome;
 use crate::rows::{NAMES, TOKENS};
 use crate::service::{Identities, guest_ticket};
+use crate::sso::{SESSIONS, SSO, Session};
 
 /// Time for which a token stays listed and revoked after its end, since clocks differ.
 const GRACE_MS: u64 = 3_600_000;
@@ -27,7 +29,19 @@ fn token_id(digits: &str) -> Option<TokenId> {
     Some(TokenId(HEXLOWER.decode(digits.as_bytes()).ok()?.try_into().ok()?))
 }
 
-fn check(capabilities: &[Capability], ttl_seconds: u64) -> Result<(), ApiError> {
+/// What a new token allows.
+pub(crate) enum Terms<'t> {
+    /// What its name may do at the time of a request.
+    OfName,
+    /// These capabilities.
+    Fixed(Vec<Capability>),
+    /// Like `OfName`, for a session of single sign-on with this address and this row.
+    Session(&'t str, &'t Session),
+    /// Like `OfName`, in exchange for an invitation.
+    Invited(&'t Welcome),
+}
+
+pub(crate) fn check(capabilities: &[Capability], ttl_seconds: u64) -> Result<(), ApiError> {
     if !(1..=MAX_ISSUED_TOKEN_SECONDS).contains(&ttl_seconds) {
         return Err(invalid("a token is valid for at least one second and at most five years"));
     }
@@ -62,25 +76,43 @@ impl Identities {
         Ok(valid)
     }
 
-    /// Signs a token of `owner`, and stores its row. Stores the name too if it `is_new`. Without `fixed`
-    /// rights, the token follows those of the name. The caller holds [`Identities::adding`].
+    /// Signs a token of `owner`, and stores its row. Stores the name too if it `is_new`. The caller holds
+    /// [`Identities::adding`].
     pub(crate) async fn issue(
         &self,
         caller: &Caller,
         (owner, is_new): (&Principal, bool),
-        fixed: Option<Vec<Capability>>,
+        terms: Terms<'_>,
         ttl_seconds: u64,
     ) -> Result<IssuedToken, ApiError> {
         // A caller without a token must not get the rights to secrets that the name may gain later.
         let is_known = caller.token.is_some() || self.site.ports.tokens == TokenPolicy::Required;
-        let follows_name = fixed.is_none() && is_known;
-        let capabilities = fixed.unwrap_or_else(|| owner.capabilities.clone());
+        let (capabilities, follows_name) = match &terms {
+            Terms::Fixed(own) => (own.clone(), false),
+            _ => (owner.capabilities.clone(), is_known),
+        };
         check(&capabilities, ttl_seconds)?;
-        let issued_by = self.issuer(caller, &capabilities).await?;
+        let issued_by = match terms {
+            Terms::Session(..) => SSO.to_owned(),
+            Terms::Invited(_) => owner.name.clone(),
+            Terms::OfName | Terms::Fixed(_) => self.issuer(caller, &capabilities).await?,
+        };
         self.ensure_roles_exist(&capabilities).await?;
-        let sponsors = self.sponsors(caller, owner).await?;
-        let token =
-            self.sign(&owner.name, (&capabilities, follows_name), ttl_seconds, &sponsors).await?;
+        let creator = match terms {
+            Terms::Invited(invitation) => invitation.lineage.clone(),
+            _ => self.site.lineage(caller).await?,
+        };
+        let sponsors = self.sponsors(creator, owner).await?;
+        let mut claims = self.claims(&owner.name, capabilities.clone(), ttl_seconds)?;
+        if follows_name {
+            claims = claims.following_name();
+        }
+        if let Terms::Session(address, _) = terms {
+            claims = claims.for_session(address);
+        }
+        // Without sponsors a token needs no row, so this one tests the signer alone. It is dropped.
+        self.ensure_trusted(&self.sign(claims.clone())?).await?;
+        let token = self.sign(claims.sponsored(&sponsors))?;
         if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
             let advice = "revoke some with \"aspen token revoke\"";
             let text = format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}");
@@ -101,6 +133,7 @@ impl Identities {
             .await?
             .map(|it| it.with_credential(LOGIN, token.to_text().expose()));
         let row = &listed;
+        let terms = &terms;
         let store = |txn: aspen_table::Txn| async move {
             // Another leader may have added or removed the name meanwhile.
             if txn.get(&NAMES, &owner.name).await?.map(|it| it.id) != (!is_new).then_some(owner.id)
@@ -116,6 +149,11 @@ impl Identities {
                 txn.set(&NAMES, &owner.name, owner);
             }
             txn.set(&TOKENS, &row.id, row);
+            match terms {
+                Terms::Session(_, session) => txn.set(&SESSIONS, &row.id, session),
+                Terms::Invited(invitation) => invitation.spend(&txn, &owner.name).await?,
+                Terms::OfName | Terms::Fixed(_) => {}
+            }
             Ok(())
         };
         self.site.transactor().run(store).await?;
@@ -145,9 +183,9 @@ impl Identities {
         Ok(String::new())
     }
 
-    async fn sponsors(&self, caller: &Caller, owner: &Principal) -> Result<Lineage, ApiError> {
+    async fn sponsors(&self, creator: Lineage, owner: &Principal) -> Result<Lineage, ApiError> {
         // The signer is a sponsor with a date, so the revocation of its key can keep the token.
-        let signed = self.site.lineage(caller).await?.bound_to(self.site.mesh.entity_id());
+        let signed = creator.bound_to(self.site.mesh.entity_id());
         let sponsors = handed_to(signed.derive(self.site.member.latest_wall()), owner);
         // The credentials of the token need one more name.
         if sponsors.sponsors.len() >= MAX_SPONSORS {
@@ -165,39 +203,36 @@ impl Identities {
         Ok(sponsors)
     }
 
-    async fn sign(
+    /// The claims of a token that begins now.
+    pub(crate) fn claims(
         &self,
         holder: &str,
-        (capabilities, follows_name): (&[Capability], bool),
+        capabilities: Vec<Capability>,
         ttl_seconds: u64,
-        sponsors: &Lineage,
-    ) -> Result<Token, ApiError> {
+    ) -> Result<Claims, ApiError> {
         let issuer = self.site.mesh.entity_id();
         let now = self.site.member.wall().0 / 1_000;
-        let claims = Claims::root(
-            issuer,
-            Audience::Bearer {},
-            capabilities.to_vec(),
-            now,
-            now + ttl_seconds,
-        );
+        let claims =
+            Claims::root(issuer, Audience::Bearer {}, capabilities, now, now + ttl_seconds);
         let mut nonce = vec![0; 16];
         OsRng.fill_bytes(&mut nonce);
         let claims = Claims { nonce: Some(nonce.into()), ..claims }.named(holder);
-        let claims = claims.map_err(|error| invalid(error.to_string()))?;
-        let claims = if follows_name { claims.following_name() } else { claims };
-        let sign = |claims| {
-            Token::sign_with(claims, &*self.site.sign).map_err(|error| invalid(error.to_string()))
-        };
-        // Without sponsors a token needs no row, so this one tests the signer alone. It is dropped.
-        let trial = sign(claims.clone())?.record().clone();
-        match (self.site.check_token)(Origin::Process, trial).await {
+        claims.map_err(|error| invalid(error.to_string()))
+    }
+
+    pub(crate) fn sign(&self, claims: Claims) -> Result<Token, ApiError> {
+        Token::sign_with(claims, &*self.site.sign).map_err(|error| invalid(error.to_string()))
+    }
+
+    /// `FEATURE_DISABLED` if the cluster refuses a token that this node has just signed.
+    pub(crate) async fn ensure_trusted(&self, token: &Token) -> Result<(), ApiError> {
+        match (self.site.check_token)(Origin::Process, token.record().clone()).await {
             Err(error) if error.code == ErrorCode::Unauthorized => {
                 let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
                             \"aspen token create NAME --key-file FILE\" and one of these keys";
                 Err(ApiError::new(ErrorCode::FeatureDisabled, text))
             }
-            checked => checked.and_then(|_| sign(claims.sponsored(sponsors))),
+            checked => checked.map(drop),
         }
     }
 
@@ -233,7 +268,7 @@ impl Identities {
         tokens.retain(|(_, token)| {
             token.holder == holder && !id.is_empty() && token.id.starts_with(&id)
         });
-        let [(id, token)] = &tokens[..] else {
+        let [(_, token)] = &tokens[..] else {
             let (code, count) = match tokens.len() {
                 0 => (ErrorCode::NotFound, "no token"),
                 _ => (ErrorCode::Conflict, "several tokens"),
@@ -242,13 +277,23 @@ impl Identities {
                 format!("{holder:?} has {count} with this id; list them with \"aspen token ls\"");
             return Err(ApiError::new(code, text));
         };
+        self.end_token(token).await?;
+        Ok(TokenList { tokens: vec![token.clone()] })
+    }
+
+    /// Revokes a token, and deletes its rows.
+    pub(crate) async fn end_token(&self, token: &ListedToken) -> Result<(), ApiError> {
+        let id = &token_id(&token.id).ok_or_else(|| invalid("the row of the token is damaged"))?;
         // From its issue on at least, so that a clock which is ahead does not end the row too early.
         let left_ms =
             token.expires_ms.saturating_sub(token.issued_ms.min(self.site.member.wall().0));
         let lifetime = Lifetime::Ttl { ttl_ms: left_ms + GRACE_MS };
         let mark =
             WriteOperation::Set { key: revocation_key(id), value: Default::default(), lifetime };
-        self.site.store.write(vec![mark, TOKENS.delete(&token.id)?]).await?;
-        Ok(TokenList { tokens: vec![token.clone()] })
+        self.site
+            .store
+            .write(vec![mark, TOKENS.delete(&token.id)?, SESSIONS.delete(&token.id)?])
+            .await
+            .map(drop)
     }
 }

@@ -27,6 +27,9 @@ pub struct ShellJob {
     /// Paths of secrets whose fields become environment variables. The worker reads them with its own token.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
+    /// The job fails if one of these secrets was last written before this time, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secrets_since_ms: Option<u64>,
     /// The command gets this on its standard input.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub input: String,
@@ -43,7 +46,8 @@ pub struct ShellJob {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub working_dir: Option<String>,
     /// Archives that the worker makes after the command has succeeded, by name. If there are any, the result of
-    /// the job is [`Packed`], whatever the command writes to `$ASPEN_RESULT`.
+    /// the job is [`Packed`], whatever the command writes to `$ASPEN_RESULT`. After an exit code other than 0,
+    /// the worker packs the files that exist, and no cache.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pack: BTreeMap<String, Pack>,
 }

@@ -59,6 +59,14 @@ choice! {
             /// The error message.
             error: String [MAX_JOB_TEXT_BYTES],
         } = 5,
+        /// A failure that has left a short result, such as the archive of a test report. The job keeps the
+        /// result until its next attempt ends.
+        FailedWithResult {
+            /// Why.
+            error: String [MAX_JOB_TEXT_BYTES],
+            /// The leader drops it if the team has no capacity for it.
+            result: Bytes [MAX_JOB_TEXT_BYTES],
+        } = 6,
     }
 }
 

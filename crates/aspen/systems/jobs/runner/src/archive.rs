@@ -31,7 +31,7 @@ pub(crate) struct Input {
     pub(crate) cache: Option<Vec<String>>,
 }
 
-/// An archive that the worker is to store. Its file stays empty if it is a cache and cannot be packed.
+/// An archive that the worker is to store. Its file stays empty if it is optional and cannot be packed.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Output {
     pub(crate) file: PathBuf,
@@ -198,20 +198,24 @@ pub(crate) fn unpack_image(
 }
 
 impl Output {
-    pub(crate) fn pack(&self, folder: &Path, user: Ids) -> io::Result<()> {
+    /// A cache is optional, and so are the artifacts of a job that has failed.
+    pub(crate) fn pack(&self, folder: &Path, user: Ids, has_failed: bool) -> io::Result<()> {
+        let is_optional = self.is_cache || has_failed;
+        let what =
+            if self.is_cache { "the cache is not saved" } else { "cannot keep its artifacts" };
         let file = OpenOptions::new().write(true).open(&self.file)?;
         let out = Bounded::new(BufWriter::new(&file), (self.max_bytes, "--max-archive"));
-        match as_user(user, || self.write(folder, out)) {
-            Err(error) if self.is_cache => {
+        match as_user(user, || self.write(folder, out, is_optional)) {
+            Err(error) if is_optional => {
                 // The job's log, which the worker may have stopped reading.
-                let _ = writeln!(io::stdout(), "[{}]", explained("the cache is not saved", &error));
+                let _ = writeln!(io::stdout(), "[{}]", explained(what, &error));
                 file.set_len(0)
             }
-            packed => packed.map_err(|error| explained("cannot keep its artifacts", &error)),
+            packed => packed.map_err(|error| explained(what, &error)),
         }
     }
 
-    fn write(&self, folder: &Path, out: impl Write) -> io::Result<()> {
+    fn write(&self, folder: &Path, out: impl Write, is_optional: bool) -> io::Result<()> {
         let patterns = patterns(&self.paths)?;
         let name = |path: &Path| path.strip_prefix(folder).unwrap_or(path).to_owned();
         let mut archive = Packer::new(out);
@@ -238,7 +242,7 @@ impl Output {
                 unmatched.retain(|pattern| !covers(pattern));
             }
         }
-        match unmatched.first().filter(|_| !self.is_cache || unmatched.len() == patterns.len()) {
+        match unmatched.first().filter(|_| !is_optional || unmatched.len() == patterns.len()) {
             Some(pattern) => Err(io::Error::other(format!("no file matches {}", pattern.as_str()))),
             None => archive.finish(),
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use aspen_api::{ApiError, runs_commands};
-use aspen_jobs::shell::ShellJob;
+use aspen_jobs::shell::{ShellJob, exit_code_in};
 use aspen_jobs::work::Outcome;
 use aspen_worker::Task;
 use bytes::Bytes;
@@ -37,12 +37,12 @@ fn failed(error: String) -> Outcome {
 impl Runner {
     /// Runs a job, and returns the outcome with which the caller finishes the task.
     ///
-    /// `secrets` reads the secrets at some paths, and returns their fields as variables. It is called again
+    /// `secrets` reads the secrets of a job, and returns their fields as variables. It is called again
     /// while the cluster is unavailable.
     pub async fn run(
         &self,
         task: &Task,
-        secrets: impl AsyncFn(&[String]) -> Result<Variables, ApiError>,
+        secrets: impl AsyncFn(&ShellJob) -> Result<Variables, ApiError>,
     ) -> Outcome {
         let mut files = Files::default();
         let prepared = tokio::select! {
@@ -64,6 +64,9 @@ impl Runner {
                     return Outcome::Postponed { delay_ms };
                 }
                 Ok(Ending::Lost(error)) => return Outcome::Crashed { error },
+                Err(error) if exit_code_in(&error).is_some() => {
+                    return self.fail_with_archives(task, &files, error).await;
+                }
                 Err(error) => return failed(error),
             },
             Err(outcome) => return outcome,
@@ -75,6 +78,19 @@ impl Runner {
                 Err(error) => failed(error),
             },
             outcome = self.give_up(task) => outcome,
+        }
+    }
+
+    /// Stores the files that a failed command has left. Its own error counts, whatever happens to them.
+    async fn fail_with_archives(&self, task: &Task, files: &Files, error: String) -> Outcome {
+        let stored = tokio::select! {
+            biased;
+            stored = files.store(&self.client, task) => stored,
+            _ = self.give_up(task) => Ok(None),
+        };
+        match stored.inspect_err(|why| task.log(format!("[{why}]\n").as_bytes())) {
+            Ok(Some(packed)) => Outcome::FailedWithResult { error, result: packed.into() },
+            Ok(None) | Err(_) => failed(error),
         }
     }
 
@@ -106,14 +122,14 @@ impl Runner {
         &self,
         task: &Task,
         files: &mut Files,
-        secrets: impl AsyncFn(&[String]) -> Result<Variables, ApiError>,
+        secrets: impl AsyncFn(&ShellJob) -> Result<Variables, ApiError>,
     ) -> Result<Prepared, Outcome> {
         let job = task.job();
         let (mut shell, script, input) = self.command(task)?;
         let secrets = if shell.secrets.is_empty() {
             Variables::new()
         } else {
-            task.retry(|| secrets(&shell.secrets)).await.map_err(|error| {
+            task.retry(|| secrets(&shell)).await.map_err(|error| {
                 failed(format!("the worker cannot read its secrets: {}", error.message))
             })?
         };

@@ -113,7 +113,7 @@ impl Files {
         for (name, is_cache, file) in &self.outputs {
             let unknown = |error| format!("the worker cannot read its archives: {error}");
             let bytes = file.metadata().map_err(unknown)?.len();
-            if *is_cache && bytes == 0 {
+            if bytes == 0 {
                 continue;
             }
             let store = async {

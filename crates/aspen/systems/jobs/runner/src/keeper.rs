@@ -58,7 +58,7 @@ pub(crate) struct Launch {
     pub(crate) inputs: Vec<Input>,
     /// Where in that folder the command starts.
     pub(crate) working_dir: Option<String>,
-    /// The files of that folder to keep if the job succeeds.
+    /// The files of that folder to keep.
     pub(crate) outputs: Vec<Output>,
     pub(crate) user: Ids,
     pub(crate) cgroups: Option<Cgroups>,
@@ -187,7 +187,7 @@ impl Launch {
         }
         let child = self.spawn(&mut command, input).map_err(|error| self.not_started(error))?;
         let error = Watch::new(self, &folder, Pid::from_child(&child), None).until_empty(None);
-        Ok(error.map_or_else(|| folder.results(self), Err))
+        Ok(folder.results(self, error))
     }
 
     fn variables(&self, job: &Path) -> BTreeMap<&str, OsString> {

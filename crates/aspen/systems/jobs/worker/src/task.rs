@@ -526,6 +526,12 @@ fn judged(
         (Outcome::Failed { error, is_final }, None) => {
             Outcome::Failed { error: shortened(error), is_final }
         }
+        (Outcome::FailedWithResult { error, mut result }, None) => {
+            if result.len() > aspen_jobs::limits::MAX_JOB_TEXT_BYTES {
+                result.clear();
+            }
+            Outcome::FailedWithResult { error: shortened(error), result }
+        }
         (_, Some(Interruption::TimedOut)) => {
             let timeout = Duration::from_millis(timeout_ms.unwrap_or_default());
             Outcome::Failed { error: format!("timeout after {timeout:?}"), is_final: false }
@@ -536,6 +542,6 @@ fn judged(
         (Outcome::Crashed { error }, None) => Outcome::Crashed { error: shortened(error) },
         (Outcome::Postponed { delay_ms }, _) => Outcome::Postponed { delay_ms },
         (Outcome::Failed { .. } | Outcome::Throttled { .. } | Outcome::Crashed { .. }, _)
-        | (Outcome::Released {}, _) => Outcome::Released {},
+        | (Outcome::FailedWithResult { .. } | Outcome::Released {}, _) => Outcome::Released {},
     }
 }

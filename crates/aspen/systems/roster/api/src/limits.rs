@@ -23,3 +23,5 @@ pub const NEW_ROSTER_GRACE: Duration = Duration::from_secs(10);
 pub const MAX_OFFLINE: Duration = Duration::from_secs(600);
 /// Time between two attempts of a relayed session to find a direct path.
 pub const PUNCH_INTERVAL: Duration = Duration::from_secs(15);
+/// Maximum number of a program's rights for channels and calls: 32 of its token, and 96 grants.
+pub const MAX_PROGRAM_RIGHTS: usize = 128;

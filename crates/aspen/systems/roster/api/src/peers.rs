@@ -29,6 +29,8 @@ pub(crate) struct Peers {
     peers: BTreeMap<EntityId, Peer>,
     /// How far `peers` follows the roster.
     pub(crate) cursor: RosterCursor,
+    /// The program's own rights when it read the roster.
+    rights: Option<Vec<aspen_api::NamedRight>>,
     synced_at: Instant,
     maintain_at: Option<Instant>,
 }
@@ -39,6 +41,7 @@ impl Peers {
             own,
             peers: BTreeMap::new(),
             cursor: RosterCursor::default(),
+            rights: None,
             synced_at: Instant::ZERO,
             maintain_at: None,
         }
@@ -57,6 +60,12 @@ impl Peers {
         }
         changes.departed.into_iter().for_each(|entity| self.remove(cx, entity));
         changes.entries.into_iter().for_each(|entry| self.set(cx, entry, changes.relay));
+        cx.set_rights(cx.identity().entity_id(), Some(mesh_rights(&changes.rights)));
+        // With other rights it has other peers, also among the changes that it has passed.
+        if self.rights.as_ref().is_some_and(|old| *old != changes.rights) {
+            self.cursor = RosterCursor::default();
+        }
+        self.rights = Some(changes.rights);
     }
 
     fn set(&mut self, cx: &mut Cx<'_>, entry: RosterEntry, relay: NodeId) {

@@ -1,13 +1,14 @@
 //! The requests with which programs register in the roster and find their peers.
 
 use aspen_api::kv::Consistency;
-use aspen_api::limits::MAX_TOKEN_CAPABILITIES;
 use aspen_api::{Kind, NamedRight, Needs, Scope, family, record, request};
 use bytes::Bytes;
 use net_node::{EntityId, NodeId, PeerAddr, Rights, Verb};
 use net_types::limits::MAX_ANNOUNCEMENT_BYTES;
 
-use crate::limits::{MAX_DEPARTURES, MAX_NAME_BYTES, MAX_TOPICS, PAGE_PROGRAMS};
+use crate::limits::{
+    MAX_DEPARTURES, MAX_NAME_BYTES, MAX_PROGRAM_RIGHTS, MAX_TOPICS, PAGE_PROGRAMS,
+};
 
 /// The scopes of the rights that programs check among themselves.
 pub const VERBS: [(Scope, Verb); 5] = [
@@ -40,7 +41,7 @@ record! {
         /// Who holds its token; empty without one.
         pub name: String [MAX_NAME_BYTES],
         /// Its rights for channels and calls.
-        pub rights: Vec<NamedRight> [MAX_TOKEN_CAPABILITIES],
+        pub rights: Vec<NamedRight> [MAX_PROGRAM_RIGHTS],
         /// Its channels and services.
         pub announcements: Vec<Announcement> [MAX_TOPICS],
     }
@@ -70,12 +71,14 @@ record! {
         pub departed: Vec<EntityId> [MAX_DEPARTURES],
         /// Programs that are new or have changed.
         pub entries: Vec<RosterEntry> [PAGE_PROGRAMS],
+        /// The caller's own rights, as they are now.
+        pub rights: Vec<NamedRight> [MAX_PROGRAM_RIGHTS],
     }
 
     /// The answer to [`GetProgramRights`].
     pub struct ProgramRights {
         /// The caller's rights for channels and calls.
-        pub rights: Vec<NamedRight> [MAX_TOKEN_CAPABILITIES],
+        pub rights: Vec<NamedRight> [MAX_PROGRAM_RIGHTS],
         /// The key for the handshakes of programs, if the cluster admits guests. Otherwise it is the mesh
         /// secret.
         pub guest_key: Option<Bytes> [32],

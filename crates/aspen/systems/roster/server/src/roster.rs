@@ -47,6 +47,11 @@ impl Roster {
         self.programs.range((after.map_or(Unbounded, Excluded), Unbounded)).map(|(_, (_, it))| it)
     }
 
+    /// The rights of a program; `None` if it is not in the roster.
+    pub(crate) fn rights(&self, entity: EntityId) -> Option<&[aspen_api::NamedRight]> {
+        self.programs.get(&entity).map(|(_, it)| &it.entry.rights[..])
+    }
+
     /// Adds or renews a program. Returns whether its peers must hear of it.
     pub(crate) fn register(&mut self, new: Registration) -> Result<bool, ApiError> {
         let entity = new.entry.addr.entity_id;
@@ -60,6 +65,8 @@ impl Roster {
                 *old = new;
                 return Ok(false);
             }
+            // Peers that it no longer meets hear only of a departure.
+            Some((_, old)) if old.rights != new.rights => self.remove(entity),
             Some((change, _)) => drop(self.by_change.remove(change)),
             None => self.check_capacity(new.team.as_deref())?,
         }
@@ -91,7 +98,7 @@ impl Roster {
         }
     }
 
-    /// A page of the changes behind a cursor that concern a reader.
+    /// A page of the changes behind a cursor that concern a reader, without the reader's own rights.
     pub(crate) fn changes(
         &self,
         reader: EntityId,
@@ -122,6 +129,7 @@ impl Roster {
             relay: self.relay,
             departed: departed.map(|(_, entity, _)| *entity).collect(),
             entries,
+            rights: Vec::new(),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, ShownToken, Tier};
 use aspen_api::{ApiError, ErrorCode, NamedRight, family};
+use aspen_auth::Verified;
 use aspen_part::{InvalidSetting, Part, Site, TokenPolicy};
 use aspen_roster::limits::{MAX_NAME_BYTES, PAGE_PROGRAMS, SYNC_PAUSE, SYNC_WAIT};
 use aspen_roster::{
@@ -89,19 +90,23 @@ impl Keeper {
         }
     }
 
-    /// Drops the programs that have left, are silent, or have lost their token.
+    /// Drops the programs that have left, are silent, or have lost their token. A program whose rights
+    /// have changed is dropped too, and enters again with its next request.
     async fn sweep(&self) -> Result<(), ApiError> {
         let mesh = &self.site.mesh;
         let now = Instant::now();
         let facts = |it: &Registration| (it.entry.addr.entity_id, it.until, it.token.clone());
         let programs: Vec<_> = self.with(|roster| roster.after(None).map(facts).collect())?;
         for (entity, until, token) in programs {
-            let has_ended = until <= now
-                || !mesh.has_session(entity.node_id())
-                || self
-                    .holder(entity, token)
-                    .await
-                    .is_err_and(|it| it.code == ErrorCode::Unauthorized);
+            let is_outdated = match self.verified(entity, token).await {
+                Ok(Some(token)) => {
+                    let rights = program_rights(token.grant.named_rights().as_deref());
+                    self.with(|roster| roster.rights(entity) != Some(&rights))?
+                }
+                Ok(None) => false,
+                Err(error) => error.code == ErrorCode::Unauthorized,
+            };
+            let has_ended = until <= now || !mesh.has_session(entity.node_id()) || is_outdated;
             if has_ended {
                 self.with(|roster| {
                     roster.remove(entity);
@@ -113,17 +118,36 @@ impl Keeper {
         Ok(())
     }
 
-    /// The name in a program's token, if that is still valid.
-    async fn holder(
+    /// A program's token, if this node checks tokens.
+    async fn verified(
         &self,
         entity: EntityId,
         token: Option<ShownToken>,
-    ) -> Result<String, ApiError> {
+    ) -> Result<Option<Verified>, ApiError> {
         let token = token.filter(|_| self.site.ports.tokens != TokenPolicy::Ignored);
-        let Some(token) = token else { return Ok(String::new()) };
-        let mut name = (self.site.check_token)(Origin::Mesh(entity), token.0).await?.holder;
+        let Some(token) = token else { return Ok(None) };
+        (self.site.check_token)(Origin::Mesh(entity), token.0).await.map(Some)
+    }
+
+    /// The identity, the name and the rights of a program that calls.
+    async fn identify(
+        &self,
+        caller: &Caller,
+    ) -> Result<(EntityId, String, Vec<NamedRight>), ApiError> {
+        let Origin::Mesh(entity) = caller.origin else {
+            return Err(aspen_api::invalid("only nodes of the mesh join the roster"));
+        };
+        let rights = program_rights(caller.rights.as_deref());
+        let token = self.verified(entity, caller.token.clone()).await?;
+        // The user of an application may get grants later.
+        if rights.is_empty() && token.as_ref().is_none_or(|it| it.app_user.is_none()) {
+            let text = "the token is not allowed to use channels or calls. It needs the capability publish:PREFIX, \
+                        subscribe:PREFIX, serve:PREFIX or call:PREFIX";
+            return Err(ApiError::new(ErrorCode::Forbidden, text));
+        }
+        let mut name = token.map(|token| token.holder).unwrap_or_default();
         name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
-        Ok(name)
+        Ok((entity, name, rights))
     }
 
     /// Where peers may look for a program. Its own word must not send them to their loopback or link-local
@@ -138,18 +162,10 @@ impl Keeper {
     }
 }
 
-fn rights_of(caller: &Caller) -> Result<Vec<NamedRight>, ApiError> {
-    let Some(all) = &caller.rights else {
-        return Ok(VERBS.map(|(scope, _)| NamedRight::whole(scope)).into());
-    };
-    let own = all.iter().filter(|it| VERBS.iter().any(|(scope, _)| it.scope == *scope));
-    let own: Vec<_> = own.cloned().collect();
-    if !own.is_empty() {
-        return Ok(own);
-    }
-    let text = "the token is not allowed to use channels or calls. It needs the capability publish:PREFIX, \
-                subscribe:PREFIX, serve:PREFIX or call:PREFIX";
-    Err(ApiError::new(ErrorCode::Forbidden, text))
+/// The rights for channels and calls among some rights. `None` stands for all.
+fn program_rights(all: Option<&[NamedRight]>) -> Vec<NamedRight> {
+    let Some(all) = all else { return VERBS.map(|(scope, _)| NamedRight::whole(scope)).into() };
+    all.iter().filter(|it| VERBS.iter().any(|(scope, _)| it.scope == *scope)).cloned().collect()
 }
 
 /// Callers trust the services in an offer. Channels are announced by hashes, so subscribers check those.
@@ -170,7 +186,7 @@ async fn get_rights(
 ) -> Result<ProgramRights, ApiError> {
     let key = || Bytes::copy_from_slice(keeper.site.mesh.secrets().guest_key().as_bytes());
     let guest_key = (keeper.site.ports.tokens == TokenPolicy::Required).then(key);
-    Ok(ProgramRights { rights: rights_of(&caller)?, guest_key })
+    Ok(ProgramRights { rights: keeper.identify(&caller).await?.2, guest_key })
 }
 
 async fn sync(
@@ -179,27 +195,25 @@ async fn sync(
     request: SyncProgram,
 ) -> Result<RosterChanges, ApiError> {
     let SyncProgram { sequence, addr, announcements, mut cursor, wait_ms } = request;
-    let named = rights_of(&caller)?;
-    let Origin::Mesh(entity) = caller.origin else {
-        return Err(ApiError::new(
-            ErrorCode::InvalidRequest,
-            "only nodes of the mesh join the roster",
-        ));
-    };
+    let (entity, name, named) = keeper.identify(&caller).await?;
     let rights = mesh_rights(&named);
     let Caller { team, token, .. } = caller;
     announcements.iter().try_for_each(|announcement| check(announcement, &rights))?;
-    let name = keeper.holder(entity, token.clone()).await?;
-    let entry =
-        RosterEntry { addr: keeper.address(entity, addr), name, rights: named, announcements };
+    let entry = RosterEntry {
+        addr: keeper.address(entity, addr),
+        name,
+        rights: named.clone(),
+        announcements,
+    };
     let until = Instant::now() + PROGRAM_TTL;
     let program = Registration { entry, rights: rights.clone(), team, token, sequence, until };
-    keeper.with(|roster| {
+    let is_changed = keeper.with(|roster| {
+        let is_changed = roster.rights(entity) != Some(&named);
         if roster.register(program)? {
             keeper.site.mesh.relay_for_guest(entity.node_id(), true);
             keeper.changed.notify_waiters();
         }
-        Ok::<_, ApiError>(())
+        Ok::<_, ApiError>(is_changed)
     })??;
     let filled_at = *lock(&keeper.filled_at);
     if let Some(at) = filled_at.filter(|_| cursor == aspen_roster::RosterCursor::default()) {
@@ -210,8 +224,12 @@ async fn sync(
         let changed = keeper.changed.notified();
         let pause = sleep(SYNC_PAUSE);
         let changes = keeper.with(|roster| roster.changes(entity, &rights, cursor))?;
-        let is_news =
-            changes.is_reset || !changes.entries.is_empty() || !changes.departed.is_empty();
+        let changes = RosterChanges { rights: named.clone(), ..changes };
+        let is_news = is_changed
+            || keeper.with(|roster| roster.rights(entity).is_none())?
+            || changes.is_reset
+            || !changes.entries.is_empty()
+            || !changes.departed.is_empty();
         if is_news || Instant::now() >= end || timeout_at(end, changed).await.is_err() {
             return Ok(changes);
         }

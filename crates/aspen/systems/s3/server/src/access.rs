@@ -1,19 +1,21 @@
-//! Authorizes S3 requests by access keys, which operators create with `aspen s3 key create`.
+//! Authorizes S3 requests by access keys, which people create with `aspen s3 key create`.
 //!
 //! An access key has capabilities like a token. They are about names `BUCKET/KEY`, so `read:films/2024/` reads
 //! the objects of the bucket `films` whose keys begin with `2024/`.
 //!
 //! Invariants: a request without a signature is refused, and so is a request with an option that the server
-//! does not support; a revoked key is refused as soon as the node has applied the revocation.
+//! does not support; a revoked key is refused as soon as the node has applied the revocation; a key with an
+//! owner allows nothing that its owner may not do.
 
 use aspen_api::team::TeamName;
 use aspen_part::AnyStore;
 use std::sync::Arc;
 
 use aspen_api::kv::Consistency;
-use aspen_api::{Action, ErrorCode};
+use aspen_api::{Action, ErrorCode, Role, Scope};
 use aspen_auth::s3::S3Key;
-use aspen_auth::{Capability, has_ended};
+use aspen_auth::{Capability, Grant, has_ended};
+use aspen_identity_server::grant_of;
 use async_trait::async_trait;
 use net_listener::Client;
 use s3s::access::{S3Access, S3AccessContext};
@@ -26,6 +28,7 @@ use s3s::path::S3Path;
 use s3s::{S3Request, S3Result, s3_error};
 
 use crate::catalog::failed;
+use crate::keys::role_for;
 use crate::operations::Operation;
 use crate::options::Options;
 use crate::rows::KEYS;
@@ -35,15 +38,28 @@ pub(crate) struct Access(pub(crate) AnyStore);
 
 /// What an access key allows.
 #[derive(Clone, Debug)]
-struct Rights(Vec<Capability>);
+struct Rights {
+    capabilities: Vec<Capability>,
+    /// What its owner may do now. A key that an administrator has created or handed over has no such limit.
+    owner: Option<Grant>,
+}
 
 impl Rights {
+    fn ensure_owner(&self, role: Role, bucket: &str) -> S3Result<()> {
+        if self.owner.as_ref().is_none_or(|owner| owner.allows(role, Scope::Buckets, bucket)) {
+            return Ok(());
+        }
+        let role = role.name();
+        Err(s3_error!(AccessDenied, "the key's owner lacks the capability bucket-{role}:{bucket}"))
+    }
+
     fn ensure(&self, action: Action, name: &str) -> S3Result<()> {
+        self.ensure_owner(role_for(action), name.split('/').next().unwrap_or_default())?;
         // Names are longer than keys of clients may be.
         let allows = |one: &Capability| {
             one.scope(action).is_some_and(|scope| name.as_bytes().starts_with(scope.as_bytes()))
         };
-        if self.0.iter().any(allows) {
+        if self.capabilities.iter().any(allows) {
             Ok(())
         } else {
             Err(s3_error!(AccessDenied, "the access key does not {action} {name:?}"))
@@ -52,11 +68,12 @@ impl Rights {
 
     /// Whether it allows something with a part of a bucket.
     fn ensure_part(&self, action: Action, bucket: &str) -> S3Result<()> {
+        self.ensure_owner(role_for(action), bucket)?;
         let whole = format!("{bucket}/");
         let reaches = |one: &Capability| {
             one.scope(action).is_some_and(|scope| scope.as_bytes().starts_with(whole.as_bytes()))
         };
-        if self.0.iter().any(reaches) { Ok(()) } else { self.ensure(action, &whole) }
+        if self.capabilities.iter().any(reaches) { Ok(()) } else { self.ensure(action, &whole) }
     }
 
     fn ensure_source(&self, source: &CopySource) -> S3Result<()> {
@@ -128,7 +145,11 @@ impl S3Access for Access {
         let operation = Operation::find(name)?;
         let key = self.key(&credentials.access_key).await?;
         let team = if key.name.is_empty() { credentials.access_key.clone() } else { key.name };
-        let rights = Rights(key.capabilities);
+        let owner = match &key.owner {
+            Some(owner) => grant_of(&self.0, owner, &key.lineage).await.map_err(failed)?,
+            None => None,
+        };
+        let rights = Rights { capabilities: key.capabilities, owner };
         let action = operation.action;
         match cx.s3_path() {
             S3Path::Root => rights.ensure(action, "")?,
@@ -137,12 +158,15 @@ impl S3Access for Access {
             S3Path::Bucket { bucket } if action == Action::Read || name == "DeleteObjects" => {
                 rights.ensure_part(action, bucket)?;
             }
-            S3Path::Bucket { bucket } => rights.ensure(action, &format!("{bucket}/"))?,
+            S3Path::Bucket { bucket } => {
+                rights.ensure_owner(Role::Admin, bucket)?;
+                rights.ensure(action, &format!("{bucket}/"))?;
+            }
         }
         operation.check(&options)?;
         cx.extensions_mut().insert(Arc::new(permit));
         cx.extensions_mut().insert(rights);
-        cx.extensions_mut().insert(TeamName::new(&team));
+        cx.extensions_mut().insert(TeamName::new(&key.owner.unwrap_or(team)));
         Ok(())
     }
 
@@ -200,7 +224,7 @@ mod tests {
         for (created_ms, is_kept) in [(9, true), (10, false)] {
             let lineage = Lineage::default().bound_to(sponsor).derive(UnixMillis(created_ms));
             let (secret, name, capabilities) = Default::default();
-            let key = S3Key { secret, name, created_ms, capabilities, lineage };
+            let key = S3Key { secret, name, created_ms, capabilities, lineage, owner: None };
             store.write(vec![KEYS.set(&id, &key).unwrap()]).await.unwrap();
             assert_eq!(Access(store.clone()).key(&id).await.is_ok(), is_kept);
         }

@@ -41,6 +41,7 @@ pub(crate) fn failed(error: BlobsError) -> S3Error {
 }
 
 /// A client's claims about its body.
+#[derive(Default)]
 pub(crate) struct Expected {
     pub(crate) md5: Option<String>,
     pub(crate) bytes: Option<i64>,

@@ -9,6 +9,7 @@
 
 mod access;
 mod body;
+mod buckets;
 mod catalog;
 mod cleanup;
 mod conditions;
@@ -30,4 +31,5 @@ mod signatures;
 mod undo;
 mod uploads;
 
+pub use buckets::{Buckets, Listed};
 pub use part::{Settings, part};

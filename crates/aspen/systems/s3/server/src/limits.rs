@@ -15,3 +15,5 @@ pub const MAX_S3_LINK_SECONDS: u64 = 7 * 24 * 3_600;
 pub const MAX_S3_SKEW_SECONDS: u64 = 15 * 60;
 /// Maximum memory of all uploads and downloads, in MiB, unless `--s3-memory-mib` sets it.
 pub const DEFAULT_S3_MEMORY_MIB: u32 = 384;
+/// Maximum number of access keys of a name that is no administrator. Each is a row outside all quotas.
+pub const MAX_OWN_S3_KEYS: usize = 20;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_api::Scope;
 use aspen_api::codec::Wire;
 use aspen_auth::s3::{BLOB_NAME, S3Key};
 use aspen_table::{AnyTable, Column, Hex, Table};
@@ -13,14 +14,18 @@ use serde::{Deserialize, Serialize};
 pub(crate) type Path = (String, String);
 
 pub(crate) const BUCKETS: Table<String, BucketRow> =
-    Table::<String, BucketRow>::json("s3_buckets", "_system:s3:b:{}").key_columns(1).columns(&[
-        Column::text("name", |name, _| name.clone()),
-        Column::date("created_ms", |_, row| Some(row.created_ms)),
-    ]);
+    Table::<String, BucketRow>::json("s3_buckets", "_system:s3:b:{}")
+        .readers(Scope::Buckets, |name, _| name)
+        .key_columns(1)
+        .columns(&[
+            Column::text("name", |name, _| name.clone()),
+            Column::date("created_ms", |_, row| Some(row.created_ms)),
+        ]);
 pub(crate) const OBJECTS: Table<Path, ObjectRow> =
     Table::<Path, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
         .known_as("object")
+        .readers(Scope::Buckets, |(bucket, _), _| bucket)
         .key_columns(2)
         .columns(&[
             Column::text("bucket", |(bucket, _), _| bucket.clone()),

@@ -39,7 +39,7 @@ pub(crate) struct RunArguments {
 pub(super) async fn run(session: &Session, arguments: RunArguments) -> Result<Outcome, Failure> {
     let secrets = Secrets::of(session)?;
     let variables =
-        variables(&secrets, &arguments.mount, &arguments.paths, &arguments.prefix).await?;
+        variables(&secrets, &arguments.mount, &arguments.paths, &arguments.prefix, None).await?;
     // The command may run for months, and needs no connection.
     session.client()?.shutdown().await;
     let Some((program, rest)) = arguments.command.split_first() else {
@@ -52,16 +52,29 @@ pub(super) async fn run(session: &Session, arguments: RunArguments) -> Result<Ou
     Ok(ended_with(code))
 }
 
-/// The fields of secrets as environment variables.
+/// When a version of a secret was written, in Unix milliseconds.
+fn written_ms(version: &Value) -> Option<u64> {
+    let time = humantime::parse_rfc3339(version["metadata"]["created_time"].as_str()?).ok()?;
+    time.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+}
+
+/// The fields of secrets as environment variables. Fails if a secret was last written before `since_ms`.
 pub async fn variables(
     secrets: &Secrets<'_>,
     mount: &str,
     paths: &[String],
     prefix: &str,
+    since_ms: Option<u64>,
 ) -> Result<BTreeMap<String, String>, Failure> {
     let mut variables = BTreeMap::new();
     for path in paths {
         let found = read(secrets, mount, path, None).await?;
+        if since_ms.is_some_and(|since_ms| written_ms(&found).unwrap_or(0) < since_ms) {
+            return Err(Failure::usage(format!(
+                "{path} was stored for a former repository of this name. Store it again with: aspen secret \
+                 put {path}"
+            )));
+        }
         for (field, value) in found["data"].as_object().into_iter().flatten() {
             let (name, value) = variable(prefix, field, value)
                 .map_err(|why| Failure::usage(format!("the field {field:?} of {path} {why}")))?;

@@ -1,7 +1,8 @@
 //! Reports who has used which secret to the cluster's audit.
 //!
 //! A row for each call would make each read a write of the cluster. So an access gets a line within a second,
-//! and its repetitions get one line an hour. The node's file has every call.
+//! and its repetitions get one line an hour. The node's file has every call. A caller's question about its own
+//! rights is only there, and counts as no call here.
 //!
 //! Invariants: each call of a known caller is counted in exactly one line, unless the node stops first; no
 //! caller can use up the lines of another group; a group beyond its limit is named each minute.

@@ -88,6 +88,10 @@ struct AuditFields {
 impl AuditFields {
     /// Notes who has done what for the cluster's audit.
     fn count(&self, status: u32, accesses: &Accesses) {
+        // Pages ask this to choose their buttons. It changes nothing, and reads no secret.
+        if self.path == "sys/capabilities-self" {
+            return;
+        }
         let token = self.token.as_ref().or(self.new_token.as_ref());
         let by =
             self.name.clone().or_else(|| Some(format!("token:{}", token?))).unwrap_or_default();

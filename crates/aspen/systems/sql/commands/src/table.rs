@@ -53,11 +53,23 @@ pub(super) async fn run(client: &Client, command: TableCommand) -> Result<Outcom
             Ok(Outcome::list(&TABLE, client.send(ListTables {}).await?.tables, "no tables"))
         }
         TableCommand::Show { name } => {
-            let read = ReadTable { table: name, prefix: Vec::new(), after: None, revision: None };
+            let read = ReadTable {
+                table: name,
+                prefix: Vec::new(),
+                after: None,
+                revision: None,
+                containing: String::new(),
+            };
             Ok(Outcome::list(&COLUMN, client.send(read).await?.columns, "no columns"))
         }
         TableCommand::Rows { name, key, limit } => {
-            let read = ReadTable { table: name, prefix: key, after: None, revision: None };
+            let read = ReadTable {
+                table: name,
+                prefix: key,
+                after: None,
+                revision: None,
+                containing: String::new(),
+            };
             let mut all = client.send(read.clone()).await?;
             while all.next.is_some() && all.rows.len() <= limit as usize {
                 let page =

@@ -3,11 +3,16 @@
 //! Invariant: during an outage a call waits for the client's deadline. Once a call has timed out, further
 //! calls fail sooner, since the kernel queues some calls behind others.
 
+use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode, Request};
+use aspen_blobs::{ClusterBlobs, Rights, RowBlobs};
 use aspen_client::Client;
+use net_blobs::Blobs;
 use tokio::time::{Instant, sleep};
 
 use crate::contents::Transfers;
@@ -18,22 +23,73 @@ const OUTAGE_DEADLINE: Duration = Duration::from_secs(2);
 /// The pause between two attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(200);
 
+/// Blobs that may be used for as long as this lives.
+pub type OpenedBlobs = Arc<dyn Deref<Target = Blobs> + Send + Sync>;
+
+/// How a [`VolumeClient`] reaches the cluster: as a [`Client`], or from within a member.
+pub trait Transport: Send + Sync + 'static {
+    /// Memory for the pieces of blobs that were read.
+    const CACHE_BYTES: u64;
+
+    /// Time for which a call is repeated.
+    fn deadline(&self) -> Duration;
+
+    /// Sends a request, and gives up after a time.
+    fn ask<R: Request>(
+        &self,
+        request: R,
+        time: Duration,
+    ) -> BoxFuture<'_, Result<R::Reply, ApiError>>;
+
+    /// Gets access to the blobs.
+    fn open_blobs(&self, rights: Rights) -> BoxFuture<'_, Result<OpenedBlobs, ApiError>>;
+
+    /// These blobs for storing.
+    fn row_blobs(&self, blobs: &Blobs) -> RowBlobs;
+}
+
+impl Transport for Client {
+    const CACHE_BYTES: u64 = crate::limits::PIECE_CACHE_BYTES;
+
+    fn deadline(&self) -> Duration {
+        Self::deadline(self)
+    }
+
+    fn ask<R: Request>(
+        &self,
+        request: R,
+        time: Duration,
+    ) -> BoxFuture<'_, Result<R::Reply, ApiError>> {
+        Box::pin(self.send_within(request, time))
+    }
+
+    fn open_blobs(&self, rights: Rights) -> BoxFuture<'_, Result<OpenedBlobs, ApiError>> {
+        Box::pin(
+            async move { Ok(Arc::new(ClusterBlobs::open(self, rights).await?) as OpenedBlobs) },
+        )
+    }
+
+    fn row_blobs(&self, blobs: &Blobs) -> RowBlobs {
+        RowBlobs::of_client(self, blobs)
+    }
+}
+
 /// Sends the requests of a volume, and moves the bytes of its files.
-pub struct VolumeClient {
-    pub(crate) client: Client,
+pub struct VolumeClient<C = Client> {
+    pub(crate) client: C,
     pub(crate) transfers: Transfers,
     volume: VolumeId,
     sequence: AtomicU64,
     is_unreachable: AtomicBool,
 }
 
-impl VolumeClient {
+impl<C: Transport> VolumeClient<C> {
     /// Finds a volume. `NOT_FOUND` if there is none with the name.
-    pub async fn open(client: Client, name: &str) -> Result<(Self, VolumeInfo), ApiError> {
-        let info = client.send(ShowVolume { name: name.to_owned() }).await?;
+    pub async fn open(client: C, name: &str) -> Result<(Self, VolumeInfo), ApiError> {
+        let info = client.ask(ShowVolume { name: name.to_owned() }, client.deadline()).await?;
         let opened = Self {
             client,
-            transfers: Transfers::new(info.may_write),
+            transfers: Transfers::new(info.may_write, C::CACHE_BYTES),
             volume: info.volume.clone(),
             sequence: AtomicU64::new(random() >> 1),
             is_unreachable: AtomicBool::new(false),
@@ -67,7 +123,7 @@ impl VolumeClient {
     pub async fn send<R: Request>(&self, request: R) -> Result<R::Reply, ApiError> {
         let deadline = self.deadline();
         loop {
-            let result = self.client.send_within(request.clone(), deadline - Instant::now()).await;
+            let result = self.client.ask(request.clone(), deadline - Instant::now()).await;
             let may_repeat = result.as_ref().is_err_and(|error| match error.code {
                 ErrorCode::Timeout | ErrorCode::SessionExpired => !request.kind().is_change(),
                 code => code.is_unavailable() || code == ErrorCode::RateLimited,

@@ -2,11 +2,11 @@
 
 use std::io::Cursor;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode};
-use aspen_blobs::{BlobsError, ClusterBlobs, Hold, Rights, RowBlobs};
+use aspen_blobs::{BlobsError, Hold, Rights};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use net_blobs::{BlobError, BlobHash, Blobs, KeepOptions, Part, children_of};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::client::PAUSE;
 use crate::limits::*;
-use crate::{BLOB_NAME, Extent, Extents, Source, VolumeClient};
+use crate::{BLOB_NAME, Extent, Extents, OpenedBlobs, Source, Transport, VolumeClient};
 
 #[derive(Clone)]
 struct ByLength;
@@ -31,19 +31,19 @@ impl Weighter<BlobHash, Bytes> for ByLength {
 
 pub(crate) struct Transfers {
     rights: Rights,
-    access: Mutex<Option<Arc<ClusterBlobs>>>,
+    access: Mutex<Option<OpenedBlobs>>,
     pieces: Cache<BlobHash, Bytes, ByLength>,
     fetches: Semaphore,
     uploads: Semaphore,
 }
 
 impl Transfers {
-    pub(crate) fn new(may_write: bool) -> Self {
+    pub(crate) fn new(may_write: bool, cache_bytes: u64) -> Self {
         Self {
             rights: if may_write { Rights::Write } else { Rights::Read },
             access: Mutex::default(),
             // So few expected items give one shard, in which pieces of any size fit.
-            pieces: Cache::with_weighter(32, PIECE_CACHE_BYTES, ByLength),
+            pieces: Cache::with_weighter(32, cache_bytes, ByLength),
             fetches: Semaphore::new(MAX_PIECE_FETCHES),
             uploads: Semaphore::new(MAX_CHUNK_UPLOADS),
         }
@@ -83,16 +83,15 @@ fn damaged(blob: Part) -> ApiError {
     ApiError::new(ErrorCode::InternalError, text)
 }
 
-impl VolumeClient {
-    async fn access(&self, deadline: Instant) -> Result<Arc<ClusterBlobs>, ApiError> {
+impl<C: Transport> VolumeClient<C> {
+    async fn access(&self, deadline: Instant) -> Result<OpenedBlobs, ApiError> {
         if let Some(access) = lock(&self.transfers.access).clone() {
             return Ok(access);
         }
-        let opened =
-            timeout_at(deadline, ClusterBlobs::open(&self.client, self.transfers.rights)).await;
+        let opened = timeout_at(deadline, self.client.open_blobs(self.transfers.rights)).await;
         let opened =
             opened.map_err(|_| ApiError::new(ErrorCode::Timeout, "no member answers"))??;
-        Ok(lock(&self.transfers.access).get_or_insert(Arc::new(opened)).clone())
+        Ok(lock(&self.transfers.access).get_or_insert(opened).clone())
     }
 
     /// Repeats a transfer with other members until the deadline. A transfer that makes progress may last
@@ -147,7 +146,7 @@ impl VolumeClient {
         let bytes = &data.pack(runs);
         let options = &KeepOptions::named(BLOB_NAME);
         let put = |blobs| async move {
-            RowBlobs::of_client(&self.client, &blobs).put(Cursor::new(bytes.clone()), options).await
+            self.client.row_blobs(&blobs).put(Cursor::new(bytes.clone()), options).await
         };
         let (stored, hold) = Box::pin(self.transfer(put)).await?;
         Ok((Source::whole(stored.data).unpack(runs), hold))

@@ -11,15 +11,17 @@ mod client;
 mod contents;
 mod extents;
 mod fault;
+mod files;
 mod inode;
 pub mod limits;
 mod lock;
 mod requests;
 
-pub use client::VolumeClient;
+pub use client::{OpenedBlobs, Transport, VolumeClient};
 pub use contents::{Upload, assemble};
 pub use extents::{Chunk, Extent, Extents, Source, chunk_range, chunks_of};
 pub use fault::Fault;
+pub use files::Draft;
 pub use inode::{
     Attributes, Entry, FileKind, Inode, Link, NewInode, ROOT, Timestamp, Xattr, Xattrs,
 };

@@ -170,11 +170,9 @@ impl ClusterAccess {
     /// What the node itself knows.
     async fn facts(&self, members: Vec<ClusterMember>) -> LocalState {
         let plugins = self.own.call(None, GetPluginStates {}).await;
-        let is_initialized = self.node.is_initialized();
-        let name = self.node.ticket().ok().filter(|_| is_initialized);
         LocalState {
             seen_by: self.node.member_id(),
-            cluster: name.map(|ticket| ticket.cluster_id.to_string()[..8].to_owned()),
+            cluster: aspen_api::service::Member::short_cluster_id(&self.node),
             leader: self.node.leader().leader.map(|leader| leader.node_id),
             members,
             machines: self.node.members().machines,

@@ -276,3 +276,50 @@ fn path_triggers_judge_what_a_merge_would_change() {
     ]);
     assert_eq!(alice.until(1, |_| true)["patch"], 2);
 }
+
+#[test]
+#[ignore = "cargo xtask test jobs"]
+fn a_reused_name_gets_only_the_secrets_from_after_the_removal() {
+    let folder = TempDir::new().unwrap();
+    let (node, _worker) = guarded(&folder);
+    let root = User::new(&folder, &node, "root", &["admin"]);
+    root.json("repo create team/app --protect main");
+    root.push(FILE, probe(), &[]);
+    root.prints(1, "secret 7 cache");
+
+    root.json("repo rm team/app --yes");
+    root.json("repo create team/app --protect main");
+    root.push("a", 1, &[]);
+    let (run, logs) = root.ended(1, "failed");
+    assert!(has(&run["note"], "former repository") && logs.is_empty(), "{run}");
+    assert_eq!(root.json("ci cache ls --repo team/app")["count"], 0);
+    root.json("secret put ci/team/app/deploy password=new");
+    root.json("ci rerun team/app/1");
+    root.prints(2, "secret 3 cache");
+
+    root.json("repo rm team/app --yes");
+    root.json("secret put ci/team/app/deploy password=early");
+    root.json("repo create team/app --protect main");
+    root.push("a", 2, &[]);
+    root.prints(1, "secret 5 cache");
+}
+
+#[test]
+fn a_creator_sets_the_rules_until_an_administrator_does() {
+    let folder = TempDir::new().unwrap();
+    let node = start(&folder, "1", &[]);
+    let [eve, bob] = ["eve", "bob"].map(|name| User::new(&folder, &node, name, DEVELOPER));
+    let alice = User::new(&folder, &node, "alice", &["repo-admin:team/"]);
+    eve.json("repo create team/app --protect main");
+    bob.work.commit("a", "1");
+    assert!(bob.work.refused(&["push", "origin", "HEAD"]).contains("protected branch"));
+    eve.push("a", 1, &[]);
+    alice.json("repo set team/app --description Shop");
+    assert_eq!(eve.json("repo set team/app --approvals 1")["maintainer"], "eve");
+    assert_eq!(bob.run("repo set team/app --unprotect main").code, 5);
+    assert_eq!(eve.run("repo set team/app --secrets all").code, 5);
+
+    alice.json("repo set team/app --secrets protected --protect release");
+    assert_eq!(eve.run("repo set team/app --protect mine").code, 5);
+    assert!(eve.work.refused(&["push", "origin", "HEAD:release"]).contains("protected branch"));
+}

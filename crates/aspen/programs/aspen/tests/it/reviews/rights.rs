@@ -56,6 +56,7 @@ fn each_request_checks_the_role_for_its_repository() {
     let writes = |kind: &Kind| !matches!(kind, Kind::Read(_));
     // Readers need a password to clone. It has only the rights of their token.
     assert_eq!(passed("repo-read:", writes), ["CreatePijulPassword"]);
-    let of_writers = "OpenIssue OpenPatch ChangeReview OpenGit CreatePijulPassword StartRun CancelRun RepeatRun RemoveCaches";
+    // The repository does not exist. If it did, ConfigureRepo would refuse all writers but its creator.
+    let of_writers = "ConfigureRepo OpenIssue OpenPatch ChangeReview OpenGit CreatePijulPassword StartRun CancelRun RepeatRun RemoveCaches";
     assert_eq!(passed("repo-write:", writes).join(" "), of_writers);
 }

@@ -1,5 +1,6 @@
 //! One token at all listeners, and the end of a name at all of them.
 
+mod app_users;
 mod teams;
 
 use std::fs;
@@ -69,7 +70,7 @@ fn each_role_opens_its_listeners_until_its_name_is_removed() {
         ("--role viewer", "browse clone etcd-get"),
         ("--capability full:other/ --capability repo-admin:other/", ""),
     ] {
-        let token = node.text(&format!("user create alice {rights}"), "token");
+        let token = node.text(&format!("user create alice {rights} --login"), "token");
         assert_eq!(listeners.opened_by(&token), open, "{rights}");
         node.json("user rm alice --yes");
         assert_eq!(listeners.opened_by(&token), "", "{rights}");
@@ -80,7 +81,7 @@ fn each_role_opens_its_listeners_until_its_name_is_removed() {
 fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     let (node, _) = cluster();
     let laptop = Machine::new();
-    laptop.json(&format!("login {}", node.text("user create alice --role admin", "login")));
+    laptop.json(&format!("login {}", node.text("user create alice --role admin --login", "login")));
     assert_eq!(laptop.text("user whoami", "role"), "admin");
     assert_eq!(node.text("user show alice", "role"), "admin");
     let mut git = laptop.command(Path::new("git"));
@@ -142,7 +143,7 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
     assert!(!opens_s3(&own) && opens_s3(&of_billing));
     laptop.refuses(&["join", &invitation], "was revoked");
     // A new person with the name does not bring the old login back.
-    node.json("user create alice --role admin");
+    node.json("user create alice --role admin --login");
     assert!(laptop.cli("user whoami").stderr.contains("revoked"));
     assert_eq!(node.text(&format!("--token {billing} user whoami"), "name"), "billing");
     node.json("token revoke billing --yes");
@@ -166,7 +167,7 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
     let listeners = Listeners(&node);
     let log_in = || listeners.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
     for of_alice in ["config", "role/ci"] {
-        let alice = node.text("user create alice --role admin", "token");
+        let alice = node.text("user create alice --role admin --login", "token");
         for (path, body) in [("config", config), ("role/ci", role)] {
             let token =
                 format!("X-Vault-Token: {}", if path == of_alice { &alice } else { &admin });

@@ -48,14 +48,15 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
     let [invitation, ..] = first.init(&[]);
     second.spawn(&["join", &invitation]);
     second.printed();
-    laptop.json(&format!("login {}", first.text("user create alice --role admin", "login")));
+    laptop
+        .json(&format!("login {}", first.text("user create alice --role admin --login", "login")));
     until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
     laptop.json("admin freeze --reason test --ttl 1h --yes");
     assert_eq!(first.json("admin status")["items"][0]["by"], "alice");
     laptop.json("admin thaw");
     until("the thaw", || (laptop.cli("cluster health").code == 0).then_some(()));
     laptop.json("log append events one two");
-    let token = first.text("user create eve --role admin", "token");
+    let token = first.text("user create eve --role admin --login", "token");
     let ticket = first.text("cluster ticket", "ticket");
     tokio::runtime::Runtime::new().unwrap().block_on(replay(&ticket, &token));
     let blob = laptop.text("blob put .gitconfig", "hash");

@@ -25,11 +25,11 @@ use crate::mesh::{blobs, failed};
 static TRANSFERS: LazyLock<Arc<Transfers>> =
     LazyLock::new(|| Arc::new(Transfers::new(TRANSFER_MIB)));
 
-fn transfer(client: Client) -> Transfer {
+pub(super) fn transfer(client: Client) -> Transfer {
     Transfer { all: TRANSFERS.clone(), client: Some(client) }
 }
 
-fn unavailable(error: impl ToString) -> ApiError {
+pub(super) fn unavailable(error: impl ToString) -> ApiError {
     ApiError::new(ErrorCode::ServiceUnavailable, error.to_string())
 }
 
@@ -51,26 +51,30 @@ pub(crate) async fn send_blob(
     }
     let memory = transfer(client).download(blob.bytes).await.map_err(unavailable)?;
     let (_, is_node) = blobs.piece(hash, hash).await.map_err(failed)?;
-    let bytes = Outgoing::start(
-        &blobs,
-        Part { hash, bytes: blob.bytes, is_node },
-        0..blob.bytes,
-        Some(memory),
-    )
-    .await;
+    send_part(visit, memory, Part { hash, bytes: blob.bytes, is_node }, name).await
+}
+
+/// Answers with a blob. The caller has checked the person's right to it.
+pub(super) async fn send_part(
+    visit: &Visit,
+    memory: Reservation,
+    data: Part,
+    name: &[u8],
+) -> PageResult {
+    let bytes = Outgoing::start(&visit.site.blobs, data, 0..data.bytes, Some(memory)).await;
     let visit = Arc::new(visit.clone());
     let checked = bytes.map_err(unavailable)?.then(move |piece| {
         let visit = visit.clone();
         async move { visit.check_again().await.and(piece.map_err(unavailable)) }
     });
-    download(name, blob.bytes, Body::from_stream(checked))
+    download(name, data.bytes, Body::from_stream(checked))
 }
 
-async fn pass_on(
+pub(super) async fn pass_on(
     body: Body,
     to: Sender<io::Result<Bytes>>,
     memory: &mut Reservation,
-) -> Result<(), BlobsError> {
+) -> Result<(), ApiError> {
     let mut body = body.into_data_stream();
     while let Some(piece) = memory.wait(body.next()).await.map_err(unavailable)? {
         let piece = piece.map_err(|_| invalid("the upload was cut off. Try again"))?;
@@ -95,9 +99,11 @@ pub(super) async fn receive(
         transfer(client).upload(body.size_hint().exact()).await.map_err(unavailable)?;
     let (sender, reader) = Incoming::channel();
     let store = async {
-        let (data, ()) =
-            try_join(async { Ok(blobs.send(reader).await?) }, pass_on(body, sender, &mut memory))
-                .await?;
+        let (data, ()) = try_join(
+            async { Ok(blobs.send(reader).await.map_err(BlobsError::from)?) },
+            pass_on(body, sender, &mut memory),
+        )
+        .await?;
         visit.check_again().await?;
         // A member may lower the copies of an existing name, but an upload must not. Three are usual.
         let copies = blobs.info(data.hash).await?.and_then(|blob| blob.names.get(&name).copied());

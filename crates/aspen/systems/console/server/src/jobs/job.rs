@@ -2,13 +2,16 @@
 
 use aspen_blobs::large::Reference;
 use aspen_console_ui::text::{visible, visible_lines, when};
-use aspen_console_ui::{Form, Page, PageResult, Stop, Visit, alert, button, done, facts, notice};
+use aspen_console_ui::{
+    Form, Page, PageResult, Stop, Terminal, Visit, alert, button, done, download, facts, link,
+    notice,
+};
 use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, RemoveJob, RetryJob};
 use aspen_jobs::{Job, JobId, JobStatus};
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 
-use super::{badge, job_link, list_link};
+use super::{badge, job_link, list_link, may_change, tagged_link};
 use crate::limits::MAX_SHOWN_JOB_BYTES;
 
 fn summary(visit: &Visit, job: &Job) -> Markup {
@@ -36,12 +39,12 @@ fn summary(visit: &Visit, job: &Job) -> Markup {
             "After",
             job.after
                 .first()
-                .map(|_| html! { @for id in &job.after { a href=(job_link(id)) { (id) } " " } }),
+                .map(|_| html! { @for id in &job.after { a href=[visit.may(&GetJob::now(id.clone())).then(|| job_link(id))] { (id) } " " } }),
         ),
         (
             "Tags",
             job.options.tags.first().map(
-                |_| html! { @for tag in &job.options.tags { (visible(tag.to_string())) " " } },
+                |_| html! { @for tag in &job.options.tags { a href=(tagged_link("", "", &tag.to_string(), None)) { (visible(tag.to_string())) } " " } },
             ),
         ),
     ];
@@ -50,6 +53,11 @@ fn summary(visit: &Visit, job: &Job) -> Markup {
 
 fn text(bytes: &[u8]) -> Markup {
     html! { pre.box.plain { (visible_lines(&String::from_utf8_lossy(bytes))) } }
+}
+
+fn output(bytes: &[u8]) -> Markup {
+    let mut terminal = Terminal::default();
+    html! { pre.box.plain { (PreEscaped(terminal.push(bytes) + &terminal.finish())) } }
 }
 
 fn value(title: &str, bytes: &Bytes) -> Markup {
@@ -63,7 +71,10 @@ fn value(title: &str, bytes: &Bytes) -> Markup {
     }
 }
 
-fn actions(job: &Job) -> Markup {
+fn actions(visit: &Visit, job: &Job) -> Markup {
+    if !may_change(visit, &job.id.job_type) {
+        return Markup::default();
+    }
     let action = |path, title| button(path, &[("id", job.id.to_string().as_bytes())], title);
     html! {
         div #actions data-live {
@@ -90,20 +101,41 @@ pub(super) async fn show(visit: Visit) -> PageResult {
             wait_ms: 0,
         })
         .await;
-    let page =
-        Page::new(&name).under("Jobs", "/jobs").under(job_type, list_link(job_type, "", None));
-    page.actions(actions(&job)).command(["job", "show", &name]).command(["job", "logs", &name]).show(html! {
+    let page = Page::new(&name).under("Jobs", "/jobs").under(job_type, list_link(job_type, ""));
+    page.actions(actions(&visit, &job)).command(["job", "show", &name]).command(["job", "logs", &name]).show(html! {
         div #job data-live {
             div { @if let Some(error) = &job.error { p.alert.bad { b { "Last error: " } (visible_lines(error)) } } }
             (summary(&visit, &job)) (value("Data", &data)) (value("Result", &result))
-            h2 { "Log" }
+            div.bar {
+                h2.grow { "Log" }
+                @if job.log_bytes > 0 { a.button href=(link("/jobs/log", &[("id", name.as_bytes())])) { "Download" } }
+            }
             @match &log {
                 Ok(log) if log.bytes.is_empty() => p.soft { "There is no output." },
-                Ok(log) => { @if log.from > 0 { (notice(html! { "This is only the end of the log." })) } (text(&log.bytes)) }
+                Ok(log) => { @if log.from > 0 { (notice(html! { "This is only the end of the log." })) } (output(&log.bytes)) }
                 Err(error) => (alert(error)),
             }
         }
     })
+}
+
+/// The log up to its present end. The cluster keeps only a few MiB of it.
+pub(super) async fn download_log(visit: Visit) -> PageResult {
+    let id: JobId = visit.query.required("id")?;
+    let end = visit.ask(GetJob::now(id.clone())).await?.job.log_bytes;
+    let mut all = Vec::new();
+    let mut from = 0;
+    while from < end {
+        let part = visit.ask(ReadJobLog { id: id.clone(), from, wait_ms: 0 }).await?;
+        if part.from > from {
+            all.extend(format!("[{} bytes were dropped]\n", part.from - from).bytes());
+        } else if part.bytes.is_empty() {
+            break;
+        }
+        all.extend_from_slice(&part.bytes);
+        from = part.from + part.bytes.len() as u64;
+    }
+    download(format!("{id}.log"), all.len() as u64, all.into())
 }
 
 pub(super) async fn retry(visit: Visit, form: Form) -> PageResult {

@@ -9,13 +9,14 @@ use aspen_api::kv::{
 };
 use aspen_api::{ApiError, ErrorCode, Key, Revision, invalid};
 use aspen_blobs::large::is_large;
+use aspen_console_ui::text::visible;
 use aspen_console_ui::{Form, Page, PageResult, Visit, done, hidden};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use maud::{Markup, html};
 
 use super::{folder_link, key_link, key_of, lifetime, read, with_command};
 use crate::limits::MAX_EDITED_VALUE_BYTES;
-use crate::values::{boxed, editable, editor, folder_of};
+use crate::values::{boxed, editable, editor, is_json};
 
 pub(super) fn may_set(visit: &Visit, key: &Key) -> bool {
     visit.may(&Transact::always([WriteOperation::set(key.clone(), "")]))
@@ -34,7 +35,14 @@ fn needs_blob() -> ApiError {
     invalid("the value is too large for a form, or needs a blob. Use: aspen kv set KEY --file FILE")
 }
 
-fn form(visit: &Visit, key: Markup, value: &[u8], current: Option<&Item>, back: &str) -> Markup {
+fn form(
+    visit: &Visit,
+    key: Markup,
+    value: &[u8],
+    current: Option<&Item>,
+    ttl: &str,
+    back: &str,
+) -> Markup {
     let text = editable(value);
     let hex = || value.chunks(32).map(|line| HEX.encode(line) + "\n").collect();
     let expiry =
@@ -44,14 +52,18 @@ fn form(visit: &Visit, key: Markup, value: &[u8], current: Option<&Item>, back: 
         @if text.is_none() { p.notice { "A text field would hide or change some bytes of this value, so you see hexadecimal digits." } }
         label { "Value" (editor("value", &text.map_or_else(hex, str::to_owned), 10)) }
         label { input type="checkbox" name="hex" checked[text.is_none()]; "Written as hexadecimal digits" }
-        label.narrow { "Expires" input name="ttl" placeholder=(expiry); small { "A time such as 30s or 12h, or “never”." } }
+        label.narrow { "Expires" input name="ttl" value=(ttl) placeholder=(expiry); small { "A time such as 30s or 12h, or “never”." } }
         div.bar { button.primary { "Save" } a.button href=(back) { "Cancel" } }
     } }
 }
 
+fn key_field(start: &str) -> Markup {
+    html! { label { "Key" input name="key" value=(start) required autofocus autocapitalize="off"; } }
+}
+
 pub(super) async fn new(visit: Visit) -> PageResult {
     let start = visit.query.text("key")?;
-    let key = html! { label { "Key" input name="key" value=(start) required autofocus autocapitalize="off"; } };
+    let key = key_field(&start);
     let page = Page::new("New key").under("Keys", "/keys").command([
         "kv",
         "cas",
@@ -59,7 +71,7 @@ pub(super) async fn new(visit: Visit) -> PageResult {
         "--new-value",
         "VALUE",
     ]);
-    page.show(form(&visit, key, b"", None, &folder_link(start.as_bytes())))
+    page.show(form(&visit, key, b"", None, "", &folder_link(start.as_bytes())))
 }
 
 /// With a revision, the form begins with that older value.
@@ -84,6 +96,7 @@ pub(super) async fn change(visit: Visit) -> PageResult {
         hidden("key", &key),
         &item.value,
         current.item.as_ref(),
+        "",
         &back,
     ))
 }
@@ -131,6 +144,41 @@ async fn write(
     result.is_success().then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Conflict, conflict))
 }
 
+/// The form again, with all that was typed, if it seems to have a mistake.
+async fn second_look(
+    visit: &Visit,
+    typed: &Form,
+    key: &Key,
+    value: &[u8],
+) -> Result<Option<Markup>, ApiError> {
+    let revision: Revision = typed.required("revision")?;
+    let read = ReadKey::newest(key.clone());
+    let current =
+        if revision.0 > 0 && visit.may(&read) { visit.ask(read).await?.item } else { None };
+    // A conflict comes first: the new form must not take over a revision that the person has not seen.
+    let current = current.filter(|item| item.mod_revision == revision);
+    let (field, warning) =
+        if let Some(name) = key.as_text().filter(|it| revision.0 == 0 && it.trim() != *it) {
+            (key_field(name), format!("The key “{}” begins or ends with a space.", visible(name)))
+        } else if current.as_ref().is_some_and(|item| is_json(&item.value))
+            && let Err(error) = serde_json::from_slice::<serde_json::Value>(value)
+        {
+            (
+                hidden("key", key),
+                format!("The key holds JSON, but the new value is invalid JSON: {error}."),
+            )
+        } else {
+            return Ok(None);
+        };
+    let head = html! {
+        p.alert.warn role="alert" { (warning) " Nothing is saved yet." }
+        label { input type="checkbox" name="confirmed"; "Save it anyway" }
+        (field)
+    };
+    let back = if current.is_some() { key_link("key", key, None) } else { folder_link(b"") };
+    Ok(Some(form(visit, head, value, current.as_ref(), &typed.text("ttl")?, &back)))
+}
+
 pub(super) async fn save(visit: Visit, form: Form) -> PageResult {
     let key = key_of(&form)?;
     let mut value = form.lines("value")?.into_bytes();
@@ -142,6 +190,11 @@ pub(super) async fn save(visit: Visit, form: Form) -> PageResult {
     }
     if is_large(&value) {
         return Err(needs_blob().into());
+    }
+    if !form.is_confirmed()
+        && let Some(again) = second_look(&visit, &form, &key, &value).await?
+    {
+        return Page::new(&key).under("Keys", "/keys").show(again);
     }
     let lifetime = lifetime_of(&visit, &key, form.text("ttl")?.trim()).await?;
     write(
@@ -162,5 +215,5 @@ pub(super) async fn delete(visit: Visit, form: Form) -> PageResult {
     let preview = html! { p { "The key has this value now:" } (boxed(&item.value)) (hidden("revision", item.mod_revision.to_string())) };
     form.confirm(with_command(page, "rm", key.as_bytes(), &[]), preview, "Delete")?;
     write(&visit, form.required("revision")?, WriteOperation::Delete { key: key.clone() }).await?;
-    done(&folder_link(folder_of(key.as_bytes())), &format!("Deleted {key}."))
+    done(&key_link("key", &key, None), "Deleted.")
 }

@@ -1,14 +1,16 @@
 //! The web console's page that lists the keys and folders under a prefix. A scan jumps over each folder, so the
-//! folder's size costs nothing.
+//! folder's size costs nothing. A search for a part of a name reads a bounded number of keys in all folders.
 
-use aspen_api::kv::{Consistency, ScanKeys, ScanResult};
-use aspen_api::{Action, ApiError, ErrorCode, KeyRange, Prefix, Revision, invalid};
+use aspen_api::kv::{Consistency, Item, ReadKey, ScanKeys, ScanResult};
+use aspen_api::{Action, ApiError, ErrorCode, Key, KeyRange, Prefix, Revision, invalid};
 use aspen_console_ui::limits::PAGE_ROWS;
-use aspen_console_ui::{PageResult, Person, Visit, empty, link, pager, search, table};
+use aspen_console_ui::text::visible;
+use aspen_console_ui::{PageResult, Person, Visit, empty, link, pager, table};
 use bytes::Bytes;
 use maud::{Markup, html};
 
 use super::{folder_link, key_link, lifetime, value_cells, with_command};
+use crate::limits::{KEYS_PER_SEARCH_SCAN, MAX_KEY_SEARCH_SCANS};
 use crate::values::{entry, folder_of, in_folders};
 
 /// The parts of a prefix in which the person may do something.
@@ -64,6 +66,45 @@ impl Listing<'_> {
         Ok(page)
     }
 
+    fn key_row(&self, key: &[u8], item: &Item) -> Markup {
+        let name =
+            key.get(folder_of(self.prefix).len()..).filter(|name| !name.is_empty()).unwrap_or(key);
+        html! { td { (entry(name, &key_link("key", key, None), false)) } (value_cells(item)) td.soft { (lifetime(self.visit, item)) } }
+    }
+
+    /// Adds the keys that contain a text in small letters. Returns whether it has searched all ranges.
+    async fn search(&mut self, ranges: &[KeyRange], part: &str) -> Result<bool, ApiError> {
+        let mut scans = 0;
+        for range in ranges {
+            self.from = range.start().max(&self.from).to_vec();
+            while range.contains(&self.from) {
+                if scans > MAX_KEY_SEARCH_SCANS || self.rows.len() > PAGE_ROWS {
+                    return Ok(false);
+                }
+                // The first scan travels from the leader, so it is short.
+                let limit = if self.revision.is_none() { 2 } else { KEYS_PER_SEARCH_SCAN };
+                let rest =
+                    KeyRange::new(self.from.clone(), range.end().map(Bytes::copy_from_slice));
+                let mut page =
+                    self.scan(rest.map_err(|error| invalid(error.to_string()))?, limit).await?;
+                let next = if page.is_truncated() { page.entries.pop() } else { None };
+                for found in &page.entries {
+                    let key = found.key.as_bytes();
+                    if self.rows.len() <= PAGE_ROWS
+                        && String::from_utf8_lossy(key).to_lowercase().contains(part)
+                    {
+                        self.rows.push((key.to_vec(), self.key_row(key, &found.item)));
+                    }
+                }
+                // Reserved prefixes cut the keys into many ranges, and most of them are almost empty.
+                scans += usize::from(next.is_some() || page.entries.len() > PAGE_ROWS);
+                let Some(next) = next else { break };
+                self.from = next.key.as_bytes().to_vec();
+            }
+        }
+        Ok(true)
+    }
+
     async fn add(&mut self, range: &KeyRange) -> Result<(), ApiError> {
         let mut limit = 2;
         let shown_from = folder_of(self.prefix).len();
@@ -85,8 +126,7 @@ impl Listing<'_> {
                     html! { td colspan="4" { (entry(&key[shown_from..=slash], &folder_link(&key[..=slash]), true)) } }
                 } else {
                     self.from = key.to_vec();
-                    let name = key.get(shown_from..).filter(|name| !name.is_empty()).unwrap_or(key);
-                    html! { td { (entry(name, &key_link("key", key, None), false)) } (value_cells(item)) td.soft { (lifetime(self.visit, item)) } }
+                    self.key_row(key, item)
                 };
                 self.rows.push((key.to_vec(), row));
             }
@@ -124,20 +164,42 @@ pub(super) async fn show(visit: Visit) -> PageResult {
         revision: None,
         rows: Vec::new(),
     };
-    for range in &ranges {
-        listing.add(range).await?;
-    }
-    let rows = listing.rows;
+    let part = visit.query.text("q")?;
+    let is_complete = if part.is_empty() {
+        for range in &ranges {
+            listing.add(range).await?;
+        }
+        true
+    } else {
+        listing.search(&ranges, &part.to_lowercase()).await?
+    };
+    let Listing { rows, from, .. } = listing;
+    let next = rows.get(PAGE_ROWS).map(|(key, _)| key).or((!is_complete).then_some(&from));
+    let typed = Key::new([prefix, part.as_bytes()].concat())
+        .ok()
+        .filter(|key| visit.may(&ReadKey::newest(key.clone())));
     let page = in_folders("Keys", prefix, folder_link).actions(html! {
         @if let Some(own) = allowed(&visit, Action::Write, &wanted).first() { a.button.primary href=(key_link("new", own, None)) { "New key" } }
     });
     with_command(page, "ls", first.as_bytes(), &[]).show(html! {
-        (search("prefix", wanted.as_text().unwrap_or_default(), "Keys that start with", &[]))
-        @if rows.is_empty() {
-            (empty("No keys here", "Keys hold settings and other small values. A slash in a key makes a folder.", &["aspen kv set app/name Aspen"]))
-        } @else {
-            (table(&["Key", "Value", " Size", "Expires"], html! { @for (_, row) in rows.iter().take(PAGE_ROWS) { tr { (row) } } }))
+        form.bar role="search" {
+            label.grow { "Name contains" input type="search" name="q" value=(part); }
+            label.grow { "Starts with" input name="prefix" value=(wanted.as_text().unwrap_or_default()) autocapitalize="off"; }
+            button { "Search" }
         }
-        (pager(None, rows.get(PAGE_ROWS).map(|(key, _)| link("/keys", &[("prefix", prefix), ("from", key)]))))
+        @if !rows.is_empty() {
+            (table(&["Key", "Value", " Size", "Expires"], html! { @for (_, row) in rows.iter().take(PAGE_ROWS) { tr { (row) } } }))
+        } @else if part.is_empty() {
+            (empty("No keys here", "Keys hold settings and other small values. A slash in a key makes a folder.", &["aspen kv set app/name Aspen"]))
+        } @else if is_complete {
+            (empty("No match", "The search has reached the last key here.", &[]))
+        }
+        @if !is_complete && rows.len() <= PAGE_ROWS {
+            p.notice { "The search has stopped at " code { (visible(&from)) } ". Continue with Next, or say how the key starts." }
+        }
+        @if let Some(key) = typed.filter(|_| rows.is_empty() || !part.is_empty()) {
+            p.soft { "Was " code { (visible(&key)) } " deleted? " a href=(key_link("key", &key, None)) { "Look for its history" } "." }
+        }
+        (pager(None, next.map(|key| link("/keys", &[("prefix", prefix), ("q", part.as_bytes()), ("from", key)]))))
     })
 }

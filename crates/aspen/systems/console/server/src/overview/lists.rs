@@ -2,7 +2,7 @@
 
 use aspen_api::status::{ClusterStatus, Count, WorkStatus};
 use aspen_console_ui::text::visible;
-use aspen_console_ui::{notice, table};
+use aspen_console_ui::{link, notice, table};
 use maud::{Markup, html};
 use net_console::{Number, age, size};
 
@@ -72,7 +72,7 @@ fn of_coordination(status: &ClusterStatus) -> [List; 3] {
         }
     });
     let queues = status.queues.iter().map(|it| html! {
-        td { (visible(&it.name)) }
+        td { (named("/queues/queue", "name", &it.name)) }
         @for count in [it.ready, it.delayed, it.in_flight] { td.number { (at_least(count, it.has_more)) } }
         td.number.bad[it.dead > 0] { (at_least(it.dead, it.has_more)) }
     });
@@ -99,27 +99,31 @@ fn of_coordination(status: &ClusterStatus) -> [List; 3] {
     ]
 }
 
-fn with_problem(name: &str, problem: Option<&String>) -> Markup {
-    html! { td.wrap { (visible(name)) @if let Some(problem) = problem { br; small.bad { (visible(problem)) } } } }
+fn named(page: &str, field: &str, name: &str) -> Markup {
+    html! { a href=(link(page, &[(field, name.as_bytes())])) { (visible(name)) } }
+}
+
+fn with_problem(page: &str, name: &str, problem: Option<&String>) -> Markup {
+    html! { td.wrap { (named(page, "name", name)) @if let Some(problem) = problem { br; small.bad { (visible(problem)) } } } }
 }
 
 fn of_work(work: Option<&WorkStatus>) -> [List; 3] {
     let jobs = work.iter().flat_map(|it| &it.jobs).map(|it| html! {
-        td { (visible(&it.name)) }
+        td { (named("/jobs", "type", &it.name)) }
         td.number.bad[it.workers == 0 && it.pending > 0] { (Number(it.workers)) }
         @for count in [it.pending, it.delayed, it.running, it.completed] { td.number { (Number(count)) } }
         td.number.bad[it.failed > 0] { (Number(it.failed)) }
     });
     let schedules = work.iter().flat_map(|it| &it.schedules).map(|it| {
         html! {
-            (with_problem(&it.name, it.problem.as_ref()))
+            (with_problem("/schedules/schedule", &it.name, it.problem.as_ref()))
             td { (visible(&it.when)) }
             td { (visible(it.last_job.as_deref().unwrap_or(UNKNOWN))) }
             (cell(it.next_in_ms.map(|ms| format!("in {}", age(ms.div_ceil(1_000))))))
         }
     });
     let hooks = work.iter().flat_map(|it| &it.hooks).map(|it| html! {
-        (with_problem(&it.name, it.problem.as_ref()))
+        (with_problem("/event-hooks/hook", &it.name, it.problem.as_ref()))
         td { (visible(&it.source)) } td { (visible(&it.target)) } td.number { (Number(it.events)) }
     });
     let list = |title, columns: &'static [&'static str], rows: Vec<Markup>| {

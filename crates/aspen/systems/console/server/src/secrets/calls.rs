@@ -1,9 +1,9 @@
 //! Calls the secrets system for the console. Its policies authorize each call.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
 
-use aspen_api::{ApiError, ErrorCode, SecretText, invalid};
+use aspen_api::{ApiError, ErrorCode, Scope, SecretText, invalid};
 use aspen_auth::Token;
 use aspen_console_ui::{Fields, Form, Page, PageResult, Person, Stop, Visit, done, link};
 use aspen_secrets::{Operation, ROOT_TOKEN_FILE, SecretsCall};
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::limits::MAX_UNLOCKED_SESSIONS;
 use crate::values::in_folders;
 
+const OWN_RIGHTS: &str = "sys/capabilities-self";
 const USUAL_MOUNT: &str = "secret";
 
 /// A ticket alone opens no secrets. Sessions that have logged in with one keep a token here, by their hash.
@@ -63,6 +64,12 @@ async fn call(
             client: None,
         })
         .await?;
+    // The secrets system reports its changes and its refusals itself.
+    if path != OWN_RIGHTS
+        && (reply.status >= 400 || !matches!(operation, Operation::Read | Operation::List))
+    {
+        visit.mark_audited();
+    }
     let body: Value = serde_json::from_str(reply.body.expose()).unwrap_or_default();
     let errors = texts(&body["errors"]).join("; ");
     let (code, message) = match reply.status {
@@ -148,7 +155,51 @@ impl<'v> Secret<'v> {
         kind: &str,
         arguments: Value,
     ) -> Result<Value, ApiError> {
-        call(self.visit, &self.token, operation, &self.under(kind), arguments).await
+        self.call_path(operation, &self.under(kind), arguments).await
+    }
+
+    /// Calls any path with the person's token.
+    pub(super) async fn call_path(
+        &self,
+        operation: Operation,
+        path: &str,
+        arguments: Value,
+    ) -> Result<Value, ApiError> {
+        call(self.visit, &self.token, operation, path, arguments).await
+    }
+
+    /// The names in this folder that lead to the person's own prefixes, such as that of `secret-read:shop/`.
+    pub(super) fn granted_names(&self) -> BTreeSet<String> {
+        let Person::Holder(_, token) = &self.visit.person else { return BTreeSet::new() };
+        let rights =
+            token.grant.named_rights().filter(|_| self.mount == USUAL_MOUNT).unwrap_or_default();
+        let below = rights
+            .iter()
+            .filter(|it| it.scope == Scope::Secrets)
+            .filter_map(|it| it.prefix.strip_prefix(&self.path));
+        below.filter_map(|rest| rest.split_inclusive('/').next()).map(str::to_owned).collect()
+    }
+
+    /// The secrets among some names of this folder that the person may list, but not open.
+    pub(super) async fn closed(&self, names: &[&str]) -> BTreeSet<String> {
+        let paths_of = |name: &str| ["data", "metadata"].map(|kind| self.under(kind) + name);
+        let secrets: Vec<_> = names.iter().filter(|name| !name.ends_with('/')).collect();
+        if secrets.is_empty() {
+            return BTreeSet::new();
+        }
+        let paths: Vec<_> = secrets.iter().flat_map(|name| paths_of(name)).collect();
+        let known =
+            self.call_path(Operation::Write, OWN_RIGHTS, json!({ "paths": paths })).await.ok();
+        let may_read = |path: &String| {
+            known
+                .as_ref()
+                .is_none_or(|all| texts(&all[path]).iter().any(|it| ["read", "root"].contains(it)))
+        };
+        secrets
+            .into_iter()
+            .filter(|name| !paths_of(name).iter().any(may_read))
+            .map(ToString::to_string)
+            .collect()
     }
 
     pub(super) async fn read(&self, kind: &str, version: Option<u64>) -> Result<Value, ApiError> {
@@ -167,9 +218,7 @@ impl<'v> Secret<'v> {
     /// A token that may not ask about itself gets all buttons.
     pub(super) async fn rights(&self) -> impl Fn(&str, &str) -> bool {
         let paths = json!({ "paths": (["data", "metadata", "delete", "undelete"].map(|kind| self.under(kind))) });
-        let known = call(self.visit, &self.token, Operation::Write, "sys/capabilities-self", paths)
-            .await
-            .ok();
+        let known = call(self.visit, &self.token, Operation::Write, OWN_RIGHTS, paths).await.ok();
         move |wanted, kind| {
             known.as_ref().is_none_or(|all| {
                 texts(&all[self.under(kind)]).iter().any(|it| [wanted, "root"].contains(it))

@@ -119,9 +119,20 @@ document.addEventListener("click", (event) => {
   location.reload();
 });
 
+document.addEventListener("click", async ({ target }) => {
+  const button = target.closest("[data-copy]");
+  if (!button) return;
+  const fill = (event) => (event.clipboardData.setData("text/plain", button.dataset.copy), event.preventDefault());
+  // Browsers offer the clipboard's API only with TLS, or on the loopback address.
+  if (navigator.clipboard) await navigator.clipboard.writeText(button.dataset.copy);
+  else document.addEventListener("copy", fill, { once: true }), document.execCommand("copy");
+  button.ariaLabel = "Copied";
+  setTimeout(() => (button.ariaLabel = "Copy"), 1500);
+});
+
 document.addEventListener("keydown", (event) => {
   if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.target.matches("textarea")) {
-    event.target.form.requestSubmit($("button", event.target.form));
+    event.target.form.requestSubmit($("button:not(.copy)", event.target.form));
   } else if (event.key === "/" && !event.target.matches("input, textarea, select") && $("[type=search]")) {
     event.preventDefault();
     $("[type=search]").focus();

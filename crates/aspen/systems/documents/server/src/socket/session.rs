@@ -47,6 +47,8 @@ pub(super) struct Session {
     has_copy: bool,
     /// Whether the client has heard why its changes are not stored.
     is_warned: bool,
+    /// Whether the client could only read the document when it was last asked.
+    is_reader: bool,
 }
 
 struct Open {
@@ -68,6 +70,7 @@ impl Session {
             open: None,
             has_copy: false,
             is_warned: false,
+            is_reader: false,
         })
     }
 
@@ -77,11 +80,13 @@ impl Session {
         mut inbox: mpsc::Receiver<Box<(Incoming, Permit)>>,
     ) -> Result<Infallible, ApiError> {
         let mut creations = self.peer.client.library.creations.subscribe();
+        let mut rights = self.peer.client.rights.subscribe();
         loop {
             let mut messages = Vec::new();
             let mut is_due = false;
             tokio::select! {
                 1.. = inbox.recv_many(&mut messages, SOCKET_QUEUE) => {}
+                _ = rights.changed() => is_due = true,
                 news = self.news(&mut creations) => match news {
                     Some(queued) => self.pass_on(&queued.0).await?,
                     None => is_due = true,
@@ -125,8 +130,38 @@ impl Session {
         Outgoing { document_id: Some(self.id.to_string()), ..self.peer.message(kind) }
     }
 
+    /// Whether the client may still read the document. Ask after reading it, so that no change which follows
+    /// the end of a right reaches the client.
+    async fn may_send(&self) -> Result<bool, ApiError> {
+        let client = &self.peer.client;
+        client.check_token().await?;
+        Ok(self.open.as_ref().is_none_or(|open| client.may(Role::Read, &open.slot.name)))
+    }
+
+    /// Applies the client's present rights to an existing document.
+    fn follow_rights(&mut self, name: &str) -> Result<(), ApiError> {
+        let client = &self.peer.client;
+        if !client.may(Role::Read, name) {
+            return Err(not_found(&self.id.to_string()));
+        }
+        let is_reader = !client.may(Role::Write, name);
+        let was_reader = core::mem::replace(&mut self.is_reader, is_reader);
+        let mut exchange = lock(&self.exchange);
+        if was_reader && !is_reader {
+            if self.is_warned {
+                // A client sends refused changes again only on a new connection.
+                exchange.has_lost_changes = true;
+            }
+            exchange.state.read_only = self.is_warned;
+            // The client must hear that it can send changes.
+            exchange.state.have_responded = false;
+        }
+        exchange.state.read_only |= is_reader;
+        Ok(())
+    }
+
     async fn pass_on(&self, it: &Ephemeral) -> Result<(), ApiError> {
-        if it.id != self.id || it.sender == self.peer.id {
+        if it.id != self.id || it.sender == self.peer.id || !self.may_send().await? {
             return Ok(());
         }
         let session_id = Some(&*it.session);
@@ -150,7 +185,7 @@ impl Session {
         }
         let Incoming { kind, sender_id: sender, session_id: session, count, data, .. } = message;
         let library = &self.peer.client.library;
-        let team = self.peer.client.caller.team.clone();
+        let team = self.peer.client.team.clone();
         if kind == "ephemeral" {
             if let Some(open) = self.open.as_ref().filter(|_| data.len() <= MAX_EPHEMERAL_BYTES) {
                 let member = library.site.member.id().0;
@@ -201,11 +236,13 @@ impl Session {
             match step {
                 Ok(_) if lock(&self.exchange).has_lost_changes => {
                     return Err(try_again(
-                        "a removed document is back, and needs a new connection",
+                        "a document takes your changes again, and needs a new connection",
                     ));
                 }
                 Ok(Step::Store(..)) => {}
-                Ok(Step::Send(data)) => break Some(data),
+                Ok(Step::Send(data)) if self.may_send().await? => break Some(data),
+                // The next round closes the document.
+                Ok(Step::Send(_)) => {}
                 Ok(Step::Rest) => return Ok(()),
                 Err(error) if error.code == ErrorCode::NotFound => {
                     lock(&self.exchange).reset();
@@ -232,9 +269,10 @@ impl Session {
     /// existing document looks like an absent one.
     async fn find(&mut self) -> Result<String, ApiError> {
         if let Some(open) = &self.open {
-            return Ok(open.slot.name.clone());
+            let name = open.slot.name.clone();
+            return self.follow_rights(&name).map(|()| name);
         }
-        let client = &self.peer.client;
+        let client = self.peer.client.clone();
         let id = self.id.to_string();
         let Some(row) = IDS.get(&client.library.site.store, &id).await?.map(|row| row.value) else {
             let name = format!("{}{id}", client.prefix.as_ref().ok_or_else(|| not_found(&id))?);
@@ -242,10 +280,10 @@ impl Session {
                 client.may(Role::Write, &name) && !lock(&self.exchange).state.read_only;
             return if self.has_copy && may_create { Ok(name) } else { Err(not_found(&id)) };
         };
-        if row.is_removed || !client.may(Role::Read, &row.name) {
+        if row.is_removed {
             return Err(not_found(&id));
         }
-        lock(&self.exchange).state.read_only |= !client.may(Role::Write, &row.name);
+        self.follow_rights(&row.name)?;
         let slot = client.library.slot(&row.name)?;
         let changes = slot.changes.subscribe();
         let ephemeral = slot.ephemeral.subscribe();
@@ -259,7 +297,7 @@ impl Session {
         let id = self.id;
         let exchange = self.exchange.clone();
         let library = &self.peer.client.library;
-        let team = &self.peer.client.caller.team;
+        let team = &self.peer.client.team;
         let step = move |doc: &mut Automerge| lock(&exchange).step(doc);
         let (step, if_absent) = match &mut self.open {
             None => (

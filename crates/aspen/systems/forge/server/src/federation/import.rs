@@ -85,7 +85,7 @@ async fn open_or_create(forge: &Arc<Forge>, repo: &RepoName) -> ApiResult<OpenRe
         Err(error) if error.code == ErrorCode::NotFound => {}
         open => return open,
     }
-    match forge.create(repo, &NewSettings::default(), false, random()).await {
+    match forge.create(repo, &NewSettings::default(), false, None, random()).await {
         Err(error) if error.code != ErrorCode::Conflict => Err(error),
         Ok(_) | Err(_) => forge.open(repo).await,
     }

@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     async fn configure(&self, new: NewSettings) {
-        self.0.0.configure(&REPO.parse().unwrap(), &new, random()).await.unwrap();
+        self.0.0.configure(&REPO.parse().unwrap(), &new, None, random()).await.unwrap();
     }
 
     async fn push(&self, commands: &[Command], options: &[String], objects: Option<Quarantine>) {
@@ -117,7 +117,12 @@ impl Cluster {
 async fn pair() -> (Cluster, Cluster, Oid) {
     let paris = Cluster::start().await;
     let berlin = Cluster::start().await;
-    paris.0.0.create(&REPO.parse().unwrap(), &NewSettings::default(), false, 1).await.unwrap();
+    paris
+        .0
+        .0
+        .create(&REPO.parse().unwrap(), &NewSettings::default(), false, None, 1)
+        .await
+        .unwrap();
     let first = paris.commit_with(MAIN, "", &[]).await;
     assert_eq!((berlin.follow(&paris).await, berlin.get(MAIN).await), (0, Some(first)));
     (paris, berlin, first)

@@ -4,6 +4,7 @@
 
 use aspen_api::ApiError;
 use aspen_console_ui::hidden;
+use aspen_console_ui::limits::MAX_SHOWN_LINE_BYTES;
 use aspen_forge::{Oid, Patch};
 use aspen_forge_server::{ApiResult, Diff, FileDiff, Git, Hunk, Preview};
 use maud::{Markup, html};
@@ -12,9 +13,7 @@ use net_console::Number;
 use crate::actions::version;
 use crate::code::{Highlighter, Language};
 use crate::layout::notice;
-use crate::limits::{
-    MAX_INLINE_DIFF_LINES, MAX_SHOWN_DIFF_FILES, MAX_SHOWN_LINE_BYTES, MAX_SHOWN_LINES,
-};
+use crate::limits::{MAX_INLINE_DIFF_LINES, MAX_SHOWN_DIFF_FILES, MAX_SHOWN_LINES};
 use crate::read::{bounded, is_plain_path};
 use crate::text::{count, visible};
 use crate::url::encode;
@@ -36,6 +35,8 @@ pub(crate) struct Changes {
     /// The version of the patch, if the person may review it. The numbers of lines are then buttons for
     /// comments.
     seen: Option<String>,
+    /// The arguments that links to other views of this diff keep.
+    query: Option<String>,
 }
 
 impl Changes {
@@ -49,7 +50,15 @@ impl Changes {
         let paths = paths.iter().flatten().map(Vec::as_slice).filter(|path| is_plain_path(path));
         let paths: Vec<_> = paths.collect();
         let output = Diff::read(git, (old, new), &paths, bounded).await?;
-        Ok(Self { output, old, new, is_preview: false, is_one_file: !paths.is_empty(), seen: None })
+        Ok(Self {
+            output,
+            old,
+            new,
+            is_preview: false,
+            is_one_file: !paths.is_empty(),
+            seen: None,
+            query: None,
+        })
     }
 
     /// What the merge of a patch changes.
@@ -58,10 +67,22 @@ impl Changes {
         preview: &Preview,
         patch: &Patch,
     ) -> ApiResult<Self> {
+        let seen = visit.may_write().then(|| version(patch));
+        let query = seen.as_ref().map(|seen| format!("seen={}", encode(seen)));
+        Ok(Self { seen, ..Self::of_preview(visit, preview, patch.head, query).await? })
+    }
+
+    /// What the merge of a commit changes.
+    pub(crate) async fn of_preview(
+        visit: &Visit,
+        preview: &Preview,
+        head: Oid,
+        query: Option<String>,
+    ) -> ApiResult<Self> {
         let changes = Self::read(visit, &preview.git, Some(preview.onto), preview.result).await?;
-        let changes = Self { seen: visit.may_write().then(|| version(patch)), ..changes };
+        let changes = Self { query, ..changes };
         Ok(if preview.is_computed() {
-            Self { new: patch.head, is_preview: true, ..changes }
+            Self { new: head, is_preview: true, ..changes }
         } else {
             changes
         })
@@ -95,7 +116,7 @@ impl Changes {
         }
         html! {
             @if self.is_one_file {
-                p.box.notice #changes { "This is only a part of the changes. " a href={ "?" (self.seen_argument("")) } { "Show all files" } "." }
+                p.box.notice #changes { "This is only a part of the changes. " a href={ "?" (self.kept_query("")) } { "Show all files" } "." }
             } @else {
                 details.summary #changes open[(2..=12).contains(&all)] {
                     summary {
@@ -133,11 +154,8 @@ impl Changes {
         }
     }
 
-    fn seen_argument(&self, separator: &str) -> String {
-        self.seen
-            .as_ref()
-            .map(|seen| format!("{separator}seen={}", encode(seen.as_bytes())))
-            .unwrap_or_default()
+    fn kept_query(&self, separator: &str) -> String {
+        self.query.as_ref().map(|query| format!("{separator}{query}")).unwrap_or_default()
     }
 
     fn section(
@@ -171,7 +189,7 @@ impl Changes {
                 } @else if is_cut {
                     (notice(html! {
                         "This diff is not shown here. "
-                        a href={ "?file=" (encode(file.path)) (from) (self.seen_argument("&")) "#changes" } { "Show it on its own page" } "."
+                        a href={ "?file=" (encode(file.path)) (from) (self.kept_query("&")) "#changes" } { "Show it on its own page" } "."
                     }))
                 } @else if file.is_binary && file.status == b'D' {
                     p.empty { "This file is not text." }
@@ -262,7 +280,7 @@ fn body(
     let mut new = (hunk.starts[1]..=u32::MAX).zip(new);
     let header = visible(&hunk.header[..hunk.header.len().min(MAX_SHOWN_LINE_BYTES)]);
     html! { tbody {
-        tr.hunk { th {} th {} td { (header) } }
+        tr.hunk { td.gutter {} td.gutter {} td { (header) } }
         @for line in lines {
             @let (class, old, new) = match line[0] {
                 b'-' => (Some("removed"), old.next(), None),
@@ -271,14 +289,14 @@ fn body(
                 _ => (Some("hunk"), None, None),
             };
             tr class=[class] {
-                th { @if let Some((number, _)) = &old { (number) } }
-                th { @match (&new, form) {
-                    (Some((number, _)), Some(form)) => {
+                @if let Some((number, _)) = &old { th { (number) } } @else { td.gutter {} }
+                @match (&new, form) {
+                    (Some((number, _)), Some(form)) => th {
                         button form={ "R" (form) } name="line" value=(number) aria-label={ "Comment on line " (number) } { (number) }
-                    }
-                    (Some((number, _)), None) => (number),
-                    (None, _) => {}
-                } }
+                    },
+                    (Some((number, _)), None) => th { (number) },
+                    (None, _) => td.gutter {},
+                }
                 td { @match new.as_ref().or(old.as_ref()) {
                     Some((_, code)) => (code),
                     None => "No newline at the end of the file",

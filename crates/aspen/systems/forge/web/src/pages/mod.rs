@@ -1,6 +1,7 @@
 //! The forge's web pages. Each handler reads its data, and then writes its HTML on another thread.
 
 mod changes;
+pub(crate) mod compare;
 pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod job;
@@ -11,3 +12,4 @@ pub(crate) mod repos;
 pub(crate) mod review;
 pub(crate) mod reviews;
 pub(crate) mod runs;
+pub(crate) mod settings;

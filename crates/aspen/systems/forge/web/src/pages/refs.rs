@@ -9,6 +9,7 @@ use crate::layout::{Tab, notice, skip_pager};
 use crate::limits::{MAX_PAGE_LISTING_BYTES, PAGE_GIT_TIME, ROWS_PER_PAGE};
 use crate::read;
 use crate::text::{visible, when};
+use crate::url::encode;
 use crate::visit::Visit;
 
 const HEADS: &str = "refs/heads/";
@@ -34,7 +35,7 @@ async fn list(mut visit: Visit, prefix: &'static str, title: &'static str) -> Ap
     let write = move |visit: &Visit| {
         let lines: Vec<_> = read::fields(&output.bytes, b'\n').skip(skip).collect();
         let main = html! {
-            nav.bar.filter {
+            nav.bar.filter aria-label="Kind" {
                 @for (name, page) in [("Branches", "branches"), ("Tags", "tags")] {
                     a href=(visit.links.page(page)) aria-current=[(name == title).then_some("page")] { (name) }
                 }
@@ -68,6 +69,8 @@ fn row(visit: &Visit, line: &[u8]) -> Option<Markup> {
     let link = |view| visit.links.at(view, if is_clear { name } else { full }, b"");
     let settings = &visit.repo.settings;
     let has_files = !kinds.ends_with(b"blob") && !kinds.ends_with(b"tree");
+    let may_propose =
+        visit.may_write() && branch.as_ref().is_some_and(|it| *it != settings.default_branch);
     Some(html! {
         li {
             div {
@@ -81,7 +84,10 @@ fn row(visit: &Visit, line: &[u8]) -> Option<Markup> {
                     @if let Some(time) = time { " · " (when(time.saturating_mul(1_000), visit.now_ms)) }
                 }
             }
-            @if has_files { small.side { a href=(link("history")) { "History" } } }
+            small.side {
+                @if may_propose { a href={ (visit.links.page("patches/new")) "?branch=" (encode(name)) } { "New patch" } }
+                @if has_files { a href=(link("history")) { "History" } }
+            }
         }
     })
 }

@@ -1,14 +1,16 @@
-//! The forge's web page that lists repositories.
+//! The forge's web pages that list and create repositories.
 
-use aspen_forge::Repo;
-use aspen_forge::requests::ListRepos;
+use aspen_api::{Action, Needs, Over, Scope};
+use aspen_console_ui::{Form, PageResult, Visit, done};
+use aspen_forge::requests::{CreateRepo, ListRepos, NewSettings};
+use aspen_forge::{Branch, Repo};
 use aspen_forge_server::{ApiResult, Person};
 use axum::response::Response;
 use maud::{Markup, html};
 
 use crate::layout::{Page, commands, pager};
 use crate::text::{visible, when};
-use crate::url::{Links, Query};
+use crate::url::{Links, Query, ROOT};
 use crate::visit::{Pages, not_found};
 
 /// The repositories that a person may read: all, or the repositories of one team.
@@ -16,14 +18,20 @@ pub(crate) async fn list(
     pages: &Pages,
     person: &Person,
     team: Option<&str>,
-    query: &Query,
+    visit: &Visit,
     origin: String,
 ) -> ApiResult<Response> {
     let example = format!("{}/app", team.unwrap_or("team"));
     example.parse::<aspen_forge::RepoName>().map_err(|_| not_found("there is no such team"))?;
     let team = team.map(str::to_owned);
+    let query = Query(visit.query.clone());
     let after = query.get("after");
     let prefix = team.as_ref().map(|team| format!("{team}/")).unwrap_or_default();
+    let may_create =
+        visit.person.require(&Needs::right(Action::Write, Over::AnyName(Scope::Repos))).is_ok();
+    if may_create && query.bytes("new").is_some() {
+        return pages.render(move || form(&prefix, &example)).await;
+    }
     let list = pages.forge.repos(person, &ListRepos { prefix, after }).await?;
     let now_ms = pages.forge.site.member.wall().0;
     let write = move || {
@@ -43,12 +51,41 @@ pub(crate) async fn list(
             }
             (pager(None, list.after.map(|name| format!("?after={name}"))))
         };
-        let page = team.map_or(Page::new("Repositories"), |team| {
-            Page::new(team).under("Repositories", crate::url::ROOT)
-        });
-        page.command(["repo", "ls"]).content(html! { div.forge { (main) } })
+        let page = team
+            .map_or(Page::new("Repositories"), |team| Page::new(team).under("Repositories", ROOT));
+        let new = html! { @if may_create { a.button.primary href="?new=1" { "New repository" } } };
+        page.actions(new).command(["repo", "ls"]).content(html! { div.forge { (main) } })
     };
     pages.render(write).await
+}
+
+fn form(prefix: &str, example: &str) -> Page {
+    let main = html! {
+        form.card.stack.narrow method="post" action=(ROOT) {
+            label { "Name, such as " (example) input name="name" value=(prefix) required autofocus; }
+            label { "Description" input name="description"; }
+            label { "Default branch" input name="branch" value="main" required; }
+            label { input type="checkbox" name="protect"; "Protect it: after the first push, only merges change it" }
+            div.bar { button.primary { "Create repository" } a.button href=(ROOT) { "Cancel" } }
+        }
+    };
+    Page::new("New repository")
+        .under("Repositories", ROOT)
+        .command(["repo", "create", example])
+        .content(main)
+}
+
+pub(crate) async fn create(visit: Visit, form: Form) -> PageResult {
+    let branch: Branch = form.required("branch")?;
+    let settings = NewSettings {
+        description: form.optional("description")?,
+        protect: Vec::from_iter((!form.bytes("protect").is_empty()).then(|| branch.clone())),
+        default_branch: Some(branch),
+        ..NewSettings::default()
+    };
+    let repo =
+        visit.ask(CreateRepo { name: form.required("name")?, settings, is_pijul: false }).await?;
+    done(Links::of(&repo.name).home(), "The repository was created.")
 }
 
 fn row(repo: &Repo, now_ms: u64) -> Markup {

@@ -1,9 +1,10 @@
 //! The forge's web pages that list issues and patches.
 
+use aspen_api::ErrorCode;
 use aspen_forge::requests::ListReviews;
 use aspen_forge::{ReviewKind, State, Summary};
 use aspen_forge_server::ApiResult;
-use axum::response::Response;
+use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
 use crate::actions::issue_form;
@@ -27,6 +28,15 @@ pub(crate) async fn patches(visit: Visit) -> ApiResult<Response> {
     list(visit, ReviewKind::Patch, (Tab::Patches, "Patches")).await
 }
 
+/// Leads from a reference such as `#1` to the issue or the patch with that number.
+pub(crate) async fn find(visit: Visit, number: u64) -> ApiResult<Response> {
+    let list = match visit.forge().review(&visit.repo, ReviewKind::Patch, number).await {
+        Err(error) if error.code == ErrorCode::NotFound => "issues",
+        found => found.map(|_| "patches")?,
+    };
+    Ok(Redirect::to(&visit.links.page(format_args!("{list}/{number}"))).into_response())
+}
+
 async fn list(
     visit: Visit,
     kind: ReviewKind,
@@ -46,6 +56,9 @@ async fn list(
                     @if kind == ReviewKind::Patch || state != Some(State::Merged) {
                         a href={ "?state=" (word) } aria-current=[(word == filter).then_some("page")] { (name) }
                     }
+                }
+                @if kind == ReviewKind::Patch && visit.may_write() {
+                    a.button.primary href=(visit.links.page("patches/new")) { "New patch" }
                 }
             }
             ul.box.rows {

@@ -12,6 +12,7 @@ use net_console::{age, size};
 use super::history::id;
 use crate::layout::{Tab, commands, pager};
 use crate::limits::ROWS_PER_PAGE;
+use crate::read::tip;
 use crate::text::{visible, when};
 use crate::url::encode;
 use crate::visit::Visit;
@@ -112,17 +113,27 @@ pub(crate) fn job_badge(state: JobState) -> Markup {
     html! { span class={ "badge " (state.name()) } { (state.name()) } }
 }
 
-pub(crate) async fn show(visit: Visit, number: u64) -> ApiResult<Response> {
+/// Only administrators rerun an old commit of a protected ref.
+async fn may_rerun(visit: &mut Visit, run: &RunSummary) -> bool {
+    if !visit.console.may(&RepeatRun { repo: run.repo.clone(), number: run.number }) {
+        return false;
+    }
+    if visit.is_admin() || !run.is_protected || !visit.repo.settings.protects(&run.ref_name) {
+        return true;
+    }
+    // The run stays readable if git fails.
+    let Ok(open) = visit.open().await else { return false };
+    tip(&open.git, &run.ref_name).await.is_ok_and(|tip| tip == Some(run.commit))
+}
+
+pub(crate) async fn show(mut visit: Visit, number: u64) -> ApiResult<Response> {
     let run = read(&visit, number).await?;
     let is_final = run.summary.status.is_final();
+    let may_rerun = is_final && may_rerun(&mut visit, &run.summary).await;
     let write = move |visit: &Visit| {
         let summary = &run.summary;
         let (verb, label, is_allowed) = if is_final {
-            (
-                "rerun",
-                "Rerun",
-                visit.console.may(&RepeatRun { repo: visit.repo.name.clone(), number }),
-            )
+            ("rerun", "Rerun", may_rerun)
         } else {
             ("cancel", "Cancel", visit.may_write())
         };

@@ -155,8 +155,9 @@ impl CommandOptions {
         }
         if !self.secrets.is_empty() {
             // A wrong path shows now, and not at the worker in the middle of the night.
-            let read =
-                async { variables(&Secrets::of(session)?, "secret", &self.secrets, "").await };
+            let read = async {
+                variables(&Secrets::of(session)?, "secret", &self.secrets, "", None).await
+            };
             match read.await {
                 Err(failure) if failure.exit != Exit::Denied => return Err(failure),
                 // The token of the worker counts.

@@ -8,6 +8,7 @@ use aspen_api::{ApiError, ErrorCode};
 use aspen_client::Client;
 use aspen_command::{Exit, Failure, Outcome, TokenSource, ended_with};
 use aspen_jobs::limits::MAX_WORKER_SLOTS;
+use aspen_jobs::shell::ShellJob;
 use aspen_jobs::work::{self, Offer};
 use aspen_jobs::{JobType, Policy};
 use aspen_runner::{GRACE, Runner, is_termination};
@@ -212,9 +213,10 @@ impl Jobs<'_> {
         let id = &task.job().id;
         let begun = Instant::now();
         self.start.note(&format!("{id} started (attempt {})", task.job().attempts));
-        let secrets = async |paths: &[String]| {
+        let secrets = async |job: &ShellJob| {
             let read = async {
-                variables(&Secrets::new(self.client, self.token)?, "secret", paths, "").await
+                let secrets = Secrets::new(self.client, self.token)?;
+                variables(&secrets, "secret", &job.secrets, "", job.secrets_since_ms).await
             };
             read.await.map_err(|Failure { exit, message, .. }| match exit {
                 Exit::NotConnected | Exit::Timeout => {
@@ -225,7 +227,7 @@ impl Jobs<'_> {
         };
         let outcome = match self.runner.run(&task, secrets).await {
             // A service manager signals all processes at once. That is no fault of the job.
-            work::Outcome::Failed { error, .. }
+            work::Outcome::Failed { error, .. } | work::Outcome::FailedWithResult { error, .. }
                 if self.is_closing.get() && is_termination(&error) =>
             {
                 work::Outcome::Released {}
@@ -234,7 +236,10 @@ impl Jobs<'_> {
         };
         let how = match (&outcome, task.interruption()) {
             (work::Outcome::Completed { .. }, _) => "completed".to_owned(),
-            (work::Outcome::Failed { error, .. }, None) => format!("failed: {error}"),
+            (
+                work::Outcome::Failed { error, .. } | work::Outcome::FailedWithResult { error, .. },
+                None,
+            ) => format!("failed: {error}"),
             (_, Some(Interruption::TimedOut)) => "failed: timeout".to_owned(),
             (work::Outcome::Crashed { error }, None) => format!("crashed: {error}"),
             (work::Outcome::Postponed { delay_ms }, None) => {

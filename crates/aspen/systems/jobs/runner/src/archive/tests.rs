@@ -24,7 +24,7 @@ fn packed(work: &Path, paths: &[&str], max_bytes: u64) -> Result<Vec<String>, St
     let file = NamedTempFile::new().unwrap();
     let paths = paths.iter().map(|path| (*path).to_owned()).collect();
     let output = Output { file: file.path().into(), paths, is_cache: false, max_bytes };
-    output.pack(work, None).map_err(|error| error.to_string())?;
+    output.pack(work, None, false).map_err(|error| error.to_string())?;
     let name =
         |entry: tar::Entry<'_, _>| format!("{} {}", entry.path().unwrap().display(), entry.size());
     Ok(tar::Archive::new(file).entries().unwrap().map(Result::unwrap).map(name).collect())
@@ -124,7 +124,7 @@ fn links_arrive_as_they_were() {
     let file = NamedTempFile::new().unwrap();
     let paths = vec!["out".to_owned()];
     let output = Output { file: file.path().into(), paths, is_cache: false, max_bytes: 1 << 20 };
-    output.pack(&work, None).unwrap();
+    output.pack(&work, None, false).unwrap();
     let image = all.path().join("image");
     unpack_image(file.as_file(), &image, 1 << 20, &|| false).unwrap();
     assert_eq!(image.join("out/second").metadata().unwrap().nlink(), 2);

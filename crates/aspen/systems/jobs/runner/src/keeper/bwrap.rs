@@ -167,7 +167,7 @@ pub(super) fn run(
     if !has_run && error.as_deref().and_then(exit_code_in) == Some(1) {
         return Err(launch.not_started("the sandbox has no such program, or cannot execute it"));
     }
-    Ok(error.map_or_else(|| built.folder.results(launch), Err))
+    Ok(built.folder.results(launch, error))
 }
 
 /// Limits the init process, from which the job inherits.

@@ -18,6 +18,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use aspen_jobs::limits::MAX_JOB_VALUE_BYTES;
+use aspen_jobs::shell::exit_code_in;
 use aspen_worker::explained;
 use net_console::size;
 use rustix::fs::{Mode, OFlags, fstatvfs, openat};
@@ -106,8 +107,17 @@ impl Folder {
         fstatvfs(&self.root).is_ok_and(|found| found.f_bavail == 0)
     }
 
-    /// Packs the archives of a job that has succeeded, and reads its result, unless it asks to run again.
-    pub(super) fn results(&self, launch: &Launch) -> Report {
+    /// Packs the archives of a job that has ended, and reads its result, unless it asks to run again.
+    pub(super) fn results(&self, launch: &Launch, error: Option<String>) -> Report {
+        let work = path_of(&self.work);
+        if let Some(error) = error {
+            // A job that was stopped must end at once.
+            let has_exited = exit_code_in(&error).is_some();
+            for output in launch.outputs.iter().filter(|output| has_exited && !output.is_cache) {
+                output.pack(&work, launch.user, true).map_err(|why| format!("{error}; {why}"))?;
+            }
+            return Err(error);
+        }
         let again = self.text(launch, "again");
         if again.as_deref() != Some("") {
             let delay = again.and_then(|text| humantime::parse_duration(text.trim()).ok());
@@ -117,7 +127,7 @@ impl Folder {
             return delay.map(Ending::RunAgain).ok_or_else(|| invalid.to_owned());
         }
         for output in &launch.outputs {
-            output.pack(&path_of(&self.work), launch.user).map_err(|error| error.to_string())?;
+            output.pack(&work, launch.user, false).map_err(|error| error.to_string())?;
         }
         let limit = size(MAX_JOB_VALUE_BYTES as u64);
         self.text(launch, "result")

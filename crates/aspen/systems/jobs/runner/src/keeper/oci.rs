@@ -109,7 +109,7 @@ pub(super) fn run(
     };
     succeed(&mut container.command(&["start"]))?;
     let error = Watch::new(launch, &folder, init, Some(init)).until_empty(Some(&container));
-    Ok(error.map_or_else(|| folder.results(launch), Err))
+    Ok(folder.results(launch, error))
 }
 
 fn process(spec: &SandboxSpec, launch: &Launch, script: &File) -> io::Result<Value> {

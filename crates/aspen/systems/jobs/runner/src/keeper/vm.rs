@@ -19,6 +19,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use aspen_jobs::shell::exit_code_in;
 use rustix::process::{getegid, geteuid};
 use serde::{Deserialize, Serialize};
 
@@ -124,7 +125,8 @@ impl Vm {
                 Ok(Ending::Lost(format!("its virtual machine {why}{qemu}")))
             }
         };
-        if matches!(report, Ok(Ending::Completed(_))) {
+        let has_exit_code = report.as_ref().is_err_and(|error| exit_code_in(error).is_some());
+        if has_exit_code || matches!(report, Ok(Ending::Completed(_))) {
             for (output, archive) in launch.outputs.iter().zip(archives) {
                 io::copy(&mut archive.take(output.max_bytes), &mut File::create(&output.file)?)?;
             }

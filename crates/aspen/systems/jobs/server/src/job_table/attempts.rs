@@ -249,6 +249,12 @@ impl JobTable {
         {
             outcome = Outcome::without_result(&error);
         }
+        // A blob that this result refers to would count in no quota.
+        if let Outcome::FailedWithResult { result, .. } = &mut outcome
+            && (blob_bytes(result) > 0 || self.ensure_output(&row.team, result.len()).is_err())
+        {
+            result.clear();
+        }
         self.close_log(attempt.id.number);
         let Some(mut open) = self.take_out(attempt.id.number) else { return false };
         open.row.finished_attempt = attempt.number;
@@ -260,6 +266,7 @@ impl JobTable {
     fn end(&mut self, mut open: Box<Open>, outcome: Outcome) {
         let lease = open.row.lease.take().map(|lease| (lease.policy, lease.reserved_blob_bytes));
         let (policy, reserved) = lease.unwrap_or_default();
+        self.delete_result(&mut open.row);
         let job = &mut open.row.job;
         if let (Some(queue), Some(started_ms)) =
             (self.queues.get_mut(&job.id.job_type), job.started_ms)
@@ -285,6 +292,10 @@ impl JobTable {
             }
             Outcome::Failed { error, is_final } => {
                 self.fail(open, policy, error, (!is_final).then_some(0))
+            }
+            Outcome::FailedWithResult { error, result } => {
+                open.row.result_bytes = self.set_value(&RESULTS, job.id.number, result);
+                self.fail(open, policy, error, Some(0))
             }
             Outcome::Throttled { error, delay_ms } => {
                 self.fail(open, policy, error, Some(delay_ms))

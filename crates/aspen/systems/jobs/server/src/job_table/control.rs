@@ -159,6 +159,13 @@ impl JobTable {
         size
     }
 
+    pub(super) fn delete_result(&mut self, row: &mut Row) {
+        let bytes = std::mem::take(&mut row.result_bytes);
+        if bytes > 0 {
+            self.draft.delete(&RESULTS, &Hex(row.job.id.number), bytes.into());
+        }
+    }
+
     /// Deletes the data and the file of a job.
     pub(super) fn delete_input(&mut self, row: &mut Row) {
         row.input_blob_bytes = 0;
@@ -315,9 +322,7 @@ impl JobTable {
         self.count_finished(&row, false);
         self.count_archives(&row);
         self.delete_input(&mut row);
-        if row.result_bytes > 0 {
-            self.draft.delete(&RESULTS, &Hex(id.number), row.result_bytes.into());
-        }
+        self.delete_result(&mut row);
         for page in row.log_rows() {
             self.draft.delete(&LOGS, &(Hex(id.number), Hex(page)), JOB_LOG_PAGE_BYTES as u64);
         }

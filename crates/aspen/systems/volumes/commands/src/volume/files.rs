@@ -3,17 +3,16 @@
 use std::io::{Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use aspen_api::ApiError;
 use aspen_client::Client;
 use aspen_command::{Columns, Failure, Globals, Outcome, Session, columns, input, list_pages};
 use aspen_volumes::limits::CHUNK_BYTES;
 use aspen_volumes::*;
 use clap::Args;
 use net_commands::input::{text_or_base64, unreadable};
-use net_commands::{Exit, Text, aborted_by_signal};
+use net_commands::{Text, aborted_by_signal};
 use net_console::size;
 use net_types::Progress;
 use serde_json::json;
@@ -41,36 +40,9 @@ pub(crate) struct Transfer {
     file: PathBuf,
 }
 
-async fn find(volume: &VolumeClient, entry: &Entry) -> Result<Option<Inode>, ApiError> {
-    let name = Some(entry.name.clone());
-    Ok(volume.send(ReadInode { name, ..ReadInode::of(volume.id(), entry.folder) }).await?.inode)
-}
-
-/// The inode at a path. With `creates`, missing folders are created.
-async fn resolve(volume: &VolumeClient, path: &Path, creates: bool) -> Result<u64, ApiError> {
-    let mut number = ROOT;
-    let mut is_folder = true;
-    for name in path.components().filter(|it| !matches!(it, Component::RootDir | Component::CurDir))
-    {
-        Fault::NotFolder.unless(is_folder)?;
-        let entry = Entry::new(number, name.as_os_str().as_bytes())?;
-        if creates {
-            let new = NewInode::plain(FileKind::Folder, 0o755, owner());
-            let created = volume.change(Change::Create { entry: entry.clone(), new }).await;
-            created
-                .err()
-                .filter(|error| Fault::of(error) != Some(Fault::Exists))
-                .map_or(Ok(()), Err)?;
-        }
-        let inode = find(volume, &entry).await?.ok_or(Fault::NotFound)?;
-        (number, is_folder) = (inode.number, inode.is_folder());
-    }
-    Ok(number)
-}
-
 pub(super) async fn list(client: &Client, name: &str, path: &Path) -> Result<Outcome, Failure> {
     let (volume, _) = VolumeClient::open(client.clone(), name).await?;
-    let folder = resolve(&volume, path, false).await?;
+    let folder = volume.resolve(path.as_os_str().as_bytes(), None).await?.number;
     let list = ListFolder { volume: volume.id(), folder, after: None };
     list_pages(client, list, usize::MAX, &FILE, "the folder is empty", |page| (page.children, 0))
         .await
@@ -103,29 +75,18 @@ impl Transfer {
         let input = input::open(&self.file)?;
         let progress = Progress::default();
         let (volume, _) = VolumeClient::open(client.clone(), &self.name).await?;
-        let to = Entry::new(resolve(&volume, folder, true).await?, name.as_bytes())?;
-        let from = Entry::new(to.folder, format!(".put-{:016x}", random()).as_bytes())?;
+        let folder = volume.resolve(folder.as_os_str().as_bytes(), Some(owner())).await?;
         // As with `cp`, a private file stays private.
-        let new = match find(&volume, &to).await?.filter(|old| old.kind == FileKind::File) {
-            Some(old) => NewInode::plain(FileKind::File, old.mode & 0o777, (old.uid, old.gid)),
-            None => {
-                let mode = self.file.metadata().map_or(0o644, |it| it.permissions().mode() & 0o755);
-                NewInode::plain(FileKind::File, mode, owner())
-            }
-        };
+        let mode = self.file.metadata().map_or(0o644, |it| it.permissions().mode() & 0o755);
+        let mut draft =
+            volume.draft(Entry::new(folder.number, name.as_bytes())?, mode, owner()).await?;
         let store = async {
-            let inode =
-                volume.change(Change::Create { entry: from.clone(), new }).await?.inode.number;
-            self.write(&volume, inode, input, &progress).await?;
-            volume
-                .change(Change::Rename { from: from.clone(), to, mode: RenameMode::Replace })
-                .await?;
-            Ok(())
+            self.write(&volume, &mut draft, input, &progress).await?;
+            Ok(volume.publish(&draft, RenameMode::Replace).await?)
         };
         let stored = self.watch(&session.globals, &progress, store).await;
         if stored.is_err() {
-            // The first error matters more.
-            let _ = volume.change(Change::Remove { entry: from, is_folder: false }).await;
+            volume.discard(draft).await;
         }
         stored
     }
@@ -133,7 +94,7 @@ impl Transfer {
     async fn write(
         &self,
         volume: &VolumeClient,
-        inode: u64,
+        draft: &mut Draft,
         mut input: impl Read + Send + 'static,
         progress: &Progress,
     ) -> Result<(), Failure> {
@@ -150,19 +111,7 @@ impl Transfer {
         });
         while let Some(bytes) = batches.recv().await {
             let bytes = bytes.map_err(|error| unreadable(&input::named(&self.file), &error))?;
-            let data = Extents::from_iter([Extent::inline(
-                progress.done.load(Ordering::Relaxed),
-                bytes.into(),
-            )]);
-            let Upload { writes, hold } = volume.upload(&data).await?;
-            for extents in writes {
-                let edit = Some(Edit::Write { extents, is_append: false });
-                volume
-                    .change(Change::Update { inode, attributes: Attributes::default(), edit })
-                    .await?;
-            }
-            hold.end().await;
-            progress.done.store(data.end(), Ordering::Relaxed);
+            progress.done.store(volume.append(draft, bytes.into()).await?, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -175,7 +124,7 @@ impl Transfer {
             return Err(Failure::usage("with --json, name a file on this machine"));
         }
         let (volume, _) = VolumeClient::open(client.clone(), &self.name).await?;
-        let inode = resolve(&volume, &self.path, false).await?;
+        let inode = &volume.resolve(self.path.as_os_str().as_bytes(), None).await?;
         if is_stdout {
             let done = self
                 .watch(
@@ -197,30 +146,18 @@ impl Transfer {
 
 async fn read(
     volume: &VolumeClient,
-    inode: u64,
+    file: &Inode,
     out: &mut dyn Write,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    let mut index = 0;
-    let mut version = None;
+    progress.total.store(file.size, Ordering::Relaxed);
+    let mut done = 0;
     loop {
-        let found = volume
-            .send(ReadInode { chunk: Some(index), ..ReadInode::of(volume.id(), inode) })
-            .await?;
-        let file = found.inode.filter(|it| it.kind == FileKind::File);
-        let file = file.ok_or_else(|| Failure::usage("the path names no regular file"))?;
-        if *version.get_or_insert(file.version) != file.version {
-            return Err(Failure::new(
-                Exit::Failed,
-                "the file has changed while it was read; try again",
-            ));
-        }
-        let range = chunk_range(index).start..chunk_range(index).end.min(file.size);
-        let bytes = assemble(&volume.download(found.chunk.extents).await?, &range);
-        progress.total.store(file.size, Ordering::Relaxed);
-        progress.done.store(range.end, Ordering::Relaxed);
+        let bytes = volume.read(file, done, CHUNK_BYTES).await?;
+        done += bytes.len() as u64;
+        progress.done.store(done, Ordering::Relaxed);
         match out.write_all(&bytes).and_then(|()| out.flush()) {
-            Ok(()) if range.end < file.size => index += 1,
+            Ok(()) if done < file.size => {}
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                 return Err(Failure::output(error));
             }

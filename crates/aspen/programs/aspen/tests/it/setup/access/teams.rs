@@ -14,7 +14,7 @@ const DENIED: i32 = 5;
 /// The laptop of a new person, and their token.
 fn person(node: &Machine, name: &str, role: &str) -> (Machine, String) {
     let laptop = Machine::new();
-    let new = node.json(&format!("user create {name} --role {role}"));
+    let new = node.json(&format!("user create {name} --role {role} --login"));
     laptop.json(&format!("login {} --no-git", new["login"].as_str().unwrap()));
     (laptop, new["token"].as_str().unwrap().to_owned())
 }
@@ -217,4 +217,26 @@ fn what_an_administrator_has_set_up_is_handed_over_and_ends_with_the_heir() {
     assert_eq!(node.cli("--json user rm platform --yes").refusal().1, "CONFLICT");
     node.json("user rm platform --revoke-all --yes");
     assert_eq!(listeners.opened_by(program), "");
+}
+
+#[test]
+fn an_invitation_works_once_and_a_logout_can_end_its_login() {
+    let (node, _) = cluster();
+    let [laptop, thief] = [(); 2].map(|()| Machine::new());
+    let login = |line| format!("login {} --no-git", node.text(line, "invitation"));
+    let replaced = login("user create ann-marie --role viewer");
+    let newest = login("user invite ann-marie");
+    denied(&thief, &replaced, "used already");
+    assert_eq!(laptop.text(&newest, "name"), "ann-marie");
+    denied(&thief, &newest, "used already");
+    assert_eq!(laptop.text("user whoami", "role"), "viewer");
+    assert_eq!(node.json("token ls ann-marie")["count"], 1);
+    laptop.json("logout --revoke --yes");
+    assert!(!allowed(&node, "token ls").contains("ann-marie"));
+
+    // Its creator has seen it, so it ends with the creator's role.
+    let (former, _) = person(&node, "bob", "admin");
+    let kept = former.text("user invite admin", "invitation");
+    node.json("user set bob --role viewer");
+    denied(&thief, &format!("login {kept}"), "has ended");
 }

@@ -1,13 +1,12 @@
-//! Renders a job's output as HTML for the forge's web pages, with terminal colours (ECMA-48). Other escape
-//! sequences are dropped.
+//! Renders a job's output as HTML, with terminal colours (ECMA-48). Other escape sequences are dropped.
 
 use anstyle_parse::{DefaultCharAccumulator, Params, Parser, Perform};
 
-use crate::code::Lines;
+use crate::Lines;
 
 /// Takes output in pieces, which may end within a character or a sequence.
 #[derive(Default)]
-pub(crate) struct Terminal {
+pub struct Terminal {
     parser: Parser<DefaultCharAccumulator>,
     screen: Screen,
 }
@@ -26,13 +25,13 @@ struct Screen {
 
 impl Terminal {
     /// The HTML of the lines that these bytes complete.
-    pub(crate) fn push(&mut self, bytes: &[u8]) -> String {
+    pub fn push(&mut self, bytes: &[u8]) -> String {
         bytes.iter().for_each(|byte| self.parser.advance(&mut self.screen, *byte));
         std::mem::take(&mut self.screen.html)
     }
 
     /// The HTML of a last line that has no newline.
-    pub(crate) fn finish(mut self) -> String {
+    pub fn finish(mut self) -> String {
         self.screen.end_line();
         self.screen.html
     }

@@ -1,0 +1,143 @@
+//! The web console's pages for S3 buckets. As in other S3 programs, an empty object whose name ends with a
+//! slash stands for a folder.
+
+use aspen_api::service::Services;
+use aspen_api::{ApiError, Role, Scope, invalid};
+use aspen_console_ui::limits::PAGE_ROWS;
+use aspen_console_ui::text::when;
+use aspen_console_ui::{Form, Page, PageResult, Person, Visit, done, empty, link, pager, table};
+use aspen_s3::Buckets;
+use axum::body::{Body, HttpBody};
+use axum::http::{HeaderMap, header};
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use futures_util::future::try_join;
+use maud::html;
+use net_listener::Client;
+use tokio::sync::mpsc::channel;
+
+use super::folder::{Item, Place, may_replace};
+use super::transfer::{pass_on, send_part, transfer, unavailable};
+use super::{access_keys, kinds};
+use crate::mesh::has_role;
+use crate::values::entry;
+
+pub(crate) fn routes() -> Router<Services> {
+    Router::new()
+        .route("/", get(list))
+        .route("/create", post(create))
+        .route("/bucket", get(show))
+        .route("/download", get(download))
+        .route("/upload", post(upload))
+        .route("/folder", post(create_folder))
+        .route("/delete", post(delete))
+        .route("/keys", get(access_keys::list))
+        .route("/keys/create", post(access_keys::create))
+        .route("/keys/revoke", post(access_keys::revoke))
+}
+
+fn buckets(visit: &Visit) -> Result<Buckets, ApiError> {
+    visit.person.require_login()?;
+    let token = if let Person::Holder(_, token) = &visit.person { Some(&**token) } else { None };
+    Ok(Buckets::new(&visit.site, token))
+}
+
+fn key(place: &Place) -> Result<&str, ApiError> {
+    str::from_utf8(&place.path).map_err(|_| invalid("the name of an object is UTF-8"))
+}
+
+fn with_command(page: Page, verb: &str, place: &Place) -> Page {
+    let url = format!("s3://{}/{}", place.name, String::from_utf8_lossy(&place.path));
+    page.program("aws", ["s3", verb, &url])
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let mut found = buckets(&visit)?.list(visit.query.optional("after")?, PAGE_ROWS + 1).await?;
+    let has_more = found.len() > PAGE_ROWS;
+    found.truncate(PAGE_ROWS);
+    let rows = html! { @for it in &found { tr {
+        td { (entry(it.name.as_bytes(), &Place::top(Scope::Buckets, &it.name).link(b""), true)) }
+        td.soft { @if let Some(ms) = it.time_ms { (when(ms, visit.now_ms())) } }
+    } } };
+    Page::new("Files").program("aws", ["s3", "ls"]).show(html! {
+        (kinds(&visit, "/buckets"))
+        @if has_role(&visit, Role::Admin, Scope::Buckets) {
+            form.bar method="post" action="/buckets/create" {
+                input.grow name="name" required autocomplete="off" placeholder="New bucket" aria-label="New bucket";
+                button.primary { "Create" }
+            }
+        }
+        @if found.is_empty() { (empty("No buckets", "Programs that speak S3 keep their files in buckets. Those that you may read appear here.", &[])) }
+        @else { (table(&["Bucket", "Created"], rows)) }
+        (pager(None, found.last().filter(|_| has_more).map(|it| link("/buckets", &[("after", it.name.as_bytes())]))))
+    })
+}
+
+async fn create(visit: Visit, form: Form) -> PageResult {
+    let name: String = form.required("name")?;
+    buckets(&visit)?.create(&name).await?;
+    done(&Place::top(Scope::Buckets, &name).link(b""), "Created.")
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let place = Place::of_folder(Scope::Buckets, &visit.query)?;
+    let prefix = key(&place)?;
+    let after: Option<String> = visit.query.optional("after")?;
+    let (found, next) =
+        buckets(&visit)?.folder(&place.name, prefix, after.as_deref(), PAGE_ROWS).await?;
+    let items = found.iter().filter_map(|it| {
+        let name = it.name.strip_prefix(prefix).filter(|name| !name.is_empty())?;
+        Some(Item { name: name.into(), bytes: it.bytes, time_ms: it.time_ms, special: None })
+    });
+    let page = with_command(place.page(), "ls", &place);
+    place.show(&visit, page, &Vec::from_iter(items), next.as_ref().map(String::as_bytes))
+}
+
+async fn download(visit: Visit, Extension(client): Extension<Client>) -> PageResult {
+    let place = Place::of(Scope::Buckets, &visit.query)?;
+    let data = buckets(&visit)?.contents(&place.name, key(&place)?).await?;
+    let memory = transfer(client).download(data.bytes).await.map_err(unavailable)?;
+    send_part(&visit, memory, data, &place.path).await
+}
+
+async fn upload(
+    visit: Visit,
+    Extension(client): Extension<Client>,
+    headers: HeaderMap,
+    body: Body,
+) -> PageResult {
+    let (_, file) = Place::of_new(Scope::Buckets, &visit.query)?;
+    file.require_write(&visit)?;
+    let buckets = buckets(&visit)?;
+    let name = key(&file)?;
+    let may_replace = may_replace(&visit, buckets.contents(&file.name, name).await.is_ok())?;
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let mut memory =
+        transfer(client).upload(body.size_hint().exact()).await.map_err(unavailable)?;
+    let (sender, pieces) = channel(1);
+    let feed = async {
+        pass_on(body, sender.clone(), &mut memory).await?;
+        visit.check_again().await?;
+        drop(sender);
+        Ok(())
+    };
+    try_join(buckets.put(&file.name, name, kind, may_replace, pieces), feed).await?;
+    file.done("Uploaded")
+}
+
+async fn create_folder(visit: Visit, form: Form) -> PageResult {
+    let folder = Place::of_new(Scope::Buckets, &form)?.1.join(b"/");
+    let (_, nothing) = channel(1);
+    buckets(&visit)?.put(&folder.name, key(&folder)?, None, false, nothing).await?;
+    done(&folder.link(b""), "Created.")
+}
+
+async fn delete(visit: Visit, form: Form) -> PageResult {
+    let place = Place::of(Scope::Buckets, &form)?;
+    place.require_write(&visit)?;
+    let buckets = buckets(&visit)?;
+    let bytes = buckets.contents(&place.name, key(&place)?).await?.bytes;
+    place.confirm_deletion(&form, bytes, |page| with_command(page, "rm", &place))?;
+    buckets.delete(&place.name, key(&place)?).await?;
+    place.done("Deleted")
+}

@@ -54,6 +54,8 @@ struct Reader {
     backoff: Backoff,
     wait: Duration,
     paused_until: Option<Instant>,
+    /// Whether the last wait for changes was cancelled, or has failed.
+    was_interrupted: bool,
 }
 
 impl<T> Watch<T> {
@@ -73,6 +75,7 @@ impl<T> Watch<T> {
             backoff,
             wait: MAX_WATCH_WAIT,
             paused_until: None,
+            was_interrupted: false,
         };
         Self { reader, decode: Box::new(decode), has_news: false }
     }
@@ -149,8 +152,25 @@ impl Reader {
         Update::Failed(error)
     }
 
+    /// Moves past the changes of other keys. An interrupted wait loses its progress, so a watch that is
+    /// interrupted often would read all changes of the store again each time.
+    async fn skip_foreign_changes(&mut self) -> Result<(), ApiError> {
+        while self.was_interrupted
+            && let Stage::Following(revision) = self.stage
+        {
+            let read = ReadChanges::since(self.first.range.clone(), Revision(revision.0 + 1));
+            let page = self.store.changes(ReadChanges { limit: Some(1), ..read }).await?;
+            if page.changes.is_empty() {
+                self.stage = Stage::Following(page.up_to.max(revision));
+            }
+            self.was_interrupted = page.changes.is_empty() && page.up_to < page.revision;
+        }
+        Ok(())
+    }
+
     /// The stage changes only after the last `await`, so that a cancelled step is simply repeated.
     async fn step(&mut self) -> Result<Update<(Key, Option<Item>)>, ApiError> {
+        self.skip_foreign_changes().await?;
         let (stage, update) = match &self.stage {
             Stage::Start => (Stage::Scanning(self.first.clone()), Update::Reset),
             Stage::Scanning(scan) => {
@@ -167,7 +187,9 @@ impl Reader {
             Stage::Following(revision) => {
                 let read = ReadChanges::since(self.first.range.clone(), Revision(revision.0 + 1));
                 let wait_ms = self.wait.as_millis() as u64;
+                self.was_interrupted = true;
                 let page = self.store.changes(ReadChanges { wait_ms, ..read }).await?;
+                self.was_interrupted = false;
                 let rows = page.changes.into_iter().map(|change| (change.key, change.item));
                 // A member that lags has not reached the known revision yet.
                 (Stage::Delivered(page.up_to.max(*revision)), Update::Rows(rows.collect()))

@@ -17,7 +17,7 @@ use aspen_api::lease::{
     LeaseInfo, LeaseList, LeaseListResult, LeaseTimeToLive, LeaseTimeToLiveResult,
 };
 use aspen_api::limits::{DEFAULT_SCAN_LIMIT, MAX_CHANGES, MAX_LEASE_LIST, MAX_SCAN_LIMIT};
-use aspen_api::{Key, LeaseId, Request, Revision};
+use aspen_api::{Key, KeyRange, LeaseId, Request, Revision};
 
 use crate::applier::load_header;
 use crate::layout::{
@@ -122,12 +122,16 @@ impl Query for ReadChanges {
     }
 }
 
-/// Where each key was set last among the changes of one revision. Its value before that was never seen.
-fn last_sets(rows: Changes<'_>) -> Result<BTreeMap<&[u8], usize>, Damaged> {
+/// Where each key of a range was set last among the changes of one revision. Its value before that was never
+/// seen. Each watch calls this for each revision, so other keys must cost little.
+fn last_sets<'r>(
+    rows: Changes<'r>,
+    range: &KeyRange,
+) -> Result<BTreeMap<&'r [u8], usize>, Damaged> {
     let mut last = BTreeMap::new();
     for (at, change) in rows.enumerate() {
         let change = change?;
-        if change.kind == ChangeKind::Set {
+        if change.kind == ChangeKind::Set && range.contains(change.key) {
             last.insert(change.key, at);
         }
     }
@@ -228,7 +232,7 @@ impl<'t, T: ReadTables> View<'t, T> {
             }
             let begun = changes.len();
             let mut ends = Vec::new();
-            let last_sets = last_sets(rows.clone()).map_err(StateError::from)?;
+            let last_sets = last_sets(rows.clone(), &request.range).map_err(StateError::from)?;
             for (at, change) in rows.enumerate() {
                 let change = change.map_err(StateError::from)?;
                 visited += 1;

@@ -27,5 +27,17 @@ provider.use(async (context, next) => {
   await next();
   if (typeof context.body === "string") context.body = context.body.replaceAll(/@import url\(.*?\);/g, "");
 });
+// With the file `one-token`, it keeps only the newest refresh token, and refuses others as Dex does.
+let newest;
+provider.on("grant.success", ({ oidc }) => {
+  if (oidc.params.grant_type !== "refresh_token") newest = oidc.entities.Grant.jti;
+});
+provider.use(async (context, next) => {
+  await next();
+  const isRefresh = context.oidc?.params?.grant_type === "refresh_token";
+  if (isRefresh && fs.existsSync("one-token") && (context.status !== 200 || context.oidc.entities.Grant.jti !== newest)) {
+    [context.status, context.body] = [400, { error: "invalid_request" }];
+  }
+});
 const tls = { key: fs.readFileSync("id.key"), cert: fs.readFileSync("id.pem") };
 https.createServer(tls, provider.callback()).listen(9443, "127.0.0.1", () => console.log("ready"));

@@ -183,7 +183,7 @@ class Secrets(Data):
         policy = f'path "secret/data/{self.name}/own" {{ capabilities = ["read"] }}'
         self.assertTrue(self.outsider().request.put(f"/v1/sys/policy/{self.name}", data={"policy": policy}, headers={"X-Vault-Token": token}).ok)
         page = self.open(f"/secrets?path={self.name}/own", self.cluster.login(f"policy:{self.name}"))
-        expect(page.locator("main button")).to_have_text(["Reveal"])
+        expect(page.locator("main button:not(.copy)")).to_have_text(["Reveal"])
         press(page, "Reveal")
         expect(page.locator("dd")).to_have_text("hunter2")
         self.assertEqual(self.post(page, "/secrets/reveal", path=f"{self.name}/foreign"), 403)
@@ -254,7 +254,7 @@ class Logs(Data):
         page = self.open("/logs", self.cluster.login(*(f"log-read:{it}" for it in (own, other_id[:8], "sy", "daemo"))))
         expect(page.locator("tbody a")).to_have_text([own])
         press(page, own)
-        expect(page.locator("main button")).to_have_count(0)
+        expect(page.locator("main button:not(.copy)")).to_have_count(0)
         self.assertEqual(self.post(page, "/logs/append", name=own, event="x"), 403)
         for name in foreign, other_id, other_id.upper(), "syS/admin", "daemoN/x":
             self.assertEqual(page.goto(f"/logs/log?name={name}").status, 403, name)

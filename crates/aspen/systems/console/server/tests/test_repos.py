@@ -26,7 +26,7 @@ class Repos(Case):
     def person(self, role):
         login = self.cluster.home / f"{self.name}-{role}"
         login.touch(0o600)
-        login.write_text(self.cli("user", "create", login.name, "--role", role))
+        login.write_text(self.cli("user", "create", login.name, "--role", role, "--login"))
         return login
 
     def push(self, repo):

@@ -103,3 +103,16 @@ class SingleSignOn(Case):
         eventually(lambda: "not renewed" in self.cli("--json", "cluster", "health", code=None))
         self.own("user", "whoami")
         eventually(lambda: not self.own("user", "whoami", code=None), seconds=240)
+
+    def test_two_sessions_share_the_one_refresh_token_that_a_provider_keeps(self):
+        (switch := self.cluster.home / "one-token").touch()
+        self.addCleanup(switch.unlink)
+        for self.laptop in self.laptop, str(self.cluster.folder()):
+            self.log_in("--browser", "--fingerprint", self.fingerprint)
+        rows = lambda: self.cluster.json("sql", "table", "rows", "sso_sessions")["items"]
+        renewals = lambda: [row["renewed_ms"] for row in rows() if row["name"] == self.name]
+        second_login = max(renewals())
+        eventually(lambda: min(renewals()) > second_login)
+        self.assertEqual(len(renewals()), 2)
+        self.groups()
+        eventually(lambda: not renewals())

@@ -85,7 +85,7 @@ class Forge(Case):
         press(page, "Approve")
         expect(page.get_by_role("alert")).to_contain_text("has changed")
         reader = self.open(page.url, self.cluster.login(f"repo-read:{self.repo}"))
-        expect(reader.locator("main button")).to_have_count(0)
+        expect(reader.locator("main button:not(.copy)")).to_have_count(0)
         for verb in "approve", "merge", "close", "comment":
             fields = {"commit": head, "base": "main", "confirmed": "yes", "strategy": "merge", "text": "a"}
             self.assertEqual(self.post(reader, f"/repos/{self.repo}/patches/1/{verb}", **fields), 403)

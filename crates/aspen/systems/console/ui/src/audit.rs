@@ -22,9 +22,10 @@ use crate::limits::{
 use crate::{Fields, Person};
 
 /// The fields that say what an action touches. All other fields may hold values or secrets.
-const NAMING_FIELDS: [&str; 20] = [
+/// Before you add a name, check that no form of any page uses it for a value.
+const NAMING_FIELDS: [&str; 16] = [
     "key", "name", "bucket", "mount", "new", "item", "path", "group", "id", "type", "tag", "hash",
-    "branch", "base", "version", "paused", "new", "group", "item", "event",
+    "branch", "base", "version", "paused",
 ];
 
 /// What a handler has done so far.

@@ -1,18 +1,20 @@
 //! Invalidates an approval when the token that gave the reviewer the role ends.
 //!
 //! Another token of the same person does not keep an approval alive: the revoked token may have been stolen.
+//! Sessions of single sign-on end every day, so their approvals last while the person has a name with rights.
 
 use aspen_api::KeyValueStore;
 use aspen_api::kv::Consistency;
+use aspen_auth::rights::Principal;
 use aspen_auth::{TokenId, Verified, has_ended, issued_key};
 use aspen_forge::{Credential, State, Summary};
+use aspen_identity::NAMES;
 
 use crate::edit::retry;
 use crate::{ApiResult, Forge, rows};
 
 /// What an approval remembers of a token.
 pub(crate) fn credential(token: &Verified) -> Credential {
-    // A review outlasts a session of single sign-on, so the approval depends on the person alone.
     if token.is_session {
         return Credential {
             chain: Default::default(),
@@ -44,6 +46,11 @@ impl Forge {
             if let Some(id) = chain.first_chunk().filter(|_| !sponsors.sponsors.is_empty()) {
                 let row = retry(|| self.site.store.get(issued_key(&TokenId(*id)))).await?;
                 approval.is_lapsed |= row.item.is_none();
+            } else if chain.is_empty() && !sponsors.sponsors.is_empty() {
+                let name = approval.reviewer.as_str().to_owned();
+                let row = retry(|| NAMES.get(&self.site.store, &name)).await?;
+                let is_here = |it: &Principal| sponsors.has(it.id) && !it.capabilities.is_empty();
+                approval.is_lapsed |= !row.is_some_and(|row| is_here(&row.value));
             }
         }
         Ok(())

@@ -39,7 +39,7 @@ request! {
         pub user: String [MAX_APP_USER_BYTES],
         /// Each replaces the user's grant for the same documents or channels, whichever role that has.
         pub rights: Vec<NamedRight> [MAX_USER_GRANTS],
-        /// Whether to remove those grants, and add none.
+        /// Whether to remove those grants and all below them, and add none.
         pub is_revoked: bool,
     }
     number: family::IDENTITY, 16;

@@ -18,11 +18,22 @@ pub mod settings;
 pub mod sso;
 
 pub use aspen_auth::rights::Principal;
+use aspen_auth::rights::role_names;
+use aspen_table::{Column, Table};
 pub use requests::{
     AddName, Dependents, Identity, IssueToken, IssuedToken, ListNames, ListTokens, ListedToken,
     LogIn, NameList, RemoveName, RemovedName, RenewToken, RevokeListedToken, TokenList, WhoAmI,
 };
 pub use roles::{ChangeName, ChangeRole, ListRoles, RemoveRole, RightsChange, RoleList};
+
+/// The people and programs, by name.
+pub const NAMES: Table<String, Principal> =
+    Table::<String, Principal>::new("names", "_sys:name/{}").key_columns(1).columns(&[
+        Column::text("name", |name, _| name.clone()),
+        Column::flag("is_person", |_, row| row.is_person),
+        Column::optional_text("role", |_, row| role_names(&row.capabilities)),
+        Column::date("created_ms", |_, row| Some(row.created_ms)),
+    ]);
 
 /// Visits every request of this crate.
 pub fn each_request(visitor: &mut impl aspen_api::RequestVisitor) {

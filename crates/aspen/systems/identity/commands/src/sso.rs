@@ -30,7 +30,7 @@ Examples:
     /// Show the settings, the redirect URIs for the provider, and the cluster's fingerprint.
     #[command(after_help = "Example:\n  aspen sso show")]
     Show,
-    /// Let a person who has a name already keep it. The next account with that name gets it.
+    /// Let a person who has a name already keep it. The next account with that name gets it, within a week.
     #[command(after_help = "Example:\n  aspen sso link alice")]
     Link {
         /// The person.
@@ -68,7 +68,7 @@ pub(crate) struct SetArguments {
     /// The scopes to ask for, separated by commas [default: those for the profile, groups and renewals]
     #[arg(long)]
     scopes: Option<String>,
-    /// Further parameters of the login page, such as "hd=example.com&prompt=".
+    /// Further parameters of the login page, such as "prompt=login". They restrict nothing, since people can edit them.
     #[arg(long, value_name = "QUERY")]
     parameters: Option<String>,
     /// The authority of the provider's certificate, in PEM [default: those of each node's machine]

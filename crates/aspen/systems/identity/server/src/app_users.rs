@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::cluster::Done;
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, NamedRight, Scope, invalid};
+use aspen_api::{ApiError, ErrorCode, NamedRight, Role, Scope, invalid};
 use aspen_auth::limits::MAX_USER_GRANTS;
 use aspen_auth::{AppUser, Capability, Ceiling, UserGrants, Verified};
 use aspen_identity::app_users::{ChangeGrants, GetGrants, SignUserToken, UserToken};
@@ -50,15 +50,19 @@ fn is_delegated(token: &Verified) -> bool {
     token.chain.iter().any(|id| ![token.id, signer].contains(id))
 }
 
+/// Backends put ids into prefixes, and `rooms/7` is also the start of `rooms/70`.
+fn check_end(capability: &Capability) -> Result<(), ApiError> {
+    let text = capability.to_string();
+    if capability.is_in(&[Scope::Documents, Scope::Call]) || !text.ends_with(char::is_alphanumeric)
+    {
+        return Ok(());
+    }
+    Err(invalid(format!("{text} would include {text}2. Give {text}/, and use names below that")))
+}
+
 fn check_grant(right: &NamedRight) -> Result<(), ApiError> {
     match right.scope {
-        Scope::Publish | Scope::Subscribe if right.prefix.ends_with(char::is_alphanumeric) => {
-            Err(invalid(format!(
-                "{right} would also open the channel {0}2. Grant {right}/, and name your channels like {0}/events",
-                right.prefix
-            )))
-        }
-        Scope::Documents | Scope::Publish | Scope::Subscribe => Ok(()),
+        Scope::Documents | Scope::Publish | Scope::Subscribe => check_end(&right.clone().into()),
         _ => Err(invalid(format!(
             "cannot grant {right}: grants are for documents, publish and subscribe"
         ))),
@@ -67,8 +71,12 @@ fn check_grant(right: &NamedRight) -> Result<(), ApiError> {
 
 fn apply(all: &mut Vec<NamedRight>, change: &ChangeGrants) -> Result<(), ApiError> {
     for right in &change.rights {
-        all.retain(|old| (old.scope, &old.prefix) != (right.scope, &right.prefix));
-        all.extend((!change.is_revoked).then(|| right.clone()));
+        if change.is_revoked {
+            all.retain(|old| !right.allows(Role::Read, old.scope, &old.prefix));
+        } else {
+            all.retain(|old| (old.scope, &old.prefix) != (right.scope, &right.prefix));
+            all.push(right.clone());
+        }
     }
     let channels = all.iter().filter(|it| it.scope != Scope::Documents).count();
     if all.len() > MAX_USER_GRANTS || channels > MAX_CHANNEL_GRANTS {
@@ -111,7 +119,9 @@ impl Identities {
                  publish, subscribe and call"
             )));
         }
-        capabilities.iter().try_for_each(|it| backend.ensure_has(it))?;
+        capabilities
+            .iter()
+            .try_for_each(|it| backend.ensure_has(it).and_then(|()| check_end(it)))?;
         let mut claims = self
             .claims(backend.name(), capabilities, ttl_seconds)?
             .for_app_user(&backend.user(user));

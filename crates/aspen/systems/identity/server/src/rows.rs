@@ -1,23 +1,15 @@
 //! The tables of names and tokens.
 
 use aspen_auth::UserGrants;
-use aspen_auth::rights::{ProtectedKeys, RoleDefinition, role_names};
+use aspen_auth::rights::{ProtectedKeys, RoleDefinition};
+use aspen_identity::ListedToken;
+pub(crate) use aspen_identity::NAMES;
 use aspen_identity::invitations::{INVITATIONS, INVITED};
 use aspen_identity::settings::SETTINGS;
-use aspen_identity::{ListedToken, Principal};
 use aspen_table::{AnyTable, Column, Only, Table};
 
 use crate::people::WELCOMES;
 use crate::sso::{ACCOUNTS, PROVIDER, SESSIONS};
-
-/// The people and programs, by name.
-pub(crate) const NAMES: Table<String, Principal> =
-    Table::<String, Principal>::new("names", "_sys:name/{}").key_columns(1).columns(&[
-        Column::text("name", |name, _| name.clone()),
-        Column::flag("is_person", |_, row| row.is_person),
-        Column::optional_text("role", |_, row| role_names(&row.capabilities)),
-        Column::date("created_ms", |_, row| Some(row.created_ms)),
-    ]);
 
 /// The tokens that members have signed, by id. A token without its row is refused.
 pub(crate) const TOKENS: Table<String, ListedToken> =

@@ -74,6 +74,8 @@ record! {
         pub client: String [64],
         /// Absent if the provider has given none.
         pub refresh_token: Option<SecretText>,
+        /// Whether the provider has dropped the refresh token for that of a later login.
+        pub is_superseded: bool,
         /// When the provider has last confirmed the person, in Unix milliseconds.
         pub renewed_ms: u64,
     }
@@ -225,7 +227,13 @@ impl Identities {
             seconds = seconds.min(MAX_CONSOLE_SESSION.as_secs());
         }
         let renewed_ms = self.site.member.wall().0;
-        let session = Session { name, client: provider.id(), refresh_token, renewed_ms };
+        let session = Session {
+            name,
+            client: provider.id(),
+            refresh_token,
+            is_superseded: false,
+            renewed_ms,
+        };
         let terms = Terms::Session(address, &session);
         let issued = self.issue(&Caller::process(), (&owner, false), terms, seconds).await?;
         self.note(

@@ -51,6 +51,11 @@ impl Catalog for Cluster {
         };
         match &caller.token {
             Some(token) => match (self.site.check_token)(origin, token.clone()).await {
+                Ok(token) if token.app_user.is_some() => {
+                    return Err(
+                        ErrorKind::Denied.error("SQL is not for the users of an application")
+                    );
+                }
                 Ok(token) => view.limit_to(origin, token),
                 Err(error) if error.code == ErrorCode::Unauthorized => {
                     return Err(ErrorKind::Denied.error(error.message));

@@ -86,7 +86,7 @@ async fn dead_letters(visit: &Visit, log: &Log, group: &str) -> Result<Markup, A
     let may_retry = to_consume(visit, name).is_ok();
     let retry = |event: &str, title| {
         let fields =
-            [("name", name.as_bytes()), ("group", group.as_bytes()), ("event", event.as_bytes())];
+            [("name", name.as_bytes()), ("group", group.as_bytes()), ("id", event.as_bytes())];
         button("/logs/retry", &fields, title)
     };
     let rows = html! { @for it in &letters { tr {
@@ -135,6 +135,6 @@ pub(super) async fn retry(visit: Visit, form: Form) -> PageResult {
     let name = name_of(&form)?;
     let group: String = form.required("group")?;
     let log = to_consume(&visit, &name)?.open(&name).await.map_err(failed)?;
-    let retried = log.retry_dead_letters(&group, form.optional("event")?).await.map_err(failed)?;
+    let retried = log.retry_dead_letters(&group, form.optional("id")?).await.map_err(failed)?;
     done(&group_link(&name, &group), &format!("The group gets {} again.", count(retried, "event")))
 }

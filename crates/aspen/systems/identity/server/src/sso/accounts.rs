@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use aspen_api::cluster::Done;
+use aspen_api::kv::{Lifetime, WriteOperation};
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, invalid};
 use aspen_auth::Capability;
 use aspen_auth::rights::role_names;
+use aspen_identity::limits::{MAX_NAMES, PERSON_INVITATION_LIFE};
 use aspen_identity::sso::{LinkName, SsoSettings};
 use aspen_identity::{Principal, RightsChange};
 use aspen_table::Txn;
@@ -18,7 +20,7 @@ use crate::rows::NAMES;
 use crate::service::Identities;
 
 /// Stores the roles of an account, and adds the name `new` if it is absent. Returns the name, and its former
-/// rights. Rights that an administrator has given by hand stay.
+/// rights. Rights that no group has given stay.
 async fn store(
     txn: Txn,
     new: &Principal,
@@ -66,9 +68,24 @@ impl Identities {
         if !owner.is_person {
             return Err(invalid(format!("{name} is a program, and only people log in")));
         }
+        let linked = ACCOUNTS.scan().keys(&self.site.store, MAX_NAMES).await?;
+        let mut admins = self.names().await?;
+        admins.retain(|it| {
+            it.capabilities.contains(&Capability::ClusterAdmin {}) && !linked.contains(&it.name)
+        });
+        if admins == [owner.clone()] {
+            let text = format!(
+                "{name} is the last administrator who does not depend on the provider. Create another one first"
+            );
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
         // From the first login on, the groups decide on all roles.
         let roles = owner.capabilities.into_iter().filter(|it| it.role_name().is_some()).collect();
-        let row = ACCOUNTS.set(&name, &Account { subject: None, roles })?;
+        let row = WriteOperation::Set {
+            key: ACCOUNTS.key(&name)?,
+            value: ACCOUNTS.encode(&Account { subject: None, roles })?,
+            lifetime: Lifetime::Ttl { ttl_ms: PERSON_INVITATION_LIFE.as_millis() as u64 },
+        };
         self.site.store.write(vec![row]).await.map(|_| Done {})
     }
 

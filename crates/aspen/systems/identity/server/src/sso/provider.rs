@@ -236,8 +236,11 @@ impl Provider {
     pub(super) fn code_challenge(&self, redirect_uri: String) -> Result<Challenge, ApiError> {
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let mut parameters = BTreeMap::new();
-        // OpenID Connect Core, 11: without it, a provider may give no refresh token.
-        if self.scopes.contains("offline_access") {
+        // OpenID Connect Core, 11: without it, a provider may give no refresh token. With it, Entra would ask
+        // for an administrator's approval at each login.
+        if self.scopes.contains("offline_access")
+            && !self.authorization_url.starts_with("https://login.microsoftonline.")
+        {
             parameters.insert("prompt".to_owned(), "consent".to_owned());
         }
         parameters
@@ -326,13 +329,18 @@ impl Provider {
         Ok(polled.transpose().map_err(explain)?.ok_or(pause.get()))
     }
 
-    pub(super) fn refresh(&self, token: &SecretText) -> Result<Tokens, ApiError> {
+    /// `None` if the provider does not know the token. Dex says that when a later login has replaced it.
+    pub(super) fn refresh(&self, token: &SecretText) -> Result<Option<Tokens>, ApiError> {
         let agent = agent(&self.settings)?;
         let token = RefreshToken::new(token.expose().to_owned());
-        self.client()?
-            .exchange_refresh_token(&token)
-            .request(&|it| send(&agent, it))
-            .map_err(explain)
+        match self.client()?.exchange_refresh_token(&token).request(&|it| send(&agent, it)) {
+            Err(RequestTokenError::ServerResponse(it))
+                if it.error().as_ref() == "invalid_request" =>
+            {
+                Ok(None)
+            }
+            answer => answer.map(Some).map_err(explain),
+        }
     }
 
     /// The claims of the ID token. Many providers tell the name or the groups only at their UserInfo endpoint.

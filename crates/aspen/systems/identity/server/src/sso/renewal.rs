@@ -135,7 +135,9 @@ impl Identities {
         }
         let old = session.refresh_token.clone().ok_or_else(|| ended("it has no refresh token"))?;
         let asked = provider.clone();
-        let tokens = run_blocking(move || asked.refresh(&old)).await?;
+        let Some(tokens) = run_blocking(move || asked.refresh(&old)).await? else {
+            return self.follow_later_session(id, session).await;
+        };
         if let Some(new) =
             refresh_token(&tokens).filter(|new| Some(new) != session.refresh_token.as_ref())
         {
@@ -153,7 +155,18 @@ impl Identities {
         }
         self.follow_groups(&session.name, &profile, &provider.settings).await?;
         drop(adding);
-        self.update_session(id, &Session { renewed_ms, ..session }).await
+        self.update_session(id, &Session { renewed_ms, is_superseded: false, ..session }).await
+    }
+
+    /// Some providers keep one refresh token for each person. The session that has it keeps the others alive.
+    async fn follow_later_session(&self, id: &String, session: Session) -> Result<(), ApiError> {
+        let all = SESSIONS.scan().all(&self.site.store).await?.complete()?;
+        let mut own = all.iter().filter(|row| row.key != *id && row.value.name == session.name);
+        if !own.any(|row| !row.value.is_superseded && row.value.refresh_token.is_some()) {
+            return Err(ended("the identity provider does not know its refresh token"));
+        }
+        let renewed_ms = self.site.member.wall().0;
+        self.update_session(id, &Session { renewed_ms, is_superseded: true, ..session }).await
     }
 
     async fn update_session(&self, id: &String, session: &Session) -> Result<(), ApiError> {

@@ -21,9 +21,13 @@ fn a_user_stays_within_the_backend_and_ends_with_it() {
     let token = node.text(&format!("{backend} create Ann --capability full:app/ann/"), "token");
     assert_eq!(node.json("token ls"), listed);
     let code = |line: &str| node.cli(&format!("--token {token} {line}")).code;
-    for line in
-        ["--capability read:", "--capability secret-read:", "--capability admin", "--expires-in 2h"]
-    {
+    for line in [
+        "--capability read:",
+        "--capability secret-read:",
+        "--capability admin",
+        "--capability read:app/ann",
+        "--expires-in 2h",
+    ] {
         assert_ne!(node.cli(&format!("{backend} create Ann {line}")).code, 0, "{line}");
     }
     for name in ["app/1", "app/10", "app/11"] {
@@ -49,6 +53,8 @@ fn a_user_stays_within_the_backend_and_ends_with_it() {
     node.json(&format!("{backend} revoke Ann doc-read:app/11"));
     assert_eq!(code("doc get app/11"), 5);
 
+    assert_eq!(node.json(&format!("{backend} revoke Ann doc-read:app/"))["count"], 0);
+    node.json(&format!("{backend} grant Ann doc-read:app/1"));
     node.json("user set notes --revoke doc-admin:app/");
     assert_eq!(["doc get app/1", "kv get app/ann/a"].map(code), [5, 0]);
     let brief = node.text(&format!("{backend} create Ann --expires-in 3s"), "token");

@@ -247,7 +247,15 @@ impl NamedRight {
             Roles::Separate => self.role == role || self.role == Role::Admin,
             Roles::One | Roles::ReadOrAll | Roles::Nested => self.role >= role,
         };
-        is_in_scope && has_role && self.scope.covers(&self.prefix, name)
+        is_in_scope && has_role && (self.scope.covers(&self.prefix, name) || self.oversees(name))
+    }
+
+    /// Whether this reads the commands of all teams in one pool, as `job-read:shell` does. No shorter prefix
+    /// does that, since commands and their output may have secrets.
+    pub fn oversees(&self, job_type: &str) -> bool {
+        (self.scope, self.role) == (Scope::Jobs, Role::Read)
+            && self.prefix == job_type
+            && runs_commands(job_type)
     }
 
     /// Whether a token with this may hand on `other`.

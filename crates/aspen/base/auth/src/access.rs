@@ -239,7 +239,7 @@ fn denied(action: Action, scope: Scope, name: &str) -> Denied {
     let what = match scope {
         Scope::Logs => format!("{action} the logs {name}*"),
         Scope::Daemons => format!("use the daemons {name}*"),
-        Scope::Jobs if runs_commands(name) => "run commands".into(),
+        Scope::Jobs if runs_commands(name) && action != Action::Read => "run commands".into(),
         Scope::Jobs if name == WASM_JOBS => "run modules on nodes".into(),
         Scope::Jobs => format!("use jobs of the type {name}"),
         Scope::Workers => format!("be a worker for jobs of the type {name}"),

@@ -1,7 +1,7 @@
 //! Asks the cluster what a caller may do.
 
 use aspen_api::kv::Consistency;
-use aspen_api::{Action, ApiError, KeyRange, KeySet};
+use aspen_api::{Action, ApiError, KeyRange, KeySet, Prefix};
 use aspen_auth::rights::GetRights;
 use aspen_auth::{Grant, Token};
 use aspen_client::Client;
@@ -11,8 +11,9 @@ pub async fn grant_of(client: &Client, name: Option<String>) -> Result<Grant, Ap
     client.send(GetRights { name, consistency: Consistency::Linearizable }).await.map(Grant::of)
 }
 
-/// Cuts the protected keys that the caller may not read out of the ranges of a list. If nothing would be left,
-/// the ranges stay, so that the node explains its refusal.
+/// Cuts the protected keys that the caller may not read out of the ranges of a list. A list of all keys shows
+/// those that the caller may read. If nothing would be left, the ranges stay, so that the node explains its
+/// refusal.
 pub async fn without_protected(
     client: &Client,
     ranges: Vec<KeyRange>,
@@ -23,7 +24,9 @@ pub async fn without_protected(
     }
     // A stale list must work without a quorum.
     let rights = client.send(GetRights { name: None, consistency: Consistency::Stale }).await?;
-    let protected = KeySet::under(rights.protected.prefixes.clone());
+    let is_whole = ranges.iter().any(|range| range.start().is_empty());
+    let protected =
+        KeySet::under(if is_whole { vec![Prefix::ALL] } else { rights.protected.prefixes.clone() });
     let closed = protected.and(&Grant::of(rights).keys(Action::Read).complement());
     let open = KeySet::of(ranges.clone()).and(&closed.complement());
     Ok(if open.is_empty() { ranges } else { open.into_ranges() })

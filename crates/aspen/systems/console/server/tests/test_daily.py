@@ -69,6 +69,12 @@ class Daily(Case):
         self.only_reads(page, f"/{kind}s/delete", name=name, path="large")
         press(page, "Delete", "Delete", "Delete this folder", "Delete")
         expect(page.locator("tbody a")).to_have_text(["large"])
+        page.get_by_label("File to upload").set_input_files([{"name": it, "mimeType": "text/plain", "buffer": it.encode()} for it in "ab"])
+        press(page, "Upload")
+        expect(page.locator("tbody a")).to_have_text(["a", "b", "large"])
+        for it in "ab":
+            self.assertEqual(page.request.get(f"/{kind}s/download?name={name}&path={it}").text(), it)
+            self.assertEqual(self.post(page, f"/{kind}s/delete", name=name, path=it, confirmed="yes"), 303)
         for number in range(51):
             self.assertEqual(self.post(page, f"/{kind}s/folder", name=name, new=f"{number:02}"), 303)
         page.goto(top)

@@ -84,17 +84,23 @@ class SingleSignOn(Case):
 
     def test_a_taken_name_needs_a_link_and_a_logout_ends_the_session(self):
         self.cli("sso", "set", "--client-id", "confidential", "--client-secret-file", "-", input="s3cret+/=\n")
-        self.cli("user", "create", self.name, "--role", "admin")
+        self.cli("user", "create", self.name, "--role", "admin", "--login")
         self.assertIn("aspen sso link", self.log_in("--browser", "--fingerprint", self.fingerprint, code=5))
         self.cli("sso", "link", self.name)
         self.groups("sales")
         self.assertIn("sales", self.log_in("--browser", code=5))
         self.cli("sso", "set", "--role", "sales=viewer")
         self.log_in()
+        self.log_in("--browser")
         self.assertEqual(self.cluster.json("user", "show", self.name)["role"], "viewer")
         self.assertIn(f'"{self.name}"', self.cli("--json", "token", "ls"))
         self.own("logout")
+        # So have the older login and the replaced session. The roles still follow the groups and the rules.
         self.assertNotIn(f'"{self.name}"', self.cli("--json", "token", "ls"))
+        self.groups("engineering")
+        eventually(lambda: self.cluster.json("user", "show", self.name)["role"] == "developer")
+        self.cli("sso", "set", "--role", "engineering=", "--renew-every", "1h")
+        self.assertIsNone(self.cluster.json("user", "show", self.name)["role"])
 
     def test_a_session_outlasts_a_short_outage_of_the_provider_but_no_long_one(self):
         self.log_in("--browser", "--fingerprint", self.fingerprint)

@@ -131,7 +131,14 @@ impl Forge {
     }
 
     pub(crate) async fn holder(&self, origin: Origin, token: Bytes) -> ApiResult<Person> {
-        let verified = (self.site.check_token)(origin, token).await?;
+        let verified = (self.site.check_token)(origin, token.clone()).await.map_err(|error| {
+            let is_session =
+                || aspen_auth::Token::decode(token).is_ok_and(|it| it.claims().session().is_some());
+            if error.code == ErrorCode::Unauthorized && is_session() {
+                return ApiError::new(error.code, "your session has ended. Run: aspen login");
+            }
+            error
+        })?;
         let holder =
             verified.holder.parse().map_err(|_| unauthorized("the token has no valid name"))?;
         let credential = approvals::credential(&verified);

@@ -155,10 +155,12 @@ request! {
         format!("set up single sign-on with {}: {}", it.issuer, roles.join(" "))
     });
 
-    /// Gives a person's name to the next account that logs in under it.
+    /// Gives a person's name to the next account that logs in under it. Its older logins end then.
     pub struct LinkName {
         /// The person.
         pub name: String [MAX_HOLDER_NAME_BYTES],
+        /// Whether to take the name from an account that has it.
+        pub is_forced: bool,
     }
     number: family::IDENTITY, 23;
     reply: Done;

@@ -5,14 +5,14 @@ use std::io::{BufRead, Read};
 use aspen_api::{ClusterId, ClusterTicket, ErrorCode};
 use aspen_auth::rights::role_names;
 use aspen_auth::{LOGIN, Token};
-use aspen_client::{Client, ClientOptions, Context, Target};
+use aspen_client::{Choice, Client, ClientOptions, Context, Target};
 use aspen_command::rights::grant_of;
 use aspen_command::show::shown_time;
 use aspen_command::{
     Cluster, Columns, Credentials, Failure, Outcome, Session, TokenSource, columns,
 };
 use aspen_forge_commands::repo::login::{GitSetup, parse_address, set_up_git};
-use aspen_identity::people::AcceptInvitation;
+use aspen_identity::people::{AcceptInvitation, LogOut};
 use aspen_identity::{LogIn, WhoAmI};
 use clap::Args;
 use net_commands::input::confirm;
@@ -34,7 +34,7 @@ Examples:
   aspen login aspen.example.com                 opens the browser, or prints a code
   aspen login aspen-welcome-...
   aspen login - --as staging < login.txt
-  aspen login                                   tell git of new members
+  aspen login                                   log in again, and tell git of new members
   aspen --ticket FILE --token FILE login        make a login of a ticket and a token")]
 pub(crate) struct LoginArguments {
     /// The name of the cluster, an invitation or a login; - reads standard input [default: the login in use]
@@ -89,7 +89,7 @@ impl LoginArguments {
 
     /// The login for an address, an invitation or a login.
     async fn obtain(&self, session: &Session) -> Result<Option<String>, Failure> {
-        let Some(text) = self.text()? else { return Ok(None) };
+        let Some(text) = self.text()?.or_else(|| session_address(session)) else { return Ok(None) };
         if let Some((ticket, request)) = AcceptInvitation::parse(&text)? {
             return self.accept(session, &ticket, request).await.map(Some);
         }
@@ -121,6 +121,29 @@ impl LoginArguments {
         let login = issued.login.ok_or_else(|| Failure::other("the cluster has no logins"))?;
         context.save(login.expose()).map_err(|error| failed(&context, &error))?;
         Ok(login.expose().to_owned())
+    }
+}
+
+/// Where the login in use has come from, if it is a session of single sign-on.
+fn session_address(session: &Session) -> Option<String> {
+    let choice = session.given().ok()?.map_or_else(|| Choice::find(None, None), Ok).ok()?;
+    let token = choice.target().ok()?.token.filter(|_| session.cluster_options.token.is_none())?;
+    token.claims().session().map(str::to_owned)
+}
+
+/// Ends the session of single sign-on that a new login replaces.
+async fn end_replaced(old: Target, ticket: &ClusterTicket, new: &Token) {
+    let is_replaced = |it: &Token| it != new && it.claims().session().is_some();
+    let Some(token) =
+        old.token.filter(is_replaced).filter(|_| old.ticket.cluster_id == ticket.cluster_id)
+    else {
+        return;
+    };
+    let options = ClientOptions { token: Some(token.record().clone()), ..ClientOptions::default() };
+    if let Ok(client) = Client::connect(ticket, options) {
+        // Most often it has ended already.
+        let _ = client.send(LogOut {}).await;
+        client.shutdown().await;
     }
 }
 
@@ -181,8 +204,16 @@ pub(super) async fn login(
             "this cluster requires no tokens, so it has no logins. For git, run: aspen repo login",
         ));
     };
-    let context = arguments.context(session, target.context.clone(), ticket.cluster_id, &name)?;
+    let context = arguments.context(
+        session,
+        target.context.clone().or_else(|| Context::named(session.globals.context.as_deref()?)),
+        ticket.cluster_id,
+        &name,
+    )?;
     client.send(LogIn { machine: net_node::host_name().chars().take(16).collect() }).await?;
+    if let Ok(Some(old)) = context.read() {
+        end_replaced(old, &ticket, &token).await;
+    }
     context
         .write(&ticket, &token)
         .and_then(|()| context.select())

@@ -35,6 +35,9 @@ Examples:
     Link {
         /// The person.
         name: String,
+        /// Take the name from the account that has it.
+        #[arg(long)]
+        force: bool,
     },
     /// Turn single sign-on off, and end its sessions. The names of people stay.
     #[command(after_help = "Example:\n  aspen sso rm")]
@@ -68,7 +71,7 @@ pub(crate) struct SetArguments {
     /// The scopes to ask for, separated by commas [default: those for the profile, groups and renewals]
     #[arg(long)]
     scopes: Option<String>,
-    /// Further parameters of the login page, such as "prompt=login". They restrict nothing, since people can edit them.
+    /// Further parameters of the login page, such as "prompt=login". People can edit them.
     #[arg(long, value_name = "QUERY")]
     parameters: Option<String>,
     /// The authority of the provider's certificate, in PEM [default: those of each node's machine]
@@ -188,11 +191,11 @@ pub(super) async fn run(client: &Client, command: SsoCommand) -> Result<Outcome,
             show(client).await
         }
         SsoCommand::Show => show(client).await,
-        SsoCommand::Link { name } => {
-            client.send(LinkName { name: name.clone() }).await?;
+        SsoCommand::Link { name, force } => {
+            client.send(LinkName { name: name.clone(), is_forced: force }).await?;
             Ok(Outcome::new(json!({ "name": name }), "linked").with_note(format!(
-                "after the next login of {name} at the provider, the groups decide on the roles. Older logins stay \
-                 valid: see \"aspen token ls {name}\""
+                "after the next login of {name} at the provider, the groups decide on the roles. Older logins end \
+                 then: see \"aspen token ls {name}\""
             )))
         }
         SsoCommand::Rm { yes } => {

@@ -52,6 +52,7 @@ fn is_delegated(token: &Verified) -> bool {
 
 /// Backends put ids into prefixes, and `rooms/7` is also the start of `rooms/70`.
 fn check_end(capability: &Capability) -> Result<(), ApiError> {
+    crate::tokens::check_capability(capability)?;
     let text = capability.to_string();
     if capability.is_in(&[Scope::Documents, Scope::Call]) || !text.ends_with(char::is_alphanumeric)
     {

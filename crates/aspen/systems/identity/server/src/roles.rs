@@ -98,9 +98,7 @@ pub(crate) fn apply(
             format!("cannot revoke {absent}: {owner} has \"{}\". Name one of these", own.join(" "));
         return Err(ApiError::new(ErrorCode::NotFound, text));
     }
-    if change.grant.contains(&Capability::Delegate {}) {
-        return Err(invalid("a token for any bearer cannot be delegated; leave out delegate"));
-    }
+    change.grant.iter().try_for_each(crate::tokens::check_capability)?;
     all.retain(|own| !change.revoke.contains(own));
     for new in &change.grant {
         if !all.contains(new) {

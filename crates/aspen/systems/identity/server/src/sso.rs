@@ -14,8 +14,9 @@ use aspen_api::{ApiError, ErrorCode, KeyValueStore, SecretText, invalid, record}
 use aspen_auth::Capability;
 use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
 use aspen_auth::rights::role_names;
+use aspen_identity::limits::MAX_GROUP_ROLES;
 use aspen_identity::sso::{
-    BeginSignOn, Challenge, FinishSignOn, GetSso, SetSso, SignOn, SsoSettings, SsoStatus,
+    BeginSignOn, Challenge, FinishSignOn, GetSso, GroupRole, SetSso, SignOn, SsoSettings, SsoStatus,
 };
 use aspen_part::TokenPolicy;
 use aspen_table::{Column, Only, Table};
@@ -64,9 +65,12 @@ record! {
         pub subject: Option<String> [8_192],
         /// The roles that the name has because of its groups.
         pub roles: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
+        /// The rules that have given these roles.
+        pub groups: Vec<GroupRole> [MAX_GROUP_ROLES],
     }
 
-    /// What keeps a token of single sign-on alive.
+    /// What keeps a token of single sign-on alive. A person's newest row outlasts its token, so that the roles
+    /// behind their access keys still follow the groups.
     pub struct Session {
         /// The person.
         pub name: String [MAX_HOLDER_NAME_BYTES],
@@ -76,6 +80,8 @@ record! {
         pub refresh_token: Option<SecretText>,
         /// Whether the provider has dropped the refresh token for that of a later login.
         pub is_superseded: bool,
+        /// When the person has logged in, in Unix milliseconds.
+        pub begun_ms: u64,
         /// When the provider has last confirmed the person, in Unix milliseconds.
         pub renewed_ms: u64,
     }
@@ -166,7 +172,8 @@ impl Identities {
         let old = self.provider().await?.filter(|old| old.id() == provider.id());
         provider.secret =
             client_secret.or_else(|| old?.secret).filter(|it| !it.expose().is_empty());
-        self.site.store.write(vec![PROVIDER.set(&Only, &provider)?]).await.map(|_| Done {})
+        self.site.store.write(vec![PROVIDER.set(&Only, &provider)?]).await?;
+        self.follow_rules(&provider.settings).await.map(|()| Done {})
     }
 
     pub(crate) async fn begin_sign_on(
@@ -232,6 +239,7 @@ impl Identities {
             client: provider.id(),
             refresh_token,
             is_superseded: false,
+            begun_ms: renewed_ms,
             renewed_ms,
         };
         let terms = Terms::Session(address, &session);

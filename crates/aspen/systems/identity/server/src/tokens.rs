@@ -48,8 +48,24 @@ pub(crate) fn check(capabilities: &[Capability], ttl_seconds: u64) -> Result<(),
     if capabilities.is_empty() {
         return Err(invalid("the token would allow nothing; give it a role or a capability"));
     }
-    if capabilities.contains(&Capability::Delegate {}) {
+    capabilities.iter().try_for_each(check_capability)
+}
+
+/// Rejects the capabilities that would not do what they seem to.
+pub(crate) fn check_capability(capability: &Capability) -> Result<(), ApiError> {
+    let text = capability.to_string();
+    if *capability == (Capability::Delegate {}) {
         return Err(invalid("a token for any bearer cannot be delegated; leave out delegate"));
+    }
+    if text.ends_with('*') {
+        return Err(invalid(format!(
+            "write {} without *: it is a prefix already",
+            text.trim_end_matches('*')
+        )));
+    }
+    if let Some((bucket, _)) = text.split_once('/').filter(|_| capability.is_in(&[Scope::Buckets]))
+    {
+        return Err(invalid(format!("a right to buckets names a whole bucket, such as {bucket}")));
     }
     Ok(())
 }
@@ -281,7 +297,7 @@ impl Identities {
         Ok(TokenList { tokens: vec![token.clone()] })
     }
 
-    /// Revokes a token, and deletes its rows.
+    /// Revokes a token, and deletes its row.
     pub(crate) async fn end_token(&self, token: &ListedToken) -> Result<(), ApiError> {
         let id = &token_id(&token.id).ok_or_else(|| invalid("the row of the token is damaged"))?;
         // From its issue on at least, so that a clock which is ahead does not end the row too early.
@@ -290,10 +306,6 @@ impl Identities {
         let lifetime = Lifetime::Ttl { ttl_ms: left_ms + GRACE_MS };
         let mark =
             WriteOperation::Set { key: revocation_key(id), value: Default::default(), lifetime };
-        self.site
-            .store
-            .write(vec![mark, TOKENS.delete(&token.id)?, SESSIONS.delete(&token.id)?])
-            .await
-            .map(drop)
+        self.site.store.write(vec![mark, TOKENS.delete(&token.id)?]).await.map(drop)
     }
 }

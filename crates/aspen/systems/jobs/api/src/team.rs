@@ -33,6 +33,21 @@ impl Team {
         *self == (Self::Administrators {}) || !job_type.is_shared() || self == owner
     }
 
+    /// As which team a caller reads the jobs and schedules of a type.
+    pub fn reading(caller: &Caller, job_type: &JobType) -> Self {
+        let mut rights = caller.rights.iter().flat_map(|all| all.iter());
+        if rights.any(|it| it.oversees(job_type.as_str())) {
+            Self::Administrators {}
+        } else {
+            Self::of(caller)
+        }
+    }
+
+    /// Whether a caller may see a job or a schedule of this team, if its token allows the type.
+    pub fn shows(&self, caller: &Caller, job_type: &JobType) -> bool {
+        Self::reading(caller, job_type).may_use(job_type, self)
+    }
+
     /// The team of a caller.
     pub fn of(caller: &Caller) -> Self {
         caller.team.clone().map_or(Self::Administrators {}, |name| Self::Named { name })

@@ -142,7 +142,6 @@ pub(crate) async fn list(
 ) -> Result<JobPage, ApiError> {
     let limit =
         list.limit.map_or(MAX_LISTED_JOBS, |limit| limit as usize).clamp(1, MAX_LISTED_JOBS);
-    let team = Team::of(caller);
     let is_filtered = caller.team.is_some()
         || list.job_type.is_some()
         || list.tag.is_some()
@@ -158,7 +157,7 @@ pub(crate) async fn list(
         let page = scan.limit(searched).at(revision).page(store).await?;
         revision = Some(page.revision);
         before = before.max(page.next.map(|Hex(number)| number));
-        let own = page.values().filter(|row| team.may_use(&row.job.id.job_type, &row.team));
+        let own = page.values().filter(|row| row.team.shows(caller, &row.job.id.job_type));
         jobs.extend(own.map(|row| row.job.at(now_ms)));
     }
     jobs.retain(|job| {

@@ -95,7 +95,7 @@ const fn job_table(name: &'static str, pattern: &'static str) -> Jobs {
         .columns(JOB_COLUMNS)
         .in_union("jobs")
         .readers(Scope::Jobs, |_, row| row.job.id.job_type.as_str())
-        .only_if(|caller, _, row| Team::of(caller).may_use(&row.job.id.job_type, &row.team))
+        .only_if(|caller, _, row| row.team.shows(caller, &row.job.id.job_type))
 }
 
 /// A table whose writes cannot fail. Requests are checked when they arrive, since one write that fails would

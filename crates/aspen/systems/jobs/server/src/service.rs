@@ -190,7 +190,10 @@ impl JobService {
     }
 
     async fn get(self: Arc<Self>, caller: Caller, get: GetJob) -> ApiResult<JobDetails> {
-        reads::get(&self.site.store, &Team::of(&caller), get, || self.site.member.wall().0).await
+        reads::get(&self.site.store, &Team::reading(&caller, &get.id.job_type), get, || {
+            self.site.member.wall().0
+        })
+        .await
     }
 
     async fn list(self: Arc<Self>, caller: Caller, list: ListJobs) -> ApiResult<JobPage> {
@@ -198,7 +201,7 @@ impl JobService {
     }
 
     async fn log(self: Arc<Self>, caller: Caller, read: ReadJobLog) -> ApiResult<JobLog> {
-        self.read_output(Team::of(&caller), read).await
+        self.read_output(Team::reading(&caller, &read.id.job_type), read).await
     }
 
     async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelJob) -> ApiResult<Job> {

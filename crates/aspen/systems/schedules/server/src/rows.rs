@@ -21,7 +21,7 @@ pub(crate) const SCHEDULES: Table<Tag, Stored> =
             Column::optional_text("error", |_, row| row.schedule.error.clone()),
         ])
         .readers(Scope::Jobs, |_, row| row.schedule.spec.job_type.as_str())
-        .only_if(|caller, _, row| Team::of(caller).may_use(&row.schedule.spec.job_type, &row.team));
+        .only_if(|caller, _, row| row.team.shows(caller, &row.schedule.spec.job_type));
 /// The values of a schedule's jobs. They have rows of their own, as they may refer to blobs.
 pub(crate) const DATA: Table<Tag, Bytes> = Table::raw("schedule_data", "_sys:schedule/data/{}");
 pub(crate) const FILES: Table<Tag, Bytes> = Table::raw("schedule_files", "_sys:schedule/file/{}");

@@ -52,9 +52,15 @@ fn check_owner(caller: &Caller, stored: &Stored) -> ApiResult<()> {
 async fn read(txn: &Txn, caller: &Caller, role: Role, name: &Tag) -> ApiResult<Option<Stored>> {
     match rows::read(txn, name).await? {
         Some(stored) if !caller.may(role, Scope::Jobs, stored.schedule.spec.job_type.as_str()) => {
+            let right = aspen_api::NamedRight::least(
+                role,
+                Scope::Jobs,
+                stored.schedule.spec.job_type.as_str(),
+            );
             let text = format!(
-                "the token does not allow this caller to use the jobs of the schedule {name}. All teams share \
-                 the names of schedules, so give your own schedule another name"
+                "the token does not allow this caller to use the jobs of the schedule {name}: it lacks the \
+                 capability {}. All teams share the names of schedules, so give your own schedule another name",
+                right.map_or("admin".to_owned(), |it| it.to_string())
             );
             Err(ApiError::new(ErrorCode::Forbidden, text))
         }
@@ -65,6 +71,9 @@ async fn read(txn: &Txn, caller: &Caller, role: Role, name: &Tag) -> ApiResult<O
 async fn find(txn: &Txn, caller: &Caller, role: Role, name: &Tag) -> ApiResult<Stored> {
     let missing = || ApiError::new(ErrorCode::NotFound, format!("there is no schedule {name}"));
     let stored = read(txn, caller, role, name).await?.ok_or_else(missing)?;
+    if role == Role::Read && stored.team.shows(caller, &stored.schedule.spec.job_type) {
+        return Ok(stored);
+    }
     check_owner(caller, &stored).map(|()| stored)
 }
 
@@ -155,11 +164,10 @@ impl ScheduleService {
         let scan = SCHEDULES.scan().continuing(list.after.as_ref()).limit(MAX_LISTED_SCHEDULES);
         let page = scan.page(&self.0.store).await?;
         let after = page.next.clone();
-        let team = Team::of(&caller);
         let own = page.values().filter(|stored| {
             let job_type = &stored.schedule.spec.job_type;
             caller.may(Role::Read, Scope::Jobs, job_type.as_str())
-                && team.may_use(job_type, &stored.team)
+                && stored.team.shows(&caller, job_type)
         });
         Ok(SchedulePage { schedules: own.map(|stored| stored.schedule).collect(), after })
     }

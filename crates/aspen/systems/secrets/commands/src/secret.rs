@@ -194,6 +194,16 @@ impl MetadataChanges {
     }
 }
 
+/// The prefixes that the caller's capabilities name, for a caller that may not list all secrets.
+async fn own_folders(session: &Session) -> Option<Vec<String>> {
+    let rights =
+        aspen_command::rights::grant_of(session.client().ok()?, None).await.ok()?.named_rights()?;
+    let own =
+        rights.iter().filter(|it| it.scope == aspen_api::Scope::Secrets && !it.prefix.is_empty());
+    let names: std::collections::BTreeSet<_> = own.map(|it| it.prefix.clone()).collect();
+    (!names.is_empty()).then(|| names.into_iter().collect())
+}
+
 pub(super) async fn run(session: &Session, command: SecretCommand) -> Result<Outcome, Failure> {
     let secrets = Secrets::of(session)?;
     match command {
@@ -208,7 +218,14 @@ pub(super) async fn run(session: &Session, command: SecretCommand) -> Result<Out
             fields::print(&secret_path.path, found, field.as_deref())
         }
         SecretCommand::Ls { folder, mount } => {
-            let names = secrets.list(&under(&mount, "metadata", &folder)).await?;
+            let names = match secrets.list(&under(&mount, "metadata", &folder)).await {
+                Err(failure)
+                    if failure.code == "FORBIDDEN" && folder.is_empty() && mount == "secret" =>
+                {
+                    own_folders(session).await.ok_or(failure)?
+                }
+                names => names?,
+            };
             Ok(Outcome::plain_list("name", &names, "no secrets"))
         }
         SecretCommand::Delete { secret_path, versions } if versions.is_empty() => {

@@ -31,6 +31,8 @@ pub(crate) struct Identity {
     pub(crate) lineage: Lineage,
     /// Seconds for which a capability token is still valid.
     pub(crate) seconds_left: u64,
+    /// Whether it is a session of single sign-on.
+    pub(crate) is_session: bool,
 }
 
 /// The policies and the capabilities that a token of the cluster has here.
@@ -108,6 +110,7 @@ impl System {
             text: text.clone(),
             policies: known.token.policies.clone(),
             seconds_left: known.token.seconds_left(now_ms),
+            is_session: false,
             issuers: known.token.issuers.clone(),
             lineage: known.token.lineage.clone(),
             known: Some(known),
@@ -165,6 +168,7 @@ impl System {
             granted,
             known: None,
             issuers,
+            is_session: verified.is_session,
             lineage: verified.lineage(),
             seconds_left: verified.valid.1.saturating_sub(now_ms / 1_000),
         })

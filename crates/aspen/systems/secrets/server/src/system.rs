@@ -428,7 +428,7 @@ fn lacking(task: &Task<'_>) -> Failure {
     let capability = policy::least_capability(wanted, &format!("{}{end}", task.path));
     let capability = capability.map(|it| format!("the capability {it}, or ")).unwrap_or_default();
     let text = format!(
-        "permission denied (this needs {capability}a policy with \"{}\")",
+        "permission denied (this needs {capability}a policy with \"{}\", and no policy that denies it)",
         wanted.names().concat()
     );
     Failure { text, ..denied() }

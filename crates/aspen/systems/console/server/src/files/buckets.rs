@@ -16,7 +16,7 @@ use maud::html;
 use net_listener::Client;
 use tokio::sync::mpsc::channel;
 
-use super::folder::{Item, Place, may_replace};
+use super::folder::{Item, Location, may_replace};
 use super::transfer::{pass_on, send_part, transfer, unavailable};
 use super::{access_keys, kinds};
 use crate::mesh::has_role;
@@ -42,12 +42,12 @@ fn buckets(visit: &Visit) -> Result<Buckets, ApiError> {
     Ok(Buckets::new(&visit.site, token))
 }
 
-fn key(place: &Place) -> Result<&str, ApiError> {
-    str::from_utf8(&place.path).map_err(|_| invalid("the name of an object is UTF-8"))
+fn key(location: &Location) -> Result<&str, ApiError> {
+    str::from_utf8(&location.path).map_err(|_| invalid("the name of an object is UTF-8"))
 }
 
-fn with_command(page: Page, verb: &str, place: &Place) -> Page {
-    let url = format!("s3://{}/{}", place.name, String::from_utf8_lossy(&place.path));
+fn with_command(page: Page, verb: &str, location: &Location) -> Page {
+    let url = format!("s3://{}/{}", location.name, String::from_utf8_lossy(&location.path));
     page.program("aws", ["s3", verb, &url])
 }
 
@@ -56,7 +56,7 @@ async fn list(visit: Visit) -> PageResult {
     let has_more = found.len() > PAGE_ROWS;
     found.truncate(PAGE_ROWS);
     let rows = html! { @for it in &found { tr {
-        td { (entry(it.name.as_bytes(), &Place::top(Scope::Buckets, &it.name).link(b""), true)) }
+        td { (entry(it.name.as_bytes(), &Location::top(Scope::Buckets, &it.name).link(b""), true)) }
         td.soft { @if let Some(ms) = it.time_ms { (when(ms, visit.now_ms())) } }
     } } };
     Page::new("Files").program("aws", ["s3", "ls"]).show(html! {
@@ -76,28 +76,28 @@ async fn list(visit: Visit) -> PageResult {
 async fn create(visit: Visit, form: Form) -> PageResult {
     let name: String = form.required("name")?;
     buckets(&visit)?.create(&name).await?;
-    done(&Place::top(Scope::Buckets, &name).link(b""), "Created.")
+    done(&Location::top(Scope::Buckets, &name).link(b""), "Created.")
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let place = Place::of_folder(Scope::Buckets, &visit.query)?;
-    let prefix = key(&place)?;
+    let location = Location::of_folder(Scope::Buckets, &visit.query)?;
+    let prefix = key(&location)?;
     let after: Option<String> = visit.query.optional("after")?;
     let (found, next) =
-        buckets(&visit)?.folder(&place.name, prefix, after.as_deref(), PAGE_ROWS).await?;
+        buckets(&visit)?.folder(&location.name, prefix, after.as_deref(), PAGE_ROWS).await?;
     let items = found.iter().filter_map(|it| {
         let name = it.name.strip_prefix(prefix).filter(|name| !name.is_empty())?;
         Some(Item { name: name.into(), bytes: it.bytes, time_ms: it.time_ms, special: None })
     });
-    let page = with_command(place.page(), "ls", &place);
-    place.show(&visit, page, &Vec::from_iter(items), next.as_ref().map(String::as_bytes))
+    let page = with_command(location.page(), "ls", &location);
+    location.show(&visit, page, &Vec::from_iter(items), next.as_ref().map(String::as_bytes))
 }
 
 async fn download(visit: Visit, Extension(client): Extension<Client>) -> PageResult {
-    let place = Place::of(Scope::Buckets, &visit.query)?;
-    let data = buckets(&visit)?.contents(&place.name, key(&place)?).await?;
+    let location = Location::of(Scope::Buckets, &visit.query)?;
+    let data = buckets(&visit)?.contents(&location.name, key(&location)?).await?;
     let memory = transfer(client).download(data.bytes).await.map_err(unavailable)?;
-    send_part(&visit, memory, data, &place.path).await
+    send_part(&visit, memory, data, &location.path).await
 }
 
 async fn upload(
@@ -106,7 +106,7 @@ async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> PageResult {
-    let (_, file) = Place::of_new(Scope::Buckets, &visit.query)?;
+    let (_, file) = Location::of_new(Scope::Buckets, &visit.query)?;
     file.require_write(&visit)?;
     let buckets = buckets(&visit)?;
     let name = key(&file)?;
@@ -126,18 +126,18 @@ async fn upload(
 }
 
 async fn create_folder(visit: Visit, form: Form) -> PageResult {
-    let folder = Place::of_new(Scope::Buckets, &form)?.1.join(b"/");
+    let folder = Location::of_new(Scope::Buckets, &form)?.1.join(b"/");
     let (_, nothing) = channel(1);
     buckets(&visit)?.put(&folder.name, key(&folder)?, None, false, nothing).await?;
     done(&folder.link(b""), "Created.")
 }
 
 async fn delete(visit: Visit, form: Form) -> PageResult {
-    let place = Place::of(Scope::Buckets, &form)?;
-    place.require_write(&visit)?;
+    let location = Location::of(Scope::Buckets, &form)?;
+    location.require_write(&visit)?;
     let buckets = buckets(&visit)?;
-    let bytes = buckets.contents(&place.name, key(&place)?).await?.bytes;
-    place.confirm_deletion(&form, bytes, |page| with_command(page, "rm", &place))?;
-    buckets.delete(&place.name, key(&place)?).await?;
-    place.done("Deleted")
+    let bytes = buckets.contents(&location.name, key(&location)?).await?.bytes;
+    location.confirm_deletion(&form, bytes, |page| with_command(page, "rm", &location))?;
+    buckets.delete(&location.name, key(&location)?).await?;
+    location.done("Deleted")
 }

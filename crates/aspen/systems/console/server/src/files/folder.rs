@@ -12,7 +12,7 @@ use crate::values::{entry, folder_of};
 
 /// A file or a folder in a bucket or a volume.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// Buckets or volumes.
     scope: Scope,
     /// The bucket or the volume.
@@ -31,7 +31,7 @@ pub(super) struct Item {
     pub(super) special: Option<&'static str>,
 }
 
-impl Place {
+impl Location {
     pub(super) fn top(scope: Scope, name: &str) -> Self {
         Self { scope, name: name.to_owned(), path: Vec::new() }
     }
@@ -42,8 +42,8 @@ impl Place {
 
     /// The same for a folder, whose last slash may be missing.
     pub(super) fn of_folder(scope: Scope, fields: &Fields) -> Result<Self, ApiError> {
-        let place = Self::of(scope, fields)?;
-        Ok(if place.is_folder() { place } else { place.join(b"/") })
+        let location = Self::of(scope, fields)?;
+        Ok(if location.is_folder() { location } else { location.join(b"/") })
     }
 
     /// The folder of a form, and the new thing in it.
@@ -122,7 +122,7 @@ impl Place {
         html! { div.folder-forms {
             form.card.bar.upload method="post" action=(self.route("upload")) {
                 (fields)
-                input.grow type="file" name="new" required aria-label="File to upload";
+                input.grow type="file" name="new" required multiple aria-label="File to upload";
                 label { input type="checkbox" name="replace"; "Replace" }
                 button.primary { "Upload" }
                 progress hidden aria-label="Progress" {}
@@ -136,12 +136,12 @@ impl Place {
     }
 
     fn row(&self, visit: &Visit, item: &Item, may_write: bool) -> Markup {
-        let place = self.join(&item.name);
-        let is_folder = place.is_folder();
+        let location = self.join(&item.name);
+        let is_folder = location.is_folder();
         let target = if is_folder {
-            place.link(b"")
+            location.link(b"")
         } else {
-            link(&self.route("download"), &place.fields())
+            link(&self.route("download"), &location.fields())
         };
         html! { tr {
             td {
@@ -150,7 +150,7 @@ impl Place {
             }
             td.number { (item.bytes.map(size).unwrap_or_default()) }
             td.soft { @if let Some(ms) = item.time_ms { (when(ms, visit.now_ms())) } }
-            @if may_write { td.number { @if !is_folder { (button(&self.route("delete"), &place.fields(), "Delete")) } } }
+            @if may_write { td.number { @if !is_folder { (button(&self.route("delete"), &location.fields(), "Delete")) } } }
         } }
     }
 

@@ -24,7 +24,7 @@ use net_console::{Number, size};
 use net_listener::Client;
 use tokio::sync::mpsc::channel;
 
-use super::folder::{Item, Place, may_replace};
+use super::folder::{Item, Location, may_replace};
 use super::kinds;
 use super::transfer::{pass_on, transfer, unavailable};
 use crate::limits::{MESH_TIMEOUT, VOLUME_STEP_BYTES};
@@ -73,9 +73,9 @@ impl Transport for AsPerson {
     }
 }
 
-async fn open(visit: &Visit, place: &Place) -> Result<(Volume, Inode), ApiError> {
-    let (volume, _) = Volume::open(AsPerson(visit.clone()), &place.name).await?;
-    let inode = volume.resolve(&place.path, None).await?;
+async fn open(visit: &Visit, location: &Location) -> Result<(Volume, Inode), ApiError> {
+    let (volume, _) = Volume::open(AsPerson(visit.clone()), &location.name).await?;
+    let inode = volume.resolve(&location.path, None).await?;
     Ok((volume, inode))
 }
 
@@ -86,7 +86,7 @@ async fn list(visit: Visit) -> PageResult {
     let has_more = found.has_more || found.volumes.len() > PAGE_ROWS;
     found.volumes.truncate(PAGE_ROWS);
     let rows = html! { @for it in &found.volumes { tr {
-        td { (entry(it.volume.name.as_bytes(), &Place::top(Scope::Volumes, &it.volume.name).link(b""), true)) }
+        td { (entry(it.volume.name.as_bytes(), &Location::top(Scope::Volumes, &it.volume.name).link(b""), true)) }
         td.number { (Number(it.inodes)) }
         td.number { (size(it.used_bytes)) }
         td.number { (it.quota_bytes.map_or("–".to_owned(), size)) }
@@ -112,8 +112,8 @@ fn item(Child { name, inode }: &Child) -> Item {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let place = Place::of_folder(Scope::Volumes, &visit.query)?;
-    let (volume, folder) = open(&visit, &place).await?;
+    let location = Location::of_folder(Scope::Volumes, &visit.query)?;
+    let (volume, folder) = open(&visit, &location).await?;
     let after = Some(visit.query.bytes("after")).filter(|name| !name.is_empty());
     let mut found =
         visit.ask(ListFolder { volume: volume.id(), folder: folder.number, after }).await?;
@@ -122,13 +122,18 @@ async fn show(visit: Visit) -> PageResult {
     let next = found.children.last().filter(|_| has_more).map(|it| &it.name[..]);
     let mut items: Vec<_> = found.children.iter().map(item).collect();
     items.sort_by_key(|item| !item.name.ends_with(b"/"));
-    let path = format!("/{}", String::from_utf8_lossy(&place.path));
-    place.show(&visit, place.page().command(["volume", "files", &place.name, &path]), &items, next)
+    let path = format!("/{}", String::from_utf8_lossy(&location.path));
+    location.show(
+        &visit,
+        location.page().command(["volume", "files", &location.name, &path]),
+        &items,
+        next,
+    )
 }
 
 async fn send(visit: Visit, Extension(client): Extension<Client>) -> PageResult {
-    let place = Place::of(Scope::Volumes, &visit.query)?;
-    let (volume, file) = open(&visit, &place).await?;
+    let location = Location::of(Scope::Volumes, &visit.query)?;
+    let (volume, file) = open(&visit, &location).await?;
     let size = file.size;
     let mut memory = transfer(client).download(size).await.map_err(unavailable)?;
     // Before the answer begins, the person can still hear why the file cannot be read.
@@ -152,7 +157,7 @@ async fn send(visit: Visit, Extension(client): Extension<Client>) -> PageResult 
             sent += length as u64;
         }
     });
-    download(&place.path, size, Body::from_stream(poll_fn(move |cx| pieces.poll_recv(cx))))
+    download(&location.path, size, Body::from_stream(poll_fn(move |cx| pieces.poll_recv(cx))))
 }
 
 async fn fill(
@@ -179,7 +184,7 @@ async fn fill(
 }
 
 async fn receive(visit: Visit, Extension(client): Extension<Client>, body: Body) -> PageResult {
-    let (folder, file) = Place::of_new(Scope::Volumes, &visit.query)?;
+    let (folder, file) = Location::of_new(Scope::Volumes, &visit.query)?;
     file.require_write(&visit)?;
     let (volume, folder) = open(&visit, &folder).await?;
     let entry = Entry::new(folder.number, file.split().1)?;
@@ -204,22 +209,22 @@ async fn receive(visit: Visit, Extension(client): Extension<Client>, body: Body)
 }
 
 async fn create_folder(visit: Visit, form: Form) -> PageResult {
-    let (above, place) = Place::of_new(Scope::Volumes, &form)?;
+    let (above, location) = Location::of_new(Scope::Volumes, &form)?;
     let (volume, above) = open(&visit, &above).await?;
-    let entry = Entry::new(above.number, place.split().1)?;
+    let entry = Entry::new(above.number, location.split().1)?;
     let new = NewInode::plain(FileKind::Folder, 0o755, (above.uid, above.gid));
     volume.change(Change::Create { entry, new }).await?;
-    done(&place.join(b"/").link(b""), "Created.")
+    done(&location.join(b"/").link(b""), "Created.")
 }
 
 async fn delete(visit: Visit, form: Form) -> PageResult {
-    let place = Place::of(Scope::Volumes, &form)?;
-    place.require_write(&visit)?;
-    let (folder, name) = place.split();
+    let location = Location::of(Scope::Volumes, &form)?;
+    location.require_write(&visit)?;
+    let (folder, name) = location.split();
     let (volume, folder) = open(&visit, &folder).await?;
     let entry = Entry::new(folder.number, name)?;
     let inode = volume.find(&entry).await?.ok_or(Fault::NotFound)?;
-    place.confirm_deletion(&form, inode.size, |page| page)?;
-    volume.change(Change::Remove { entry, is_folder: place.is_folder() }).await?;
-    place.done("Deleted")
+    location.confirm_deletion(&form, inode.size, |page| page)?;
+    volume.change(Change::Remove { entry, is_folder: location.is_folder() }).await?;
+    location.done("Deleted")
 }

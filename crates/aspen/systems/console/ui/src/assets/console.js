@@ -87,13 +87,12 @@ function show(page, link, form) {
 }
 
 // A form with a file sends it as the body, and its other fields and the file's name in the query.
-document.addEventListener("submit", (event) => {
-  const form = event.target, request = new XMLHttpRequest();
-  if (form.getAttribute("method") !== "post") return;
-  event.preventDefault();
-  if (form.ariaBusy) return;
-  const file = $("[type=file]", form)?.files[0], bar = $("progress", form);
-  const fields = new URLSearchParams([...new FormData(form, event.submitter)].map(([name, value]) => [name, value.name ?? value]));
+// Several files go one after the other, until one fails.
+function send(event, sent = 0) {
+  const form = event.target, request = new XMLHttpRequest(), chooser = $("[type=file]", form);
+  const files = chooser?.files ?? [], file = files[sent], bar = $("progress", form);
+  const fields = new URLSearchParams([...new FormData(form, event.submitter)].filter(([, value]) => !(value instanceof File)));
+  if (chooser) fields.set(chooser.name, file?.name ?? "");
   const action = new URL(event.submitter?.getAttribute("formaction") ?? form.getAttribute("action"), location);
   if (file) action.search = fields;
   if (bar) request.upload.onprogress = ({ loaded, total }) => Object.assign(bar, { hidden: false, max: total, value: loaded });
@@ -102,14 +101,22 @@ document.addEventListener("submit", (event) => {
     if (bar) bar.hidden = true;
     const page = parse(request.responseText), link = request.responseURL !== action.href && request.responseURL;
     if (!request.status) complain(form, "The member does not answer. The action may or may not have happened.");
+    else if (request.status < 400 && sent + 1 < files.length) return send(event, sent + 1);
     else if ($("#main", page) && (request.status < 400 || link)) show(page, link, form);
     else if (request.status === 401 && action.pathname !== "/login") complain(form, "Log in again in another tab, and then repeat this.");
     else complain(form, $("[role=alert]", page)?.textContent ?? `The member has answered with HTTP ${request.status}.`);
+    if (files.length > 1) $("#failure")?.append(` The upload stopped at ${file.name}, after ${sent} of ${files.length} files.`);
   };
   $("#failure")?.remove();
   form.ariaBusy = "true";
   request.open("POST", action);
   request.send(file ?? fields);
+}
+
+document.addEventListener("submit", (event) => {
+  if (event.target.getAttribute("method") !== "post") return;
+  event.preventDefault();
+  if (!event.target.ariaBusy) send(event);
 });
 
 // A question keeps the address of the page that has led to it.

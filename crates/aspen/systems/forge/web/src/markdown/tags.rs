@@ -35,7 +35,7 @@ impl Markdown<'_> {
             match words.next().unwrap_or_default().to_ascii_lowercase().as_str() {
                 "details" if words.any(|word| word == "open") => html += "<details open>",
                 name @ ("details" | "/details" | "summary" | "/summary" | "br") => {
-                    html.extend(["<", name, ">"])
+                    html.extend(["<", name, ">"]);
                 }
                 "img" => html += &self.image(tag).unwrap_or_default().0,
                 _ => {}

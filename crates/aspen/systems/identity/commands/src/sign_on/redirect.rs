@@ -75,7 +75,7 @@ impl Redirect {
             match &result {
                 Ok(_) => reply(stream, "You are logged in to Aspen. You can close this page."),
                 Err(failure) => {
-                    reply(stream, &format!("The login has failed: {}", failure.message))
+                    reply(stream, &format!("The login has failed: {}", failure.message));
                 }
             }
             return result;

@@ -1,9 +1,8 @@
 //! Reads what the provider says of a person, without I/O.
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_auth::Capability;
 use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
-use aspen_identity::sso::{EVERYONE, SsoSettings};
+use aspen_identity::sso::SsoSettings;
 use data_encoding::BASE64URL_NOPAD;
 use serde_json::{Map, Value};
 
@@ -99,7 +98,10 @@ impl Profile {
                 .filter(|it| !(it.is_empty() || claim == "email" && is_unverified))
         };
         let name = match settings.name_claim.as_str() {
-            "" => text("preferred_username").or_else(|| text("email")),
+            "" => text("preferred_username")
+                .filter(|it| it.is_ascii())
+                .or_else(|| text("email"))
+                .or_else(|| text("preferred_username")),
             claim => text(claim),
         };
         let name = name.ok_or_else(|| {
@@ -117,22 +119,17 @@ impl Profile {
                 '-'
             }
         };
-        Ok(name.chars().map(plain).take(MAX_HOLDER_NAME_BYTES).collect())
+        let simple: String = name.chars().map(plain).collect();
+        if name.is_ascii() && name.len() <= MAX_HOLDER_NAME_BYTES && !simple.starts_with('-') {
+            return Ok(simple);
+        }
+        // What is left of such a name may be another person's too.
+        let start = Some(simple.trim_matches('-')).filter(|it| !it.is_empty()).unwrap_or("user");
+        Ok(format!("{start:.32}-{:.6}", blake3::hash(self.subject.as_bytes()).to_hex().as_str()))
     }
 
     pub(super) fn groups(&self, settings: &SsoSettings) -> Vec<&str> {
         self.claim(&settings.groups_claim).map(texts).unwrap_or_default()
-    }
-
-    /// The roles of its groups, each once.
-    pub(super) fn roles(&self, settings: &SsoSettings) -> Vec<Capability> {
-        let groups = self.groups(settings);
-        let rules = settings
-            .roles
-            .iter()
-            .filter(|it| it.group == EVERYONE || groups.contains(&it.group.as_str()));
-        let names: std::collections::BTreeSet<_> = rules.map(|rule| rule.role.as_str()).collect();
-        names.into_iter().filter_map(Capability::role).collect()
     }
 }
 
@@ -144,7 +141,6 @@ pub(super) fn texts(value: &Value) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    use aspen_identity::sso::GroupRole;
     use serde_json::json;
 
     use super::*;
@@ -153,15 +149,8 @@ mod tests {
         SsoSettings {
             issuer: "https://id".into(),
             client_id: "aspen".into(),
-            ca_pem: String::new(),
-            scopes: String::new(),
-            parameters: String::new(),
-            name_claim: String::new(),
             groups_claim: "realm.roles".into(),
-            roles: vec![GroupRole { group: "ops".into(), role: "admin".into() }],
-            renew_ms: 0,
-            session_ms: 0,
-            max_session_ms: 0,
+            ..SsoSettings::default()
         }
     }
 
@@ -185,12 +174,16 @@ mod tests {
     }
 
     #[test]
-    fn nested_groups_give_roles_and_an_unverified_email_gives_no_name() {
+    fn nested_groups_are_read_and_an_unverified_email_gives_no_name() {
         let profile = read("realm", json!({"roles": ["dev", "ops"]})).unwrap();
-        assert_eq!(profile.roles(&settings()), [Capability::ClusterAdmin {}]);
+        assert_eq!(profile.groups(&settings()), ["dev", "ops"]);
         assert_eq!(profile.name(&settings()).unwrap(), "al-b@x");
+        assert_eq!(
+            read("preferred_username", json!("Иван")).unwrap().name(&settings()).unwrap(),
+            "al-b@x"
+        );
         let other = read("email_verified", json!(false)).unwrap();
-        assert!(other.name(&settings()).is_err() && other.roles(&settings()).is_empty());
+        assert!(other.name(&settings()).is_err() && other.groups(&settings()).is_empty());
         assert!(profile.and(read("sub", json!("8")).unwrap()).is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! Talks to the identity provider, with the crate `oauth2`. Each function that asks the provider blocks.
 //!
-//! Invariants: each endpoint has TLS, or all are on loopback; no redirect is followed; `UNAUTHORIZED` means that
-//! the provider has refused the person, and never that it has failed.
+//! Invariants: each endpoint has TLS, or all are on loopback; no redirect is followed; `UNAUTHORIZED` means
+//! that the provider has refused the person, and never that it has failed.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -333,7 +333,13 @@ impl Provider {
     pub(super) fn refresh(&self, token: &SecretText) -> Result<Option<Tokens>, ApiError> {
         let agent = agent(&self.settings)?;
         let token = RefreshToken::new(token.expose().to_owned());
-        match self.client()?.exchange_refresh_token(&token).request(&|it| send(&agent, it)) {
+        let is_rejected = Cell::new(false);
+        let http = |request| {
+            send(&agent, request).inspect(|answer| is_rejected.set(answer.status() == 400))
+        };
+        match self.client()?.exchange_refresh_token(&token).request(&http) {
+            // Glewlwyd gives no reason.
+            Err(RequestTokenError::Other(_)) if is_rejected.get() => Ok(None),
             Err(RequestTokenError::ServerResponse(it))
                 if it.error().as_ref() == "invalid_request" =>
             {

@@ -3,6 +3,7 @@
 //! Invariants: a new refresh token is stored before anything else can fail; a session that has ended never
 //! comes back; a restored copy of the cluster uses no refresh token before its release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +57,9 @@ impl Identities {
         if rows.is_empty() {
             return Ok(None);
         }
+        rows.sort_by_key(|row| row.value.begun_ms);
+        let newest: BTreeMap<_, _> =
+            rows.iter().map(|row| (row.value.name.clone(), row.value.begun_ms)).collect();
         let provider = self.provider().await?.map(Arc::new);
         let now_ms = self.site.member.wall().0;
         if let Some(provider) = &provider {
@@ -69,8 +73,16 @@ impl Identities {
                 *client != id || now_ms.abs_diff(*renewed_ms) >= wait_ms
             });
         }
-        let checks: Vec<_> =
-            rows.into_iter().map(|row| self.check_session(row.key, provider.clone())).collect();
+        let checks: Vec<_> = rows
+            .into_iter()
+            .map(|row| {
+                self.check_session(
+                    row.key,
+                    newest.get(&row.value.name) == Some(&row.value.begun_ms),
+                    provider.clone(),
+                )
+            })
+            .collect();
         let results: Vec<_> =
             stream::iter(checks).buffer_unordered(MAX_PROVIDER_CALLS).collect().await;
         Ok(results
@@ -83,17 +95,18 @@ impl Identities {
     async fn check_session(
         &self,
         id: String,
+        is_newest: bool,
         provider: Option<Arc<Provider>>,
     ) -> Result<(), ApiError> {
         let store = &self.site.store;
         let row = SESSIONS.get(store, &id).await?.filter(|_| self.site.member.is_leader());
         let Some(session) = row.map(|row| row.value) else { return Ok(()) };
         let now_ms = self.site.member.wall().0;
-        let Some(token) = TOKENS.get(store, &id).await?.map(|row| row.value) else {
-            return store.write(vec![SESSIONS.delete(&id)?]).await.map(drop);
-        };
-        if token.expires_ms <= now_ms {
-            return self.end_token(&token).await;
+        let token =
+            TOKENS.get(store, &id).await?.map(|row| row.value).filter(|it| now_ms < it.expires_ms);
+        let delete = vec![SESSIONS.delete(&id)?];
+        if token.is_none() && !is_newest {
+            return store.write(delete).await.map(drop);
         }
         let provider = provider.filter(|it| it.id() == session.client);
         let is_overdue = provider
@@ -108,14 +121,16 @@ impl Identities {
                 if is_overdue
                     || matches!(error.code, ErrorCode::Unauthorized | ErrorCode::Forbidden) =>
             {
-                self.end_token(&token).await?;
-                self.note(
-                    SSO,
-                    format!("end the session {id:.12} of {}: {}", token.holder, error.message),
-                    true,
-                )
-                .await;
-                Ok(())
+                if let Some(token) = &token {
+                    self.end_token(token).await?;
+                    self.note(
+                        SSO,
+                        format!("end the session {id:.12} of {}: {}", token.holder, error.message),
+                        true,
+                    )
+                    .await;
+                }
+                store.write(delete).await.map(drop)
             }
             other => other,
         }

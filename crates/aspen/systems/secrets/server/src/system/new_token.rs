@@ -167,6 +167,8 @@ fn descend(token: &mut Token, who: &Identity) -> Result<(), Failure> {
             token.ancestors = known.token.ancestors.clone();
             token.ancestors.push(known.accessor.clone());
         }
+        // A session ends every day, so the tokens of programs end with the person's name instead.
+        None if who.is_session => token.issuers.clear(),
         None => {
             let left = who.seconds_left.max(1);
             token.limit(left);

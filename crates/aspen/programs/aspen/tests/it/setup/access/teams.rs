@@ -240,3 +240,37 @@ fn an_invitation_works_once_and_a_logout_can_end_its_login() {
     node.json("user set bob --role viewer");
     denied(&thief, &format!("login {kept}"), "has ended");
 }
+
+#[test]
+fn a_narrow_role_lists_its_own_things_and_can_oversee_commands() {
+    let (node, _) = cluster();
+    for line in
+        ["kv set shop/a 1", "kv set bank/a 1", "job schedule create nightly --every 10h -- true"]
+    {
+        allowed(&node, line);
+    }
+    assert!(node.cli("role create shop --grant read:shop/*").stderr.contains("without *"));
+    node.json("role create shop --grant read:shop/ --grant secret-read:shop/ --grant job-read:");
+    let (ann, _) = person(&node, "ann", "shop");
+    assert_eq!(ann.json("kv ls")["count"], 1);
+    assert_eq!(allowed(&ann, "secret ls").trim(), "shop/");
+    let job = allowed(&node, "job schedule run nightly").trim().to_owned();
+    let reads = [
+        "job schedule show nightly".to_owned(),
+        format!("job show {job}"),
+        format!("job logs {job}"),
+    ];
+    for line in &reads {
+        denied(&ann, line, "job-read:shell");
+    }
+    node.json("role set shop --grant job-read:shell --grant shell");
+    for line in &reads {
+        allowed(&ann, line);
+    }
+    assert!(
+        allowed(&ann, "job ls").contains(&job)
+            && allowed(&ann, "job schedule ls").contains("nightly")
+    );
+    denied(&ann, "job schedule run nightly", "belongs to");
+    denied(&ann, &format!("job cancel {job}"), "does not belong");
+}

@@ -226,6 +226,6 @@ mod tests {
             &Rights::default(),
             RosterCursor::default(),
         );
-        assert_eq!(changes.to_bytes(), &[7, 0, 0, 1, 0, 9, 0, 0][..]);
+        assert_eq!(changes.to_bytes(), &[7, 0, 0, 1, 0, 9, 0, 0, 0][..]);
     }
 }

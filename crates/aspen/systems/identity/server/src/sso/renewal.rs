@@ -102,8 +102,11 @@ impl Identities {
         let row = SESSIONS.get(store, &id).await?.filter(|_| self.site.member.is_leader());
         let Some(session) = row.map(|row| row.value) else { return Ok(()) };
         let now_ms = self.site.member.wall().0;
-        let token =
-            TOKENS.get(store, &id).await?.map(|row| row.value).filter(|it| now_ms < it.expires_ms);
+        let mut token = TOKENS.get(store, &id).await?.map(|row| row.value);
+        // Nodes would take it a little longer, since they allow for wrong clocks.
+        if let Some(expired) = token.take_if(|it| it.expires_ms <= now_ms) {
+            self.end_token(&expired).await?;
+        }
         let delete = vec![SESSIONS.delete(&id)?];
         if token.is_none() && !is_newest {
             return store.write(delete).await.map(drop);

@@ -126,6 +126,20 @@ pub(super) const COORDINATION: &[Measurement] = &[
 
 pub(super) const APIS: &[Measurement] = &[
     Measurement {
+        name: "etcd-import",
+        about: "import of 100,000 keys from etcd",
+        goal: Goal::RatioAtLeast(10.0),
+        needs: &["node"],
+        run: Run::Script("crates/aspen/systems/import/commands/tests/etcd/run"),
+    },
+    Measurement {
+        name: "kubernetes-move",
+        about: "time without writes when Kubernetes moves in, with 1,000 objects",
+        goal: Goal::AtMost(30.0),
+        needs: &[],
+        run: Run::With("etcd-import"),
+    },
+    Measurement {
         name: "etcd-write-64",
         about: "writes of 64 etcd clients",
         goal: Goal::RatioAtLeast(1.4),

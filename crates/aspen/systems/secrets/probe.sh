@@ -7,6 +7,8 @@ JWT=eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJwcm9iZSIsImV4cCI6OTk5OTk5OTk5OX0.
 JWT+=0SMOgKLmm9oocKeY7PLTYlUi_qrE2BUzg_wbmtpsbzjPr2B8qu4Ee9h8GWiMWzY4fBwl1_zNrmj9kb7xkuFrDw
 
 prepare() {
+    http -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/sys/auth/jwt" >/dev/null 2>&1 ||
+        http -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/sys/auth/jwt" -d '{"type": "jwt"}'
     http -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/auth/jwt/config" -d "{\"jwt_validation_pubkeys\": \"$ISSUER\"}"
     http -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/auth/jwt/role/probe" -d '{"bound_subject": "probe", "user_claim": "sub"}'
     aspen secret transit create probe

@@ -125,4 +125,17 @@ request! {
     reply: LeaseListResult;
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::AnyToken;
+
+    /// Grants a lease that comes from another store. Its holder is unknown, so it belongs to each caller that
+    /// may write all its keys.
+    pub struct LeaseImport {
+        /// Its id in the other store.
+        pub lease_id: LeaseId,
+        /// Seconds it lives without a keepalive, 1 to ten years.
+        pub ttl_seconds: u64,
+    }
+    number: family::LEASE, 5;
+    reply: LeaseGrantResult;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("import leases");
 }

@@ -207,8 +207,14 @@ fn on_one_thread<T>(work: impl Future<Output = T>) -> Option<T> {
 }
 
 async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(), RunError> {
-    // Listened to before anybody can know that the node runs.
-    let mut signals = StopSignals::listen_without_hangup().map_err(RunError::Signal)?;
+    // Listened to before anybody can know that the node runs. During an import, Ctrl-C is for the import.
+    let listens = !setup.as_ref().is_some_and(Setup::imports);
+    let mut signals =
+        listens.then(StopSignals::listen_without_hangup).transpose().map_err(RunError::Signal)?;
+    let mut stop = async || match &mut signals {
+        Some(signals) => signals.recv().await,
+        None => std::future::pending().await,
+    };
     // SIGHUP asks for the certificates to be read again. The handler stays when this is dropped.
     drop(signal(SignalKind::hangup()).map_err(RunError::Signal)?);
     let folder = settings.data_dir.clone();
@@ -219,7 +225,7 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
             parts.map_err(|error| cluster_settings::after_failed_start(&folder, error))?
         }
         // The data written so far is in the same state as after a crash.
-        () = signals.recv() => return Ok(()),
+        () = stop() => return Ok(()),
     };
     let begin = async {
         parts.join().await?;
@@ -238,7 +244,7 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
     let end = tokio::select! {
         biased;
         failed = begin => failed,
-        end = parts.wait_for_end(&mut signals) => end,
+        end = parts.wait_for_end(stop()) => end,
     };
     parts.stop().await;
     end

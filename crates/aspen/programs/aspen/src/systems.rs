@@ -40,6 +40,7 @@ pub(crate) fn entries() -> Vec<Entry> {
         aspen_federation_commands::entries(),
         aspen_console_commands::entries(),
         aspen_backup_commands::entries(),
+        aspen_import_commands::entries(),
         crate::manual::entries(),
     ];
     all.into_iter().flatten().collect()

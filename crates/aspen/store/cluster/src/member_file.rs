@@ -221,7 +221,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520800000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00 0000"
+            "415350454e4d42520900000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00 0000"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

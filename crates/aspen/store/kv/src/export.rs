@@ -25,6 +25,12 @@ pub struct RawRow {
 }
 
 impl RawRow {
+    /// The row of a header. An empty store has no other row.
+    pub fn of_header(header: &Header) -> Self {
+        let value = aspen_api::codec::Wire::to_bytes(header);
+        Self { table: TableId::Meta, key: Bytes::from_static(HEADER_KEY), value }
+    }
+
     /// The key and the item, if it is a sound row of a key.
     pub fn entry(&self) -> Option<KeyValue> {
         let (meta, value) = ItemMeta::split(&self.value, self.table)

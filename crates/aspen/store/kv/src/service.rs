@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use aspen_api::kv::{ChangesResult, Compact, ReadChanges, Transact, TransactResult};
-use aspen_api::lease::{LeaseGrant, LeaseKeepalive, LeaseKeepaliveResult, LeaseRevoke};
+use aspen_api::lease::{
+    LeaseGrant, LeaseGrantResult, LeaseImport, LeaseKeepalive, LeaseKeepaliveResult, LeaseRevoke,
+};
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
-use aspen_api::{Action, ApiError, Key, family};
+use aspen_api::{Action, ApiError, Key, KeySet, family};
 
 use crate::follow::read_changes;
 use crate::lease_auth::out_of_reach;
@@ -95,6 +97,22 @@ async fn write<S: ReplicatedState, M: Mutation>(
     state.mutate(caller.request_id, caller.reach, request).await
 }
 
+async fn import_lease<S: ReplicatedState>(
+    state: Arc<S>,
+    caller: Caller,
+    LeaseImport { lease_id, ttl_seconds }: LeaseImport,
+) -> Result<LeaseGrantResult, ApiError> {
+    // Every caller has at least the rights of this owner.
+    let owner = KeySet::of(Vec::new());
+    state
+        .mutate(
+            caller.request_id,
+            Some(owner),
+            LeaseGrant { lease_id: Some(lease_id), ttl_seconds },
+        )
+        .await
+}
+
 async fn keep_alive<S: ReplicatedState>(
     state: Arc<S>,
     caller: Caller,
@@ -126,6 +144,7 @@ impl<S: ReplicatedState> Service for LeaseService<S> {
         reads
             .on(&state, write::<S, LeaseGrant>)
             .on(&state, write::<S, LeaseRevoke>)
+            .on(&state, import_lease)
             .on(&state, keep_alive)
     }
 }

@@ -18,8 +18,9 @@ use aspen_api::kv::{
     Transact, TransactResult, TransactionOperation, TransactionOutcome, WriteOperation,
 };
 use aspen_api::lease::{
-    LeaseGrant, LeaseGrantResult, LeaseInfo, LeaseKeepalive, LeaseKeepaliveResult, LeaseList,
-    LeaseListResult, LeaseRevoke, LeaseRevokeResult, LeaseTimeToLive, LeaseTimeToLiveResult,
+    LeaseGrant, LeaseGrantResult, LeaseImport, LeaseInfo, LeaseKeepalive, LeaseKeepaliveResult,
+    LeaseList, LeaseListResult, LeaseRevoke, LeaseRevokeResult, LeaseTimeToLive,
+    LeaseTimeToLiveResult,
 };
 use aspen_api::status::{
     GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
@@ -380,6 +381,10 @@ fn lease_samples() -> Vec<Sample> {
         Sample::of(LeaseKeepalive { lease_id }, LeaseKeepaliveResult { lease_id, ttl_seconds: 60 }),
         Sample::of(LeaseTimeToLive { lease_id, should_include_keys: true }, life),
         Sample::of(list, LeaseListResult { leases: vec![lease_info()], is_truncated: true }),
+        Sample::of(
+            LeaseImport { lease_id, ttl_seconds: 60 },
+            LeaseGrantResult { lease_id, ttl_seconds: 60 },
+        ),
     ]
 }
 

@@ -21,7 +21,7 @@ use net_blobs::{BlobKey, Blobs};
 use net_detect::Watch;
 use net_host::Host;
 use net_listener::Listeners;
-use net_node::{MeshNode, PeerAddr, StopSignals, set_wall_clock};
+use net_node::{MeshNode, PeerAddr, set_wall_clock};
 use net_portmap::PortMap;
 use network::{advertised, bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 use prometheus::core::Collector;
@@ -112,8 +112,7 @@ impl Parts {
         let local = reachable(mesh.local_addr(), route_out, known);
         let own = advertised(&settings, local);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
-        let backup =
-            rebuild.as_ref().filter(|_| identity.is_forming).map(|it| restore::rows(it, &pool));
+        let backup = member::first_rows(&settings, &identity, rebuild.as_ref(), &pool)?;
         let lasting = cluster_identity::load(&folder, &mesh);
         let has_run = known.is_some();
         let disk =
@@ -229,10 +228,13 @@ impl Parts {
     }
 
     /// Returns once the process is asked to stop, or why the node cannot go on.
-    pub(crate) async fn wait_for_end(&self, signals: &mut StopSignals) -> Result<(), RunError> {
+    pub(crate) async fn wait_for_end(
+        &self,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), RunError> {
         tokio::select! {
             biased;
-            () = signals.recv() => Ok(()),
+            () = stop => Ok(()),
             why = self.node.refused() => Err(RunError::Refused { node: self.node.member_id(), why }),
             end = superseded::watch(&self.site, &self.node) => Err(end),
             reason = self.node.ended() => Err(RunError::Ended(reason)),

@@ -4,6 +4,7 @@
 //! deletes data.
 
 mod first_login;
+mod from_etcd;
 mod layout;
 mod written;
 
@@ -11,9 +12,11 @@ use std::path::Path;
 
 use aspen_api::ClusterTicket;
 use aspen_identity::invitations::INVITE;
+use aspen_import_commands::{EtcdImport, EtcdOptions};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 pub(crate) use self::first_login::connect_as_node;
+pub(crate) use self::from_etcd::first_rows;
 pub(crate) use self::layout::{Layout, hand_to_service};
 use crate::node::address::detect;
 use crate::node::cluster_settings::{self, SHARED, Values};
@@ -39,7 +42,8 @@ too. Those that `aspen cluster settings ls --all` lists become settings of the w
 Examples:
   aspen init --name aspen.example.com
   aspen init --host 192.0.2.10 --zone a --s3-port 9000
-  aspen init --restore ./backups --seal-key-file seal.key    with all data of a backup")]
+  aspen init --restore ./backups --seal-key-file seal.key    with all data of a backup
+  aspen init --etcd-port 2379 --from-etcd https://old:2379 --follow    move in from etcd")]
 pub(crate) struct InitArguments {
     /// DNS names or addresses that lead to the members, separated by commas. Logins and certificates have them,
     /// so they outlast the machines
@@ -51,6 +55,16 @@ pub(crate) struct InitArguments {
     exit: bool,
     #[command(flatten)]
     node: NodeArguments,
+    /// Begin with the keys and leases of an etcd: its URLs, or a file from `etcdctl snapshot save`
+    #[arg(
+        long,
+        value_name = "SOURCE",
+        conflicts_with = "restore",
+        help_heading = "Move from etcd"
+    )]
+    from_etcd: Option<String>,
+    #[command(flatten, next_help_heading = "Move from etcd")]
+    etcd: EtcdOptions,
 }
 
 #[derive(Debug, Args)]
@@ -88,6 +102,7 @@ fn for_setup(flag: Arg) -> Arg {
             "advertise" | "exit" | "machine" | "name" | "backup" | "recovery-key-file" | "restore"
             | "zone",
         ) => flag,
+        Some("from-etcd" | "follow" | "prefix" | "cacert" | "cert" | "key" | "user") => flag,
         Some(_) => flag.hide(true),
     }
 }
@@ -98,6 +113,7 @@ pub(crate) struct Setup {
     arrival: Arrival,
     /// Only this process gets them; no file does.
     restore: RestoreSettings,
+    import: Option<EtcdImport>,
     exits: bool,
 }
 
@@ -158,6 +174,12 @@ fn warn_of_ignored(folder: &Path, given: &Values) -> Result<(), RunError> {
     Ok(())
 }
 
+fn etcd_import(flags: &ArgMatches) -> Result<Option<EtcdImport>, RunError> {
+    let options =
+        EtcdOptions::from_arg_matches(flags).map_err(|error| RunError::Setup(error.to_string()))?;
+    Ok(flags.get_one("from_etcd").cloned().map(|source| EtcdImport::new(source, options)))
+}
+
 /// Prepares the first node of a cluster.
 pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
     let layout = Layout::find(flags.get_one("data_dir").cloned())?;
@@ -179,8 +201,13 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
     if matches!(arrival, Arrival::Restored) {
         restore.unlock().await?;
     }
+    let import = etcd_import(&flags)?;
+    let mut etcd_revision = None;
     if !has_started {
         layout.ensure_unused()?;
+        if let Some(import) = &import {
+            etcd_revision = Some(import.revision().await.map_err(from_etcd::failed)?);
+        }
     }
     let prepare = async {
         layout.ensure_stopped()?;
@@ -196,6 +223,9 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
         let mut all = if is_restored { cluster_settings::proven(folder)? } else { Values::new() };
         all.extend(shared);
         cluster_settings::begin(folder, &all)?;
+        if let Some(revision) = etcd_revision {
+            from_etcd::begin(folder, revision)?;
+        }
         if !has_started {
             Identity::begin_cluster(folder)?;
         }
@@ -205,7 +235,7 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
         Arrival::Restored => prepare.await?,
         _ => layout.while_stopped(prepare).await?,
     }
-    Ok(Setup { layout, arrival, restore, exits: flags.get_flag("exit") })
+    Ok(Setup { layout, arrival, restore, import, exits: flags.get_flag("exit") })
 }
 
 /// Prepares a further node of a cluster, and uses its invitation.
@@ -263,7 +293,7 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         }
     };
     let arrival = layout.while_stopped(prepare).await?;
-    Ok(Setup { layout, arrival, restore: RestoreSettings::default(), exits: false })
+    Ok(Setup { layout, arrival, restore: RestoreSettings::default(), import: None, exits: false })
 }
 
 /// Whether `init` has not finished in a folder.
@@ -285,7 +315,12 @@ impl Setup {
 
     /// Whether this process stops the node after [`Self::finish`].
     pub(crate) fn exits(&self) -> bool {
-        self.exits || self.is_service()
+        self.exits || self.is_service() || self.imports()
+    }
+
+    /// Whether [`Self::finish`] imports. It then handles the signals, and returns when the node must stop.
+    pub(crate) fn imports(&self) -> bool {
+        self.import.is_some()
     }
 
     pub(crate) fn settings(&self) -> Result<Settings, RunError> {
@@ -309,12 +344,22 @@ impl Setup {
                 .to_owned(),
         };
         text += &format!("\nThe settings are in {}.\n", file.display());
-        if !is_service && !self.exits {
+        let stays = !is_service && !self.exits;
+        if stays {
             let again = format!("aspen start --data-dir {}", data.display());
-            text += &format!("The node runs until Ctrl-C. Start it again with: {again}\n");
+            let first = if self.imports() {
+                "The import from etcd begins."
+            } else {
+                "The node runs until Ctrl-C."
+            };
+            let node = if self.imports() { "the node" } else { "it" };
+            text += &format!("{first} Start {node} again with: {again}\n");
         }
         // The node keeps running if its output has no reader.
         let _ = std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes());
-        Ok(())
+        match &self.import {
+            Some(import) => from_etcd::run(data, import.clone(), stays).await,
+            None => Ok(()),
+        }
     }
 }

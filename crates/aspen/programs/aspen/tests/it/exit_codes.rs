@@ -439,6 +439,7 @@ const COMMANDS: &[(&str, i32)] = &[
 /// Commands that ask no cluster, or not before they are used, or wait for it or for other programs.
 const OFFLINE: &[&str] = &[
     "dev",
+    "import",
     "init",
     "join",
     "start",

@@ -61,6 +61,7 @@ impl Credentials {
         let orphan = create(&root, r#"{"no_parent": true, "ttl": "1h"}"#);
         let child = create(&orphan, r#"{"ttl": "1h"}"#);
         let periodic = create(&child, r#"{"no_parent": true, "period": "1h"}"#);
+        vault(node, &periodic, "sys/auth/approle", &["-d", r#"{"type": "approle"}"#]);
         let role = format!("auth/approle/role/{name}");
         vault(node, &periodic, &role, &["-d", "{}"]);
         let id = vault(node, &periodic, &format!("{role}/role-id"), &[]).1["data"].take();

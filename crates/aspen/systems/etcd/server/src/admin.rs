@@ -20,10 +20,16 @@ use crate::session::{Session, revision, signed};
 use crate::status::Status;
 
 /// The version of etcd that the server reports. Clients choose their calls by it.
-pub(crate) const VERSION: &str = "3.5.13";
+///
+/// kubeadm 1.34 needs 3.5.24. From 3.5.13 on, kube-apiserver relies on progress notices. Later patches add no
+/// call, but fix watches from a compacted, a future or a negative revision. See `tests/it/watches.rs`.
+pub(crate) const VERSION: &str = "3.5.24";
 
 /// The URLs of the servers, by the numbers of their members.
 pub(crate) const URLS: Table<String, Bytes> = Table::raw("etcd_urls", "_sys:etcd:{}");
+
+/// What `aspen import etcd` has written, and from where. The command writes these rows.
+pub(crate) const IMPORTS: Table<String, Bytes> = Table::raw("etcd_imports", "_sys:etcd-import:{}");
 
 /// Lists the members with the URLs of their servers.
 pub(crate) async fn member_list(session: Session, _: Empty) -> Result<MemberListResponse, Status> {

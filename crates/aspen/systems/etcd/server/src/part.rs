@@ -69,7 +69,8 @@ struct CertificateClients {
 
 /// The etcd API as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
-    let mut part = aspen_part::Part::default().tables(&[&crate::admin::URLS]);
+    let mut part =
+        aspen_part::Part::default().tables(&[&crate::admin::URLS, &crate::admin::IMPORTS]);
     if !settings.etcd_client_capability.is_empty() {
         part = part.work(protect(site.clone(), settings.etcd_client_capability.clone()));
     }

@@ -47,6 +47,16 @@ record! {
         pub is_base64: bool,
         /// Whether the caller has shown a valid token, or has logged in.
         pub is_authenticated: bool = false,
+        /// Further HTTP headers, which ACME needs.
+        pub headers: Vec<ReplyHeader> [8] = Vec::<ReplyHeader>::new(),
+    }
+
+    /// An HTTP header of a [`SecretsReply`].
+    pub struct ReplyHeader {
+        /// In lower case.
+        pub name: String [32],
+        /// The value.
+        pub value: String [2_048],
     }
 
     /// The answer to [`GetNodeAuthority`].
@@ -332,6 +342,7 @@ mod tests {
             content_type: Some("c".to_owned()),
             is_base64: true,
             is_authenticated: false,
+            headers: Vec::new(),
         };
         assert_eq!(reply.to_bytes(), &b"\x94\x03\x01b\x01\x01c\x01"[..]);
         assert_eq!(SealKeyReply { key: Some(text("k")) }.to_bytes(), &b"\x01\x01k"[..]);

@@ -140,6 +140,12 @@ pub(super) async fn run(session: &Session, command: PkiCommand) -> Result<Outcom
     let secrets = Secrets::of(session)?;
     match command {
         PkiCommand::Root { mount, name, ttl } => {
+            // A further root would not become the default, and so sign nothing.
+            if secrets.call(Operation::Read, &mount.under("cert/ca"), json!({})).await.is_ok() {
+                return Err(Failure::usage(
+                    "there is a certificate authority already: print it with `aspen secret pki ca`",
+                ));
+            }
             let arguments = json!({ "common_name": name, "ttl": ttl });
             let path = mount.under("root/generate/internal");
             let root = secrets.call(Operation::Write, &path, arguments).await?;
@@ -205,6 +211,7 @@ async fn issue(
         "alt_names": hosts.get(1..),
         "ip_sans": addresses,
         "ttl": options.ttl,
+        "private_key_format": "pkcs8",
     });
     let path = mount.under(&format!("issue/{}", options.role));
     let issued = secrets.call(Operation::Write, &path, arguments).await?;

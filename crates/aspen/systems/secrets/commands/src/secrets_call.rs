@@ -22,6 +22,10 @@ pub fn find_token(source: &TokenSource) -> Result<Option<SecretText>, Failure> {
     if !variable.trim().is_empty() {
         return Ok(Some(SecretText::new(variable.trim().to_owned())));
     }
+    root_token(source)
+}
+
+fn root_token(source: &TokenSource) -> Result<Option<SecretText>, Failure> {
     let read = root_token_file(source).as_deref().map(read_secret_file).transpose();
     let read = read.map(Option::flatten).map_err(|error| Failure::usage(error.to_string()))?;
     Ok(read.map(|text| SecretText::new(text.expose().trim().to_owned())))
@@ -52,6 +56,16 @@ impl<'c> Secrets<'c> {
     pub fn of(session: &'c Session) -> Result<Self, Failure> {
         let cluster = session.cluster()?;
         Self::new(&cluster.client, &cluster.source)
+    }
+
+    /// The same for a command in which `VAULT_TOKEN` belongs to another server.
+    pub fn without_variable(session: &'c Session) -> Result<Self, Failure> {
+        let cluster = session.cluster()?;
+        let token = match &cluster.source.token {
+            None => root_token(&cluster.source)?,
+            given => given.clone(),
+        };
+        Ok(Self { client: &cluster.client, token })
     }
 
     /// The fields of the newest version of a secret in the mount `secret`.

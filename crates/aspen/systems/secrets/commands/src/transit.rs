@@ -65,6 +65,16 @@ pub(crate) enum KeyType {
     Ed25519,
     #[value(name = "ecdsa-p256")]
     EcdsaP256,
+    #[value(name = "ecdsa-p384")]
+    EcdsaP384,
+    #[value(name = "ecdsa-p521")]
+    EcdsaP521,
+    #[value(name = "rsa-2048")]
+    Rsa2048,
+    #[value(name = "rsa-3072")]
+    Rsa3072,
+    #[value(name = "rsa-4096")]
+    Rsa4096,
 }
 
 #[derive(Debug, Subcommand)]

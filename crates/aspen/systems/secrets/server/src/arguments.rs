@@ -134,6 +134,21 @@ impl<'c> Arguments<'c> {
         }
     }
 
+    /// Accepts arguments of Vault that restrict nothing and have no effect here. The answer has a warning for
+    /// each that is set.
+    pub(crate) fn ignore(self, names: &[&str]) {
+        for name in names {
+            if self.value(name).is_some_and(|value| !is_unset(value)) {
+                self.warn(format!("ignored argument {name:?}: it has no effect here"));
+            }
+        }
+    }
+
+    /// Adds a warning to the answer. The text must have no secret.
+    pub(crate) fn warn(self, text: String) {
+        self.given.warn(text);
+    }
+
     /// Accepts an argument that repeats what the endpoint knows from elsewhere.
     pub(crate) fn accept_text(self, name: &str, known: &str) {
         if self.find(name).is_some_and(|value| value == known) {
@@ -148,6 +163,20 @@ impl<'c> Arguments<'c> {
             Some(Value::String(text)) => Ok(Some(text)),
             Some(_) => Err(invalid(format!("{name} must be a string"))),
         }
+    }
+
+    /// Sets each field for which the call has an argument. `read` is a method such as [`Self::flag`].
+    pub(crate) fn assign<T, V: Into<T>, const N: usize>(
+        self,
+        read: impl Fn(Self, &str) -> Result<Option<V>, Failure>,
+        fields: [(&mut T, &str); N],
+    ) -> Result<(), Failure> {
+        for (field, name) in fields {
+            if let Some(value) = read(self, name)? {
+                *field = value.into();
+            }
+        }
+        Ok(())
     }
 
     /// A number, also as text.

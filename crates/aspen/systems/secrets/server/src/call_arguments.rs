@@ -2,10 +2,11 @@
 //!
 //! Invariant: an argument is obeyed or rejected. An endpoint reads only the arguments that it obeys, and
 //! [`CallArguments::check`] rejects all others. The check runs before each change and before each answer
-//! (`gate.rs`), so an endpoint needs no list of what it does not support. It must read all its arguments before
-//! its first change.
+//! (`guard.rs`), so an endpoint needs no list of what it does not support. It must read all its arguments
+//! before its first change. Known arguments that restrict nothing pass with a warning
+//! ([`Arguments::ignore`]).
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Mutex;
 
 use net_types::lock;
@@ -34,6 +35,8 @@ pub(crate) struct CallArguments {
     values: Map<String, Value>,
     /// By the address of the value, which also tells the fields of nested objects apart.
     read: Mutex<HashMap<usize, Read>>,
+    /// A set, since a transaction that is repeated reads its arguments again.
+    warnings: Mutex<BTreeSet<String>>,
 }
 
 /// Whether a value asks for nothing. Clients send many such values for options that the user did not set.
@@ -57,7 +60,12 @@ fn address(value: &Value) -> usize {
 impl CallArguments {
     /// The arguments of a call of `path`.
     pub(crate) fn new(path: &str, values: Map<String, Value>) -> Self {
-        Self { path: format!("/{path}/"), values, read: Mutex::default() }
+        Self {
+            path: format!("/{path}/"),
+            values,
+            read: Mutex::default(),
+            warnings: Mutex::default(),
+        }
     }
 
     /// Reads JSON of at most `max_bytes`. Vault's own client sends `null` for a call without arguments.
@@ -85,6 +93,15 @@ impl CallArguments {
     /// Rejects the first argument that asks for something and was not read.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.check_fields(&self.values)
+    }
+
+    pub(crate) fn warn(&self, text: String) {
+        lock(&self.warnings).insert(text);
+    }
+
+    /// The warnings for the answer.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        lock(&self.warnings).iter().cloned().collect()
     }
 
     pub(crate) fn mark(&self, value: &Value, how: Read) {

@@ -50,8 +50,8 @@ pub(crate) trait Engine: Send + Sync + 'static {
         Box::pin(async { Ok(None) })
     }
 
-    /// Whether anyone may read the path without a token, as a list of revoked certificates.
-    fn is_public(&self, _path: &str) -> bool {
+    /// Whether anyone may use the path without a token, as a list of revoked certificates.
+    fn is_public(&self, _operation: Operation, _path: &str) -> bool {
         false
     }
 }
@@ -106,6 +106,17 @@ pub(crate) enum Reply {
     Rejected(Value),
     /// Text, such as a certificate, with its type.
     Text(&'static str, Vec<u8>),
+    /// The answer of another protocol than Vault's.
+    Http(HttpReply),
+}
+
+/// A whole HTTP response.
+#[derive(Clone, PartialEq)]
+pub(crate) struct HttpReply {
+    pub(crate) status: u16,
+    pub(crate) content_type: &'static str,
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: String,
 }
 
 /// Why a call fails. The text never has the value of a secret.
@@ -135,6 +146,7 @@ impl fmt::Debug for Reply {
             Self::Gone(_) => "Gone(<secret>)",
             Self::Rejected(_) => "Rejected(<secret>)",
             Self::Text(..) => "Text(<secret>)",
+            Self::Http(_) => "Http(<secret>)",
         })
     }
 }

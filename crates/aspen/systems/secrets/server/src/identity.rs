@@ -31,6 +31,8 @@ pub(crate) struct Identity {
     pub(crate) lineage: Lineage,
     /// Seconds for which a capability token is still valid.
     pub(crate) seconds_left: u64,
+    /// The start and the end of a capability token, in Unix seconds.
+    pub(crate) valid: (u64, u64),
     /// Whether it is a session of single sign-on.
     pub(crate) is_session: bool,
 }
@@ -48,7 +50,11 @@ pub(crate) fn rights_of(grant: &Grant) -> (Vec<String>, Vec<NamedRight>) {
 
 impl Identity {
     pub(crate) fn acl<'a>(&'a self, view: &'a View) -> policy::Acl<'a> {
-        policy::Acl::new(&view.policies.rules, &self.policies).with(&self.granted)
+        policy::Acl::new(&view.policies.rules, &self.policies, self.alias()).with(&self.granted)
+    }
+
+    pub(crate) fn alias(&self) -> Option<&policy::Alias> {
+        self.known.as_ref()?.token.alias.as_ref()
     }
 
     pub(crate) fn is_root(&self) -> bool {
@@ -100,7 +106,9 @@ impl System {
         let known = known.filter(|known| known.token.is_valid(text.expose(), now_ms));
         let known = known.filter(|known| known.token.networks.allow(task.trail().address));
         let known = known.ok_or_else(denied)?;
-        if !self.has_valid_ancestors(&known.token, now_ms).await? {
+        if known.token.has_lost_method(&view.mounts)
+            || !self.has_valid_ancestors(&known.token, now_ms).await?
+        {
             return Err(denied());
         }
         let identity = Identity {
@@ -110,6 +118,7 @@ impl System {
             text: text.clone(),
             policies: known.token.policies.clone(),
             seconds_left: known.token.seconds_left(now_ms),
+            valid: (0, 0),
             is_session: false,
             issuers: known.token.issuers.clone(),
             lineage: known.token.lineage.clone(),
@@ -168,6 +177,7 @@ impl System {
             granted,
             known: None,
             issuers,
+            valid: verified.valid,
             is_session: verified.is_session,
             lineage: verified.lineage(),
             seconds_left: verified.valid.1.saturating_sub(now_ms / 1_000),
@@ -186,6 +196,9 @@ impl System {
         let Some(known) = known.filter(|known| known.token.is_alive(now_ms)) else {
             return Ok(None);
         };
+        if known.token.alias.is_some() && known.token.has_lost_method(&self.view().await?.mounts) {
+            return Ok(None);
+        }
         Ok(self.has_valid_ancestors(&known.token, now_ms).await?.then_some(known))
     }
 

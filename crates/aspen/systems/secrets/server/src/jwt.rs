@@ -6,10 +6,15 @@ mod bounds;
 mod cache;
 mod issuer;
 mod keys;
+mod oidc;
+mod remote;
 
-pub(crate) use bounds::Bounds;
+pub(crate) use bounds::{Bounds, RoleType, items};
 pub(crate) use cache::KeyCache;
 pub(crate) use issuer::Issuer;
+pub(crate) use keys::{Jwt, Key};
+pub(crate) use oidc::OidcClient;
+pub(crate) use remote::{Remotes, agent, read_answer};
 
 fn refused(why: &str) -> crate::Failure {
     crate::failure::invalid(format!("error validating token: {why}"))

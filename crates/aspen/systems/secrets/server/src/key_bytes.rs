@@ -1,16 +1,19 @@
-//! A wrapper for the bytes of secret keys.
+//! A wrapper for the bytes of secret keys, and the creation of key pairs.
 
 use core::fmt;
 
+use aspen_secrets_keys::{Algorithm, PrivateKey};
 use data_encoding::BASE64;
 use pem::{EncodeConfig, LineEnding, Pem};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use crate::Failure;
 use crate::failure::internal;
+use crate::limits::MAX_RSA_GENERATIONS;
 
 /// Bytes of a key. A row has them as base64; `Debug` does not show them, and they are overwritten when dropped.
 #[derive(Clone, PartialEq, Eq)]
@@ -52,6 +55,22 @@ impl<'de> Deserialize<'de> for KeyBytes {
         let bytes = BASE64.decode(text.as_bytes()).map_err(|_| D::Error::custom("no base64"))?;
         Ok(Self::new(bytes))
     }
+}
+
+/// Creates a key pair. RSA keys take long, so they wait for a thread of their own.
+pub(crate) async fn generate(algorithm: Algorithm) -> Result<PrivateKey, Failure> {
+    static THREADS: Semaphore = Semaphore::const_new(MAX_RSA_GENERATIONS);
+    let key = if matches!(algorithm, Algorithm::Rsa2048 | Algorithm::Rsa3072 | Algorithm::Rsa4096) {
+        let permit = THREADS.acquire().await;
+        let work = net_task::spawn_blocking(move || {
+            let _permit = permit;
+            PrivateKey::generate(algorithm).ok()
+        });
+        work.await.ok().flatten()
+    } else {
+        PrivateKey::generate(algorithm).ok()
+    };
+    key.ok_or_else(|| internal("a key cannot be created"))
 }
 
 /// Bytes as PEM (RFC 7468). The last line has its end.

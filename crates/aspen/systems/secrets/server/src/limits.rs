@@ -18,9 +18,11 @@ pub const MAX_LISTED: usize = 10_000;
 pub const MAX_POLICY_BYTES: usize = 64 << 10;
 /// Maximum number of paths per policy.
 pub const MAX_POLICY_PATHS: usize = 1_000;
+/// Maximum number of templates in one path of a policy. Each call fills them.
+pub const MAX_PATH_TEMPLATES: usize = 8;
 /// Maximum total size in bytes of all policies together. Every member has them in memory.
 pub const MAX_POLICIES_BYTES: usize = 512 << 10;
-/// Maximum number of mounts per cluster.
+/// Maximum number of mounts per cluster, with those of login methods.
 pub const MAX_MOUNTS: usize = 100;
 /// Maximum number of policies of a token or a role.
 pub const MAX_TOKEN_POLICIES: usize = 32;
@@ -45,7 +47,11 @@ pub const MAX_CUSTOM_VALUE_BYTES: usize = 512;
 pub const MAX_CUSTOM_JSON_BYTES: usize = 32 << 10;
 
 /// Maximum number of versions of an encryption key. All are in one row, which each use of the key reads.
-pub const MAX_KEY_VERSIONS: usize = 100;
+pub const MAX_KEY_VERSIONS: usize = 2_000;
+/// The same for an RSA or HMAC key, whose versions have up to 3.3 kB.
+pub const MAX_LARGE_KEY_VERSIONS: usize = 250;
+/// Maximum number of RSA keys that a node creates at the same time. Each takes a core for up to seconds.
+pub const MAX_RSA_GENERATIONS: usize = 2;
 /// Maximum number of items per batch.
 pub const MAX_BATCH_ITEMS: usize = 1_000;
 /// Maximum number of random bytes in an answer.
@@ -58,11 +64,54 @@ pub const MAX_KEY_USAGES: usize = 32;
 /// Maximum number of domains of a role, or in one constraint of an authority.
 pub const MAX_ROLE_DOMAINS: usize = 100;
 /// Maximum validity of a certificate, in seconds.
-pub const MAX_CERTIFICATE_SECONDS: u64 = 3_653 * 86_400;
+pub const MAX_CERTIFICATE_SECONDS: u64 = 50 * 366 * 86_400;
 /// Maximum size in bytes of a certificate, a chain or a signing request in PEM.
 pub const MAX_PEM_BYTES: usize = 64 << 10;
 /// Maximum number of revoked certificates that have not expired: as many as one signed list has.
 pub const MAX_REVOKED: usize = 10_000;
+/// Maximum number of issuers of a mount, and of their keys. All are in one row, which each certificate reads.
+pub const MAX_ISSUERS: usize = 64;
+/// Maximum number of certificates and keys in one import.
+pub const MAX_BUNDLE_PARTS: usize = 16;
+/// Maximum size in bytes of a URI in a certificate, which SPIFFE allows.
+pub const MAX_URI_BYTES: usize = 2_048;
+
+/// Approximate maximum number of ACME accounts of a mount. Each is a row of 1 to 12 KB.
+pub const MAX_ACME_ACCOUNTS: usize = 102_400;
+/// Maximum number of these accounts without a certificate. Anyone can create them; the oldest goes first.
+pub const MAX_ACME_NEWCOMERS: usize = 512;
+/// Maximum size in bytes of the contacts of an account.
+pub const MAX_ACME_CONTACT_BYTES: usize = 512;
+/// Seconds for which an unused account outlives its certificates.
+pub const ACME_ACCOUNT_SECONDS: u64 = 365 * 86_400;
+/// Maximum number of orders of an account. A usual order has 400 bytes, and the largest 60 KB.
+pub const MAX_ACME_ORDERS: usize = 300;
+/// Maximum number of orders of an account without a certificate.
+pub const MAX_ACME_NEWCOMER_ORDERS: usize = 16;
+/// Seconds after which an order expires.
+pub const ACME_ORDER_SECONDS: u64 = 86_400;
+/// Seconds for which an order is safe from newer orders of its account.
+pub const ACME_ORDER_GRACE_SECONDS: u64 = 600;
+/// Seconds for which a nonce works.
+pub const ACME_NONCE_SECONDS: u64 = 900;
+/// Maximum number of used nonces in each of the 16 rows of an account, 60 bytes each.
+pub const MAX_ACME_NONCES: usize = 16;
+/// Maximum number of challenges that a node checks at once, each in a thread. Accounts without a certificate
+/// have as many permits of their own.
+pub const MAX_ACME_CHECKS: usize = 16;
+/// Time for which a challenge waits for a permit.
+pub const ACME_CHECK_WAIT: core::time::Duration = core::time::Duration::from_secs(2);
+/// Time for the check of a challenge, with all redirects.
+pub const ACME_CHECK_TIME: core::time::Duration = core::time::Duration::from_secs(7);
+/// Maximum number of redirects in that check.
+pub const MAX_ACME_REDIRECTS: usize = 5;
+/// Maximum number of addresses that it tries for one name.
+pub const MAX_ACME_ADDRESSES: usize = 4;
+/// Maximum size in bytes of the answer of a web server to it.
+pub const MAX_ACME_PROOF_BYTES: u64 = 1_024;
+/// Size of a revocation list at which ACME clients cannot add to it. The rest is for callers with a token.
+pub const MAX_ACME_REVOKED: usize = 9_000;
+
 /// Time for which a replaced authority of the nodes' certificates vouches for its successor.
 pub const NODE_AUTHORITY_OVERLAP: core::time::Duration =
     core::time::Duration::from_secs(90 * 86_400);
@@ -86,9 +135,16 @@ pub const MAX_REPORTED_SIDE_CALLS: usize = 200;
 /// Maximum number of keys of the issuer of JWTs. An unauthenticated client's login may cost two checks of a
 /// signature for each.
 pub const MAX_JWT_KEYS: usize = 32;
-/// Maximum size in bytes of a document of that issuer. A node reads one at a time for logins.
+/// Maximum size in bytes of a document of that issuer, or of an answer of Kubernetes.
 pub const MAX_ISSUER_BYTES: u64 = 256 << 10;
-/// Time for each of its two documents.
+/// Maximum number of logins of one method for which a node asks Kubernetes or an OpenID provider at the same
+/// time. Each has a thread. More logins wait for [`ISSUER_TIME`], and then fail.
+pub const MAX_LOGIN_REQUESTS: usize = 8;
+/// Milliseconds that a person has for a login in the browser. The cluster stores nothing meanwhile.
+pub const OIDC_LOGIN_MS: u64 = 600_000;
+/// Maximum number of claims that a role copies into the metadata of its tokens.
+pub const MAX_CLAIM_MAPPINGS: usize = 32;
+/// Time for each request to an issuer or to Kubernetes.
 pub const ISSUER_TIME: core::time::Duration = core::time::Duration::from_secs(4);
 /// Milliseconds between two fetches of its keys by one node, whatever unauthenticated clients send.
 pub const JWT_FETCH_PAUSE_MS: u64 = 5_000;
@@ -98,5 +154,9 @@ pub const JWT_KEYS_FRESH_MS: u64 = 300_000;
 pub const JWT_KEYS_LIFE_MS: u64 = 3_600_000;
 /// Maximum size in bytes of the settings or of a role for JWTs. An unauthenticated client's login reads both.
 pub const MAX_JWT_ROW_BYTES: usize = 64 << 10;
-/// Maximum size in bytes of the claim that names the user. Each token and each line of the audit has it.
+/// Maximum size in bytes of the claim that names the user, and of each claim in the metadata of a token.
 pub const MAX_JWT_USER_BYTES: usize = 512;
+/// Time between two requests of ACME accounts without a certificate, at one node.
+pub const ACME_NEWCOMER_INTERVAL: core::time::Duration = core::time::Duration::from_millis(10);
+/// Maximum number of such requests that wait.
+pub const MAX_ACME_WAITING_NEWCOMERS: usize = 128;

@@ -1,6 +1,6 @@
-//! The mounts of a cluster: which engine answers which paths.
+//! The mounts of a cluster: which engine or login method answers which paths.
 //!
-//! Invariant: no mount is below another one.
+//! Invariant: no mount is below another one. Exactly the login methods are below `auth/`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,14 @@ use crate::random::{hex_id, uuid};
 use crate::{Failure, Lifetimes};
 
 /// First parts of paths that belong to the system.
-const RESERVED_PATHS: [&str; 5] = ["sys", "auth", "identity", "cubbyhole", "token"];
+const RESERVED_PATHS: [&str; 4] = ["sys", "identity", "cubbyhole", "token"];
+
+/// The start of the paths of login methods.
+pub(crate) const AUTH: &str = "auth/";
+/// The login method that each cluster has.
+pub(crate) const TOKEN_MOUNT: &str = "auth/token/";
+/// The types of login methods that can be enabled. `jwt` and `oidc` are two names for one method.
+pub(crate) const LOGIN_KINDS: [&str; 4] = ["approle", "jwt", "kubernetes", "oidc"];
 
 /// The mounts by their path, which ends with a slash.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -21,12 +28,6 @@ pub(crate) struct Mounts {
     pub(crate) all: BTreeMap<String, Mount>,
     /// Ids of mounts that were removed and whose rows are to be deleted.
     pub(crate) removed: Vec<String>,
-    /// What a user wrote when enabling AppRole.
-    #[serde(default)]
-    pub(crate) approle_description: Option<String>,
-    /// The same for logins with JWTs.
-    #[serde(default)]
-    pub(crate) jwt_description: Option<String>,
 }
 
 /// A mount.
@@ -42,6 +43,9 @@ pub(crate) struct Mount {
     pub(crate) options: Map<String, Value>,
     /// What `tune` sets.
     pub(crate) config: Map<String, Value>,
+    /// Flags of Vault without an effect here. Terraform would replace a mount that forgets them.
+    pub(crate) local: bool,
+    pub(crate) seal_wrap: bool,
 }
 
 impl Mount {
@@ -53,7 +57,19 @@ impl Mount {
             description: description.to_owned(),
             options,
             config: Map::new(),
+            local: false,
+            seal_wrap: false,
         }
+    }
+
+    pub(crate) fn is_login(&self) -> bool {
+        self.kind == "token" || LOGIN_KINDS.contains(&self.kind.as_str())
+    }
+
+    /// The name by which templates know the mount.
+    pub(crate) fn accessor(&self) -> String {
+        let start = if self.is_login() { "auth_" } else { "" };
+        format!("{start}{}_{}", self.kind, &self.id[..8.min(self.id.len())])
     }
 
     /// The limits that `tune` has set.
@@ -70,15 +86,18 @@ impl Mount {
             ("max_lease_ttl".to_owned(), json!(0)),
             ("force_no_cache".to_owned(), json!(false)),
         ]);
+        if self.is_login() {
+            config.insert("token_type".to_owned(), json!("default-service"));
+        }
         config.extend(self.config.clone());
         json!({
-            "accessor": format!("{}_{}", self.kind, &self.id[..8.min(self.id.len())]),
+            "accessor": self.accessor(),
             "config": config,
             "description": self.description,
             "external_entropy_access": false,
-            "local": false,
+            "local": self.local,
             "options": options,
-            "seal_wrap": false,
+            "seal_wrap": self.seal_wrap,
             "type": self.kind,
             "uuid": self.uuid,
         })
@@ -92,10 +111,15 @@ impl Mounts {
         let all = [
             ("secret/", Mount::new("kv", "key/value secret storage", versioned)),
             ("transit/", Mount::new("transit", "encryption as a service", Map::new())),
+            (TOKEN_MOUNT, Mount::new("token", "token based credentials", Map::new())),
             ("pki/", Mount::new("pki", "certificates", Map::new())),
         ];
         let all = all.into_iter().map(|(path, mount)| (path.to_owned(), mount));
         Self { all: all.collect(), ..Self::default() }
+    }
+
+    pub(crate) fn has_id(&self, id: &str) -> bool {
+        self.all.values().any(|mount| mount.id == id)
     }
 
     /// The mount that answers a path, its own path, and the rest.
@@ -110,7 +134,9 @@ impl Mounts {
     /// Checks the path of a new mount, which ends with a slash.
     pub(crate) fn check_free(&self, path: &str) -> Result<(), Failure> {
         let first = path.split('/').next().unwrap_or_default();
-        if first.is_empty() || RESERVED_PATHS.contains(&first) {
+        // Policies find the names of roles by the word before them.
+        let hides_role = path.starts_with(AUTH) && path.split('/').skip(2).any(|it| it == "role");
+        if first.is_empty() || RESERVED_PATHS.contains(&first) || hides_role {
             return Err(invalid(format!("cannot mount at {path:?}: choose another path")));
         }
         if path.trim_end_matches('/').len() > MAX_MOUNT_PATH_BYTES {

@@ -2,9 +2,10 @@
 //!
 //! A policy is text in HCL or JSON, with a list of `capabilities` for each path. A path may end with `*`, and
 //! `+` stands for one part of a path. Of all paths that match, the most specific one decides alone, and `deny`
-//! beats the capabilities of other policies for that path.
+//! beats the capabilities of other policies for that path. A path may have templates (`template.rs`).
 
 mod hcl;
+mod template;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -14,7 +15,9 @@ use aspen_api::{NamedRight, Role, Scope};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::limits::{MAX_POLICY_BYTES, MAX_POLICY_PATHS};
+pub(crate) use self::template::Alias;
+use crate::limits::{MAX_PATH_TEMPLATES, MAX_POLICY_BYTES, MAX_POLICY_PATHS};
+use crate::pki::name::matches;
 
 /// What may be done with a path, as a set of bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,7 +85,7 @@ struct Block {
     policy: Option<String>,
 }
 
-/// The one spelling of the name of a policy or of a role of AppRole.
+/// The one spelling of the name of a policy or of a role for logins.
 pub(crate) fn name(text: &str) -> String {
     text.trim().to_lowercase()
 }
@@ -101,7 +104,11 @@ pub(crate) fn path(text: &str) -> String {
 
 /// Which part of a path is a name that ignores case, counted from 0.
 fn name_part(path: &str) -> Option<usize> {
-    let starts = ["sys/policy/", "sys/policies/acl/", "auth/approle/role/", "auth/jwt/role/"];
+    if path.starts_with("auth/") {
+        // The path of a login method has `role` only as its first part.
+        return path.split('/').skip(2).position(|part| part == "role").map(|at| at + 3);
+    }
+    let starts = ["sys/policy/", "sys/policies/acl/"];
     starts.into_iter().find(|start| path.starts_with(start)).map(|start| start.matches('/').count())
 }
 
@@ -163,8 +170,14 @@ fn rule(path: &str, block: Value) -> Result<Rule, String> {
     });
     let rights =
         rights.collect::<Result<Vec<_>, _>>()?.into_iter().fold(Rights::default(), Rights::and);
-    if path.contains("{{") {
-        return Err(format!("path {path:?}: templates are not supported"));
+    if template::widest(path).is_none() {
+        return Err(format!(
+            "path {path:?}: unsupported template. After identity.entity, use id, name, \
+             aliases.ACCESSOR.name or aliases.ACCESSOR.metadata.KEY"
+        ));
+    }
+    if path.matches("{{").count() > MAX_PATH_TEMPLATES {
+        return Err(format!("path {path:?}: a path has at most {MAX_PATH_TEMPLATES} templates"));
     }
     if path.trim_end_matches('*').contains('*') || path.ends_with("**") {
         return Err(format!("path {path:?}: '*' is allowed only at the end; use '+' for one part"));
@@ -176,7 +189,9 @@ impl Rule {
     /// Orders rules that match one path: the greatest decides.
     fn weight(&self) -> (usize, bool, Reverse<usize>, usize, &str) {
         let path = self.path.as_str();
-        let first = path.find(['+', '*']).unwrap_or(usize::MAX);
+        // A `+` within a part is no wildcard. It may come from a template, and must not weaken the rule.
+        let plus = format!("/{}/", path.trim_end_matches('*')).find("/+/");
+        let first = plus.or_else(|| path.find('*')).unwrap_or(usize::MAX);
         let wildcards = path.split('/').filter(|part| *part == "+").count();
         (first, !path.ends_with('*'), Reverse(wildcards), path.len(), path)
     }
@@ -243,17 +258,37 @@ pub(crate) fn least_capability(wanted: Rights, path: &str) -> Option<NamedRight>
 }
 
 /// The policies of one token, and its capabilities. These add to the policies, but do not beat `deny`.
-pub(crate) struct Acl<'p>(Vec<&'p Rule>, &'p [NamedRight]);
+pub(crate) struct Acl<'p> {
+    rules: Vec<Cow<'p, Rule>>,
+    /// Patterns of each `deny` whose template has no value. They beat all rules, so that a caller gains nothing
+    /// from a missing or unsafe value.
+    closed: Vec<String>,
+    granted: &'p [NamedRight],
+}
 
 impl<'p> Acl<'p> {
-    /// The policies with these names, as far as they exist.
-    pub(crate) fn new(all: &'p BTreeMap<String, Vec<Rule>>, names: &[String]) -> Self {
-        Self(names.iter().filter_map(|text| all.get(&name(text))).flatten().collect(), &[])
+    /// The policies with these names, as far as they exist. The alias fills their templates.
+    pub(crate) fn new(
+        all: &'p BTreeMap<String, Vec<Rule>>,
+        names: &[String],
+        alias: Option<&Alias>,
+    ) -> Self {
+        let mut acl = Self { rules: Vec::new(), closed: Vec::new(), granted: &[] };
+        for rule in names.iter().filter_map(|text| all.get(&name(text))).flatten() {
+            if !rule.path.contains("{{") {
+                acl.rules.push(Cow::Borrowed(rule));
+            } else if let Some(path) = alias.and_then(|alias| alias.fill(&rule.path)) {
+                acl.rules.push(Cow::Owned(Rule { path, ..*rule }));
+            } else if rule.rights.has(Rights::DENY) {
+                acl.closed.extend(template::widest(&rule.path));
+            }
+        }
+        acl
     }
 
     /// The same with the capabilities of a token of the cluster.
     pub(crate) fn with(self, granted: &'p [NamedRight]) -> Self {
-        Self(self.0, granted)
+        Self { granted, ..self }
     }
 
     fn granted(&self, path: &str) -> Rights {
@@ -261,7 +296,10 @@ impl<'p> Acl<'p> {
             rights_of_role(own.role, path)
                 .filter(|(secret, _)| own.allows(own.role, Scope::Secrets, secret))
         };
-        self.1.iter().filter_map(of).fold(Rights::default(), |all, (_, rights)| all.and(rights))
+        self.granted
+            .iter()
+            .filter_map(of)
+            .fold(Rights::default(), |all, (_, rights)| all.and(rights))
     }
 
     /// What the token may do with a path.
@@ -279,7 +317,14 @@ impl<'p> Acl<'p> {
     fn decide(&self, path: &str, granted: Rights, is_about: impl Fn(&Rule) -> bool) -> Rights {
         // Only the path of the call tells where a name is: a rule may have wildcards before it.
         let at = name_part(path);
-        let spelled = self.0.iter().map(|&rule| match at {
+        let is_closed = |pattern: &String| {
+            let spell = |text: &str| if at.is_some() { name(text) } else { text.to_owned() };
+            [path, &format!("{path}/")].iter().any(|path| matches(&spell(pattern), &spell(path)))
+        };
+        if self.closed.iter().any(is_closed) {
+            return Rights::default();
+        }
+        let spelled = self.rules.iter().map(|rule| &**rule).map(|rule| match at {
             None => Cow::Borrowed(rule),
             Some(at) => Cow::Owned(Rule { path: with_name(&rule.path, at), ..*rule }),
         });
@@ -294,7 +339,8 @@ impl<'p> Acl<'p> {
 
     /// Whether the token may do anything below a mount.
     pub(crate) fn reaches(&self, mount: &str) -> bool {
-        self.0.iter().any(|rule| rule.reaches(mount)) || mount == MOUNT && !self.1.is_empty()
+        self.rules.iter().any(|rule| rule.reaches(mount))
+            || mount == MOUNT && !self.granted.is_empty()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Builds responses in Vault's format.
 
 use aspen_api::SecretText;
-use aspen_secrets::SecretsReply;
+use aspen_secrets::{ReplyHeader, SecretsReply};
 use data_encoding::BASE64;
 use serde_json::{Map, Value, json};
 
@@ -69,6 +69,7 @@ fn whole(status: u16, body: SecretText) -> SecretsReply {
         content_type: None,
         is_base64: false,
         is_authenticated: false,
+        headers: Vec::new(),
     }
 }
 
@@ -89,6 +90,7 @@ fn text_reply(content_type: &str, bytes: Vec<u8>) -> SecretsReply {
         content_type,
         is_base64,
         is_authenticated: false,
+        headers: Vec::new(),
     }
 }
 
@@ -97,6 +99,12 @@ pub(crate) fn reply(path: &str, outcome: Outcome) -> SecretsReply {
     let (status, data) = match outcome {
         Outcome::Reply(Reply::Done) => return whole(204, SecretText::new(String::new())),
         Outcome::Reply(Reply::Text(content_type, text)) => return text_reply(content_type, text),
+        Outcome::Reply(Reply::Http(http)) => {
+            let header = |(name, value): (&str, _)| ReplyHeader { name: name.to_owned(), value };
+            let headers = http.headers.into_iter().map(header).collect();
+            let text = text_reply(http.content_type, http.body.into());
+            return SecretsReply { status: http.status.into(), headers, ..text };
+        }
         Outcome::Plain(status, body) => return whole(status, body),
         Outcome::Auth(Secret(auth)) => {
             return json_reply(200, &envelope(Value::Null, auth, Value::Null));
@@ -125,6 +133,19 @@ pub(crate) fn reply(path: &str, outcome: Outcome) -> SecretsReply {
         body.entry(name).or_insert(value);
     }
     json_reply(status, &body)
+}
+
+/// Adds warnings to an answer. An empty answer gets a body for them, as in Vault.
+pub(crate) fn with_warnings(answer: SecretsReply, warnings: &[String]) -> SecretsReply {
+    let body = match answer.status {
+        _ if warnings.is_empty() || answer.content_type.is_some() => None,
+        204 => Some(envelope(Value::Null, Value::Null, Value::Null)),
+        200 => serde_json::from_str(answer.body.expose()).ok(),
+        _ => None,
+    };
+    let Some(mut body) = body else { return answer };
+    body.insert("warnings".to_owned(), json!(warnings));
+    json_reply(200, &body)
 }
 
 /// The answer to a call that failed.

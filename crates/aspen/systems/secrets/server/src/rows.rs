@@ -163,6 +163,11 @@ impl Rows {
         Self { guard: Some(guard), ..self.clone() }
     }
 
+    /// The same rows without the audit log, for state that any unauthenticated client can change.
+    pub(crate) fn unguarded(&self) -> Self {
+        Self { guard: None, ..self.clone() }
+    }
+
     /// The same rows for the engine of a mount.
     pub(crate) fn of_mount(&self, id: &str) -> Self {
         Self { mount: id.to_owned(), ..self.clone() }
@@ -343,6 +348,17 @@ impl SealedTxn {
         value: &V,
     ) -> Result<(), Failure> {
         self.set_credential(table, key, (value, &Lineage::default()), None)
+    }
+
+    /// Sets a row that ends after so many seconds.
+    pub(crate) fn set_expiring<K: RowKey, V: Serialize>(
+        &self,
+        table: &SealedTable<K, V>,
+        key: &K,
+        value: &V,
+        seconds: u64,
+    ) -> Result<(), Failure> {
+        self.set_credential(table, key, (value, &Lineage::default()), Some(seconds))
     }
 
     /// Sets a row of [`sealed_with_lineage`], which ends after so many seconds, or never.

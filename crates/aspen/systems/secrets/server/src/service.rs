@@ -444,7 +444,7 @@ impl Secrets {
             engines: self.engines.clone(),
             check_token: self.check_token.clone(),
             state: Arc::default(),
-            issuer_keys: Arc::default(),
+            remotes: Arc::default(),
             member: self.member.clone(),
         }))
     }

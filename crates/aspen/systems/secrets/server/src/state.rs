@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use aspen_api::{Key, Revision};
+use aspen_secrets::DEFAULT_POLICY;
 use aspen_table::Only;
 use serde::de::DeserializeOwned;
 
@@ -21,22 +22,6 @@ pub(crate) const MOUNTS: SealedTable<Only, Mounts> =
     sealed("secret_mounts", "__secrets:system/mounts");
 pub(crate) const POLICIES: SealedTable<Only, Texts> =
     sealed("secret_policies", "__secrets:system/policies");
-
-/// The policy of every token: it may manage itself.
-const DEFAULT_POLICY: &str = r#"# A token may look itself up, renew and revoke itself.
-path "auth/token/lookup-self" { capabilities = ["read"] }
-path "auth/token/renew-self" { capabilities = ["update"] }
-path "auth/token/revoke-self" { capabilities = ["update"] }
-
-# It may ask what it is allowed.
-path "sys/capabilities-self" { capabilities = ["update"] }
-path "sys/internal/ui/mounts/*" { capabilities = ["read"] }
-
-# It may wrap answers for others, and unwrap them.
-path "sys/wrapping/wrap" { capabilities = ["update"] }
-path "sys/wrapping/lookup" { capabilities = ["update"] }
-path "sys/wrapping/unwrap" { capabilities = ["update"] }
-"#;
 
 /// Where the guides put the credentials of backups, pipelines, the cold tier and Nix's builders.
 const CLOSED_FOLDERS: [&str; 4] = ["backup", "ci", "cold", "nix"];
@@ -161,6 +146,6 @@ mod tests {
 
     #[test]
     fn the_default_policy_is_one() {
-        assert!(policy::parse(DEFAULT_POLICY).is_ok_and(|rules| rules.len() == 8));
+        assert!(policy::parse(DEFAULT_POLICY).is_ok_and(|rules| rules.len() == 7));
     }
 }

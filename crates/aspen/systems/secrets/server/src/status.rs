@@ -53,6 +53,7 @@ impl Status {
             content_type: None,
             is_base64: false,
             is_authenticated: false,
+            headers: Vec::new(),
         })
     }
 

@@ -5,11 +5,15 @@
 
 mod approle;
 mod jwt;
+mod kubernetes;
 mod login;
+mod mount_settings;
 mod mounts;
 mod new_token;
+mod owned;
 mod policies;
 mod role;
+mod token_roles;
 mod token_settings;
 mod tokens;
 mod wrapping;
@@ -29,9 +33,9 @@ use crate::guard::CallGuard;
 use crate::identity::{Identity, denied};
 use crate::keyring::SEAL;
 use crate::limits::MAX_UNAUTHENTICATED_JSON_BYTES;
-use crate::mounts::Mount;
+use crate::mounts::{AUTH, Mount};
 use crate::policy::{self, Acl, Rights};
-use crate::reply::{Outcome, reply};
+use crate::reply::{Outcome, reply, with_warnings};
 use crate::revocation::REVOKED_TOKENS;
 use crate::rows::Tables;
 use crate::state::{MOUNTS, POLICIES, State, View};
@@ -51,6 +55,9 @@ pub(crate) const TABLES: Tables = &[
     &role::SECRET_IDS,
     &jwt::CONFIG,
     &jwt::ROLES,
+    &kubernetes::CONFIG,
+    &kubernetes::ROLES,
+    &token_roles::ROLES,
     &REVOKED_TOKENS,
 ];
 
@@ -63,7 +70,7 @@ pub(crate) struct System {
     pub(crate) engines: Engines,
     pub(crate) check_token: TokenCheck,
     pub(crate) state: Arc<State>,
-    pub(crate) issuer_keys: Arc<crate::jwt::KeyCache>,
+    pub(crate) remotes: Arc<crate::jwt::Remotes>,
     pub(crate) member: Arc<dyn aspen_api::service::Member>,
 }
 
@@ -103,6 +110,12 @@ impl<'c> Task<'c> {
         self.guard.given.arguments()
     }
 
+    /// A text that the call must have.
+    fn required(&self, name: &str) -> Result<&'c str, Failure> {
+        let text = self.arguments().text(name)?.filter(|text| !text.is_empty());
+        text.ok_or_else(|| invalid(format!("missing {name}")))
+    }
+
     pub(crate) fn trail(&self) -> &AuditTrail {
         &self.guard.trail
     }
@@ -116,7 +129,8 @@ impl<'c> Task<'c> {
     /// token cannot be a team, and many teams may have one policy in common.
     fn set_team(&self, who: &Identity, view: &View) {
         let gives = |name: &&String| {
-            Acl::new(&view.policies.rules, std::slice::from_ref(name)).rights(self.path)
+            Acl::new(&view.policies.rules, std::slice::from_ref(name), who.alias())
+                .rights(self.path)
                 != Rights::default()
         };
         let own = || who.policies.iter().filter(|name| *name != DEFAULT);
@@ -188,13 +202,14 @@ impl System {
         let outcome = self.answer(&task, token).await?;
         guard.given.check()?;
         // A wrapped answer is stored. Callers without a token store nothing but what they log in with.
-        match call.wrap_seconds.filter(|_| guard.trail.is_authenticated()) {
+        let answer = match call.wrap_seconds.filter(|_| guard.trail.is_authenticated()) {
             Some(seconds) => task.within_quota(self.wrap(&task, outcome, seconds)).await,
             None if path == "sys/wrapping/wrap" => {
                 Err(invalid("endpoint requires response wrapping to be used"))
             }
             None => Ok(reply(path, outcome)),
-        }
+        };
+        Ok(with_warnings(answer?, &guard.given.warnings()))
     }
 
     /// Reads a path without a token, for the node itself.
@@ -248,7 +263,7 @@ impl System {
         let check_token = self.check_token.clone();
         let state = self.state.clone();
         let member = self.member.clone();
-        Self { rows, engines, check_token, state, member, issuer_keys: self.issuer_keys.clone() }
+        Self { rows, engines, check_token, state, member, remotes: self.remotes.clone() }
     }
 
     /// Reads the mounts and the policies.
@@ -294,9 +309,7 @@ impl System {
         task.within_quota(async {
             match parts[..] {
                 ["sys", ref path @ ..] => endpoints.sys(&allowed, path).await,
-                ["auth", "token", ref path @ ..] => endpoints.tokens(&allowed, path).await,
-                ["auth", "approle", ref path @ ..] => endpoints.roles(&allowed, path).await,
-                ["auth", "jwt", ref path @ ..] => endpoints.jwt(task, path).await,
+                ["auth", ..] => endpoints.auth(&allowed).await,
                 _ => endpoints.mounted(task, &view).await,
             }
         })
@@ -310,16 +323,16 @@ impl System {
         token: Option<&SecretText>,
     ) -> Result<Option<Outcome>, Failure> {
         match (task.operation, task.path) {
-            (Operation::Write, role::LOGIN) => self.log_in(task).await.map(Some),
-            (Operation::Write, jwt::LOGIN) => self.log_in_with_jwt(task).await.map(Some),
+            (_, path) if path.starts_with(AUTH) => Box::pin(self.log_in(task)).await,
             (Operation::Write, "sys/wrapping/unwrap") => self.unwrap(task, token).await.map(Some),
             (Operation::Read | Operation::Write, "sys/wrapping/lookup") => {
                 self.wrapping(task, token).await.map(Some)
             }
-            (Operation::Read, path) if self.may_be_public(path) => {
+            (operation, path) if self.may_be_public(operation, path) => {
                 let view = self.view().await?;
                 let Some((_, mount, rest)) = view.mounts.find(path) else { return Ok(None) };
-                if self.engine(&mount.kind).is_some_and(|engine| engine.is_public(rest)) {
+                if self.engine(&mount.kind).is_some_and(|engine| engine.is_public(operation, rest))
+                {
                     self.mounted(task, &view).await.map(Some)
                 } else {
                     Ok(None)
@@ -330,9 +343,9 @@ impl System {
     }
 
     /// Whether some engine tells everyone something at the end of a path, wherever that engine may be mounted.
-    fn may_be_public(&self, path: &str) -> bool {
+    fn may_be_public(&self, operation: Operation, path: &str) -> bool {
         let mut ends = path.match_indices('/').map(|(at, _)| &path[at + 1..]);
-        ends.any(|end| self.engines.iter().any(|engine| engine.is_public(end)))
+        ends.any(|end| self.engines.iter().any(|engine| engine.is_public(operation, end)))
     }
 
     /// Everything below `sys/` that needs a token.
@@ -368,11 +381,8 @@ impl System {
 
     /// Whether a write changes something that exists.
     async fn exists(&self, task: &Task<'_>, view: &View) -> Result<bool, Failure> {
-        if let ["auth", "approle", "role", name] = task.path.split('/').collect::<Vec<_>>()[..] {
-            return self.rows.contains(&role::ROLES, &name.to_owned()).await;
-        }
-        if let Some(name) = task.path.strip_prefix("auth/jwt/role/") {
-            return self.rows.contains(&jwt::ROLES, &name.to_owned()).await;
+        if task.path.starts_with(AUTH) {
+            return self.role_exists(task.path, view).await;
         }
         let Some((_, mount, path)) = view.mounts.find(task.path) else { return Ok(true) };
         let Some(engine) = self.engine(&mount.kind) else { return Ok(true) };
@@ -384,7 +394,9 @@ impl System {
         if who.is_wrapping() {
             return if task.path == "auth/token/revoke-self" { Ok(()) } else { Err(denied()) };
         }
-        if who.is_root() {
+        // Clients ask for the version of a mount, and Vault's policies never name this path. Its endpoint
+        // answers only callers with rights in the mount.
+        if who.is_root() || task.path.starts_with("sys/internal/ui/mounts/") {
             return Ok(());
         }
         let acl = who.acl(view);
@@ -402,9 +414,10 @@ impl System {
         };
         let found = view.mounts.find(task.path);
         let is_authority = found.is_some_and(|(_, at, rest)| {
-            at.kind == "pki" && matches!(rest, "root" | "issuer/default")
+            at.kind == "pki" && (rest == "root" || rest.starts_with("key/"))
         }) && task.operation == Operation::Delete;
         let needs_sudo = is_authority
+            || (task.path.starts_with("sys/auth/") && task.operation != Operation::Read)
             || matches!(task.path, "auth/token/accessors" | "auth/token/create-orphan");
         if is_allowed && (!needs_sudo || rights.has(Rights::SUDO)) {
             Ok(())

@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 
 use crate::arguments::moment;
 use crate::limits::MAX_TOKEN_SECONDS;
+use crate::mounts::{Mounts, TOKEN_MOUNT};
 use crate::networks::Networks;
+use crate::policy::Alias;
 use crate::random::{Ticket, hash, is_hash_of};
 use crate::rows::{SealedTable, SealedTxn, lineage_json, sealed_with_lineage};
 use crate::{Failure, Rows};
@@ -45,6 +47,10 @@ pub(crate) struct Token {
     pub(crate) display_name: String,
     /// The path that created it.
     pub(crate) path: String,
+    /// The role that created it, in the mount of that path.
+    pub(crate) role: Option<String>,
+    /// Who has logged in for it, or for its ancestor. It ends with the mount of that login.
+    pub(crate) alias: Option<Alias>,
     pub(crate) meta: BTreeMap<String, String>,
     pub(crate) created_ms: u64,
     /// Seconds; 0 without an end.
@@ -107,6 +113,11 @@ impl Token {
         self.expires_ms.is_none_or(|end| now_ms < end) && self.uses != Some(0)
     }
 
+    /// Whether the login method that it comes from was disabled.
+    pub(crate) fn has_lost_method(&self, mounts: &Mounts) -> bool {
+        self.alias.as_ref().is_some_and(|alias| !mounts.has_id(&alias.mount))
+    }
+
     /// Seconds until it ends, rounded up; 0 without an end.
     pub(crate) fn seconds_left(&self, now_ms: u64) -> u64 {
         self.expires_ms.map_or(0, |end| end.saturating_sub(now_ms).div_ceil(1_000))
@@ -147,7 +158,7 @@ impl Token {
             "metadata": if self.meta.is_empty() { Value::Null } else { json!(self.meta) },
             "lease_duration": self.seconds_left(now_ms),
             "renewable": self.is_renewable,
-            "entity_id": "",
+            "entity_id": self.entity_id(),
             "token_type": "service",
             "orphan": self.ancestors.is_empty(),
             "mfa_requirement": null,
@@ -162,7 +173,7 @@ impl Token {
             "creation_time": self.created_ms / 1_000,
             "creation_ttl": self.ttl,
             "display_name": self.display_name,
-            "entity_id": "",
+            "entity_id": self.entity_id(),
             "expire_time": self.expires_ms.map(moment),
             "explicit_max_ttl": self.max_ttl,
             "id": text,
@@ -176,6 +187,9 @@ impl Token {
             "ttl": self.seconds_left(now_ms),
             "type": "service",
         });
+        if self.role.is_some() && self.path.starts_with(TOKEN_MOUNT) {
+            shown["role"] = json!(self.role);
+        }
         if self.period > 0 {
             shown["period"] = json!(self.period);
         }
@@ -183,6 +197,10 @@ impl Token {
             shown["bound_cidrs"] = json!(self.networks);
         }
         shown
+    }
+
+    fn entity_id(&self) -> String {
+        self.alias.as_ref().map(Alias::entity_id).unwrap_or_default()
     }
 
     pub(crate) fn created(&self) -> String {

@@ -1,12 +1,14 @@
 //! The engine `transit`: encrypts and signs with keys that stay in the cluster.
 
+mod backup;
 mod batch;
 mod cipher;
 mod digest;
-mod ecdsa;
 mod encrypt;
 mod export;
+mod import;
 mod key;
+mod key_type;
 mod manage;
 mod sign;
 mod system_keys;
@@ -31,7 +33,7 @@ impl Engine for TransitEngine {
     }
 
     fn tables(&self) -> Tables {
-        &[&key::KEYS]
+        &[&key::KEYS, &import::WRAPPING_KEYS]
     }
 
     fn call<'c>(&'c self, rows: &'c Rows, call: Call<'c>) -> BoxFuture<'c, Result<Reply, Failure>> {
@@ -61,9 +63,10 @@ async fn route(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> {
         ("keys", List) if rest.is_empty() => {
             return list(rows, &key::KEYS, rows.name(""), arguments).await;
         }
+        ("wrapping_key", Read) if rest.is_empty() => return import::wrapping_key(rows).await,
         ("random", Write) => return tools::random(rest, arguments),
         ("hash", Write) => return tools::hash(rest, arguments),
-        ("restore", Write) => return export::restore(rows, rest, arguments).await,
+        ("restore", Write) => return backup::restore(rows, rest, arguments).await,
         _ => {}
     }
     let mut parts = rest.split('/');
@@ -83,17 +86,17 @@ async fn route(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> {
         ("keys", Some("config"), None, Write) => manage::configure(rows, name, arguments).await,
         ("keys", Some("rotate"), None, Write) => manage::rotate(rows, name, now_ms).await,
         ("keys", Some("trim"), None, Write) => manage::trim(rows, name, arguments).await,
-        ("encrypt", None, None, Write) => encrypt::encrypt(rows, name, arguments, now_ms).await,
+        ("keys", Some("import"), None, Write) => import::key(rows, name, call).await,
+        ("keys", Some("import_version"), None, Write) => import::version(rows, name, call).await,
+        ("encrypt", None, None, Write) => encrypt::encrypt(rows, name, call).await,
         ("decrypt", None, None, Write) => encrypt::decrypt(rows, name, arguments).await,
-        ("rewrap", None, None, Write) => encrypt::rewrap(rows, name, arguments).await,
-        ("datakey", Some(word), None, Write) => {
-            encrypt::data_key(rows, name, word, arguments).await
-        }
-        ("sign", algorithm, None, Write) => sign::sign(rows, name, algorithm, arguments).await,
+        ("rewrap", None, None, Write) => encrypt::rewrap(rows, name, call).await,
+        ("datakey", Some(word), None, Write) => encrypt::data_key(rows, name, word, call).await,
+        ("sign", algorithm, None, Write) => sign::sign(rows, name, algorithm, call).await,
         ("verify", algorithm, None, Write) => sign::verify(rows, name, algorithm, arguments).await,
-        ("hmac", algorithm, None, Write) => sign::hmac(rows, name, algorithm, arguments).await,
+        ("hmac", algorithm, None, Write) => sign::hmac(rows, name, algorithm, call).await,
         ("export", Some(word), version, Read) => export::export(rows, name, word, version).await,
-        ("backup", None, None, Read) => export::backup(rows, name).await,
+        ("backup", None, None, Read) => backup::backup(rows, name).await,
         (
             "keys" | "encrypt" | "decrypt" | "rewrap" | "datakey" | "sign" | "verify" | "hmac"
             | "export" | "backup" | "restore",

@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, RawQuery, State};
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use bytes::Bytes;
@@ -201,6 +201,11 @@ fn respond(reply: SecretsReply) -> Response {
         StatusCode::NO_CONTENT => response.headers_mut().remove(CONTENT_TYPE),
         _ => response.headers_mut().insert(CONTENT_TYPE, kind),
     };
+    for header in reply.headers {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(header.name), header.value.parse()) {
+            response.headers_mut().append(name, value);
+        }
+    }
     response
 }
 

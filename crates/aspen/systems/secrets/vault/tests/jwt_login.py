@@ -93,8 +93,8 @@ def forgeries():
 
 
 def given_keys():
-    fails("auth/jwt/config", login, token())
     root.sys.enable_auth_method("jwt")
+    fails("auth/jwt/config", login, token())
     fails("2048", root.auth.jwt.configure, jwt_validation_pubkeys=[pem(rsa.generate_private_key(65537, 1024))])
     root.auth.jwt.configure(jwt_validation_pubkeys=[pem(key) for key in KEYS.values()], bound_issuer=URL)
     root.sys.create_or_update_policy("ci", 'path "secret/data/app/db" { capabilities = ["read"] }')
@@ -124,8 +124,19 @@ def claims():
     role(bound_audiences="aspen", token_bound_cidrs="10.0.0.0/8")
     fails("source address", login, token())
     role(token_bound_cidrs=[])
-    for name, value in {"role_type": "oidc", "groups_claim": "g", "claim_mappings": {"a": "b"}, "policies": "root"}.items():
+    for name, value in {"role_type": "oidc", "max_age": 60, "claim_mappings": {"a": "role"}, "policies": "root"}.items():
         fails(name, role, **{name: value})
+
+
+def second_issuer():
+    root.sys.enable_auth_method("jwt", path="github")
+    root.auth.jwt.configure(jwt_validation_pubkeys=[pem(OTHER)], jwt_supported_algs=["PS256"], default_role="ci", path="github")
+    root.auth.jwt.create_role("ci", "sub", [], bound_audiences=["aspen"], claim_mappings={"/git/ref": "ref"}, path="github")
+    path, write = "auth/github/login", hvac.Client(token="").write_data
+    assert write(path, data={"jwt": token(OTHER, "PS256")})["auth"]["metadata"] == {"role": "ci", "ref": "v1.2"}
+    fails("jwt_supported_algs", write, path, data={"jwt": token(OTHER)})
+    fails("signature", write, path, data={"jwt": token(RSA, "PS256")})
+    fails("signature", login, token(OTHER, "PS256"))
 
 
 def fetched_keys():
@@ -137,7 +148,7 @@ def fetched_keys():
     fails("https", configure, jwks_url=URL.replace("https", "http"))
     fails("limit", configure, jwks_url=f"{URL}/large", jwks_ca_pem=CA)
     fails("exactly one", configure, jwks_url=f"{URL}/keys", oidc_discovery_url=URL)
-    fails("oidc_client_id", configure, oidc_discovery_url=URL, oidc_client_id="a")
+    fails("oidc_client_id", configure, jwks_url=URL, oidc_client_id="a")
     configure(jwks_url=f"{URL}/keys", jwks_ca_pem=CA, bound_issuer=URL)
     for alg, key in KEYS.items():
         login(token(key, alg, {"kid": alg}))
@@ -168,7 +179,7 @@ def rotation():
     fails("does not exist", client.auth.token.renew_self)
 
 
-for test in given_keys, claims, fetched_keys, rotation:
+for test in given_keys, claims, second_issuer, fetched_keys, rotation:
     test()
 audit = (folder / "node/secrets-audit.jsonl").read_text()
 assert '"role":"ci","user":"build"' in audit and token().split(".")[0] not in audit

@@ -87,6 +87,20 @@ pub(super) struct NodeDisk {
     pub(super) invited: Option<ClusterTicket>,
 }
 
+/// The rows with which a new cluster begins, if any.
+pub(super) fn first_rows(
+    settings: &Settings,
+    identity: &Identity,
+    rebuild: Option<&Rebuild>,
+    pool: &tokio::runtime::Handle,
+) -> Result<Option<BackupRows>, RunError> {
+    match rebuild {
+        _ if !identity.is_forming => Ok(None),
+        Some(rebuild) => Ok(Some(restore::rows(rebuild, pool))),
+        None => Ok(crate::node::setup::first_rows(settings)?),
+    }
+}
+
 /// Makes a node the first member of its cluster.
 pub(super) async fn form(
     node: &ClusterNode,

@@ -76,9 +76,19 @@ pub(crate) fn connect_as_node(
     ticket: &ClusterTicket,
     holder: &str,
 ) -> Result<Client, String> {
+    connect_for(key, ticket, holder, LIVES.1)
+}
+
+/// The same, with rights that last so many seconds.
+pub(super) fn connect_for(
+    key: &EntityKeypair,
+    ticket: &ClusterTicket,
+    holder: &str,
+    seconds: u64,
+) -> Result<Client, String> {
     let now = net_clock::now().seconds();
     let rights = vec![Capability::ClusterAdmin {}];
-    let claims = Claims::root(key.entity_id(), Audience::Bearer {}, rights, now, now + LIVES.1);
+    let claims = Claims::root(key.entity_id(), Audience::Bearer {}, rights, now, now + seconds);
     let token = claims.named(holder).and_then(|claims| Token::sign(key, claims));
     let token = Some(token.map_err(|error| error.to_string())?.record().clone());
     let options = ClientOptions { token, ..ClientOptions::default() };

@@ -43,7 +43,8 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 pub(super) fn system_folders() -> Vec<PathBuf> {
     let aspen = repository().join("crates/aspen");
     let mut folders = entries(&aspen.join("systems"));
-    folders.retain(|path| path.is_dir());
+    // Imports are commands that write into other systems.
+    folders.retain(|path| path.is_dir() && !path.ends_with("import"));
     folders.push(aspen.join("store"));
     folders
 }

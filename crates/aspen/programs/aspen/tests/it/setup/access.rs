@@ -166,6 +166,11 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
     let login = format!(r#"{{"role": "ci", "jwt": "{jwt}"}}"#);
     let listeners = Listeners(&node);
     let log_in = || listeners.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
+    let header = format!("X-Vault-Token: {admin}");
+    assert_eq!(
+        listeners.status(7080, "/v1/sys/auth/jwt", &["-H", &header, "-d", r#"{"type": "jwt"}"#]),
+        204
+    );
     for of_alice in ["config", "role/ci"] {
         let alice = node.text("user create alice --role admin --login", "token");
         for (path, body) in [("config", config), ("role/ci", role)] {

@@ -33,6 +33,8 @@ const MAX_LEADERLESS_POLLS: u32 = 3;
 /// A running watch.
 struct Entry {
     serial: u64,
+    /// The first revision that the client wants.
+    start: Revision,
     task: AbortHandle,
 }
 
@@ -142,7 +144,9 @@ impl Stream {
             Ok(named) => named,
             Err(status) => return self.refuse(NO_WATCH, status.message.into()).await,
         };
-        let refusal = if span == Span::Ranges(Vec::new()) {
+        let refusal = if request.start_revision < 0 {
+            Some("etcdserver: mvcc: required revision has been compacted")
+        } else if span == Span::Ranges(Vec::new()) {
             Some("mvcc: watcher range is empty")
         } else if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) {
             Some("mvcc: duplicate watch ID provided on the WatchStream")
@@ -167,7 +171,7 @@ impl Stream {
         self.send(WatchResponse { header, watch_id: id, created: true, ..Default::default() })
             .await?;
         let next = match request.start_revision {
-            ..=0 => Revision(now.0 + 1),
+            0 => Revision(now.0 + 1),
             start => revision(start),
         };
         self.start(id, (range, span), next, request);
@@ -203,7 +207,7 @@ impl Stream {
             goal: self.goal.subscribe(),
         };
         let task = self.tasks.spawn(watcher.run());
-        self.watches.insert(id, Entry { serial: self.serial, task });
+        self.watches.insert(id, Entry { serial: self.serial, start: next, task });
     }
 
     /// Rejects a new watch.
@@ -291,6 +295,10 @@ impl Stream {
                 None if self.wants_notice => {
                     self.wants_notice = false;
                     let at = self.session.node.applied().await.max(self.sent);
+                    // A client resumes after a notice, so none may come before the start of a watch.
+                    if self.watches.values().any(|entry| entry.start.0 > at.0 + 1) {
+                        return Ok(());
+                    }
                     let missing = self.watches.values().map(|entry| entry.serial).collect();
                     let goal = ProgressTarget {
                         round: self.goal.borrow().round + 1,

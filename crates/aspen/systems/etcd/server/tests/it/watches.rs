@@ -188,3 +188,25 @@ async fn previous_values_are_whole_however_many_one_deletion_takes() {
     let len = |event: &Value| event["prev_kv"]["value"].as_str().unwrap_or("").len();
     assert_eq!(events.iter().map(len).collect::<Vec<_>>(), [text(&value).len(); 15]);
 }
+
+#[tokio::test]
+async fn a_watch_from_a_negative_revision_is_rejected() {
+    let server = Server::start().await;
+    let mut stream = server.open("watch", create("k", "", json!({ "start_revision": -1 }))).await;
+    let answer = stream.next().await;
+    assert_eq!(answer["canceled"], true);
+    assert!(answer["cancel_reason"].as_str().unwrap().ends_with("has been compacted"));
+}
+
+#[tokio::test]
+async fn a_watch_from_a_future_revision_gets_no_earlier_event_or_notice() {
+    let server = Server::start().await;
+    let start = server.put("k", "old").await + 5;
+    let mut stream = opened(&server, create("k", "", json!({ "start_revision": start }))).await;
+    stream.send(&json!({ "progress_request": {} })).await;
+    // The answer to a later request shows that the server has handled the first.
+    stream.send(&create("other", "", json!({}))).await;
+    assert_eq!(stream.next().await["created"], true);
+    while server.put("k", "new").await < start {}
+    assert_eq!(events(&stream.next().await)[0].3, start);
+}

@@ -21,7 +21,7 @@ struct Fetched {
     keys: Arc<[Key]>,
 }
 
-/// The keys of the last issuer.
+/// The keys of a mount's last issuer.
 #[derive(Default)]
 pub(crate) struct KeyCache {
     fetched: Mutex<Option<Fetched>>,

@@ -1,4 +1,4 @@
-//! The issuer that the cluster trusts, and how a node gets its keys.
+//! The issuer that a mount trusts, and how a node gets its keys.
 
 use std::sync::Arc;
 
@@ -7,10 +7,14 @@ use serde_json::Value;
 use ureq::Agent;
 
 use super::keys::{Jwt, Key};
-use super::{KeyCache, refused};
+use super::{KeyCache, agent, read_answer, refused};
 use crate::failure::{internal, invalid};
-use crate::limits::{ISSUER_TIME, MAX_ISSUER_BYTES, MAX_JWT_KEYS};
+use crate::limits::MAX_JWT_KEYS;
 use crate::{Arguments, Failure};
+
+/// The algorithms that Vault knows. No key here verifies `ES512`.
+const ALGORITHMS: [&str; 10] =
+    ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"];
 
 /// The fields have the names of Vault's arguments. Exactly one source of keys is set.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,29 +23,18 @@ pub(crate) struct Issuer {
     pub(super) jwks_url: String,
     jwks_ca_pem: String,
     oidc_discovery_url: String,
-    oidc_discovery_ca_pem: String,
+    pub(super) oidc_discovery_ca_pem: String,
     bound_issuer: String,
-}
-
-fn agent(ca_pem: &str) -> Result<Agent, String> {
-    let blocks = pem::parse_many(ca_pem).unwrap_or_default();
-    if blocks.is_empty() != ca_pem.is_empty() || blocks.iter().any(|it| it.tag() != "CERTIFICATE") {
-        return Err("the CA must be certificates in PEM".to_owned());
-    }
-    let roots =
-        (!blocks.is_empty()).then(|| blocks.into_iter().map(pem::Pem::into_contents).collect());
-    let config = Agent::config_builder().tls_config(net_objects::client_tls(roots));
-    Ok(config.https_only(true).max_redirects(0).timeout_global(Some(ISSUER_TIME)).build().into())
+    /// An empty list allows all.
+    jwt_supported_algs: Vec<String>,
 }
 
 fn get(agent: &Agent, url: &str) -> Result<Value, String> {
-    let failed = |error: ureq::Error| format!("{url:?}: {error}");
-    let mut answer = agent.get(url).call().map_err(failed)?;
-    if answer.status() != 200 {
-        return Err(format!("{url:?} answers with status {}", answer.status()));
+    match read_answer(url, agent.get(url).call())? {
+        (200, Value::Null) => Err(format!("{url:?} has no JSON")),
+        (200, document) => Ok(document),
+        (status, _) => Err(format!("{url:?} answers with status {status}")),
     }
-    let body = answer.body_mut().with_config().limit(MAX_ISSUER_BYTES).read_to_vec();
-    serde_json::from_slice(&body.map_err(failed)?).map_err(|_| format!("{url:?} has no JSON"))
 }
 
 impl Issuer {
@@ -56,7 +49,14 @@ impl Issuer {
             oidc_discovery_url: text("oidc_discovery_url")?,
             oidc_discovery_ca_pem: ca("oidc_discovery_ca_pem", "oidc_discovery_url")?,
             bound_issuer: text("bound_issuer")?,
+            jwt_supported_algs: arguments.restriction("jwt_supported_algs")?.unwrap_or_default(),
         };
+        if !issuer.jwt_supported_algs.iter().all(|name| ALGORITHMS.contains(&name.as_str())) {
+            return Err(invalid(format!(
+                "jwt_supported_algs must be among {}",
+                ALGORITHMS.join(", ")
+            )));
+        }
         let sizes = [
             issuer.jwt_validation_pubkeys.len(),
             issuer.jwks_url.len(),
@@ -79,11 +79,9 @@ impl Issuer {
             && (url.is_empty() || name.is_some_and(|name| name.trim_end_matches('/') == url))
     }
 
-    /// Fails unless the issuer has keys that work.
-    pub(crate) async fn check_keys(&self) -> Result<(), Failure> {
-        let issuer = self.clone();
-        let keys = net_task::spawn_blocking(move || issuer.keys()).await;
-        let why = match keys.map_err(|_| internal("the node is stopping"))? {
+    /// Fails unless the issuer has keys that work. Blocks while it asks the issuer.
+    pub(crate) fn check_keys(&self) -> Result<(), Failure> {
+        let why = match self.keys() {
             Ok(keys) if keys.is_empty() => {
                 "it has no RSA, P-256, P-384 or Ed25519 key for signatures".to_owned()
             }
@@ -95,16 +93,12 @@ impl Issuer {
 
     /// Blocks while it asks the issuer.
     fn keys(&self) -> Result<Vec<Key>, String> {
-        let keys: Vec<_> = if self.jwt_validation_pubkeys.is_empty() {
-            let set = self.fetch_set()?;
-            let all = set["keys"].as_array().ok_or("its answer is no JSON Web Key Set")?;
-            all.iter().filter_map(Key::from_jwk).collect()
-        } else {
-            let keys = self.jwt_validation_pubkeys.iter().map(|text| Key::from_pem(text));
-            keys.collect::<Option<_>>().ok_or(
-                "each must be one PUBLIC KEY in PEM: RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519",
-            )?
-        };
+        if !self.jwt_validation_pubkeys.is_empty() {
+            return Key::from_pems(&self.jwt_validation_pubkeys);
+        }
+        let set = self.fetch_set()?;
+        let all = set["keys"].as_array().ok_or("its answer is no JSON Web Key Set")?;
+        let keys: Vec<_> = all.iter().filter_map(Key::from_jwk).collect();
         (keys.len() <= MAX_JWT_KEYS)
             .then_some(keys)
             .ok_or(format!("it has more than {MAX_JWT_KEYS}"))
@@ -115,12 +109,20 @@ impl Issuer {
             return get(&agent(&self.jwks_ca_pem)?, &self.jwks_url);
         }
         let agent = agent(&self.oidc_discovery_ca_pem)?;
+        get(
+            &agent,
+            self.discover(&agent)?["jwks_uri"].as_str().ok_or("its answer has no jwks_uri")?,
+        )
+    }
+
+    /// The document in which an OpenID provider describes itself.
+    pub(super) fn discover(&self, agent: &Agent) -> Result<Value, String> {
         let url = self.oidc_discovery_url.trim_end_matches('/');
-        let found = get(&agent, &format!("{url}/.well-known/openid-configuration"))?;
+        let found = get(agent, &format!("{url}/.well-known/openid-configuration"))?;
         if !self.is_named(found["issuer"].as_str()) {
             return Err(format!("{url:?} names another issuer: use jwks_url and bound_issuer"));
         }
-        get(&agent, found["jwks_uri"].as_str().ok_or("its answer has no jwks_uri")?)
+        Ok(found)
     }
 
     /// The claims of a token that this issuer has signed.
@@ -131,6 +133,10 @@ impl Issuer {
         now_ms: u64,
     ) -> Result<Value, Failure> {
         let jwt = Jwt::parse(text)?;
+        let allowed = &self.jwt_supported_algs;
+        if !allowed.is_empty() && !allowed.iter().any(|name| jwt.has_algorithm(name)) {
+            return Err(refused("its algorithm is not in jwt_supported_algs"));
+        }
         let claims = if self.jwt_validation_pubkeys.is_empty() {
             cache.find(self, Self::keys, now_ms, |keys| jwt.claims(keys)).await?
         } else {

@@ -16,6 +16,7 @@ use x509_parser::public_key::PublicKey;
 
 use super::refused;
 use crate::Failure;
+use crate::limits::MAX_JWT_KEYS;
 
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
@@ -74,7 +75,7 @@ fn unsigned(number: &[u8]) -> &[u8] {
 }
 
 /// A public key that can verify tokens.
-pub(super) struct Key {
+pub(crate) struct Key {
     key: DecodingKey,
     id: Option<String>,
     /// The only algorithm that its issuer uses with it.
@@ -92,7 +93,17 @@ impl Key {
         is_usable.then_some(Self { key, id: None, algorithm: None })
     }
 
-    pub(super) fn from_pem(text: &str) -> Option<Self> {
+    pub(crate) fn from_pems(texts: &[String]) -> Result<Vec<Self>, String> {
+        if texts.len() > MAX_JWT_KEYS {
+            return Err(format!("it has more than {MAX_JWT_KEYS}"));
+        }
+        let keys: Option<_> = texts.iter().map(|text| Self::from_pem(text)).collect();
+        Ok(keys.ok_or(
+            "each must be one PUBLIC KEY in PEM: RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519",
+        )?)
+    }
+
+    fn from_pem(text: &str) -> Option<Self> {
         let [block] = &pem::parse_many(text).ok()?[..] else { return None };
         let (_, info) = SubjectPublicKeyInfo::from_der(block.contents()).ok()?;
         let curve = info.algorithm.parameters.as_ref().and_then(|it| it.as_oid().ok());
@@ -126,13 +137,13 @@ impl Key {
 }
 
 /// A token whose signature is not checked yet.
-pub(super) struct Jwt<'t> {
+pub(crate) struct Jwt<'t> {
     text: &'t str,
     header: Header,
 }
 
 impl<'t> Jwt<'t> {
-    pub(super) fn parse(text: &'t str) -> Result<Self, Failure> {
+    pub(crate) fn parse(text: &'t str) -> Result<Self, Failure> {
         match jsonwebtoken::decode_header(text) {
             Ok(header) if header.crit.is_some() => {
                 Err(refused("extensions (crit) are not supported"))
@@ -142,8 +153,18 @@ impl<'t> Jwt<'t> {
         }
     }
 
+    pub(super) fn has_algorithm(&self, name: &str) -> bool {
+        name.parse::<Algorithm>().is_ok_and(|named| named == self.header.alg)
+    }
+
+    /// Its claims, for a caller that has the issuer check the token.
+    pub(crate) fn unverified_claims(&self) -> Option<Value> {
+        let part = self.text.split('.').nth(1)?;
+        serde_json::from_slice(&data_encoding::BASE64URL_NOPAD.decode(part.as_bytes()).ok()?).ok()
+    }
+
     /// Its claims, if one of the keys has signed it.
-    pub(super) fn claims(&self, keys: &[Key]) -> Option<Value> {
+    pub(crate) fn claims(&self, keys: &[Key]) -> Option<Value> {
         // It fails only because an earlier call has installed it.
         let _ = RING.install_default();
         let Header { alg, kid, .. } = &self.header;

@@ -26,10 +26,10 @@ pub(super) struct Metadata {
 /// A version of a secret.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
-    created_ms: u64,
+    pub(super) created_ms: u64,
     /// When it is or was deleted.
-    deleted_ms: Option<u64>,
-    is_destroyed: bool,
+    pub(super) deleted_ms: Option<u64>,
+    pub(super) is_destroyed: bool,
 }
 
 impl Version {
@@ -77,6 +77,16 @@ impl Metadata {
         self.updated_ms = now_ms;
         self.versions.insert(self.current, version);
         self.current
+    }
+
+    /// Adds a version of another server. It lasts no longer than a version that is written now.
+    pub(super) fn import(&mut self, number: u64, version: Version, mount: &Settings, now_ms: u64) {
+        let deleted_ms =
+            version.deleted_ms.into_iter().chain(self.settings.end_ms(mount, now_ms)).min();
+        self.current = number;
+        self.created_ms = self.created_ms.min(version.created_ms);
+        self.updated_ms = now_ms;
+        self.versions.insert(number, Version { deleted_ms, ..version });
     }
 
     /// The versions that are too many, the oldest first.

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::metadata::Metadata;
+use super::metadata::{Metadata, Version};
 use super::read::{Found, lost, try_find};
 use super::settings::Settings;
 use super::versioned::{METADATA, VERSIONS, settings, version};
@@ -23,11 +23,19 @@ pub(super) async fn write(
 ) -> Result<Reply, Failure> {
     let data = data(arguments)?;
     let expected = expected(arguments)?;
+    let imported = imported(arguments, now_ms)?;
     let mount = &settings(rows).await?;
     rows.update(|txn| async move {
-        let about = txn.get(&METADATA, name).await?.unwrap_or_else(|| Metadata::new(now_ms));
+        let mut about = txn.get(&METADATA, name).await?.unwrap_or_else(|| Metadata::new(now_ms));
         check(&about, mount, expected)?;
-        add(&txn, name, about, mount, data, now_ms)
+        let Some((number, version)) = imported else {
+            return add(&txn, name, about, mount, data, now_ms);
+        };
+        if number <= about.current || number > u32::MAX.into() {
+            return Err(invalid("an imported version must have a number above the current one"));
+        }
+        about.import(number, version, mount, now_ms);
+        store(&txn, name, about, mount, data)
     })
     .await
 }
@@ -70,6 +78,17 @@ fn expected(arguments: Arguments) -> Result<Option<u64>, Failure> {
     arguments.object("options")?.map_or(Ok(None), |options| options.number("cas"))
 }
 
+/// The number and the times that a version has on the server that it comes from.
+fn imported(arguments: Arguments, now_ms: u64) -> Result<Option<(u64, Version)>, Failure> {
+    let Some(imported) = arguments.object("imported")? else { return Ok(None) };
+    let version = Version {
+        created_ms: imported.date("created_time")?.map_or(now_ms, |seconds| seconds * 1_000),
+        deleted_ms: imported.date("deletion_time")?.map(|seconds| seconds * 1_000),
+        is_destroyed: false,
+    };
+    Ok(Some((imported.number("version")?.unwrap_or_default(), version)))
+}
+
 fn check(about: &Metadata, mount: &Settings, expected: Option<u64>) -> Result<(), Failure> {
     match expected {
         None if about.settings.is_cas_required || mount.is_cas_required => {
@@ -91,7 +110,18 @@ pub(super) fn add(
     data: &Map<String, Value>,
     now_ms: u64,
 ) -> Result<Reply, Failure> {
-    let number = about.add(mount, now_ms);
+    about.add(mount, now_ms);
+    store(txn, name, about, mount, data)
+}
+
+fn store(
+    txn: &SealedTxn,
+    name: &Name,
+    mut about: Metadata,
+    mount: &Settings,
+    data: &Map<String, Value>,
+) -> Result<Reply, Failure> {
+    let number = about.current;
     txn.set(&VERSIONS, &version(name, number), data)?;
     for old in about.surplus(mount).into_iter().take(REMOVED_AT_ONCE) {
         txn.delete(&VERSIONS, &version(name, old));

@@ -1,76 +1,237 @@
-//! The authority itself: its key and its certificate.
+//! The authorities of a mount, which Vault calls issuers, and their keys. One row has all of them.
+//!
+//! An authority is one certificate. It may lack its key, as the root above an intermediate authority does. A
+//! renewal is a further authority with the same name and key. Both have the same `identity`, and so one list of
+//! revoked certificates.
 
-use std::future::ready;
-
-use rcgen::{CertificateParams, KeyPair, KeyUsagePurpose, PublicKeyData};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
+use x509_parser::x509::{SubjectPublicKeyInfo, X509Name};
 
-use super::bundle::Bundle;
-use super::certificate::{KeyKind, new_serial, with_key};
-use super::constraints::add_constraints;
-use super::format::Format;
+use super::certificate::{decode, fingerprint, parse, seconds_of};
 use super::issuer::Issuer;
-use super::store;
-use super::subject::Subject;
-use super::validity::{Bounds, set_times};
-use crate::arguments::Arguments;
-use crate::failure::{internal, invalid};
-use crate::key_bytes::KeyBytes;
-use crate::limits::MAX_PEM_BYTES;
+use super::issuers::Settings;
+use super::keys::Key;
+use crate::failure::invalid;
+use crate::key_bytes::pem;
+use crate::limits::MAX_ISSUERS;
+use crate::random::uuid;
 use crate::rows::{SealedTable, sealed};
-use crate::{Call, Failure, Reply, Rows};
+use crate::{Failure, Rows};
 
-/// The authority of each mount.
-pub(super) const AUTHORITIES: SealedTable<String, Authority> =
+/// The authorities of each mount.
+pub(super) const AUTHORITIES: SealedTable<String, Authorities> =
     sealed("pki_authorities", "__secrets:pki/authority/{}");
 
-/// Seconds that a root certificate is valid unless the caller says otherwise: ten years.
-const ROOT_SECONDS: u64 = 3_650 * 86_400;
+/// The reference to the default authority, or to its key.
+pub(super) const DEFAULT: &str = "default";
 
-/// The authority. `Debug` shows no secrets.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The authorities and the keys of a mount. `Debug` shows no secrets.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Authorities {
+    pub(super) all: Vec<Authority>,
+    pub(super) keys: Vec<Key>,
+    /// The id of the default authority, or empty.
+    pub(super) default: String,
+    pub(super) default_follows_latest: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Authority {
-    /// PKCS #8.
-    pub(super) key: KeyBytes,
-    /// Its certificate and those above it, in PEM. Empty while an intermediate authority waits for its own.
-    pub(super) chain: Vec<String>,
-    /// Unix time in seconds at which its certificate ends.
+    pub(super) id: String,
+    /// PEM.
+    pub(super) certificate: String,
+    /// The fingerprint of its public key.
+    pub(super) public: String,
+    /// The fingerprint of its subject and its public key.
+    pub(super) identity: String,
+    /// The identity that has signed it, if the mount has that authority.
+    signer: Option<String>,
+    not_before_s: u64,
     pub(super) not_after_s: u64,
+    pub(super) settings: Settings,
+}
+
+pub(super) async fn load(rows: &Rows) -> Result<Authorities, Failure> {
+    Ok(rows.get(&AUTHORITIES, &rows.mount).await?.unwrap_or_default())
 }
 
 impl Authority {
-    /// The authority's certificate in PEM.
-    pub(super) fn certificate(&self) -> Result<&str, Failure> {
-        self.chain.first().map(String::as_str).ok_or_else(no_authority)
+    /// Its name, or else its id.
+    pub(super) fn label(&self) -> &str {
+        if self.settings.issuer_name.is_empty() { &self.id } else { &self.settings.issuer_name }
     }
 
-    pub(super) fn key_pair(&self) -> Result<KeyPair, Failure> {
-        KeyPair::try_from(self.key.expose()).map_err(|_| internal("the authority's key is invalid"))
-    }
-
-    pub(super) fn issuer(&self) -> Result<Issuer, Failure> {
-        Issuer::new(self.certificate()?, self.key_pair()?)
+    /// Orders certificates so that the valid certificate which ends last is the greatest.
+    fn rank(&self, now_s: u64) -> (bool, u64) {
+        ((self.not_before_s..self.not_after_s).contains(&now_s), self.not_after_s)
     }
 }
 
-fn no_authority() -> Failure {
-    invalid("no default issuer currently configured: create one with root/generate/internal")
+impl Authorities {
+    /// Finds an authority by its id, its name or [`DEFAULT`].
+    pub(super) fn find(&self, reference: &str) -> Result<&Authority, Failure> {
+        let is_default = reference.is_empty() || reference == DEFAULT;
+        let wanted = if is_default { &self.default } else { reference };
+        match self.all.iter().find(|it| it.id == wanted || it.label() == wanted) {
+            Some(authority) => Ok(authority),
+            None if is_default => Err(invalid(
+                "no default issuer currently configured: create one with root/generate/internal, or choose one \
+                 with config/issuers",
+            )),
+            // Terraform's provider looks for these words.
+            None => Err(invalid(format!("unable to find PKI issuer for reference: {reference}"))),
+        }
+    }
+
+    pub(super) fn key_of(&self, authority: &Authority) -> Option<&Key> {
+        self.keys.iter().find(|key| key.public == authority.public)
+    }
+
+    /// The default authority, if it has its key.
+    pub(super) fn signing_default(&self) -> Option<&Authority> {
+        self.find(DEFAULT).ok().filter(|it| self.key_of(it).is_some())
+    }
+
+    /// Prepares an authority to sign certificates.
+    pub(super) fn issuer(
+        &self,
+        authority: &Authority,
+        signature_bits: u64,
+    ) -> Result<Issuer, Failure> {
+        let label = authority.label();
+        if !authority.settings.may_issue() {
+            return Err(invalid(format!(
+                "the issuer {label} lacks the usage issuing-certificates"
+            )));
+        }
+        let key = self.key_of(authority).ok_or_else(|| {
+            invalid(format!(
+                "the issuer {label} has no private key here. Import the key with keys/import, or create an \
+                 intermediate authority with intermediate/generate/internal and intermediate/set-signed"
+            ))
+        })?;
+        Issuer::new(&authority.certificate, key.pair(signature_bits)?)
+    }
+
+    /// The authority with a name whose key `verifies` a signature.
+    pub(super) fn signer(
+        &self,
+        name: &X509Name,
+        verifies: impl Fn(&SubjectPublicKeyInfo) -> bool,
+    ) -> Option<&Authority> {
+        let name = name.to_string();
+        let has_signed = |above: X509Certificate| {
+            above.subject().to_string().eq_ignore_ascii_case(&name) && verifies(above.public_key())
+        };
+        let signers = self.all.iter().filter(|it| {
+            decode(&it.certificate).is_ok_and(|bytes| parse(&bytes).is_ok_and(has_signed))
+        });
+        signers.max_by_key(|it| it.not_after_s)
+    }
+
+    /// The authority that has signed a certificate.
+    pub(super) fn signer_of(&self, certificate: &X509Certificate) -> Result<&Authority, Failure> {
+        let name = certificate.issuer();
+        self.signer(name, |key| certificate.verify_signature(Some(key)).is_ok()).ok_or_else(|| {
+            invalid("no issuer of this mount has signed the certificate: import its issuer first")
+        })
+    }
+
+    /// The certificate of an authority and the certificates above it, the nearest first.
+    pub(super) fn chain<'a>(&'a self, authority: &'a Authority) -> Vec<&'a str> {
+        let mut chain = vec![authority];
+        loop {
+            // Of several certificates from one signer, the latest is enough. A cross-signed one adds a path.
+            let above = self.all.iter().filter(|above| {
+                chain.iter().any(|below| below.signer.as_ref() == Some(&above.identity))
+                    && !chain
+                        .iter()
+                        .any(|it| it.identity == above.identity && it.signer == above.signer)
+            });
+            let Some(next) = above.max_by_key(|it| it.not_after_s) else { break };
+            chain.push(next);
+        }
+        chain.into_iter().map(|it| it.certificate.trim_end()).collect()
+    }
+
+    /// Whether a certificate of a chain has signed itself.
+    pub(super) fn is_root(&self, certificate: &str) -> bool {
+        let mut roots = self.all.iter().filter(|it| it.signer.as_ref() == Some(&it.identity));
+        roots.any(|it| it.certificate.trim_end() == certificate)
+    }
+
+    /// Adds a certificate in DER. Returns its id, and whether it is new.
+    pub(super) fn add(&mut self, bytes: &[u8]) -> Result<(String, bool), Failure> {
+        let parsed = parse(bytes)?;
+        if !parsed.is_ca() {
+            return Err(invalid("a certificate is not one of a certificate authority"));
+        }
+        let certificate = pem("CERTIFICATE", bytes);
+        if let Some(old) = self.all.iter().find(|it| it.certificate == certificate) {
+            return Ok((old.id.clone(), false));
+        }
+        if self.all.len() >= MAX_ISSUERS {
+            return Err(invalid(format!("a mount has at most {MAX_ISSUERS} issuers: delete one")));
+        }
+        let id = uuid();
+        let public = fingerprint(&parsed.public_key().subject_public_key.data);
+        let identity = format!("{public}{}", parsed.subject()).to_ascii_lowercase();
+        self.all.push(Authority {
+            id: id.clone(),
+            certificate,
+            public,
+            identity: fingerprint(identity.as_bytes()),
+            signer: None,
+            not_before_s: seconds_of(parsed.validity().not_before),
+            not_after_s: seconds_of(parsed.validity().not_after),
+            settings: Settings::default(),
+        });
+        self.find_signers().map(|()| (id, true))
+    }
+
+    /// Clients trust what a chain has, so a name alone decides only if the algorithm is unknown.
+    fn find_signers(&mut self) -> Result<(), Failure> {
+        let open: Vec<_> =
+            (0..self.all.len()).filter(|at| self.all[*at].signer.is_none()).collect();
+        for at in open {
+            let bytes = decode(&self.all[at].certificate)?;
+            let below = parse(&bytes)?;
+            let signer = self.signer(below.issuer(), |key| {
+                below.verify_signature(Some(key)) != Err(X509Error::SignatureVerificationError)
+            });
+            self.all[at].signer = signer.map(|it| it.identity.clone());
+        }
+        Ok(())
+    }
+
+    /// Chooses the default after the authorities `ids` have become able to sign. A default that can sign stays,
+    /// unless one of them renews it. Returns a warning if it stays.
+    pub(super) fn update_default(&mut self, ids: &[String], now_s: u64) -> Option<String> {
+        let new =
+            self.all.iter().filter(|it| ids.contains(&it.id)).max_by_key(|it| it.rank(now_s))?;
+        let is_renewed =
+            |old: &Authority| old.identity == new.identity && old.rank(now_s) <= new.rank(now_s);
+        let was_able = |old: &&Authority| !ids.contains(&old.id);
+        if self.default_follows_latest
+            || self.signing_default().filter(was_able).is_none_or(is_renewed)
+        {
+            self.default = new.id.clone();
+            return None;
+        }
+        Some(format!(
+            "the default issuer stays as it is. To use the new issuer, write default={} to config/issuers",
+            new.label()
+        ))
+    }
 }
 
-/// Reads an authority that can issue certificates.
-pub(super) async fn load(rows: &Rows) -> Result<Authority, Failure> {
-    let authority = rows.get(&AUTHORITIES, &rows.mount).await?;
-    authority.filter(|authority| !authority.chain.is_empty()).ok_or_else(no_authority)
-}
-
-/// Says that the authority's certificate ends within 30 days, or within a third of a shorter life.
+/// Says that the default authority ends within 30 days, or within a third of a shorter life.
 pub(super) async fn warning(rows: &Rows, now_s: u64) -> Result<Option<String>, Failure> {
-    let Some(authority) = rows.get(&AUTHORITIES, &rows.mount).await? else { return Ok(None) };
-    let Some(text) = authority.chain.first() else { return Ok(None) };
-    let pem = x509_parser::pem::parse_x509_pem(text.as_bytes()).ok().map(|(_, pem)| pem);
-    let begins = pem.and_then(|pem| Some(pem.parse_x509().ok()?.validity().not_before.timestamp()));
-    let life = authority.not_after_s.saturating_sub(begins.unwrap_or(0).unsigned_abs());
+    let authorities = load(rows).await?;
+    let Ok(authority) = authorities.find(DEFAULT) else { return Ok(None) };
+    let life = authority.not_after_s.saturating_sub(authority.not_before_s);
     let state = match authority.not_after_s.checked_sub(now_s) {
         None => "has expired".to_owned(),
         Some(left) if left >= (life / 3).min(30 * 86_400) => return Ok(None),
@@ -78,123 +239,6 @@ pub(super) async fn warning(rows: &Rows, now_s: u64) -> Result<Option<String>, F
         Some(left) => format!("expires within {} days", left.div_ceil(86_400)),
     };
     Ok(Some(format!(
-        "has a certificate authority that {state}. Move to a new authority, and disable this mount"
+        "has a certificate authority that {state}. Renew it, or choose another default issuer"
     )))
-}
-
-/// Whether a caller wants the private key too. The path says it.
-pub(super) fn is_exported(word: &str) -> Result<bool, Failure> {
-    match word {
-        "internal" => Ok(false),
-        "exported" => Ok(true),
-        _ => Err(invalid("the path must end with internal or exported")),
-    }
-}
-
-/// The parameters of an authority's certificate, and its serial number. `above` is the authority that signs it.
-pub(super) fn authority_params(
-    name: Option<&str>,
-    call: Call,
-    end_s: u64,
-    above: Option<&Issuer>,
-) -> Result<(CertificateParams, String), Failure> {
-    let arguments = call.arguments;
-    let mut params = CertificateParams::default();
-    params.distinguished_name = Subject::of_authority(name, arguments)?;
-    add_constraints(&mut params, arguments, above.and_then(|above| above.path_length))?;
-    // The last value is Vault's default, with which an authority gets these two usages there too.
-    let usages =
-        ["CertSign,CRLSign", "CRLSign,CertSign", "DigitalSignature,KeyAgreement,KeyEncipherment"];
-    arguments.only("key_usage", &usages)?;
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.use_authority_key_identifier_extension = true;
-    let early = arguments.seconds("not_before_duration")?.unwrap_or_default();
-    set_times(&mut params, call.now_ms, early, end_s)?;
-    let serial = params.serial_number.insert(new_serial()?).to_string();
-    Ok((params, serial))
-}
-
-/// Creates a root authority.
-pub(super) async fn generate(rows: &Rows, word: &str, call: Call<'_>) -> Result<Reply, Failure> {
-    let is_exported = is_exported(word)?;
-    let arguments = call.arguments;
-    let format = Format::read(arguments)?;
-    arguments.only("key_ref", &["default"])?;
-    let key = KeyKind::named(arguments)?.generate()?;
-    let not_after_s = Bounds { default: ROOT_SECONDS, ..Bounds::default() }.end(call)?;
-    let (params, serial) =
-        authority_params(arguments.text("common_name")?, call, not_after_s, None)?;
-    let certificate = params.self_signed(&key);
-    let certificate = certificate.map_err(|error| invalid(error.to_string()))?.pem();
-    let chain = vec![certificate.clone()];
-    let authority = Authority { key: KeyBytes::new(key.serialize_der()), chain, not_after_s };
-    set_new(rows, &authority, Some(&serial)).await?;
-    let answer = json!({
-        "certificate": certificate.trim_end(),
-        "issuing_ca": certificate.trim_end(),
-        "serial_number": serial,
-        "expiration": not_after_s,
-        "issuer_id": "default",
-    });
-    Ok(format.answer(answer_with(answer, &key, is_exported)))
-}
-
-/// Stores an authority, unless the mount has an authority that can issue certificates. A root that was created
-/// here has a `serial`, and is listed among the issued certificates.
-pub(super) async fn set_new(
-    rows: &Rows,
-    authority: &Authority,
-    serial: Option<&str>,
-) -> Result<(), Failure> {
-    rows.update(|txn| async move {
-        let old = txn.get(&AUTHORITIES, &rows.mount).await?;
-        if old.is_some_and(|old| !old.chain.is_empty()) {
-            let text = "there is a certificate authority already: use another mount, or delete it first \
-                        with DELETE root";
-            return Err(invalid(text));
-        }
-        if let Some(serial) = serial {
-            store::set(&txn, &rows.name(serial), authority.certificate()?, authority.not_after_s)?;
-        }
-        txn.set(&AUTHORITIES, &rows.mount, authority)
-    })
-    .await
-}
-
-/// Takes over an authority that exists: its key and its chain in one text.
-pub(super) async fn import(
-    rows: &Rows,
-    arguments: Arguments<'_>,
-    now_ms: u64,
-) -> Result<Reply, Failure> {
-    let text = arguments.text("pem_bundle")?.filter(|text| text.len() <= MAX_PEM_BYTES);
-    let text = text.ok_or_else(|| invalid("pem_bundle is missing or too long"))?;
-    let bundle = Bundle::parse(text)?;
-    let wrong = || {
-        invalid(
-            "pem_bundle has no private key that can be read: convert it with \"openssl pkcs8 -topk8 -nocrypt\"",
-        )
-    };
-    let key = bundle.key()?.ok_or_else(wrong)?;
-    let pair = KeyPair::try_from(key.expose()).map_err(|_| wrong())?;
-    let (chain, not_after_s) = bundle.chain(pair.der_bytes(), now_ms)?;
-    let authority = Authority { key, chain, not_after_s };
-    authority.issuer()?;
-    set_new(rows, &authority, None).await?;
-    Ok(Reply::Done)
-}
-
-/// Adds the private key to an answer if the caller wants it.
-pub(super) fn answer_with(answer: Value, key: &KeyPair, is_exported: bool) -> Value {
-    if is_exported { with_key(answer, key) } else { answer }
-}
-
-/// Deletes the authority with its key. Its certificates stay valid until they expire.
-pub(super) async fn delete(rows: &Rows) -> Result<Reply, Failure> {
-    rows.update(|txn| {
-        txn.delete(&AUTHORITIES, &rows.mount);
-        txn.delete(&super::crl::LISTS, &rows.mount);
-        ready(Ok(Reply::Done))
-    })
-    .await
 }

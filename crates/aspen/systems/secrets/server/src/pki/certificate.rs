@@ -1,69 +1,49 @@
-//! Keys, serial numbers and times of certificates.
+//! Reads certificates, and writes their serial numbers and times.
 
-use rcgen::{
-    KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519, SerialNumber,
-    SignatureAlgorithm,
-};
-use serde_json::{Value, json};
+use rcgen::SerialNumber;
 use time::OffsetDateTime;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::time::ASN1Time;
 
 use crate::Failure;
-use crate::arguments::Arguments;
 use crate::failure::{internal, invalid};
 use crate::key_bytes::KeyBytes;
 
 /// Bytes of a serial number, which RFC 5280 allows.
 const SERIAL_BYTES: usize = 20;
 
-/// A type of keys that can be created.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KeyKind {
-    P256,
-    P384,
-    Ed25519,
+/// The bytes of the first part of a text in PEM.
+pub(super) fn decode(text: &str) -> Result<Vec<u8>, Failure> {
+    let part =
+        pem::parse(text).map_err(|_| invalid("the certificate, request or list must be PEM"))?;
+    Ok(part.into_contents())
 }
 
-impl KeyKind {
-    /// Reads the arguments `key_type` and `key_bits`.
-    pub(super) fn named(arguments: Arguments) -> Result<Self, Failure> {
-        let bits = arguments.number("key_bits")?.unwrap_or_default();
-        Self::from(arguments.text("key_type")?.unwrap_or_default(), bits)
-    }
-
-    pub(super) fn from(kind: &str, bits: u64) -> Result<Self, Failure> {
-        match (kind, bits) {
-            ("" | "any", 0) | ("ec", 0 | 256) => Ok(Self::P256),
-            ("" | "any", _) => Err(invalid("key_bits needs a key_type: use ec")),
-            ("ec", 384) => Ok(Self::P384),
-            ("ec", _) => Err(invalid("unsupported key_bits: use 256 or 384")),
-            ("ed25519", _) => Ok(Self::Ed25519),
-            ("rsa", _) => Err(invalid(
-                "RSA keys are not created here: use key_type ec or ed25519, or have a signing request signed",
-            )),
-            _ => Err(invalid(format!("unknown key type {kind:?}: use ec or ed25519"))),
-        }
-    }
-
-    fn algorithm(self) -> &'static SignatureAlgorithm {
-        match self {
-            Self::P256 => &PKCS_ECDSA_P256_SHA256,
-            Self::P384 => &PKCS_ECDSA_P384_SHA384,
-            Self::Ed25519 => &PKCS_ED25519,
-        }
-    }
-
-    pub(super) fn generate(self) -> Result<KeyPair, Failure> {
-        let pair = KeyPair::generate_for(self.algorithm());
-        pair.map_err(|_| internal("a key cannot be created"))
+/// Reads a certificate in DER.
+pub(super) fn parse(bytes: &[u8]) -> Result<X509Certificate<'_>, Failure> {
+    match x509_parser::parse_x509_certificate(bytes) {
+        Ok(([], certificate)) => Ok(certificate),
+        _ => Err(invalid("certificate could not be parsed")),
     }
 }
 
-/// Adds a private key to an answer.
-pub(super) fn with_key(mut answer: Value, key: &KeyPair) -> Value {
-    let kind = if key.algorithm() == &PKCS_ED25519 { "ed25519" } else { "ec" };
-    answer["private_key"] = json!(key.serialize_pem().trim_end());
-    answer["private_key_type"] = json!(kind);
-    answer
+pub(super) fn fingerprint(bytes: &[u8]) -> String {
+    blake3::hash(bytes).to_hex().to_string()
+}
+
+/// The serial number of a certificate as Vault writes it, and as its row has it.
+pub(super) fn serial_in(certificate: &X509Certificate) -> String {
+    SerialNumber::from(certificate.serial.to_bytes_be()).to_string()
+}
+
+/// The same for a serial number that a caller has written.
+pub(super) fn serial_of(text: &str) -> String {
+    text.trim().to_ascii_lowercase().replace('-', ":")
+}
+
+/// A time of a certificate in Unix seconds.
+pub(super) fn seconds_of(time: ASN1Time) -> u64 {
+    u64::try_from(time.timestamp()).unwrap_or(0)
 }
 
 /// A random serial number. It is positive and has always the same length.

@@ -71,7 +71,7 @@ fn subtrees(
 }
 
 /// Rejects names that a certificate of the chain does not permit. No program would accept their certificate.
-pub(super) fn check_names(chain: &[String], names: &[SanType]) -> Result<(), Failure> {
+pub(super) fn check_names(chain: &[&str], names: &[SanType]) -> Result<(), Failure> {
     let wrong = || invalid("a certificate of the authority's chain cannot be read");
     for text in chain {
         let (_, part) = parse_x509_pem(text.as_bytes()).map_err(|_| wrong())?;
@@ -79,7 +79,7 @@ pub(super) fn check_names(chain: &[String], names: &[SanType]) -> Result<(), Fai
         let Some(found) = certificate.name_constraints().map_err(|_| wrong())? else { continue };
         let name = match names.iter().find(|name| !is_permitted(found.value, name)) {
             None => continue,
-            Some(SanType::DnsName(host)) => host.as_str(),
+            Some(SanType::DnsName(name) | SanType::URI(name)) => name.as_str(),
             Some(_) => "an IP address of the certificate",
         };
         let authority = certificate.subject();
@@ -107,6 +107,13 @@ fn contains(tree: &GeneralName, name: &SanType) -> Option<bool> {
             let rest = host.as_str().strip_suffix(&domain.to_ascii_lowercase());
             let is_open = domain.is_empty() || domain.starts_with('.');
             Some(rest.is_some_and(|rest| is_open || rest.is_empty() || rest.ends_with('.')))
+        }
+        (GeneralName::URI(domain), SanType::URI(uri)) => {
+            let uri = url::Url::parse(uri.as_str()).ok();
+            let host =
+                uri.as_ref().and_then(url::Url::host_str).unwrap_or_default().to_ascii_lowercase();
+            let domain = domain.to_ascii_lowercase();
+            Some(if domain.starts_with('.') { host.ends_with(&domain) } else { host == domain })
         }
         (GeneralName::IPAddress(range), SanType::IpAddress(ip)) => {
             let ip = match ip {

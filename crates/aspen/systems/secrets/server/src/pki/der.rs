@@ -2,6 +2,7 @@
 
 use x509_parser::asn1_rs::{Any, FromDer};
 
+const INTEGER: u8 = 0x02;
 pub(super) const BIT_STRING: u8 = 0x03;
 pub(super) const SEQUENCE: u8 = 0x30;
 
@@ -14,6 +15,15 @@ pub(super) fn der(tag: u8, content: &[u8]) -> Vec<u8> {
         _ => [&[tag, 0x80 | length.len() as u8], &length[..]].concat(),
     };
     [&head, content].concat()
+}
+
+/// A number that is not negative, from its bytes with the highest first.
+pub(super) fn integer(bytes: &[u8]) -> Vec<u8> {
+    let mut digits: Vec<_> = bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
+    if digits.first().is_none_or(|first| *first >= 0x80) {
+        digits.insert(0, 0);
+    }
+    der(INTEGER, &digits)
 }
 
 /// The elements of a sequence, each with its tag and its length.

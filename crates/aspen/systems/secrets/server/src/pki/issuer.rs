@@ -8,6 +8,7 @@ use rcgen::{
     CertificateParams, CertificateRevocationListParams, KeyIdMethod, KeyPair, PublicKeyData,
     SignatureAlgorithm, SigningKey,
 };
+use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::pem::parse_x509_pem;
 
@@ -27,8 +28,6 @@ pub(super) struct Issuer {
     name: Vec<u8>,
     key_id: Option<Vec<u8>>,
     may_sign_lists: bool,
-    /// The serial number of its own certificate, as rows have it.
-    pub(super) serial: String,
     /// How many authorities may follow below it.
     pub(super) path_length: Option<u32>,
 }
@@ -52,6 +51,14 @@ impl SigningKey for Draft<'_> {
     }
 }
 
+/// The identifier that a certificate has for its own key.
+pub(super) fn key_id_in(certificate: &X509Certificate) -> Option<Vec<u8>> {
+    certificate.iter_extensions().find_map(|one| match one.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+        _ => None,
+    })
+}
+
 impl Issuer {
     /// Reads the authority's certificate in PEM.
     pub(super) fn new(certificate: &str, key: KeyPair) -> Result<Self, Failure> {
@@ -62,17 +69,12 @@ impl Issuer {
         if usage.is_some_and(|usage| !usage.key_cert_sign()) {
             return Err(invalid("the authority's certificate lacks the key usage keyCertSign"));
         }
-        let key_id = certificate.iter_extensions().find_map(|one| match one.parsed_extension() {
-            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
-            _ => None,
-        });
         let constraints = certificate.basic_constraints().map_err(|_| wrong())?;
         Ok(Self {
             key,
             name: certificate.subject().as_raw().to_vec(),
-            key_id,
+            key_id: key_id_in(&certificate),
             may_sign_lists: usage.is_none_or(|usage| usage.crl_sign()),
-            serial: certificate.raw_serial_as_string(),
             path_length: constraints.and_then(|found| found.value.path_len_constraint),
         })
     }

@@ -41,9 +41,15 @@ impl Request {
         if text.len() > MAX_PEM_BYTES {
             return Err(invalid(format!("csr has more than {MAX_PEM_BYTES} bytes")));
         }
-        let request = CertificateSigningRequestParams::from_pem(text).map_err(|error| {
-            invalid(format!("certificate request could not be parsed: {error}"))
-        })?;
+        Self::from_der(&super::certificate::decode(text)?)
+    }
+
+    /// Reads and verifies a request in DER.
+    pub(super) fn from_der(bytes: &[u8]) -> Result<Self, Failure> {
+        let request =
+            CertificateSigningRequestParams::from_der(&bytes.into()).map_err(|error| {
+                invalid(format!("certificate request could not be parsed: {error}"))
+            })?;
         let key = PublicKey::new(&request.public_key)?;
         Ok(Self { params: request.params, key })
     }
@@ -82,10 +88,15 @@ impl PublicKey {
 
     /// The type of the key as roles call it.
     pub(super) fn kind(&self) -> &'static str {
-        match self.algorithm {
-            one if one == &PKCS_ED25519 => "ed25519",
-            one if one == &PKCS_ECDSA_P256_SHA256 || one == &PKCS_ECDSA_P384_SHA384 => "ec",
-            _ => "rsa",
-        }
+        kind_of(self.algorithm)
+    }
+}
+
+/// The type of the keys of an algorithm, as roles call it.
+pub(super) fn kind_of(algorithm: &SignatureAlgorithm) -> &'static str {
+    match algorithm {
+        one if one == &PKCS_ED25519 => "ed25519",
+        one if one == &PKCS_ECDSA_P256_SHA256 || one == &PKCS_ECDSA_P384_SHA384 => "ec",
+        _ => "rsa",
     }
 }

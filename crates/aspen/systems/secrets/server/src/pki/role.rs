@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::authority::DEFAULT;
+use super::issuers::is_name;
+use super::keys::read_signature_bits;
 use super::subject::Subject;
 use super::usage::Usage;
 use super::validity::{DateBound, EARLY_SECONDS};
@@ -28,6 +31,14 @@ pub(super) struct Role {
     pub(super) allow_subdomains: bool,
     pub(super) allow_wildcard_certificates: bool,
     pub(super) allowed_ip_sans_cidr: Networks,
+    /// Patterns in which `*` stands for any text.
+    pub(super) allowed_uri_sans: Vec<String>,
+    pub(super) issuer_ref: String,
+    pub(super) signature_bits: u64,
+    /// Without effect, like the next two. Terraform compares them with what it has written.
+    pub(super) generate_lease: bool,
+    pub(super) basic_constraints_valid_for_non_ca: bool,
+    pub(super) serial_number_source: String,
     pub(super) enforce_hostnames: bool,
     /// The kinds of common names: `hostname`, and perhaps `email`.
     pub(super) cn_validations: Vec<String>,
@@ -67,6 +78,12 @@ impl Default for Role {
             allow_subdomains: false,
             allow_wildcard_certificates: true,
             allowed_ip_sans_cidr: Networks::default(),
+            allowed_uri_sans: Vec::new(),
+            issuer_ref: DEFAULT.to_owned(),
+            signature_bits: 0,
+            generate_lease: false,
+            basic_constraints_valid_for_non_ca: false,
+            serial_number_source: "json-csr".to_owned(),
             enforce_hostnames: true,
             cn_validations: vec!["email".to_owned(), "hostname".to_owned()],
             require_cn: true,
@@ -109,24 +126,49 @@ impl Role {
             ("use_csr_common_name", &mut self.use_csr_common_name),
             ("use_csr_sans", &mut self.use_csr_sans),
             ("no_store", &mut self.no_store),
+            ("generate_lease", &mut self.generate_lease),
+            // Each certificate says that it is no authority.
+            ("basic_constraints_valid_for_non_ca", &mut self.basic_constraints_valid_for_non_ca),
         ] {
             *flag = arguments.flag(name)?.unwrap_or(*flag);
         }
         if let Some(networks) = Networks::read(arguments, "allowed_ip_sans_cidr")? {
             self.allowed_ip_sans_cidr = networks;
         }
-        arguments.only("issuer_ref", &["default"])?;
+        if let Some(patterns) = arguments.list("allowed_uri_sans")? {
+            if patterns.len() > MAX_ROLE_DOMAINS {
+                return Err(invalid(format!(
+                    "a role has at most {MAX_ROLE_DOMAINS} allowed_uri_sans"
+                )));
+            }
+            self.allowed_uri_sans = patterns;
+        }
         arguments.only("cn_validations", &["email,hostname", "hostname,email", "hostname"])?;
         if arguments.is_set("cn_validations") {
             let kinds = arguments.list("cn_validations")?.unwrap_or_default();
             self.cn_validations = kinds.iter().map(|kind| kind.to_ascii_lowercase()).collect();
         }
-        // Each certificate says that it is no authority.
-        arguments.accept(&["basic_constraints_valid_for_non_ca"]);
+        arguments.ignore(&["generate_lease", "no_store_metadata"]);
+        self.update_signature(arguments)?;
         self.update_times(arguments)?;
         self.update_key(arguments)?;
         self.usage.update(arguments)?;
         self.subject.update(arguments)
+    }
+
+    fn update_signature(&mut self, arguments: Arguments) -> Result<(), Failure> {
+        // A subject never has a serial number, wherever it would come from.
+        arguments.only("serial_number_source", &["json-csr", "json"])?;
+        for (name, own) in [
+            ("issuer_ref", &mut self.issuer_ref),
+            ("serial_number_source", &mut self.serial_number_source),
+        ] {
+            if let Some(text) = arguments.text(name)?.filter(|text| !text.is_empty()) {
+                text.clone_into(own);
+            }
+        }
+        self.signature_bits = read_signature_bits(arguments)?.unwrap_or(self.signature_bits);
+        Ok(())
     }
 
     fn update_times(&mut self, arguments: Arguments) -> Result<(), Failure> {
@@ -165,10 +207,15 @@ impl Role {
                 return Err(invalid(format!("unknown key type {kind:?}: {text}")));
             }
             kind.clone_into(&mut self.key_type);
+        } else if self.key_type == "any" && arguments.is_set("key_bits") {
+            // Vault's default type.
+            "rsa".clone_into(&mut self.key_type);
         }
         self.key_bits = arguments.number("key_bits")?.unwrap_or(self.key_bits);
         match (self.key_type.as_str(), self.key_bits) {
             (_, 0) | ("ed25519", _) | ("ec", 256 | 384) | ("rsa", 2_048..=8_192) => Ok(()),
+            // Terraform sends it by default, and no request with a smaller RSA key is valid.
+            ("any", 2_048) => Ok(()),
             ("any", _) => Err(invalid("key_bits needs a key_type: use ec or rsa")),
             _ => Err(invalid(
                 "unsupported key_bits: use 256 or 384 for ec, and 2048 to 8192 for rsa",
@@ -187,10 +234,20 @@ pub(super) async fn show(rows: &Rows, name: &str) -> Result<Reply, Failure> {
     let role = rows.get(&ROLES, &rows.name(name)).await?.ok_or_else(missing)?;
     let mut shown = json!(role);
     // Settings that have one value here. Terraform's provider needs them.
-    (shown["signature_bits"], shown["issuer_ref"]) = (json!(0), json!("default"));
-    if role.key_type != "any" {
-        shown["key_usage"] = json!(role.usage.key_usage(role.key_type == "rsa"));
+    for name in
+        ["allowed_other_sans", "allowed_serial_numbers", "allowed_user_ids", "policy_identifiers"]
+    {
+        shown[name] = json!([]);
     }
+    for name in [
+        "allow_token_displayname",
+        "allowed_domains_template",
+        "allowed_uri_sans_template",
+        "use_pss",
+    ] {
+        shown[name] = json!(false);
+    }
+    shown["key_usage"] = json!(role.usage.key_usage(matches!(&*role.key_type, "rsa" | "any")));
     Ok(Reply::Data(shown))
 }
 
@@ -201,8 +258,7 @@ pub(super) async fn write(
     arguments: Arguments<'_>,
     is_patch: bool,
 ) -> Result<Reply, Failure> {
-    let is_inner = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-    if name.is_empty() || !name.chars().all(is_inner) {
+    if name.is_empty() || !is_name(name) {
         return Err(invalid("a role's name has letters, digits, '_', '-' and '.'"));
     }
     let row = &rows.name(name);

@@ -5,6 +5,7 @@ use std::future::ready;
 use aspen_table::Hex;
 use serde::{Deserialize, Serialize};
 
+use super::authority::Authority;
 use crate::failure::invalid;
 use crate::rows::{Name, SealedTable, SealedTxn, sealed};
 use crate::{Arguments, Failure, Reply, Rows};
@@ -15,15 +16,9 @@ pub(super) const CERTIFICATES: SealedTable<Name, Stored> =
 /// The mount, the end and the serial number of each certificate.
 pub(super) const EXPIRIES: SealedTable<(String, Hex, String), ()> =
     sealed("pki_expiries", "__secrets:pki/expiry/{}/{}/{}");
-/// Revoked certificates. The key has all that a list needs, so that one scan of keys finds all.
-pub(super) const REVOKED: SealedTable<Revoked, ()> =
-    sealed("pki_revocations", "__secrets:pki/revoked/{}/{}/{}/{}");
-
-/// The mount, the end and the serial number of a certificate, and when it was revoked. Times are in seconds.
-pub(super) type Revoked = (String, Hex, String, Hex);
 
 /// Seconds after which an expired certificate is removed.
-const KEPT_SECONDS: u64 = 3 * 86_400;
+pub(super) const KEPT_SECONDS: u64 = 3 * 86_400;
 /// Expired certificates that go whenever a new one comes. More than one, so that they get fewer.
 const REMOVED_WITH_NEW: usize = 2;
 /// Expired certificates that go in one step when a caller asks for it.
@@ -34,47 +29,48 @@ const REMOVED_ON_DEMAND: usize = 200;
 pub(super) struct Stored {
     /// PEM.
     pub(super) certificate: String,
+    /// The identity of the authority that has signed it.
+    pub(super) signer: String,
     pub(super) not_after_s: u64,
     pub(super) revoked_s: Option<u64>,
+    /// The ACME account that has ordered it.
+    pub(super) account: Option<String>,
 }
 
-/// At most `limit` revoked certificates that have not expired.
-pub(super) async fn revoked(
-    rows: &Rows,
-    now_s: u64,
-    limit: usize,
-) -> Result<Vec<Revoked>, Failure> {
-    let first = (rows.mount.clone(), Hex(now_s), String::new(), Hex(0));
-    rows.keys(REVOKED.scan().under(&rows.mount).from(&first), limit).await
+impl Stored {
+    pub(super) fn new(certificate: String, signer: &Authority, not_after_s: u64) -> Self {
+        Self {
+            certificate,
+            signer: signer.identity.clone(),
+            not_after_s,
+            revoked_s: None,
+            account: None,
+        }
+    }
 }
 
 /// Stores a new certificate, and removes some that expired.
 pub(super) async fn add(
     rows: &Rows,
     serial: &str,
-    certificate: &str,
-    not_after_s: u64,
+    stored: &Stored,
     now_s: u64,
 ) -> Result<(), Failure> {
-    rows.update(|txn| ready(set(&txn, &rows.name(serial), certificate, not_after_s))).await?;
-    // Another member may remove the same ones, and the next certificate removes what is left.
-    let tidy =
-        Tidy { before_s: now_s.saturating_sub(KEPT_SECONDS), certificates: true, revoked: true };
-    let _ = tidy.remove(rows, REMOVED_WITH_NEW).await;
+    rows.update(|txn| ready(set(&txn, &rows.name(serial), stored))).await?;
+    remove_some(rows, now_s).await;
     Ok(())
 }
 
-/// Adds the rows of a new certificate to a transaction.
-pub(super) fn set(
-    txn: &SealedTxn,
-    name: &Name,
-    certificate: &str,
-    not_after_s: u64,
-) -> Result<(), Failure> {
-    let certificate = certificate.to_owned();
-    txn.expect_absent(&CERTIFICATES, name);
-    txn.set(&CERTIFICATES, name, &Stored { certificate, not_after_s, revoked_s: None })?;
-    txn.set(&EXPIRIES, &(name.0.clone(), Hex(not_after_s), name.1.clone()), &())
+/// Removes a few expired certificates. Call it after each new certificate.
+pub(super) async fn remove_some(rows: &Rows, now_s: u64) {
+    // Another member may remove the same ones, and the next certificate removes what is left.
+    let _ = remove(rows, now_s.saturating_sub(KEPT_SECONDS), REMOVED_WITH_NEW).await;
+}
+
+/// Adds the rows of a certificate to a transaction.
+pub(super) fn set(txn: &SealedTxn, name: &Name, stored: &Stored) -> Result<(), Failure> {
+    txn.set(&CERTIFICATES, name, stored)?;
+    txn.set(&EXPIRIES, &(name.0.clone(), Hex(stored.not_after_s), name.1.clone()), &())
 }
 
 /// Removes expired certificates now. Each new certificate removes some too, so that this is hardly needed.
@@ -94,41 +90,25 @@ pub(super) async fn tidy(
     if kept == 0 {
         return Err(invalid("safety_buffer must be greater than zero"));
     }
-    let tidy = Tidy {
-        before_s: (now_ms / 1_000).saturating_sub(kept),
-        certificates: certificates.unwrap_or(revoked.is_none()),
-        revoked: revoked.unwrap_or(certificates.is_none()),
-    };
-    while tidy.remove(rows, REMOVED_ON_DEMAND).await? {}
+    let before_s = (now_ms / 1_000).saturating_sub(kept);
+    // Each new list drops its expired entries, and ACME's rows expire by themselves.
+    arguments.accept(&["tidy_acme"]);
+    if certificates.unwrap_or(revoked.is_none()) {
+        while remove(rows, before_s, REMOVED_ON_DEMAND).await? {}
+    }
     Ok(Reply::Done)
 }
 
-/// Which rows are removed.
-struct Tidy {
-    /// The rows of certificates that expired before this time.
-    before_s: u64,
-    certificates: bool,
-    revoked: bool,
-}
-
-impl Tidy {
-    /// Removes at most so many rows of each kind, and says whether there were any.
-    async fn remove(&self, rows: &Rows, most: usize) -> Result<bool, Failure> {
-        let mount = &rows.mount;
-        let end = Hex(self.before_s);
-        let expired = EXPIRIES.scan().under(mount).before(&(mount.clone(), end, String::new()));
-        let expired = rows.keys(expired, if self.certificates { most } else { 0 }).await?;
-        let revoked =
-            REVOKED.scan().under(mount).before(&(mount.clone(), end, String::new(), Hex(0)));
-        let revoked = rows.keys(revoked, if self.revoked { most } else { 0 }).await?;
-        rows.update(|txn| {
-            for key @ (_, _, serial) in &expired {
-                txn.delete(&EXPIRIES, key);
-                txn.delete(&CERTIFICATES, &rows.name(serial));
-            }
-            revoked.iter().for_each(|key| txn.delete(&REVOKED, key));
-            ready(Ok(txn.has_writes()))
-        })
-        .await
-    }
+/// Removes at most so many certificates that expired before a time, and says whether there were any.
+async fn remove(rows: &Rows, before_s: u64, most: usize) -> Result<bool, Failure> {
+    let end = (rows.mount.clone(), Hex(before_s), String::new());
+    let expired = rows.keys(EXPIRIES.scan().under(&rows.mount).before(&end), most).await?;
+    rows.update(|txn| {
+        for key @ (_, _, serial) in &expired {
+            txn.delete(&EXPIRIES, key);
+            txn.delete(&CERTIFICATES, &rows.name(serial));
+        }
+        ready(Ok(txn.has_writes()))
+    })
+    .await
 }

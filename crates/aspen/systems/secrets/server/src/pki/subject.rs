@@ -54,7 +54,7 @@ impl Subject {
         name: Option<&str>,
         arguments: Arguments,
     ) -> Result<DistinguishedName, Failure> {
-        // An authority has no alternative names.
+        // The name of an authority never becomes an alternative name.
         arguments.accept(&["exclude_cn_from_sans"]);
         match name.filter(|name| !name.is_empty()) {
             None => Err(invalid("common_name is missing")),
@@ -86,14 +86,19 @@ impl Subject {
             (DnType::OrganizationalUnitName, &self.ou),
         ] {
             if let Some(value) = part.first() {
-                subject.push(kind, value.as_str());
+                subject.push(kind, text_value(value));
             }
         }
         if let Some(name) = name.filter(|name| name.len() <= MAX_PART) {
-            subject.push(DnType::CommonName, name);
+            subject.push(DnType::CommonName, text_value(name));
         }
         Ok(subject)
     }
+}
+
+/// Encodes a text as Vault does. Go compares names byte for byte, also with the renewal of Vault's authority.
+fn text_value(text: &str) -> DnValue {
+    text.try_into().map_or_else(|_| text.into(), DnValue::PrintableString)
 }
 
 /// The common name of a subject that someone else wrote.

@@ -7,6 +7,7 @@ use rcgen::CertificateParams;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::moment_of;
+use super::issuers::LateEnd;
 use crate::arguments::moment;
 use crate::failure::invalid;
 use crate::limits::MAX_CERTIFICATE_SECONDS;
@@ -42,6 +43,7 @@ pub(super) struct Bounds {
     pub(super) date_bound: DateBound,
     /// When its authority ends.
     pub(super) authority_s: Option<u64>,
+    pub(super) late_end: LateEnd,
 }
 
 impl Bounds {
@@ -65,6 +67,15 @@ impl Bounds {
         };
         let end_s = match (ttl, date, self.last_s) {
             (Some(_), Some(_), _) => return Err(invalid("pass either ttl or not_after, not both")),
+            (Some(ttl), None, _)
+                if self.late_end == LateEnd::Truncate && after(ttl) > authority_s =>
+            {
+                call.arguments.warn(format!(
+                    "the certificate ends with its issuer, at {}",
+                    shown(authority_s)
+                ));
+                authority_s
+            }
             (Some(ttl), None, _) => after(ttl),
             (None, None, None) => after(self.usual).min(authority_s),
             (None, Some(date), _) | (None, None, Some(date)) if date <= latest_s => date,

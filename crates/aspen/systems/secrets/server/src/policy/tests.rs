@@ -8,7 +8,7 @@ fn rights(policies: &[&str], path: &str) -> Vec<&'static str> {
     let all = policies.iter().enumerate().map(|(n, text)| (n.to_string(), parse(text).unwrap()));
     let all: BTreeMap<_, _> = all.collect();
     let names: Vec<_> = all.keys().cloned().collect();
-    Acl::new(&all, &names).rights(path).names()
+    Acl::new(&all, &names, None).rights(path).names()
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn policies_add_up_for_one_path_and_deny_wins() {
 fn a_folder_is_listed_with_and_without_its_slash() {
     let may_list = |policy: &str, path: &str| {
         let all = BTreeMap::from([("a".to_owned(), parse(policy).unwrap())]);
-        Acl::new(&all, &["a".to_owned()]).may_list(path)
+        Acl::new(&all, &["a".to_owned()], None).may_list(path)
     };
     for path in ["a/b", "a/b/", "a/*", "a/b/*"] {
         assert!(
@@ -73,7 +73,7 @@ fn what_would_be_ignored_is_an_error() {
         r#"path "a" { capabilities = ["fly"] }"#,
         r#"path "a" { capabilities = ["read"] denied_parameters = { "x" = [] } }"#,
         r#"path "a/*/b" { capabilities = ["read"] }"#,
-        r#"path "a/{{identity.entity.id}}" { capabilities = ["read"] }"#,
+        r#"path "a/{{identity.groups.names.a.id}}" { capabilities = ["read"] }"#,
         r#"paths "a" { capabilities = ["read"] }"#,
         r#"{"path": []}"#,
     ] {

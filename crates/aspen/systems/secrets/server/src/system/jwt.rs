@@ -1,176 +1,176 @@
-//! The paths below `auth/jwt/`: a program logs in with a token of an outside issuer.
-//!
-//! Invariant: the writer of the settings or of a role decides who gets in. So both rows are credentials of
-//! their last writers, and the token of a login ends with either writer.
+//! The login methods `jwt` and `oidc`: a program shows a token of an outside issuer, or a person logs in there.
 
-use std::future::ready;
-
-use aspen_api::{Lineage, Sponsor};
 use aspen_secrets::Operation;
-use aspen_table::{Only, RowKey};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::approle::role_name;
-use super::token_settings::TokenSettings;
+use super::login::{Login, Method, User};
+use super::owned::{LoginRole, Owned, OwnedTable, Role};
 use super::{System, Task};
-use crate::failure::{invalid, missing, unknown_path, unsupported};
-use crate::jwt::{Bounds, Issuer};
-use crate::limits::MAX_JWT_ROW_BYTES;
-use crate::listing::list;
+use crate::failure::{internal, invalid, missing};
+use crate::jwt::{Bounds, Issuer, OidcClient, RoleType};
 use crate::reply::Outcome;
-use crate::rows::{SealedTable, SealedTxn, lineage_json, sealed_with_lineage};
-use crate::token::Token;
-use crate::{Failure, policy};
+use crate::rows::{Name, sealed_with_lineage};
+use crate::{Arguments, Failure};
 
-pub(super) const CONFIG: SealedTable<Only, Owned<Issuer>> =
-    sealed_with_lineage::<Only, Owned<Issuer>>("jwt_config", "__secrets:system/jwt/config")
-        .credentials("JWT issuer", |_, row| ("auth/jwt/config".to_owned(), row.lineage));
-pub(super) const ROLES: SealedTable<String, Owned<Role>> =
-    sealed_with_lineage::<String, Owned<Role>>("jwt_roles", "__secrets:system/jwt/role/{}")
-        .credentials("JWT role", |name, row| (name, row.lineage));
+pub(super) const CONFIG: OwnedTable<Config> =
+    sealed_with_lineage::<Name, Owned<Config>>("jwt_config", "__secrets:system/jwt/config/{}/{}")
+        .credentials("JWT issuer", |(_, path), row| (path, row.lineage));
+pub(super) const ROLES: OwnedTable<Role<Bounds>> =
+    sealed_with_lineage::<Name, Owned<Role<Bounds>>>(
+        "jwt_roles",
+        "__secrets:system/jwt/role/{}/{}",
+    )
+    .credentials("JWT role", |(_, name), row| (name, row.lineage));
 
-/// The path that creates tokens.
-pub(super) const LOGIN: &str = "auth/jwt/login";
-/// The metadata of such a token that names its role.
-pub(super) const ROLE: &str = "role";
-
-/// Settings, and the keys that they end with.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Owned<T> {
-    pub(super) settings: T,
-    #[serde(with = "lineage_json")]
-    lineage: Lineage,
+/// The settings of a mount.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Config {
+    issuer: Issuer,
+    client: Option<OidcClient>,
+    default_role: String,
+    /// These three change nothing. Terraform compares them.
+    namespace_in_state: bool,
+    oidc_response_mode: String,
+    oidc_response_types: Vec<String>,
 }
 
-/// Who may log in, and the tokens that they get.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct Role {
-    #[serde(flatten)]
-    bounds: Bounds,
-    #[serde(flatten)]
-    pub(super) tokens: TokenSettings,
-}
-
-fn save<K: RowKey, T: Serialize>(
-    txn: &SealedTxn,
-    (table, key): (&SealedTable<K, Owned<T>>, &K),
-    settings: T,
-    task: &Task<'_>,
-) -> Result<(), Failure> {
-    if json!(settings).to_string().len() > MAX_JWT_ROW_BYTES {
-        return Err(invalid(format!("these settings have at most {MAX_JWT_ROW_BYTES} bytes")));
+impl Config {
+    /// Reads the settings, and tries them with the issuer.
+    async fn read(arguments: Arguments<'_>) -> Result<Self, Failure> {
+        arguments.only("oidc_response_mode", &["query"])?;
+        arguments.only("oidc_response_types", &["code"])?;
+        let mut config = Self {
+            issuer: Issuer::read(arguments)?,
+            client: OidcClient::read(arguments)?,
+            default_role: arguments.text("default_role")?.unwrap_or_default().to_owned(),
+            namespace_in_state: arguments.flag("namespace_in_state")?.unwrap_or(true),
+            oidc_response_mode: arguments.text("oidc_response_mode")?.unwrap_or_default().into(),
+            oidc_response_types: arguments.list("oidc_response_types")?.unwrap_or_default(),
+        };
+        arguments.check()?;
+        let check = move || {
+            config.issuer.check_keys()?;
+            if let Some(client) = &mut config.client {
+                client.discover(&config.issuer).map_err(invalid)?;
+            }
+            Ok(config)
+        };
+        net_task::spawn_blocking(check).await.map_err(|_| internal("the node is stopping"))?
     }
-    let row = Owned { settings, lineage: task.lineage()? };
-    txn.set_credential(table, key, (&row, &row.lineage), None)
-}
 
-/// The lineage that ends as soon as one of two ends.
-fn joined(mut all: Lineage, other: Lineage) -> Lineage {
-    for Sponsor { key, since_ms } in other.sponsors {
-        match all.sponsors.iter_mut().find(|known| known.key == key) {
-            Some(known) => known.since_ms = known.since_ms.max(since_ms),
-            None => all.sponsors.push(Sponsor { key, since_ms }),
-        }
+    /// The settings without their secrets.
+    fn shown(&self) -> Value {
+        let mut shown = json!(self.issuer);
+        shown["oidc_client_id"] = json!(self.client.as_ref().map_or("", |client| &client.id));
+        shown["default_role"] = json!(self.default_role);
+        shown["namespace_in_state"] = json!(self.namespace_in_state);
+        shown["oidc_response_mode"] = json!(self.oidc_response_mode);
+        shown["oidc_response_types"] = json!(self.oidc_response_types);
+        shown
     }
-    all
+
+    fn role_name<'a>(&'a self, task: &Task<'a>) -> Result<&'a str, Failure> {
+        let names = [task.arguments().text("role")?.unwrap_or_default(), &self.default_role];
+        names.into_iter().find(|name| !name.is_empty()).ok_or_else(|| invalid("missing role"))
+    }
+
+    fn client(&self) -> Result<&OidcClient, Failure> {
+        let client = self.client.as_ref();
+        client.ok_or_else(|| invalid("logins in a browser are off: set oidc_client_id"))
+    }
 }
 
 impl System {
-    pub(super) async fn jwt(&self, task: &Task<'_>, path: &[&str]) -> Result<Outcome, Failure> {
+    pub(super) async fn jwt(
+        &self,
+        task: &Task<'_>,
+        method: Method<'_>,
+        path: &[&str],
+    ) -> Result<Outcome, Failure> {
+        let key = &method.config_key();
         match (path, task.operation) {
             (["config"], Operation::Read) => {
-                let config = self.in_force(&CONFIG, &Only).await?.ok_or_else(missing)?;
-                return Ok(Outcome::data(json!(config.settings)));
+                let config = self.in_force(&CONFIG, key).await?.ok_or_else(missing)?;
+                Ok(Outcome::data(config.settings.shown()))
             }
             (["config"], Operation::Write) => {
-                let issuer = Issuer::read(task.arguments())?;
-                task.arguments().check()?;
-                issuer.check_keys().await?;
-                self.rows
-                    .update(|txn| ready(save(&txn, (&CONFIG, &Only), issuer.clone(), task)))
-                    .await?;
+                self.save_config(task, (&CONFIG, key), &Config::read(task.arguments()).await?).await
             }
-            (["config"], Operation::Delete) => self.rows.delete(&CONFIG, &Only).await?,
-            (["role"], Operation::List) => {
-                return list(&self.rows, &ROLES, String::new(), task.arguments())
-                    .await
-                    .map(Outcome::Reply);
+            (["config"], Operation::Delete) => {
+                self.rows.delete(&CONFIG, key).await.map(|()| Outcome::DONE)
             }
-            (["role", name], Operation::Read) => {
-                let role = self.in_force(&ROLES, &role_name(name)?).await?.ok_or_else(missing)?;
-                let mut shown = json!(role.settings);
-                (shown["role_type"], shown["token_type"]) = (json!("jwt"), json!("default"));
-                return Ok(Outcome::data(shown));
-            }
-            (["role", name], Operation::Write) => {
-                self.write_jwt_role(task, &role_name(name)?).await?;
-            }
-            (["role", name], Operation::Delete) => {
-                self.rows.delete(&ROLES, &role_name(name)?).await?;
-            }
-            (["config" | "role" | "login"] | ["role", _], _) => return Err(unsupported()),
-            _ => return Err(unknown_path(task.path)),
+            _ => self.owned_roles(task, (method, path), &ROLES, Bounds::update).await,
         }
-        Ok(Outcome::DONE)
     }
 
-    async fn write_jwt_role(&self, task: &Task<'_>, name: &String) -> Result<(), Failure> {
-        let arguments = task.arguments();
-        arguments.only("role_type", &["jwt"])?;
-        let times =
-            [arguments.either("token_ttl", "ttl")?, arguments.either("token_max_ttl", "max_ttl")?];
-        let write = |txn: SealedTxn| async move {
-            let mut role = match txn.get(&ROLES, name).await? {
-                Some(old) if !self.rows.has_ended(&old.lineage).await? => old.settings,
-                _ => Role::default(),
-            };
-            role.bounds.update(arguments)?;
-            role.tokens.update(arguments, times)?;
-            save(&txn, (&ROLES, name), role, task)
-        };
-        self.rows.update(write).await
-    }
-
-    /// Reads a row whose writer was not revoked.
-    async fn in_force<K: RowKey, T: DeserializeOwned>(
+    /// Checks the name of a role and a JWT.
+    pub(super) async fn jwt_login(
         &self,
-        table: &SealedTable<K, Owned<T>>,
-        key: &K,
-    ) -> Result<Option<Owned<T>>, Failure> {
-        let Some(row) = self.rows.get(table, key).await? else { return Ok(None) };
-        Ok((!self.rows.has_ended(&row.lineage).await?).then_some(row))
+        task: &Task<'_>,
+        method: Method<'_>,
+    ) -> Result<Login, Failure> {
+        let jwt = task.required("jwt")?.trim();
+        let Owned { settings, lineage } = self.login_config(&CONFIG, method).await?;
+        let name = settings.role_name(task)?;
+        let remote = self.remotes.of(method.mount, method.mounts);
+        // The signature comes first, so that unauthenticated clients learn nothing about roles.
+        let claims = settings.issuer.verify(jwt, &remote.keys, task.now_ms).await?;
+        let role = self.login_role(task, (&ROLES, method), name, &lineage).await?;
+        role.bounds.require(RoleType::Jwt)?;
+        self.admit_claims(task, role, &claims)
     }
 
-    /// Gives a token for the name of a role and a JWT.
-    pub(super) async fn log_in_with_jwt(&self, task: &Task<'_>) -> Result<Outcome, Failure> {
-        let text =
-            |name| task.arguments().text(name)?.ok_or_else(|| invalid(format!("missing {name}")));
-        let name = role_name(&policy::name(text("role")?))?;
-        let jwt = text("jwt")?.trim();
-        let config = self.in_force(&CONFIG, &Only).await?;
-        let config =
-            config.ok_or_else(|| invalid("no issuer of JWTs is trusted: write auth/jwt/config"))?;
-        // The signature comes first, so that unauthenticated clients learn nothing about roles.
-        let claims = config.settings.verify(jwt, &self.issuer_keys, task.now_ms).await?;
-        let role = self.in_force(&ROLES, &name).await?;
-        let role = role.ok_or_else(|| invalid(format!("role {name:?} could not be found")))?;
-        task.trail().name_role(&name);
-        let Role { bounds, tokens } = role.settings;
-        let user = bounds.user(&claims)?;
-        task.trail().name_user(user);
-        bounds.check(&claims, task.now_ms, self.latest_ms(task.now_ms))?;
-        if !tokens.token_bound_cidrs.allow(task.trail().address) {
-            return Err(invalid("source address unauthorized by token_bound_cidrs of the role"));
-        }
-        self.sponsor(task, &joined(config.lineage, role.lineage));
-        let token = Token {
-            display_name: format!("jwt-{user}"),
-            meta: [(ROLE.to_owned(), name.clone())].into(),
-            lineage: task.lineage()?,
-            ..tokens.token(LOGIN, task.now_ms)
-        };
-        self.issue_login(token, &format!("jwt/{name}"), task).await
+    /// Starts the login of a person. It stores nothing, and sends no request.
+    pub(super) async fn auth_url(
+        &self,
+        task: &Task<'_>,
+        method: Method<'_>,
+    ) -> Result<Outcome, Failure> {
+        let Owned { settings, lineage } = self.login_config(&CONFIG, method).await?;
+        let client = settings.client()?;
+        let role =
+            self.login_role(task, (&ROLES, method), settings.role_name(task)?, &lineage).await?;
+        let uri = task.required("redirect_uri")?;
+        role.bounds.check_redirect(uri)?;
+        let client_nonce = task.arguments().text("client_nonce")?.unwrap_or_default();
+        let url = client.auth_url((&role.name, &role.bounds), uri, client_nonce, task.now_ms);
+        Ok(Outcome::data(json!({ "auth_url": url })))
+    }
+
+    /// Checks the code with which the provider has sent a person back.
+    pub(super) async fn oidc_login(
+        &self,
+        task: &Task<'_>,
+        method: Method<'_>,
+    ) -> Result<Login, Failure> {
+        let Owned { settings, lineage } = self.login_config(&CONFIG, method).await?;
+        let client = settings.client()?;
+        let arguments = task.arguments();
+        // hvac repeats the nonce, which the state determines.
+        arguments.accept(&["nonce"]);
+        let client_nonce = arguments.text("client_nonce")?.unwrap_or_default();
+        let attempt =
+            client.resume(task.required("state")?, client_nonce, self.latest_ms(task.now_ms))?;
+        let code = task.required("code")?;
+        arguments.check()?;
+        let role = self.login_role(task, (&ROLES, method), &attempt.role, &lineage).await?;
+        role.bounds.check_redirect(&attempt.redirect_uri)?;
+        let remote = self.remotes.of(method.mount, method.mounts);
+        let claims = client.claims((&settings.issuer, &remote), attempt, code, task.now_ms).await?;
+        self.admit_claims(task, role, &claims)
+    }
+
+    fn admit_claims(
+        &self,
+        task: &Task<'_>,
+        role: LoginRole<Bounds>,
+        claims: &Value,
+    ) -> Result<Login, Failure> {
+        let name = role.bounds.user(claims)?;
+        task.trail().name_user(name);
+        role.bounds.check(claims, task.now_ms, self.latest_ms(task.now_ms))?;
+        let meta = role.bounds.metadata(claims)?;
+        self.admit(task, role, User { alias: name.to_owned(), display_name: name.to_owned(), meta })
     }
 }

@@ -1,20 +1,21 @@
-//! The paths for mounts: they are listed, enabled, tuned and disabled.
+//! The paths for mounts of engines and of login methods: they are listed, enabled, tuned and disabled.
 
 use aspen_secrets::Operation;
 use aspen_table::Only;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::{Allowed, System};
+use super::mount_settings::{description, options, wanted, wanted_config};
+use super::token_settings::too_long;
+use super::{Allowed, System, login};
 use crate::Failure;
 use crate::arguments::Arguments;
 use crate::failure::{invalid, unknown_path, unsupported};
 use crate::identity::denied;
-use crate::mounts::{Mount, Mounts};
+use crate::limits::MAX_TOKEN_SECONDS;
+use crate::mounts::{AUTH, LOGIN_KINDS, Mounts, TOKEN_MOUNT};
 use crate::reply::Outcome;
+use crate::rows::Tables;
 use crate::state::MOUNTS;
-
-/// Maximum size of a description in bytes.
-const MAX_DESCRIPTION_BYTES: usize = 1 << 10;
 
 impl System {
     pub(super) async fn mounts(
@@ -23,51 +24,62 @@ impl System {
         path: &[&str],
     ) -> Result<Outcome, Failure> {
         let task = allowed.task;
+        let mounts = &allowed.view.mounts;
         match (path, task.operation) {
-            (["mounts"], Operation::Read | Operation::List) => {
-                Ok(Outcome::data(shown(&allowed.view.mounts)))
+            (["mounts"], Operation::Read | Operation::List) => Ok(Outcome::data(shown(mounts))),
+            (["auth"], Operation::Read | Operation::List) => {
+                Ok(Outcome::data(auth_methods(mounts)))
             }
-            (["mounts", at @ .., "tune"], operation) if !at.is_empty() => {
-                self.tune(allowed, &format!("{}/", at.join("/")), operation).await
+            (["internal", "ui", "mounts"], Operation::Read) => {
+                Ok(Outcome::data(json!({ "auth": auth_methods(mounts), "secret": shown(mounts) })))
             }
-            (["mounts", at @ ..], Operation::Read) => {
-                let mount = allowed.view.mounts.all.get(&format!("{}/", at.join("/")));
-                let mount = mount.ok_or_else(|| invalid("No secret engine mount at that path"))?;
-                Ok(Outcome::data(mount.shown()))
-            }
-            (["mounts", at @ ..], Operation::Write) => {
-                self.enable(task.arguments(), &format!("{}/", at.join("/"))).await
-            }
-            (["mounts", at @ ..], Operation::Delete) => {
-                self.disable(&format!("{}/", at.join("/"))).await
-            }
-            (["internal", "ui", "mounts"], Operation::Read) => Ok(Outcome::data(
-                json!({ "auth": auth_methods(&allowed.view.mounts), "secret": shown(&allowed.view.mounts) }),
-            )),
             (["internal", "ui", "mounts", at @ ..], Operation::Read) => {
                 near(allowed, &at.join("/"))
             }
-            (["auth"], Operation::Read | Operation::List) => {
-                Ok(Outcome::data(auth_methods(&allowed.view.mounts)))
-            }
-            (["auth", name], Operation::Write) => self.enable_auth(task.arguments(), name).await,
+            (["mounts", at @ ..] | at @ ["auth", ..], _) => self.mount(allowed, at).await,
             _ => Err(unknown_path(task.path)),
+        }
+    }
+
+    /// The calls about one mount. The path of a login method starts with `auth`.
+    async fn mount(&self, allowed: &Allowed<'_>, parts: &[&str]) -> Result<Outcome, Failure> {
+        let task = allowed.task;
+        let path = format!("{}/", parts.join("/"));
+        if let Some(path) = path.strip_suffix("/tune/") {
+            return self.tune(allowed, &format!("{path}/"), task.operation).await;
+        }
+        let is_auth = task.path.starts_with("sys/auth/");
+        match task.operation {
+            Operation::Read => {
+                // By these words Terraform knows that a mount is gone.
+                let kind = if is_auth { "auth engine" } else { "secret engine mount" };
+                let mount = allowed.view.mounts.all.get(&path);
+                Ok(Outcome::data(
+                    mount.ok_or_else(|| invalid(format!("No {kind} at {path}")))?.shown(),
+                ))
+            }
+            // Rights to `sys/mounts` must not let a caller decide who can log in.
+            _ if path.starts_with(AUTH) && !is_auth => {
+                Err(invalid("enable and disable login methods at sys/auth/PATH"))
+            }
+            Operation::Write => self.enable(task.arguments(), &path).await,
+            Operation::Delete if path == TOKEN_MOUNT => Err(invalid("tokens cannot be disabled")),
+            Operation::Delete => self.disable(&path).await,
+            Operation::Patch | Operation::List => Err(unsupported()),
         }
     }
 
     async fn enable(&self, arguments: Arguments<'_>, path: &str) -> Result<Outcome, Failure> {
         let mount = wanted(arguments)?;
-        let Some(engine) = self.engine(&mount.kind) else {
-            return Err(invalid(format!("there is no secrets engine {:?}", mount.kind)));
-        };
+        let tables = self.tables_for(path, &mount.kind)?;
         if mount.kind != "kv" && !mount.options.is_empty() {
-            return Err(invalid(format!("the secrets engine {} has no options", mount.kind)));
+            return Err(invalid(format!("the type {} has no options", mount.kind)));
         }
         // A script may enable a mount that a new cluster has. That is fine while the mount has no rows.
         let unused = match self.view().await?.mounts.all.get(path) {
             Some(own) if own.kind == mount.kind && own.options == mount.options => {
                 let rows = self.rows.of_mount(&own.id);
-                rows.is_empty(engine.tables()).await?.then(|| own.id.clone())
+                rows.is_empty(tables).await?.then(|| own.id.clone())
             }
             _ => None,
         };
@@ -76,6 +88,8 @@ impl System {
                 match mounts.all.get_mut(path) {
                     Some(own) if Some(&own.id) == unused.as_ref() => {
                         own.config.extend(mount.config.clone());
+                        own.local = mount.local;
+                        own.seal_wrap = mount.seal_wrap;
                         if !mount.description.is_empty() {
                             own.description.clone_from(&mount.description);
                         }
@@ -90,27 +104,17 @@ impl System {
             .await
     }
 
-    /// AppRole and JWT are there always, so that scripts may enable them.
-    async fn enable_auth(&self, arguments: Arguments<'_>, name: &str) -> Result<Outcome, Failure> {
-        if arguments.text("type")? != Some(name) || !["approle", "jwt"].contains(&name) {
-            return Err(invalid(
-                "the only login methods are approle at auth/approle, and jwt at auth/jwt",
-            ));
+    /// The tables of a new mount. Fails unless its type exists, and fits its path.
+    fn tables_for(&self, path: &str, kind: &str) -> Result<Tables, Failure> {
+        if !path.starts_with(AUTH) {
+            let tables = self.engine(kind).map(|engine| engine.tables());
+            tables.ok_or_else(|| invalid(format!("there is no secrets engine {kind:?}")))
+        } else if LOGIN_KINDS.contains(&kind) {
+            Ok(login::TABLES)
+        } else {
+            let all = LOGIN_KINDS.join(", ");
+            Err(invalid(format!("there is no login method {kind:?}: use one of {all}")))
         }
-        let Some(description) = description(arguments)?.filter(|text| !text.is_empty()) else {
-            return Ok(Outcome::DONE);
-        };
-        self.rows
-            .edit(&MOUNTS, &Only, |mounts| {
-                let field = if name == "jwt" {
-                    &mut mounts.jwt_description
-                } else {
-                    &mut mounts.approle_description
-                };
-                *field = Some(description.clone());
-                Ok(Outcome::DONE)
-            })
-            .await
     }
 
     async fn disable(&self, path: &str) -> Result<Outcome, Failure> {
@@ -129,6 +133,7 @@ impl System {
     /// Deletes the rows of mounts that were removed.
     pub(crate) async fn clear_removed(&self) -> Result<(), Failure> {
         for id in &self.view().await?.mounts.removed {
+            self.rows.of_mount(id).clear_mount(login::TABLES).await?;
             for engine in self.engines.iter() {
                 self.rows.of_mount(id).clear_mount(engine.tables()).await?;
             }
@@ -167,15 +172,29 @@ impl System {
             Operation::Read => {
                 let mut shown = mount.shown();
                 let mut data = shown["config"].take();
+                for name in ["default_lease_ttl", "max_lease_ttl"] {
+                    if mount.is_login() && data[name] == 0 {
+                        data[name] = json!(MAX_TOKEN_SECONDS);
+                    }
+                }
                 data["description"] = json!(mount.description);
                 data["options"] = shown["options"].take();
                 Ok(Outcome::data(data))
             }
             Operation::Write => {
                 let tuned = wanted_config(arguments)?;
+                if mount.is_login()
+                    && tuned.values().any(|it| it.as_u64() > Some(MAX_TOKEN_SECONDS))
+                {
+                    arguments.warn(too_long());
+                }
                 let options = options(arguments)?;
                 let description = description(arguments)?;
-                if !options.is_empty() && options != mount.options {
+                // KV without options has version 1.
+                let stays_plain = mount.kind == "kv"
+                    && mount.options.is_empty()
+                    && options.values().all(|version| version == "1");
+                if !options.is_empty() && options != mount.options && !stays_plain {
                     let engine = self.engine(&mount.kind).ok_or_else(unknown)?;
                     let rows = self.rows.of_mount(&mount.id);
                     engine.convert(&rows, &options, allowed.task.now_ms).await?;
@@ -198,72 +217,9 @@ impl System {
     }
 }
 
-/// The mount that the arguments describe.
-fn wanted(arguments: Arguments<'_>) -> Result<Mount, Failure> {
-    let kind = arguments.text("type")?.filter(|kind| !kind.is_empty());
-    let kind = kind.ok_or_else(|| invalid("backend type must be specified as a string"))?;
-    let mut options = options(arguments)?;
-    // The type may name the version of KV.
-    let (kind, version) = match kind {
-        "kv-v2" => ("kv", Some("2")),
-        "kv-v1" | "generic" => ("kv", Some("1")),
-        "kv" if !options.contains_key("version") => ("kv", Some("1")),
-        other => (other, None),
-    };
-    if let Some(version) = version
-        && options.insert("version".to_owned(), json!(version)).is_some_and(|own| own != version)
-    {
-        return Err(invalid("type and options name different versions: use the type kv"));
-    }
-    let mut mount = Mount::new(kind, &description(arguments)?.unwrap_or_default(), options);
-    if let Some(config) = arguments.object("config")? {
-        mount.config = wanted_config(config)?;
-        mount.config.retain(|_, seconds| *seconds != 0);
-    }
-    Ok(mount)
-}
-
-fn description(arguments: Arguments<'_>) -> Result<Option<String>, Failure> {
-    match arguments.text("description")? {
-        Some(text) if text.len() > MAX_DESCRIPTION_BYTES => {
-            Err(invalid(format!("a description has at most {MAX_DESCRIPTION_BYTES} bytes")))
-        }
-        text => Ok(text.map(str::to_owned)),
-    }
-}
-
-/// The options of a mount. Only KV has one.
-fn options(arguments: Arguments<'_>) -> Result<Map<String, Value>, Failure> {
-    let Some(options) = arguments.object("options")? else { return Ok(Map::new()) };
-    match options.number("version")? {
-        None | Some(0) => Ok(Map::new()),
-        Some(version @ 1..=2) => {
-            Ok(Map::from_iter([("version".to_owned(), json!(version.to_string()))]))
-        }
-        Some(_) => Err(invalid("options: version must be 1 or 2")),
-    }
-}
-
-/// The times of a mount in seconds; 0 is the default. They limit certificates.
-fn wanted_config(arguments: Arguments<'_>) -> Result<Map<String, Value>, Failure> {
-    // Rows are never cached, and no mount is listed to callers without a token.
-    arguments.accept(&["force_no_cache"]);
-    arguments.only("listing_visibility", &["hidden"])?;
-    let mut config = Map::new();
-    for name in ["default_lease_ttl", "max_lease_ttl"] {
-        let seconds = match arguments.value(name).and_then(Value::as_str) {
-            // Vault's client sends it for a time that stays as it is.
-            Some("") => None,
-            Some("system") => Some(0),
-            _ => arguments.seconds(name)?,
-        };
-        config.extend(seconds.map(|seconds| (name.to_owned(), json!(seconds))));
-    }
-    Ok(config)
-}
-
 fn shown(mounts: &Mounts) -> Value {
-    let mounts = mounts.all.iter().map(|(path, mount)| (path.clone(), mount.shown()));
+    let engines = mounts.all.iter().filter(|(_, mount)| !mount.is_login());
+    let mounts = engines.map(|(path, mount)| (path.clone(), mount.shown()));
     let system = json!({ "type": "system", "description": "system endpoints", "options": null, "config": {} });
     Value::Object(mounts.chain([("sys/".to_owned(), system)]).collect())
 }
@@ -281,21 +237,8 @@ fn near(allowed: &Allowed<'_>, path: &str) -> Result<Outcome, Failure> {
     Ok(Outcome::data(shown))
 }
 
-/// The ways to log in. They are the same in each cluster.
+/// The login methods, by their paths below `auth/`.
 fn auth_methods(mounts: &Mounts) -> Value {
-    let method = |kind: &str, description: &str| {
-        json!({
-            "accessor": format!("auth_{kind}"),
-            "config": { "default_lease_ttl": 0, "max_lease_ttl": 0 },
-            "description": description,
-            "local": false,
-            "options": null,
-            "type": kind,
-        })
-    };
-    json!({
-        "approle/": method("approle", mounts.approle_description.as_deref().unwrap_or("roles of programs")),
-        "jwt/": method("jwt", mounts.jwt_description.as_deref().unwrap_or("tokens of an outside issuer")),
-        "token/": method("token", "token based credentials"),
-    })
+    let all = mounts.all.iter();
+    all.filter_map(|(path, mount)| Some((path.strip_prefix(AUTH)?, mount.shown()))).collect()
 }

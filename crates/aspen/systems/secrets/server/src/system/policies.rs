@@ -10,7 +10,7 @@ use super::{Allowed, System};
 use crate::Failure;
 use crate::failure::{invalid, missing, unknown_path, unsupported};
 use crate::identity::TokenSelector;
-use crate::policy::{self, Acl};
+use crate::policy::{self, Acl, Alias};
 use crate::reply::Outcome;
 use crate::state::set_policy;
 use crate::token::ROOT;
@@ -39,7 +39,12 @@ impl System {
             }
             (["capabilities-self"], Operation::Write) => {
                 allowed.accept_own_token();
-                capabilities(allowed, &allowed.who.policies, &allowed.who.granted)
+                capabilities(
+                    allowed,
+                    &allowed.who.policies,
+                    &allowed.who.granted,
+                    allowed.who.alias(),
+                )
             }
             (["capabilities"], Operation::Write) => {
                 // `aspen can-i` asks about a name, whose token it lacks.
@@ -49,17 +54,14 @@ impl System {
                     let grant =
                         Grant::of(Rights::of(all.map_err(|error| invalid(error.to_string()))?));
                     let (policies, granted) = crate::identity::rights_of(&grant);
-                    return capabilities(allowed, &policies, &granted);
+                    return capabilities(allowed, &policies, &granted, None);
                 }
                 let text =
                     task.arguments().text("token")?.ok_or_else(|| invalid("missing token"))?;
                 let known =
                     self.live(&self.rows.begin(), TokenSelector::Text(text), task.now_ms).await?;
-                capabilities(
-                    allowed,
-                    &known.ok_or_else(|| invalid("invalid token"))?.token.policies,
-                    &[],
-                )
+                let token = known.ok_or_else(|| invalid("invalid token"))?.token;
+                capabilities(allowed, &token.policies, &[], token.alias.as_ref())
             }
             _ => Err(unknown_path(task.path)),
         }
@@ -98,6 +100,10 @@ impl System {
                     )));
                 }
                 policy::parse(text).map_err(invalid)?;
+                // `aspen import vault --dry-run` asks whether a policy can move.
+                if arguments.flag("dry_run")?.unwrap_or_default() {
+                    return Ok(Outcome::DONE);
+                }
                 set_policy(&self.rows, name, Some(text)).await.map(|()| Outcome::DONE)
             }
             Operation::Delete => set_policy(&self.rows, name, None).await.map(|()| Outcome::DONE),
@@ -114,6 +120,7 @@ fn capabilities(
     allowed: &Allowed<'_>,
     policies: &[String],
     granted: &[NamedRight],
+    alias: Option<&Alias>,
 ) -> Result<Outcome, Failure> {
     let arguments = allowed.task.arguments();
     let paths = arguments.list(arguments.either("paths", "path")?)?;
@@ -122,7 +129,7 @@ fn capabilities(
     if paths.len() > MAX_PATHS {
         return Err(invalid(format!("at most {MAX_PATHS} paths")));
     }
-    let acl = Acl::new(&allowed.view.policies.rules, policies).with(granted);
+    let acl = Acl::new(&allowed.view.policies.rules, policies, alias).with(granted);
     let is_root = policies.iter().any(|name| name == ROOT);
     let names =
         |path: &str| if is_root { vec![ROOT] } else { acl.rights(&policy::path(path)).names() };

@@ -11,32 +11,27 @@ use crate::Failure;
 use crate::arguments::{Arguments, moment};
 use crate::failure::invalid;
 use crate::networks::Networks;
-use crate::random::{hash, is_hash_of, uuid};
-use crate::rows::{SealedTable, SealedTxn, lineage_json, sealed, sealed_with_lineage};
-use crate::token::Token;
+use crate::random::{hash, hex_id, is_hash_of, uuid};
+use crate::rows::{Name, SealedTable, SealedTxn, lineage_json, sealed, sealed_with_lineage};
 
-pub(super) const ROLES: SealedTable<String, Role> =
-    sealed("approles", "__secrets:system/approle/role/{}");
+pub(super) const ROLES: SealedTable<Name, Role> =
+    sealed("approles", "__secrets:system/approle/role/{}/{}");
 /// The names of roles, by the hashes of their ids: an id lets a program log in, and keys are not encrypted.
-pub(super) const ROLE_IDS: SealedTable<String, String> =
-    sealed("approle_ids", "__secrets:system/approle/id/{}");
-/// Secret ids, by the name of their role and their accessor.
-pub(super) const SECRET_IDS: SealedTable<(String, String), SecretId> =
-    sealed_with_lineage::<(String, String), SecretId>(
-        "approle_secret_ids",
-        "__secrets:system/approle/secret/{}/{}",
-    )
-    .credentials("AppRole secret ID", |(role, id), row| (format!("{id} of {role}"), row.lineage));
-
-/// The path that creates the tokens of roles.
-pub(super) const LOGIN: &str = "auth/approle/login";
-/// The metadata of such a token that names its role.
-pub(super) const ROLE_NAME: &str = "role_name";
+pub(super) const ROLE_IDS: SealedTable<Name, String> =
+    sealed("approle_ids", "__secrets:system/approle/id/{}/{}");
+/// Secret ids, by `ROLE/ACCESSOR`.
+pub(super) const SECRET_IDS: SealedTable<Name, SecretId> = sealed_with_lineage::<Name, SecretId>(
+    "approle_secret_ids",
+    "__secrets:system/approle/secret/{}/{}",
+)
+.credentials("AppRole secret ID", |(_, name), row| (name, row.lineage));
 
 /// A role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Role {
     pub(super) role_id: String,
+    /// Accessors are no secret. This keeps them from revealing a weak secret id that a caller has chosen.
+    salt: String,
     #[serde(flatten)]
     pub(super) tokens: TokenSettings,
     /// Seconds; 0 is none.
@@ -72,6 +67,7 @@ impl Role {
     pub(super) fn new() -> Self {
         Self {
             role_id: uuid(),
+            salt: hex_id(),
             tokens: TokenSettings::default(),
             secret_id_ttl: 0,
             secret_id_num_uses: 0,
@@ -84,7 +80,8 @@ impl Role {
         if arguments.flag("bind_secret_id")? == Some(false) {
             return Err(invalid("bind_secret_id cannot be false: the role ID is no secret"));
         }
-        self.tokens.update(arguments, ["token_ttl", "token_max_ttl"])?;
+        arguments.ignore(&["local_secret_ids"]);
+        self.tokens.update(arguments)?;
         self.secret_id_ttl = arguments.seconds("secret_id_ttl")?.unwrap_or(self.secret_id_ttl);
         self.secret_id_num_uses =
             arguments.number("secret_id_num_uses")?.unwrap_or(self.secret_id_num_uses);
@@ -100,24 +97,16 @@ impl Role {
         let mut shown = json!(self);
         if let Value::Object(fields) = &mut shown {
             fields.remove("role_id");
+            fields.remove("salt");
         }
         shown["bind_secret_id"] = json!(true);
-        shown["token_type"] = json!("default");
+        shown["local_secret_ids"] = json!(false);
         shown
     }
 
-    /// The token of a login with a secret id.
-    pub(super) fn token(&self, name: &str, secret: SecretId, now_ms: u64) -> Token {
-        let SecretId { mut meta, token_networks, lineage, .. } = secret;
-        meta.insert(ROLE_NAME.to_owned(), name.to_owned());
-        let networks = Some(token_networks).filter(|networks| !networks.is_empty());
-        Token {
-            display_name: "approle".to_owned(),
-            meta,
-            lineage,
-            networks: networks.unwrap_or_else(|| self.tokens.token_bound_cidrs.clone()),
-            ..self.tokens.token(LOGIN, now_ms)
-        }
+    /// The accessor of a secret id, by which a login finds its row.
+    pub(super) fn accessor_of(&self, secret_id: &str) -> String {
+        hash(&format!("{}{}", self.salt, hash(secret_id)))[..32].to_owned()
     }
 }
 
@@ -144,12 +133,7 @@ impl SecretId {
     }
 
     /// Writes its row, which ends with it.
-    pub(super) fn save(
-        &self,
-        txn: &SealedTxn,
-        key: &(String, String),
-        now_ms: u64,
-    ) -> Result<(), Failure> {
+    pub(super) fn save(&self, txn: &SealedTxn, key: &Name, now_ms: u64) -> Result<(), Failure> {
         let seconds = self.expires_ms.map(|end| end.saturating_sub(now_ms).div_ceil(1_000));
         txn.set_credential(&SECRET_IDS, key, (self, &self.lineage), seconds)
     }
@@ -166,7 +150,8 @@ impl SecretId {
         json!({
             "secret_id_accessor": accessor,
             "creation_time": moment(self.created_ms),
-            "expiration_time": self.expires_ms.map(moment),
+            "expiration_time": self.expires_ms.map_or("0001-01-01T00:00:00Z".to_owned(), moment),
+            "last_updated_time": moment(self.created_ms),
             "metadata": self.meta,
             "cidr_list": self.networks,
             "token_bound_cidrs": self.token_networks,

@@ -21,6 +21,7 @@ use crate::unsealer::{Members, Unsealer};
 mod arguments;
 mod audit;
 mod limits;
+mod logins;
 mod mounts;
 mod restrictions;
 mod rights;
@@ -78,10 +79,16 @@ impl World {
                 Box::pin(ready(Err(error)))
             }),
             state: Arc::default(),
-            issuer_keys: Arc::default(),
+            remotes: Arc::default(),
         };
         let system = Arc::new(system);
         let logs = Arc::new(Logs::start(folder.path(), 1).unwrap());
+        // Not with a call, so that the audit log starts empty.
+        let enable = |mounts: &mut crate::mounts::Mounts| {
+            let mount = Mount::new("approle", "", serde_json::Map::new());
+            Ok(mounts.all.insert("auth/approle/".to_owned(), mount))
+        };
+        system.rows.edit(&MOUNTS, &aspen_table::Only, enable).await.unwrap();
         Self { system, store, logs, folder, root, now_ms: 1_000_000, client: "10.0.0.1:4000" }
     }
 

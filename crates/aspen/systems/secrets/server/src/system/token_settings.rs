@@ -7,31 +7,42 @@ use crate::failure::invalid;
 use crate::limits::{MAX_PERIOD_SECONDS, MAX_TOKEN_POLICIES, MAX_TOKEN_SECONDS};
 use crate::networks::Networks;
 use crate::token::{DEFAULT, ROOT, Token};
-use crate::{Arguments, Failure, policy};
+use crate::{Arguments, Failure, Lifetimes, policy};
+
+/// All mean a service token. A role keeps the word, since Terraform compares it.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum TokenType {
+    #[default]
+    Default,
+    Service,
+    DefaultService,
+}
 
 /// The fields have the names of Vault's arguments.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct TokenSettings {
     token_policies: Vec<String>,
     /// Times are in seconds, and 0 is none.
-    token_ttl: u64,
+    pub(super) token_ttl: u64,
     token_max_ttl: u64,
-    token_explicit_max_ttl: u64,
-    token_period: u64,
-    token_num_uses: u64,
-    token_no_default_policy: bool,
+    pub(super) token_explicit_max_ttl: u64,
+    pub(super) token_period: u64,
+    pub(super) token_num_uses: u64,
+    pub(super) token_no_default_policy: bool,
+    pub(super) token_type: TokenType,
     /// Where the tokens work.
     pub(super) token_bound_cidrs: Networks,
 }
 
 impl TokenSettings {
-    /// Takes over what the arguments have. `ttl` and `max_ttl` are the names of these two arguments.
-    pub(super) fn update(
-        &mut self,
-        arguments: Arguments<'_>,
-        [ttl, max_ttl]: [&str; 2],
-    ) -> Result<(), Failure> {
-        arguments.only("token_type", &["default", "service", "default-service"])?;
+    /// Takes over what the arguments have.
+    pub(super) fn update(&mut self, arguments: Arguments<'_>) -> Result<(), Failure> {
+        arguments.ignore(&["alias_metadata"]);
+        if let Some(kind) = arguments.value("token_type").filter(|kind| *kind != "") {
+            self.token_type = TokenType::deserialize(kind)
+                .map_err(|_| invalid("unsupported token_type: use default or service"))?;
+        }
         let policies = if arguments.is_empty("token_policies") {
             // As in Vault, this takes all policies away, whatever the older name has.
             arguments.accept(&["policies"]);
@@ -48,22 +59,25 @@ impl TokenSettings {
             }
             self.token_policies = policies;
         }
-        let period = arguments.either("token_period", "period")?;
-        for (field, name, most) in [
-            (&mut self.token_ttl, ttl, MAX_TOKEN_SECONDS),
-            (&mut self.token_max_ttl, max_ttl, MAX_TOKEN_SECONDS),
-            (&mut self.token_explicit_max_ttl, "token_explicit_max_ttl", u64::MAX),
-            (&mut self.token_period, period, MAX_PERIOD_SECONDS),
+        for (field, name, older) in [
+            (&mut self.token_ttl, "token_ttl", "ttl"),
+            (&mut self.token_max_ttl, "token_max_ttl", "max_ttl"),
+            (&mut self.token_explicit_max_ttl, "token_explicit_max_ttl", "explicit_max_ttl"),
+            (&mut self.token_period, "token_period", "period"),
         ] {
-            if let Some(seconds) = arguments.seconds(name)? {
-                *field = seconds.min(most);
-            }
+            *field = arguments.seconds(arguments.either(name, older)?)?.unwrap_or(*field);
         }
-        self.token_num_uses = arguments.number("token_num_uses")?.unwrap_or(self.token_num_uses);
+        if self.token_ttl > MAX_TOKEN_SECONDS {
+            arguments.warn(too_long());
+        }
+        let uses = arguments.number(arguments.either("token_num_uses", "num_uses")?)?;
+        self.token_num_uses = uses.unwrap_or(self.token_num_uses);
         if let Some(flag) = arguments.flag("token_no_default_policy")? {
             self.token_no_default_policy = flag;
         }
-        if let Some(networks) = Networks::read(arguments, "token_bound_cidrs")? {
+        if let Some(networks) =
+            Networks::read(arguments, arguments.either("token_bound_cidrs", "bound_cidrs")?)?
+        {
             self.token_bound_cidrs = networks;
         }
         Ok(())
@@ -71,25 +85,26 @@ impl TokenSettings {
 
     /// The period and the longest life of its tokens; 0 is none. `token_max_ttl` limits the period of a
     /// periodic token, and not its life.
-    pub(super) fn token_times(&self) -> (u64, u64) {
-        match self.token_period {
-            0 => (0, shorter(self.token_max_ttl, self.token_explicit_max_ttl)),
-            period => (shorter(period, self.token_max_ttl), self.token_explicit_max_ttl),
+    pub(super) fn token_times(&self, mount: Lifetimes) -> (u64, u64) {
+        let longest = shorter(self.token_max_ttl, mount.longest);
+        match self.token_period.min(MAX_PERIOD_SECONDS) {
+            0 => (0, shorter(longest, self.token_explicit_max_ttl)),
+            period => (shorter(period, longest), self.token_explicit_max_ttl),
         }
     }
 
-    /// The token of a login at a path, without names and lineage.
-    pub(super) fn token(&self, path: &str, now_ms: u64) -> Token {
+    /// The token of a login, without names and lineage.
+    pub(super) fn token(&self, mount: Lifetimes, now_ms: u64) -> Token {
         let mut policies = self.token_policies.clone();
         if !self.token_no_default_policy {
             policies.push(DEFAULT.to_owned());
         }
         policies.sort_unstable();
         policies.dedup();
-        let (period, max_ttl) = self.token_times();
-        let ttl = if period > 0 { period } else { shorter(self.token_ttl, MAX_TOKEN_SECONDS) };
+        let (period, max_ttl) = self.token_times(mount);
+        let usual = mount.limit(Some(self.token_ttl), MAX_TOKEN_SECONDS).min(MAX_TOKEN_SECONDS);
+        let ttl = if period > 0 { period } else { usual };
         Token {
-            path: path.to_owned(),
             max_ttl: self.token_explicit_max_ttl,
             period,
             is_renewable: true,
@@ -98,4 +113,9 @@ impl TokenSettings {
             ..Token::new(policies, shorter(ttl, max_ttl), now_ms)
         }
     }
+}
+
+/// The warning for a setting that asks for more than tokens get.
+pub(super) fn too_long() -> String {
+    format!("a token without a period lives at most {} days", MAX_TOKEN_SECONDS / 86_400)
 }

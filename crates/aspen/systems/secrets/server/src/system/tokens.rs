@@ -11,7 +11,7 @@ use crate::identity::{Identity, TokenSelector};
 use crate::listing::names;
 use crate::reply::{Outcome, Secret};
 use crate::rows::SealedTxn;
-use crate::token::{Known, TOKENS};
+use crate::token::{Known, TOKENS, Token};
 
 /// Tokens that a list checks at the same time.
 const CHECKED_AT_ONCE: usize = 32;
@@ -23,15 +23,14 @@ impl System {
         path: &[&str],
     ) -> Result<Outcome, Failure> {
         let task = allowed.task;
-        let arguments = allowed.task.arguments();
-        let named = |name| match arguments.text(name)? {
-            Some(text) if !text.is_empty() => Ok(text),
-            _ => Err(invalid(format!("missing {name}"))),
-        };
         // `None` is the token of the caller.
         let which = match (path, task.operation) {
-            (["create"], Operation::Write) => return self.create(allowed, false).await,
-            (["create-orphan"], Operation::Write) => return self.create(allowed, true).await,
+            (["create"], Operation::Write) => return self.create(allowed, false, None).await,
+            (["create", role], Operation::Write) => {
+                return self.create(allowed, false, Some(role)).await;
+            }
+            (["roles", rest @ ..], _) => return self.token_roles(task, rest).await,
+            (["create-orphan"], Operation::Write) => return self.create(allowed, true, None).await,
             (["revoke-orphan"], Operation::Write) => {
                 return Err(invalid(
                     "revoke-orphan is not supported: a token always ends with its creator. Use \
@@ -43,9 +42,11 @@ impl System {
                 allowed.accept_own_token();
                 None
             }
-            (["lookup" | "renew" | "revoke"], _) => Some(TokenSelector::Text(named("token")?)),
+            (["lookup" | "renew" | "revoke"], _) => {
+                Some(TokenSelector::Text(task.required("token")?))
+            }
             (["lookup-accessor" | "renew-accessor" | "revoke-accessor"], _) => {
-                Some(TokenSelector::Accessor(named("accessor")?))
+                Some(TokenSelector::Accessor(task.required("accessor")?))
             }
             _ => return Err(unknown_path(task.path)),
         };
@@ -53,7 +54,7 @@ impl System {
         let own = TokenSelector::Text(allowed.who.text.expose());
         match (verb, task.operation) {
             ("lookup", Operation::Read | Operation::Write) => self.look_up(allowed, which).await,
-            ("renew", Operation::Write) => self.renew(task, which.unwrap_or(own)).await,
+            ("renew", Operation::Write) => self.renew(allowed, which.unwrap_or(own)).await,
             ("revoke", Operation::Write) => self.revoke(which.unwrap_or(own)).await,
             _ => Err(unsupported()),
         }
@@ -82,7 +83,7 @@ impl System {
         Ok(Outcome::data(match (which, &who.known) {
             // The row is gone already if this is the last call of the token.
             (None, Some(known)) => shown(known, who.text.expose()),
-            (None, None) => capability(who),
+            (None, None) => capability(who, now_ms),
             (Some(which), _) => {
                 let unknown = || match which {
                     TokenSelector::Text(_) => Failure { status: 403, text: "bad token".to_owned() },
@@ -94,7 +95,12 @@ impl System {
         }))
     }
 
-    async fn renew(&self, task: &Task<'_>, which: TokenSelector<'_>) -> Result<Outcome, Failure> {
+    async fn renew(
+        &self,
+        allowed: &Allowed<'_>,
+        which: TokenSelector<'_>,
+    ) -> Result<Outcome, Failure> {
+        let task = allowed.task;
         let increment = task.arguments().seconds("increment")?;
         let now_ms = task.now_ms;
         if is_capability(which) {
@@ -106,7 +112,7 @@ impl System {
             if !known.token.is_renewable {
                 return Err(invalid("lease is not renewable"));
             }
-            let longest = self.follow_role(&mut known.token).await?;
+            let longest = self.follow_role(&mut known.token, allowed.view).await?;
             known.token.renew(increment, longest, now_ms);
             known.token.save(&txn, &known.accessor, now_ms)?;
             Ok(Outcome::Auth(Secret(known.token.auth(&known.accessor, text_of(which), now_ms))))
@@ -144,21 +150,11 @@ fn is_capability(which: TokenSelector<'_>) -> bool {
 }
 
 /// What a look-up tells of a capability token.
-fn capability(who: &Identity) -> Value {
-    json!({
-        "accessor": who.name,
-        "creation_ttl": 0,
-        "display_name": "capability token",
-        "entity_id": "",
-        "explicit_max_ttl": 0,
-        "id": who.text.expose(),
-        "meta": null,
-        "num_uses": 0,
-        "orphan": true,
-        "path": "",
-        "policies": who.policies,
-        "renewable": false,
-        "ttl": who.seconds_left,
-        "type": "service",
-    })
+fn capability(who: &Identity, now_ms: u64) -> Value {
+    let (start, end) = who.valid;
+    let token = Token {
+        display_name: "capability token".to_owned(),
+        ..Token::new(who.policies.clone(), end.saturating_sub(start), start.saturating_mul(1_000))
+    };
+    token.shown(&who.name, who.text.expose(), now_ms)
 }

@@ -1,5 +1,7 @@
 //! Authenticated encryption. The output is a random nonce, the ciphertext and its tag.
 
+use std::ops::Range;
+
 use chacha20poly1305::{AeadInPlace, KeyInit, Tag, XChaCha20Poly1305, XNonce};
 use ring::aead::{
     self, AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, UnboundKey,
@@ -7,12 +9,12 @@ use ring::aead::{
 use ring::{hkdf, hmac};
 use zeroize::Zeroizing;
 
-use super::key::KeyType;
+use super::key_type::KeyType;
 use crate::Failure;
 use crate::failure::{internal, invalid};
 use crate::key_bytes::KeyBytes;
 
-/// Bytes of each key, symmetric or not.
+/// Bytes of a usual symmetric key, and of a seed.
 pub(super) const KEY_BYTES: usize = 32;
 /// Bytes of a nonce of XChaCha20.
 const LONG_NONCE_BYTES: usize = 24;
@@ -21,24 +23,33 @@ const TAG_BYTES: usize = 16;
 
 /// Derives a key from another one and a context: HKDF with SHA-256, without salt, and with the context as its
 /// information.
-pub(super) fn derive(key: &KeyBytes, context: &[u8]) -> Result<KeyBytes, Failure> {
+pub(super) fn derive(
+    key: &KeyBytes,
+    context: &[u8],
+    part: Range<usize>,
+) -> Result<KeyBytes, Failure> {
+    struct Length(usize);
+    impl hkdf::KeyType for Length {
+        fn len(&self) -> usize {
+            self.0
+        }
+    }
     let source = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(key.expose());
-    let mut derived = vec![0; KEY_BYTES];
+    let mut derived = Zeroizing::new(vec![0; part.end]);
     let filled = source
-        .expand(&[context], hkdf::HKDF_SHA256)
+        .expand(&[context], Length(part.end))
         .and_then(|material| material.fill(&mut derived));
     filled.map_err(|_| internal("a key cannot be derived"))?;
-    Ok(KeyBytes::new(derived))
+    Ok(KeyBytes::new(derived[part].to_vec()))
 }
 
-/// The cipher of a type of keys, unless it is XChaCha20 or signs.
+/// The cipher of a type of symmetric keys, unless it is XChaCha20.
 fn algorithm(kind: KeyType) -> Result<&'static Algorithm, Failure> {
     match kind {
+        KeyType::Aes128Gcm => Ok(&aead::AES_128_GCM),
         KeyType::Aes256Gcm => Ok(&AES_256_GCM),
         KeyType::ChaCha20Poly1305 => Ok(&CHACHA20_POLY1305),
-        KeyType::XChaCha20Poly1305 | KeyType::Ed25519 | KeyType::EcdsaP256 => {
-            Err(internal("the type of a key has no cipher"))
-        }
+        _ => Err(internal("the type of a key has no cipher")),
     }
 }
 
@@ -57,7 +68,7 @@ fn long_key(key: &KeyBytes) -> Result<XChaCha20Poly1305, Failure> {
 pub(super) enum Nonce<'k> {
     /// The system.
     Random,
-    /// All that is encrypted, authenticated with this key. Only equal inputs have equal nonces.
+    /// All that is encrypted, authenticated with one half of these bytes. Only equal inputs have equal nonces.
     Of(&'k KeyBytes),
 }
 
@@ -65,16 +76,20 @@ impl Nonce<'_> {
     fn bytes(
         self,
         length: usize,
-        key: &KeyBytes,
         plaintext: &[u8],
         associated: &[u8],
     ) -> Result<KeyBytes, Failure> {
         let Nonce::Of(with) = self else { return KeyBytes::random(length) };
-        let mut code = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, with.expose()));
-        // The key depends on the context. The length keeps the two texts apart.
-        code.update(key.expose());
-        code.update(&(associated.len() as u64).to_be_bytes());
-        code.update(associated);
+        // Without associated data, this is Vault's nonce, so searches find its ciphertexts. Vault uses the same
+        // nonce for all associated data, which allows forgeries. So that case has the second key.
+        let (first, second) = with.expose().split_at(with.expose().len() / 2);
+        let key = if associated.is_empty() { first } else { second };
+        let mut code = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
+        if !associated.is_empty() {
+            // The length keeps the two texts apart.
+            code.update(&(associated.len() as u64).to_be_bytes());
+            code.update(associated);
+        }
         code.update(plaintext);
         Ok(KeyBytes::new(code.sign().as_ref()[..length].to_vec()))
     }
@@ -90,13 +105,13 @@ pub(super) fn seal(
 ) -> Result<Vec<u8>, Failure> {
     let failed = || internal("encryption failed");
     if kind == KeyType::XChaCha20Poly1305 {
-        let nonce = nonce.bytes(LONG_NONCE_BYTES, key, plaintext, associated)?;
+        let nonce = nonce.bytes(LONG_NONCE_BYTES, plaintext, associated)?;
         let mut sealed = plaintext.to_vec();
         let at = XNonce::from_slice(nonce.expose());
         let tag = long_key(key)?.encrypt_in_place_detached(at, associated, &mut sealed);
         return Ok([nonce.expose(), &sealed, &tag.map_err(|_| failed())?].concat());
     }
-    let start = nonce.bytes(NONCE_LEN, key, plaintext, associated)?;
+    let start = nonce.bytes(NONCE_LEN, plaintext, associated)?;
     let nonce = aead::Nonce::try_assume_unique_for_key(start.expose()).map_err(|_| failed())?;
     let mut sealed = plaintext.to_vec();
     let key = ring_key(kind, key)?;
@@ -151,7 +166,7 @@ mod tests {
     /// RFC 5869, test case 3: no salt and no information; its first 32 bytes.
     #[test]
     fn keys_are_derived_with_hkdf() {
-        let derived = derive(&key(&"0b".repeat(22)), &[]).unwrap();
+        let derived = derive(&key(&"0b".repeat(22)), &[], 0..32).unwrap();
         let expected = "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879ec3454e5f3c738d2d";
         assert_eq!(HEXLOWER.encode(derived.expose()), expected);
     }

@@ -1,15 +1,11 @@
-//! Exports, backs up and restores Transit keys that allow it.
+//! Exports Transit keys that allow it.
 
 use data_encoding::BASE64;
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
-use zeroize::Zeroizing;
 
-use super::key::{KEYS, Key, KeyType, Version, check_name, load};
+use super::key::{Key, Version, load};
 use super::manage::load_exportable;
-use super::{ecdsa, sign};
-use crate::arguments::Arguments;
-use crate::failure::{internal, invalid, missing};
+use crate::failure::{invalid, missing};
 use crate::{Failure, Reply, Rows};
 
 /// Shows the keys of all versions, or of one.
@@ -42,65 +38,12 @@ pub(super) async fn export(
 }
 
 fn exported(key: &Key, version: &Version, word: &str) -> Result<String, Failure> {
-    let secret = &version.secret;
-    match (word, key.kind) {
-        ("hmac-key", _) => Ok(BASE64.encode(version.hmac.expose())),
-        ("signing-key", KeyType::EcdsaP256) => ecdsa::private(secret),
-        ("signing-key", KeyType::Ed25519) => {
-            let pair = [secret.expose(), &sign::ed25519_public(secret)?].concat();
-            Ok(BASE64.encode(&Zeroizing::new(pair)))
-        }
-        ("public-key", KeyType::EcdsaP256) => ecdsa::public(secret),
-        ("public-key", KeyType::Ed25519) if !key.is_derived => {
-            Ok(BASE64.encode(&sign::ed25519_public(secret)?))
-        }
-        ("encryption-key", kind) if !kind.is_signing() => Ok(BASE64.encode(secret.expose())),
-        (_, kind) => Err(invalid(format!("a key of the type {} has no {word}", kind.name()))),
+    let kind = key.kind;
+    match word {
+        "hmac-key" => Ok(BASE64.encode(version.hmac.expose())),
+        "signing-key" if kind.can_sign() => kind.export(&version.secret),
+        "encryption-key" if kind.can_encrypt() => kind.export(&version.secret),
+        "public-key" if kind.can_sign() && !key.is_derived => kind.public(&version.secret),
+        _ => Err(invalid(format!("a key of the type {} has no {word}", kind.name()))),
     }
-}
-
-/// A key with its name, as text that a user keeps.
-#[derive(Serialize, Deserialize)]
-struct Backup {
-    name: String,
-    key: Key,
-}
-
-/// The whole key as text, for `restore`.
-pub(super) async fn backup(rows: &Rows, name: &str) -> Result<Reply, Failure> {
-    let key = load_exportable(rows, name).await?;
-    if !key.is_backup_allowed {
-        return Err(invalid("plaintext backup is disallowed for this key"));
-    }
-    let backup = Backup { name: name.to_owned(), key };
-    let bytes = serde_json::to_vec(&backup).map(Zeroizing::new);
-    let bytes = bytes.map_err(|_| internal("a key cannot be encoded"))?;
-    Ok(Reply::Data(json!({ "backup": BASE64.encode(&bytes) })))
-}
-
-/// Stores a key that [`backup`] showed, under its old name unless the path has another one.
-pub(super) async fn restore(
-    rows: &Rows,
-    name: &str,
-    arguments: Arguments<'_>,
-) -> Result<Reply, Failure> {
-    let bytes = arguments.bytes("backup")?.ok_or_else(|| invalid("'backup' must be supplied"))?;
-    let Backup { name: old_name, key } =
-        serde_json::from_slice(&bytes).map_err(|_| invalid("invalid backup"))?;
-    let name = match name {
-        "" => arguments.text("name")?.filter(|name| !name.is_empty()).unwrap_or(&old_name),
-        name => name,
-    };
-    check_name(name)?;
-    key.check()?;
-    let is_forced = arguments.flag("force")?.unwrap_or_default();
-    let row = &rows.name(name);
-    let key = &key;
-    rows.update(|txn| async move {
-        if txn.get(&KEYS, row).await?.is_some() && !is_forced {
-            return Err(invalid(format!("key {name:?} already exists")));
-        }
-        txn.set(&KEYS, row, key).map(|()| Reply::Done)
-    })
-    .await
 }

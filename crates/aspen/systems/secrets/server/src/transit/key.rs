@@ -1,62 +1,24 @@
 //! A key with all its versions: one row.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use super::cipher::{KEY_BYTES, derive};
-use super::{ecdsa, no_key};
+use super::key_type::KeyType;
+use super::no_key;
 use crate::arguments::Arguments;
 use crate::failure::invalid;
-use crate::key_bytes::KeyBytes;
-use crate::limits::{MAX_KEY_VERSIONS, MAX_NAME_BYTES};
+use crate::key_bytes::{KeyBytes, generate};
+use crate::limits::{MAX_KEY_VERSIONS, MAX_LARGE_KEY_VERSIONS, MAX_NAME_BYTES};
 use crate::rows::{Name, SealedTable, sealed};
 use crate::{Failure, Rows};
 
 pub(super) const KEYS: SealedTable<Name, Key> =
     sealed("transit_keys", "__secrets:transit/key/{}/{}");
 
-/// What a key does, and how. The names match Vault's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum KeyType {
-    #[serde(rename = "aes256-gcm96")]
-    Aes256Gcm,
-    #[serde(rename = "chacha20-poly1305")]
-    ChaCha20Poly1305,
-    #[serde(rename = "xchacha20-poly1305")]
-    XChaCha20Poly1305,
-    #[serde(rename = "ed25519")]
-    Ed25519,
-    #[serde(rename = "ecdsa-p256")]
-    EcdsaP256,
-}
-
-impl KeyType {
-    const ALL: [(Self, &str); 5] = [
-        (Self::Aes256Gcm, "aes256-gcm96"),
-        (Self::ChaCha20Poly1305, "chacha20-poly1305"),
-        (Self::XChaCha20Poly1305, "xchacha20-poly1305"),
-        (Self::Ed25519, "ed25519"),
-        (Self::EcdsaP256, "ecdsa-p256"),
-    ];
-
-    pub(super) fn named(name: Option<&str>) -> Result<Self, Failure> {
-        let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(Self::Aes256Gcm) };
-        let found = Self::ALL.iter().find(|(_, known)| *known == name);
-        let known = || Self::ALL.map(|(_, name)| name).join(", ");
-        let unknown = || invalid(format!("unknown key type {name}: use one of {}", known()));
-        found.map(|(kind, _)| *kind).ok_or_else(unknown)
-    }
-
-    pub(super) fn name(self) -> &'static str {
-        Self::ALL.iter().find(|(kind, _)| *kind == self).map_or("", |(_, name)| name)
-    }
-
-    /// Whether it signs. The others encrypt.
-    pub(super) fn is_signing(self) -> bool {
-        matches!(self, Self::Ed25519 | Self::EcdsaP256)
-    }
-}
+const NO_ROTATION: &str = "the key was imported without allow_rotation=true";
 
 /// A key. `Debug` shows no secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,11 +27,15 @@ pub(super) struct Key {
     /// Each context has a key of its own.
     pub(super) is_derived: bool,
     /// The same plaintext has the same ciphertext, so that a program can search for it.
-    #[serde(default)]
     pub(super) is_convergent: bool,
     pub(super) is_exportable: bool,
     pub(super) is_backup_allowed: bool,
     pub(super) is_deletion_allowed: bool,
+    /// All its secrets came through `import`.
+    pub(super) is_imported: bool,
+    pub(super) is_rotation_allowed: bool,
+    /// The age at which a version gets a successor; 0 for never.
+    pub(super) rotation_s: u64,
     pub(super) min_decryption: u64,
     /// 0 for the newest.
     pub(super) min_encryption: u64,
@@ -81,30 +47,52 @@ pub(super) struct Key {
 /// A version of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
-    /// The symmetric key, the seed of an Ed25519 key, or the number of an ECDSA key.
+    /// Its form depends on the [`KeyType`].
     pub(super) secret: KeyBytes,
     /// The key of authentication codes.
     pub(super) hmac: KeyBytes,
     pub(super) created_ms: u64,
 }
 
+impl Version {
+    pub(super) fn new(kind: KeyType, secret: KeyBytes, now_ms: u64) -> Result<Self, Failure> {
+        let hmac =
+            if kind == KeyType::Hmac { secret.clone() } else { KeyBytes::random(KEY_BYTES)? };
+        Ok(Self { secret, hmac, created_ms: now_ms })
+    }
+
+    /// A version with a new secret. `bytes` is the size of a symmetric key or a seed.
+    pub(super) async fn generate(
+        kind: KeyType,
+        bytes: usize,
+        now_ms: u64,
+    ) -> Result<Self, Failure> {
+        let secret = match kind.algorithm() {
+            Some(algorithm) => KeyBytes::new(generate(algorithm).await?.pkcs8().to_vec()),
+            None => KeyBytes::random(bytes)?,
+        };
+        Self::new(kind, secret, now_ms)
+    }
+}
+
 impl Key {
-    /// A key with one version, which cannot leave the cluster.
-    pub(super) fn new(kind: KeyType, now_ms: u64) -> Result<Self, Failure> {
-        let mut key = Self {
+    /// A key without a version, which cannot leave the cluster.
+    pub(super) fn empty(kind: KeyType) -> Self {
+        Self {
             kind,
             is_derived: false,
             is_convergent: false,
             is_exportable: false,
             is_backup_allowed: false,
             is_deletion_allowed: false,
+            is_imported: false,
+            is_rotation_allowed: true,
+            rotation_s: 0,
             min_decryption: 1,
             min_encryption: 0,
             min_available: 0,
             versions: BTreeMap::new(),
-        };
-        key.rotate(now_ms)?;
-        Ok(key)
+        }
     }
 
     /// The number of the newest version.
@@ -112,36 +100,64 @@ impl Key {
         self.versions.keys().next_back().copied().unwrap_or_default()
     }
 
-    /// Checks a key that was not created here.
-    pub(super) fn check(&self) -> Result<(), Failure> {
-        let is_key = |bytes: &KeyBytes| bytes.expose().len() == KEY_BYTES;
-        let is_version = |version: &Version| {
-            let is_number =
-                self.kind != KeyType::EcdsaP256 || ecdsa::public(&version.secret).is_ok();
-            is_key(&version.secret) && is_key(&version.hmac) && is_number
-        };
-        let is_fine = (1..=MAX_KEY_VERSIONS).contains(&self.versions.len())
-            && self.latest() < u64::MAX
-            && self.min_decryption.max(self.min_encryption) <= self.latest()
-            && self.versions.values().all(is_version);
-        if is_fine { Ok(()) } else { Err(invalid("invalid backup")) }
+    /// The size of the newest secret.
+    pub(super) fn bytes(&self) -> usize {
+        let newest = self.versions.values().next_back();
+        newest.map_or(self.kind.bytes(), |version| version.secret.expose().len())
     }
 
-    /// Adds a new version.
-    pub(super) fn rotate(&mut self, now_ms: u64) -> Result<(), Failure> {
-        if self.versions.len() >= MAX_KEY_VERSIONS {
+    pub(super) fn max_versions(&self) -> usize {
+        let is_large = self.kind.is_rsa() || self.kind == KeyType::Hmac;
+        if is_large { MAX_LARGE_KEY_VERSIONS } else { MAX_KEY_VERSIONS }
+    }
+
+    /// Rejects settings that contradict each other.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        if self.is_convergent && !(self.is_derived && self.kind.can_encrypt()) {
+            return Err(invalid("convergent encryption requires derivation to be enabled"));
+        }
+        if self.is_derived && !self.kind.can_derive() {
+            let kind = self.kind.name();
             return Err(invalid(format!(
-                "the key has {MAX_KEY_VERSIONS} versions: raise min_decryption_version and \
-                 min_encryption_version, and remove old versions with keys/NAME/trim"
+                "key derivation is not supported for keys of the type {kind}"
             )));
         }
-        let secret = match self.kind {
-            KeyType::EcdsaP256 => ecdsa::generate()?,
-            _ => KeyBytes::random(KEY_BYTES)?,
-        };
-        let version = Version { secret, hmac: KeyBytes::random(KEY_BYTES)?, created_ms: now_ms };
+        if (1..3_600).contains(&self.rotation_s) {
+            return Err(invalid("auto_rotate_period must be 0, or at least an hour"));
+        }
+        if self.rotation_s > 0 && !self.is_rotation_allowed {
+            return Err(invalid(NO_ROTATION));
+        }
+        Ok(())
+    }
+
+    /// Makes a version the newest one.
+    pub(super) fn add(&mut self, version: Version) -> Result<(), Failure> {
+        if self.versions.len() >= self.max_versions() {
+            return Err(invalid(format!(
+                "the key has {} versions: raise min_decryption_version and \
+                 min_encryption_version, and remove old versions with keys/NAME/trim",
+                self.versions.len()
+            )));
+        }
         self.versions.insert(self.latest() + 1, version);
         Ok(())
+    }
+
+    /// Adds a version with a new secret.
+    pub(super) async fn rotate(&mut self, now_ms: u64) -> Result<(), Failure> {
+        if !self.is_rotation_allowed {
+            return Err(invalid(NO_ROTATION));
+        }
+        self.is_imported = false;
+        self.add(Version::generate(self.kind, self.bytes(), now_ms).await?)
+    }
+
+    /// Whether the newest version is too old for new data, and the key has room for another one.
+    pub(super) fn is_due(&self, now_ms: u64) -> bool {
+        let created_ms = self.versions.values().next_back().map_or(0, |it| it.created_ms);
+        let age_s = now_ms.saturating_sub(created_ms) / 1_000;
+        (1..=age_s).contains(&self.rotation_s) && self.versions.len() < self.max_versions()
     }
 
     /// The version that encrypts or signs: the newest, unless the caller wants another one.
@@ -197,8 +213,20 @@ impl Key {
             arguments.reject("context", "the key was created without derived=true")?;
             return Ok(version.secret.clone());
         }
+        self.derive(version, arguments, 0..self.kind.bytes())
+    }
+
+    /// A part of the bytes that a version derives from the context in the arguments.
+    pub(super) fn derive(
+        &self,
+        version: &Version,
+        arguments: Arguments,
+        part: Range<usize>,
+    ) -> Result<KeyBytes, Failure> {
         match arguments.bytes("context")? {
-            Some(context) if !context.is_empty() => derive(&version.secret, &context),
+            Some(context) if !context.is_empty() => {
+                derive(&self.kind.whole(&version.secret)?, &context, part)
+            }
             _ => Err(invalid(
                 "missing 'context' for key derivation; the key was created with derived=true",
             )),

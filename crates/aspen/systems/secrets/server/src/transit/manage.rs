@@ -1,15 +1,13 @@
 //! Creates, shows and changes keys.
 
-use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use super::key::{KEYS, Key, KeyType, load};
-use super::{ecdsa, no_key, sign};
+use super::key::{KEYS, Key, Version, load};
+use super::key_type::{HMAC_BYTES, KeyType};
+use super::no_key;
 use crate::arguments::{Arguments, moment};
 use crate::failure::{invalid, missing};
 use crate::{Failure, Reply, Rows};
-
-const NO_ROTATION: &str = "keys do not rotate by themselves. Call keys/NAME/rotate on a schedule";
 
 /// Creates a key. A key that exists stays as it is, if it is what the caller asks for.
 pub(super) async fn create(
@@ -18,10 +16,14 @@ pub(super) async fn create(
     arguments: Arguments<'_>,
     now_ms: u64,
 ) -> Result<Reply, Failure> {
-    arguments.reject("auto_rotate_period", NO_ROTATION)?;
-    let mut wanted = new(arguments, arguments.flag("derived")?.unwrap_or_default(), now_ms)?;
-    wanted.is_exportable = arguments.flag("exportable")?.unwrap_or_default();
-    wanted.is_backup_allowed = arguments.flag("allow_plaintext_backup")?.unwrap_or_default();
+    let mut wanted = wanted(arguments)?;
+    let mut bytes = wanted.bytes();
+    if wanted.kind == KeyType::Hmac && arguments.is_set("key_size") {
+        let size = arguments.number("key_size")?.and_then(|size| usize::try_from(size).ok());
+        let size = size.filter(|size| HMAC_BYTES.contains(size));
+        bytes = size.ok_or_else(|| invalid("key_size must be from 32 to 512 bytes"))?;
+    }
+    wanted.add(Version::generate(wanted.kind, bytes, now_ms).await?)?;
     let row = &rows.name(name);
     let wanted = &wanted;
     rows.update(|txn| async move {
@@ -40,6 +42,7 @@ fn ensure_same(key: &Key, wanted: &Key, arguments: Arguments) -> Result<(), Fail
         ("type", key.kind == wanted.kind),
         ("derived", key.is_derived == wanted.is_derived),
         ("convergent_encryption", key.is_convergent == wanted.is_convergent),
+        ("auto_rotate_period", key.rotation_s == wanted.rotation_s),
         ("exportable", key.is_exportable == wanted.is_exportable),
         ("allow_plaintext_backup", key.is_backup_allowed == wanted.is_backup_allowed),
     ];
@@ -52,17 +55,23 @@ fn ensure_same(key: &Key, wanted: &Key, arguments: Arguments) -> Result<(), Fail
     }
 }
 
-/// A new key that cannot leave the cluster.
-pub(super) fn new(arguments: Arguments, is_derived: bool, now_ms: u64) -> Result<Key, Failure> {
+/// A key without a version, which cannot leave the cluster.
+pub(super) fn new(arguments: Arguments, is_derived: bool) -> Result<Key, Failure> {
     let kind = KeyType::named(arguments.text("type")?)?;
     let is_convergent = arguments.flag("convergent_encryption")?.unwrap_or_default();
-    if is_convergent && (!is_derived || kind.is_signing()) {
-        return Err(invalid("convergent encryption requires derivation to be enabled"));
-    }
-    if is_derived && kind == KeyType::EcdsaP256 {
-        return Err(invalid("key derivation is not supported for keys of the type ecdsa-p256"));
-    }
-    Ok(Key { is_derived, is_convergent, ..Key::new(kind, now_ms)? })
+    let key = Key { is_derived, is_convergent, ..Key::empty(kind) };
+    key.check().map(|()| key)
+}
+
+/// A key without a version, with all settings of the arguments.
+pub(super) fn wanted(arguments: Arguments) -> Result<Key, Failure> {
+    let key = Key {
+        is_exportable: arguments.flag("exportable")?.unwrap_or_default(),
+        is_backup_allowed: arguments.flag("allow_plaintext_backup")?.unwrap_or_default(),
+        rotation_s: arguments.seconds("auto_rotate_period")?.unwrap_or_default(),
+        ..new(arguments, arguments.flag("derived")?.unwrap_or_default())?
+    };
+    key.check().map(|()| key)
 }
 
 pub(super) async fn show(rows: &Rows, name: &str) -> Result<Reply, Failure> {
@@ -72,51 +81,54 @@ pub(super) async fn show(rows: &Rows, name: &str) -> Result<Reply, Failure> {
 
 /// A key as its readers see it: without secrets.
 fn describe(name: &str, key: &Key) -> Result<Value, Failure> {
-    let is_signing = key.kind.is_signing();
     let mut versions = serde_json::Map::new();
     for (number, version) in key.versions.range(key.min_decryption..) {
-        let public = match key.kind {
-            KeyType::EcdsaP256 => ("P-256", ecdsa::public(&version.secret)?),
-            // With contexts, there is no one public key.
-            KeyType::Ed25519 if key.is_derived => ("ed25519", String::new()),
-            KeyType::Ed25519 => ("ed25519", BASE64.encode(&sign::ed25519_public(&version.secret)?)),
-            _ => {
-                versions.insert(number.to_string(), json!(version.created_ms / 1_000));
-                continue;
-            }
-        };
+        if !key.kind.can_sign() {
+            versions.insert(number.to_string(), json!(version.created_ms / 1_000));
+            continue;
+        }
+        // With contexts, there is no one public key.
+        let public =
+            if key.is_derived { String::new() } else { key.kind.public(&version.secret)? };
+        let name = key.kind.name().replace("ecdsa-p", "P-");
         let created = moment(version.created_ms);
-        let shown = json!({ "name": public.0, "public_key": public.1, "creation_time": created });
+        let shown = json!({ "name": name, "public_key": public, "creation_time": created });
         versions.insert(number.to_string(), shown);
     }
     let mut shown = json!({
         "allow_plaintext_backup": key.is_backup_allowed,
-        "auto_rotate_period": 0,
+        "auto_rotate_period": key.rotation_s,
         "deletion_allowed": key.is_deletion_allowed,
         "derived": key.is_derived,
         "exportable": key.is_exportable,
-        "imported_key": false,
+        "imported_key": key.is_imported,
         "keys": versions,
         "latest_version": key.latest(),
         "min_available_version": key.min_available,
         "min_decryption_version": key.min_decryption,
         "min_encryption_version": key.min_encryption,
         "name": name,
-        "supports_decryption": !is_signing,
-        "supports_derivation": key.kind != KeyType::EcdsaP256,
-        "supports_encryption": !is_signing,
-        "supports_signing": is_signing,
+        "supports_decryption": key.kind.can_encrypt(),
+        "supports_derivation": key.kind.can_derive(),
+        "supports_encryption": key.kind.can_encrypt(),
+        "supports_signing": key.kind.can_sign(),
         "type": key.kind.name(),
     });
     if key.is_derived {
         shown["kdf"] = json!("hkdf_sha256");
         shown["convergent_encryption"] = json!(key.is_convergent);
     }
+    if key.is_imported {
+        shown["imported_key_allow_rotation"] = json!(key.is_rotation_allowed);
+    }
+    if key.kind == KeyType::Hmac {
+        shown["key_size"] = json!(key.bytes());
+    }
     Ok(shown)
 }
 
 /// Changes a key, and answers with what it is then.
-async fn edit(
+pub(super) async fn edit(
     rows: &Rows,
     name: &str,
     change: impl Fn(&mut Key) -> Result<(), Failure> + Send + Sync,
@@ -133,7 +145,14 @@ async fn edit(
 }
 
 pub(super) async fn rotate(rows: &Rows, name: &str, now_ms: u64) -> Result<Reply, Failure> {
-    edit(rows, name, |key| key.rotate(now_ms)).await
+    let row = &rows.name(name);
+    rows.update(|txn| async move {
+        let mut key = txn.get(&KEYS, row).await?.ok_or_else(no_key)?;
+        key.rotate(now_ms).await?;
+        txn.set(&KEYS, row, &key)?;
+        describe(name, &key).map(Reply::Data)
+    })
+    .await
 }
 
 pub(super) async fn configure(
@@ -141,7 +160,6 @@ pub(super) async fn configure(
     name: &str,
     arguments: Arguments<'_>,
 ) -> Result<Reply, Failure> {
-    arguments.reject("auto_rotate_period", NO_ROTATION)?;
     edit(rows, name, |key| {
         let latest = key.latest();
         if let Some(least) = arguments.number("min_decryption_version")? {
@@ -187,7 +205,8 @@ pub(super) async fn configure(
                 wanted => *flag = wanted.unwrap_or(*flag),
             }
         }
-        Ok(())
+        key.rotation_s = arguments.seconds("auto_rotate_period")?.unwrap_or(key.rotation_s);
+        key.check()
     })
     .await
 }

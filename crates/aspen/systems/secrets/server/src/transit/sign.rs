@@ -1,41 +1,59 @@
 //! Signatures and authentication codes.
 
 use aspen_secrets::limits::MAX_PLAINTEXT_BYTES;
-use data_encoding::{BASE64, BASE64URL_NOPAD};
+use aspen_secrets_keys::{KeyError, Padding, Salt, Scheme};
+use data_encoding::{BASE64, BASE64URL_NOPAD, Encoding};
 use ring::hmac as codes;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::batch::each;
+use super::batch::{each, each_new};
 use super::digest::Hash;
-use super::ecdsa::{self, Form};
-use super::key::{Key, KeyType, load};
+use super::key::{Key, load};
+use super::key_type::{KeyType, private_key};
 use crate::arguments::Arguments;
 use crate::failure::{internal, invalid};
 use crate::key_bytes::KeyBytes;
-use crate::{Failure, Reply, Rows};
+use crate::{Call, Failure, Reply, Rows};
 
 /// How a call wants its input hashed and its signatures written.
 struct SignOptions {
     hash: Hash,
     /// The input is a hash.
     is_hashed: bool,
-    form: Form,
+    scheme: Scheme,
 }
 
 impl SignOptions {
     /// Reads it from the path and the arguments.
     fn new(algorithm: Option<&str>, arguments: Arguments) -> Result<Self, Failure> {
-        // Vault defines them for RSA keys only, and cosign sends them for each key.
-        arguments.accept(&["signature_algorithm", "salt_length"]);
-        let form = match arguments.text("marshaling_algorithm")? {
-            None | Some("" | "asn1") => Form::Asn1,
-            Some("jws") => Form::Jws,
+        // Only RSA keys have a padding, but cosign sends one for each key.
+        let salt = match arguments.value("salt_length").map(Value::as_str) {
+            None | Some(Some("" | "auto")) => Salt::Auto,
+            Some(Some("hash" | "-1")) => Salt::Hash,
+            Some(_) => match u16::try_from(arguments.number("salt_length")?.unwrap_or_default()) {
+                Ok(0) => Salt::Auto,
+                bytes => Salt::Bytes(bytes.map_err(|_| invalid("salt_length is too large"))?),
+            },
+        };
+        let padding = match arguments.text("signature_algorithm")? {
+            None | Some("" | "pss") => Padding::Pss(salt),
+            Some("pkcs1v15") => Padding::Pkcs1,
+            Some(_) => return Err(invalid("invalid signature_algorithm: use pss or pkcs1v15")),
+        };
+        let is_jws = match arguments.text("marshaling_algorithm")? {
+            None | Some("" | "asn1") => false,
+            Some("jws") => true,
             Some(_) => return Err(invalid("invalid marshaling_algorithm: use asn1 or jws")),
         };
+        let scheme = Scheme { padding, is_jws };
         let is_hashed = arguments.flag("prehashed")?.unwrap_or_default();
-        Ok(Self { hash: Hash::wanted(algorithm, arguments)?, is_hashed, form })
+        Ok(Self { hash: Hash::wanted(algorithm, arguments)?, is_hashed, scheme })
+    }
+
+    fn encoding(&self) -> Encoding {
+        if self.scheme.is_jws { BASE64URL_NOPAD } else { BASE64 }
     }
 
     /// The hash of the input, which may be one already.
@@ -73,11 +91,10 @@ pub(super) fn ed25519_public(seed: &KeyBytes) -> Result<Vec<u8>, Failure> {
 
 fn check(key: &Key, options: &SignOptions) -> Result<(), Failure> {
     match key.kind {
-        KeyType::EcdsaP256 => Ok(()),
         KeyType::Ed25519 if options.is_hashed => {
             Err(invalid("keys of the type ed25519 do not sign hashes: pass the input itself"))
         }
-        KeyType::Ed25519 => Ok(()),
+        kind if kind.can_sign() => Ok(()),
         kind => Err(invalid(format!("message signing not supported for key type {}", kind.name()))),
     }
 }
@@ -86,23 +103,21 @@ pub(super) async fn sign(
     rows: &Rows,
     name: &str,
     algorithm: Option<&str>,
-    arguments: Arguments<'_>,
+    call: Call<'_>,
 ) -> Result<Reply, Failure> {
-    let options = SignOptions::new(algorithm, arguments)?;
+    let options = SignOptions::new(algorithm, call.arguments)?;
     let key = load(rows, name).await?;
     check(&key, &options)?;
-    each(arguments, |item| {
+    each_new(rows, (name, &key), call, &|key, item| {
         let input = input(item)?;
         let (number, version) = key.writer(item)?;
         let secret = key.secret(version, item)?;
-        let signature = match key.kind {
-            KeyType::EcdsaP256 => ecdsa::sign(&secret, &options.hashed(&input)?, options.form)?,
-            _ => pair(&secret)?.sign(&input).as_ref().to_vec(),
+        let signature = if key.kind == KeyType::Ed25519 {
+            pair(&secret)?.sign(&input).as_ref().to_vec()
+        } else {
+            private_key(&secret)?.sign(&options.hashed(&input)?, options.scheme).map_err(unfit)?
         };
-        let signature = match options.form {
-            Form::Asn1 => BASE64.encode(&signature),
-            Form::Jws => BASE64URL_NOPAD.encode(&signature),
-        };
+        let signature = options.encoding().encode(&signature);
         let signature = format!("vault:v{number}:{signature}");
         let mut answer = json!({ "signature": signature, "key_version": number });
         if key.is_derived {
@@ -111,6 +126,7 @@ pub(super) async fn sign(
         }
         Ok(answer)
     })
+    .await
 }
 
 /// Verifies a signature or an authentication code.
@@ -122,7 +138,7 @@ pub(super) async fn verify(
 ) -> Result<Reply, Failure> {
     let options = SignOptions::new(algorithm, arguments)?;
     let key = load(rows, name).await?;
-    each(arguments, |item| {
+    each(arguments, &|item| {
         let is_valid = match (item.text("signature")?, item.text("hmac")?) {
             (Some(signature), None) => {
                 check(&key, &options)?;
@@ -139,6 +155,7 @@ pub(super) async fn verify(
         };
         Ok(validity(is_valid))
     })
+    .await
 }
 
 fn validity(is_valid: bool) -> Value {
@@ -152,22 +169,21 @@ fn is_signature(
     item: Arguments,
 ) -> Result<bool, Failure> {
     let (version, signature) = key.reader(signature, "signature")?;
-    let signature = match options.form {
-        Form::Asn1 => BASE64.decode(signature.as_bytes()),
-        Form::Jws => BASE64URL_NOPAD.decode(signature.as_bytes()),
-    };
+    let signature = options.encoding().decode(signature.as_bytes());
     let input = input(item)?;
     let secret = key.secret(version, item)?;
     let Ok(signature) = signature else { return Ok(false) };
-    match key.kind {
-        KeyType::EcdsaP256 => {
-            ecdsa::verify(&secret, &options.hashed(&input)?, &signature, options.form)
-        }
-        _ => {
-            let public = UnparsedPublicKey::new(&ED25519, ed25519_public(&secret)?);
-            Ok(public.verify(&input, &signature).is_ok())
-        }
+    if key.kind == KeyType::Ed25519 {
+        let public = UnparsedPublicKey::new(&ED25519, ed25519_public(&secret)?);
+        return Ok(public.verify(&input, &signature).is_ok());
     }
+    private_key(&secret)?
+        .verify(&options.hashed(&input)?, &signature, options.scheme)
+        .map_err(unfit)
+}
+
+fn unfit(error: KeyError) -> Failure {
+    invalid(error.to_string())
 }
 
 /// Computes an authentication code. Keys of each type do.
@@ -175,13 +191,14 @@ pub(super) async fn hmac(
     rows: &Rows,
     name: &str,
     algorithm: Option<&str>,
-    arguments: Arguments<'_>,
+    call: Call<'_>,
 ) -> Result<Reply, Failure> {
-    let hash = Hash::wanted(algorithm, arguments)?;
+    let hash = Hash::wanted(algorithm, call.arguments)?;
     let key = load(rows, name).await?;
-    each(arguments, |item| {
+    each_new(rows, (name, &key), call, &|key, item| {
         let (number, version) = key.writer(item)?;
         let code = codes::sign(&hash.hmac_key(version.hmac.expose()), &input(item)?);
         Ok(json!({ "hmac": format!("vault:v{number}:{}", BASE64.encode(code.as_ref())) }))
     })
+    .await
 }

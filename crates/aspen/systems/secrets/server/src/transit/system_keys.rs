@@ -5,7 +5,8 @@
 use aspen_secrets::{KeyAction, UseSystemKey};
 use bytes::Bytes;
 
-use super::key::{KEYS, Key, KeyType, check_name, load};
+use super::key::{KEYS, Key, check_name, load};
+use super::key_type::KeyType;
 use super::no_key;
 use super::sign::{ed25519_public, pair};
 use crate::key_bytes::KeyBytes;
@@ -28,7 +29,9 @@ pub(crate) async fn use_system_key(
     let name = &rows.name(&request.name);
     match request.action {
         KeyAction::Create => {
-            let new = &Key::new(KeyType::Ed25519, now_ms)?;
+            let mut new = Key::empty(KeyType::Ed25519);
+            new.rotate(now_ms).await?;
+            let new = &new;
             let created = rows.update(|txn| async move {
                 let key = txn.get(&KEYS, name).await?.unwrap_or_else(|| new.clone());
                 txn.set(&KEYS, name, &key)?;

@@ -47,7 +47,7 @@ async fn a_role_issues_certificates_for_its_names() {
     let names = json!({ "common_name": "API.example.com", "alt_names": "*.example.com", "ip_sans": "10.0.0.5" });
     let issued = pki.write("issue/web", names).await;
     check(&issued["certificate"], &issued["issuing_ca"]);
-    assert!(issued["private_key"].as_str().unwrap().starts_with("-----BEGIN PRIVATE KEY-----"));
+    assert!(issued["private_key"].as_str().unwrap().starts_with("-----BEGIN EC PRIVATE KEY-----"));
     assert_eq!(issued["private_key_type"], "ec");
     assert_eq!(issued["expiration"], (NOW_MS + 90 * DAY_MS) / 1_000);
     let pem = parse(&issued["certificate"]);
@@ -120,7 +120,7 @@ async fn requests_are_signed_for_the_names_that_the_role_allows() {
     assert!(text.contains("keys of type ec"), "{text}");
 }
 
-async fn revoked(pki: &Mount) -> Vec<String> {
+pub(crate) async fn revoked(pki: &Mount) -> Vec<String> {
     let Ok(Reply::Text("application/pkix-crl", list)) = pki.call(Read, "crl", json!({})).await
     else {
         panic!("there is no list");
@@ -181,7 +181,7 @@ async fn revoked_certificates_are_in_the_signed_list() {
     pki.done(Write, "tidy", json!({})).await;
     let left = pki.data(List, "certs", json!({})).await["keys"].clone();
     assert!(left.as_array().unwrap().len() == 4 && !left.to_string().contains(&kept), "{left}");
-    assert!(!pki.names().await.iter().any(|name| name.starts_with("revoked/")));
+    assert!(!pki.rows().await.iter().any(|(_, row)| row.contains(&serials[0].replace(':', ""))));
 }
 
 #[tokio::test]
@@ -198,14 +198,13 @@ async fn an_intermediate_authority_issues_below_its_root() {
     let signed = root.write("root/sign-intermediate", arguments).await;
     let other = json!({ "certificate": root.read("cert/ca").await["certificate"] });
     let wrong = below.refusal(Write, "intermediate/set-signed", other).await;
-    assert_eq!(wrong, (400, "no certificate belongs to the authority's key".to_owned()));
+    assert!(wrong.1.starts_with("no certificate belongs to a key"), "{wrong:?}");
     let bundle = json!({ "certificate": signed["certificate"] });
-    below.done(Write, "intermediate/set-signed", bundle).await;
+    below.write("intermediate/set-signed", bundle).await;
     let issued = below.write("issue/any", json!({ "common_name": "a.b" })).await;
     check(&issued["certificate"], &issued["issuing_ca"]);
     assert_eq!(issued["ca_chain"].as_array().unwrap().len(), 2);
     check(&issued["ca_chain"][0], &issued["ca_chain"][1]);
-    assert_eq!(below.refusal(Write, "root/generate/internal", name).await.0, 400);
 }
 
 #[tokio::test]
@@ -217,7 +216,7 @@ async fn certificates_say_where_their_authority_is() {
     });
     pki.write("config/urls", urls).await;
     pki.done(Write, "config/crl", json!({ "expiry": "24h" })).await;
-    assert_eq!(pki.read("config/crl").await["expiry"], "24h0m0s");
+    assert_eq!(pki.read("config/crl").await["expiry"], "24h");
     assert_eq!(pki.refusal(Write, "config/crl", json!({ "expiry": "1s" })).await.0, 400);
     assert_eq!(pki.refusal(Write, "config/urls", json!({ "ocsp_servers": "x" })).await.0, 400);
     let issued = pki.write("issue/web", json!({ "common_name": "example.com" })).await;
@@ -231,11 +230,13 @@ async fn certificates_say_where_their_authority_is() {
 async fn anyone_reads_what_is_public() {
     let pki = authority().await;
     for path in ["ca", "ca/pem", "ca_chain", "crl", "crl/pem"] {
-        assert!(PkiEngine.is_public(path));
+        assert!(PkiEngine.is_public(Read, path) && !PkiEngine.is_public(Write, path));
         assert!(matches!(pki.call(Read, path, json!({})).await, Ok(Reply::Text(..))), "{path}");
     }
     assert!(
-        !["issue/web", "certs", "cert/", "roles/web"].iter().any(|path| PkiEngine.is_public(path))
+        !["issue/web", "certs", "cert/", "roles/acme", "config/acme", "crl/rotate", "issuer/a"]
+            .iter()
+            .any(|path| PkiEngine.is_public(Read, path))
     );
     let role = pki.read("roles/web").await;
     assert_eq!(
@@ -243,7 +244,6 @@ async fn anyone_reads_what_is_public() {
         (&json!(["example.com"]), &json!(true))
     );
     let again = json!({ "common_name": "Other" });
-    assert_eq!(pki.refusal(Write, "root/generate/internal", again.clone()).await.0, 400);
     pki.done(Delete, "root", json!({})).await;
     assert_eq!(pki.refusal(Read, "ca/pem", json!({})).await, (404, String::new()));
     let exported = pki.write("root/generate/exported", again).await;

@@ -1,6 +1,6 @@
 //! Encryption and signatures.
 
-use crate::limits::MAX_KEY_VERSIONS;
+use crate::limits::MAX_LARGE_KEY_VERSIONS;
 use crate::{Reply, TransitEngine};
 use aspen_secrets::Operation::{Delete, List, Read, Write};
 use aspen_secrets::limits::MAX_PLAINTEXT_BYTES;
@@ -199,10 +199,11 @@ async fn data_keys_decrypt_to_themselves() {
 }
 
 #[tokio::test]
-async fn a_key_has_a_hundred_versions_until_old_ones_are_removed() {
+async fn a_full_key_rotates_again_once_old_versions_are_removed() {
     let transit = transit();
-    let old = encrypt(&transit, "k", "text").await;
-    for _ in 1..MAX_KEY_VERSIONS {
+    transit.write("keys/k", json!({ "type": "hmac" })).await;
+    let old = transit.write("hmac/k", json!({ "input": "" })).await["hmac"].take();
+    for _ in 1..MAX_LARGE_KEY_VERSIONS {
         transit.write("keys/k/rotate", json!({})).await;
     }
     let (status, text) = transit.refusal(Write, "keys/k/rotate", json!({})).await;
@@ -213,8 +214,11 @@ async fn a_key_has_a_hundred_versions_until_old_ones_are_removed() {
     transit.write("keys/k/config", least).await;
     transit.write("keys/k/trim", trim).await;
     transit.write("keys/k/rotate", json!({})).await;
-    assert_eq!(transit.refusal(Write, "decrypt/k", json!({ "ciphertext": old })).await.0, 400);
-    assert_eq!(transit.read("keys/k").await["keys"].as_object().unwrap().len(), 52);
+    assert_eq!(
+        transit.refusal(Write, "verify/k", json!({ "input": "", "hmac": old })).await.0,
+        400
+    );
+    assert_eq!(transit.read("keys/k").await["keys"].as_object().unwrap().len(), 202);
 }
 
 #[tokio::test]
@@ -254,7 +258,7 @@ async fn wrong_calls_are_refused() {
         ("decrypt/encrypts", json!({ "ciphertext": "vault:v9:AAAA" }), 400),
         ("decrypt/encrypts", json!({ "ciphertext": "vault:v1:AAAA" }), 400),
         ("decrypt/none", json!({ "ciphertext": "vault:v1:AAAA" }), 400),
-        ("keys/rsa", json!({ "type": "rsa-2048" }), 400),
+        ("keys/rsa", json!({ "type": "rsa-1024" }), 400),
         ("keys/a b", json!({}), 400),
         ("keys", json!({}), 400),
         ("nothing/a", json!({}), 404),
@@ -269,4 +273,20 @@ async fn wrong_calls_are_refused() {
             .iter()
             .all(|name| name == "key/id/signs" || name == "key/id/encrypts")
     );
+}
+
+#[tokio::test]
+async fn new_data_never_gets_a_version_that_is_older_than_its_period() {
+    let mut transit = transit();
+    transit.write("keys/k", json!({ "auto_rotate_period": "1h" })).await;
+    let mut all = Vec::new();
+    for (later_ms, version) in [(3_599_999, 1), (1, 2), (1, 2), (36_000_000, 3)] {
+        transit.now_ms += later_ms;
+        let ciphertext = encrypt(&transit, "k", "text").await;
+        assert!(ciphertext.as_str().unwrap().starts_with(&format!("vault:v{version}:")));
+        all.push(ciphertext);
+    }
+    for ciphertext in &all {
+        assert_eq!(decrypt(&transit, "k", ciphertext).await, "text");
+    }
 }

@@ -100,8 +100,8 @@ async fn options_of_vault_that_would_have_no_effect_are_rejected() {
     world.set("transit/keys/open", json!({ "exportable": true })).await;
     let before = world.rows().await.entries;
     for (path, arguments) in [
-        ("transit/keys/a", json!({ "auto_rotate_period": "24h" })),
-        ("transit/keys/k/config", json!({ "auto_rotate_period": 3600 })),
+        ("transit/keys/a", json!({ "managed_key_name": "hsm" })),
+        ("transit/keys/k/config", json!({ "auto_rotation": 3600 })),
         ("transit/keys/k", json!({ "type": "ed25519" })),
         ("transit/keys/open/config", json!({ "exportable": false })),
         ("transit/encrypt/k", json!({ "plaintext": "", "context": "YQ==" })),
@@ -111,9 +111,9 @@ async fn options_of_vault_that_would_have_no_effect_are_rejected() {
         ("secret/data/a", json!({ "data": {}, "cas": 1 })),
         ("secret/data/a", json!({ "data": {}, "options": { "other": 1 } })),
         ("secret/metadata/a", json!({ "metadata_cas": 0 })),
-        ("sys/mounts/a", json!({ "type": "kv", "seal_wrap": true })),
+        ("sys/mounts/a", json!({ "type": "kv", "external_entropy_access": true })),
         ("sys/mounts/a", json!({ "type": "kv-v2", "options": { "version": "1" } })),
-        ("sys/mounts/a", json!({ "type": "kv", "config": { "listing_visibility": "unauth" } })),
+        ("sys/mounts/a", json!({ "type": "kv", "config": { "token_type": "batch" } })),
         ("sys/policies/acl/a", json!({ "policy": "path \"a\" {}", "ttl": "1h" })),
         ("auth/token/create", json!({ "entity_alias": "a" })),
         ("auth/token/revoke-orphan", json!({ "token": world.root })),
@@ -121,11 +121,11 @@ async fn options_of_vault_that_would_have_no_effect_are_rejected() {
         ("auth/approle/role/a", json!({ "token_type": "batch" })),
         ("auth/approle/role/a", json!({ "token_strictly_bind_ip": true })),
         ("auth/approle/role/a", json!({ "period": 1, "token_period": 2 })),
-        ("pki/roles/a", json!({ "key_bits": 4096 })),
+        ("pki/roles/a", json!({ "key_bits": 1024 })),
         ("pki/roles/a", json!({ "ext_key_usage": "Client" })),
         ("pki/roles/a", json!({ "ext_key_usage_oids": "9.1" })),
         ("pki/roles/a", json!({ "policy_identifiers": "1.2.3" })),
-        ("pki/root/generate/internal", json!({ "common_name": "a", "key_bits": 4096 })),
+        ("pki/root/generate/internal", json!({ "common_name": "a", "key_bits": 1024 })),
     ] {
         assert_eq!(
             world.write(&world.root, path, arguments.clone()).await.0,

@@ -12,7 +12,7 @@ async fn an_authority_is_deleted_with_sudo_only() {
     let sudo = r#"path "pki/*" { capabilities = ["delete", "sudo"] }"#;
     for (policy, status) in [(all, 403), (sudo, 204)] {
         let token = world.token(policy).await;
-        for path in ["pki/root", "pki/issuer/default"] {
+        for path in ["pki/root", "pki/key/default"] {
             assert_eq!(world.call(&token, Operation::Delete, path, Value::Null).await.0, status);
         }
     }

@@ -29,12 +29,12 @@ const BUILT_IN: [(&str, &str); 3] = [
     (
         "developer",
         "full: log-full: daemon: job: repo-write: doc-admin: nix-read: volume-write: dns-read: pipelines \
-         bucket-admin: publish: subscribe: consume: serve: call: policy:developer",
+         bucket-admin: publish: subscribe: consume: serve: call: policy:aspen-developer",
     ),
     (
         "viewer",
         "read: log-read: daemon-read: job-read: repo-read: doc-read: nix-read: volume-read: dns-read: \
-         bucket-read: subscribe: policy:viewer",
+         bucket-read: subscribe: policy:aspen-viewer",
     ),
 ];
 

@@ -14,7 +14,7 @@ PERCENT = int(os.environ.get("BENCH_PERCENT", 100))
 PAGES = """/ /keys /keys?prefix=flat/ /keys?prefix=tree/ /keys/key?key=flat/7 /secrets /files /logs /daemons /jobs /jobs?status=failed
            /jobs?status=pending /jobs?type=a /repos /people /audit /sql /tables /tables/open_jobs /tables/open_jobs?q=absent
            /tables/s3_objects /tables/s3_objects?q=absent /keys?q=absent /keys/key?key=absent /keys/key?key=shop/config /keys/new
-           /secrets?path=shop/ /secrets/secret?path=shop/db /policies /policies/policy?name=developer /roles /roles/role?name=shop
+           /secrets?path=shop/ /secrets/secret?path=shop/db /policies /policies/policy?name=aspen-developer /roles /roles/role?name=shop
            /people/person?name=admin /people/rights?name=admin /audit?q=absent /dns /dns?q=absent /dns/zones
            /dns/record?name=www.shop.test&type=A /event-hooks /event-hooks/hook?name=a /buckets /buckets/bucket?name=bench /buckets/keys
            /volumes /volumes/volume?name=shop /queues /queues/queue?name=shop/orders /schedules /schedules/schedule?name=shop.nightly

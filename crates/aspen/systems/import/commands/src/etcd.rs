@@ -71,7 +71,7 @@ pub struct EtcdImport {
     #[command(flatten)]
     options: EtcdOptions,
     /// Also replace or delete keys that clients, or an import from another etcd, have written in this cluster
-    #[arg(long)]
+    #[arg(long = "force")]
     overwrite: bool,
     /// Import into a cluster that did not begin above the revision of etcd. You must then restart all clients
     #[arg(long)]

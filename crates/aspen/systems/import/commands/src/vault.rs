@@ -3,6 +3,7 @@
 //! A pass (`pass.rs`) lists the items of the source (`survey.rs`), and compares each with the cluster
 //! (`item.rs`). A dry run is one pass. An import is a pass that copies, and a second one that only compares.
 
+mod authority;
 mod item;
 mod kv;
 mod ledger;
@@ -43,9 +44,9 @@ pub(crate) struct Options {
     /// The namespace to copy.
     #[arg(long, env = "VAULT_NAMESPACE")]
     namespace: Option<String>,
-    /// Also replace what was written or changed in the cluster.
-    #[arg(long)]
-    force: bool,
+    /// Replace the cluster's own item at this path, or all below it if it ends with a slash; can be repeated.
+    #[arg(long, value_name = "PATH")]
+    force: Vec<String>,
     /// List what moves and what cannot, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -61,7 +62,7 @@ fn source_token() -> Result<String, Failure> {
 
 async fn import(session: &Session, options: Options) -> Result<Outcome, Failure> {
     let cluster = Secrets::without_variable(session)?;
-    Side::Cluster(&cluster).read("sys/auth").await?;
+    let own = Side::Cluster(&cluster).read("sys/auth").await?;
     let source = Source {
         http: Http::new(&read_authorities(options.ca_file.as_deref())?)?,
         address: options.source,
@@ -83,11 +84,16 @@ async fn import(session: &Session, options: Options) -> Result<Outcome, Failure>
             "there is no Vault at {address}: pass its address without a path"
         )));
     }
+    if *id == own["token/"]["accessor"] {
+        return Err(Failure::usage(format!(
+            "{address} is this cluster: pass the address of the old Vault"
+        )));
+    }
     let import = Import {
         source: Side::Source(&source),
         cluster: &cluster,
         ledger: Ledger::new(&cluster, id),
-        is_forced: options.force,
+        forced: options.force,
         is_quiet: session.globals.json || session.globals.quiet,
     };
     if options.dry_run {

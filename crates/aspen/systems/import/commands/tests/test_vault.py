@@ -91,7 +91,7 @@ class Vault(Case):
         self.assertEqual(new("secret/data/app/db?version=5")["data"], {"password": "p5"})
         self.follow(report, "secret/")
         new("secret/data/gone", status=404)
-        self.move("--force")
+        self.move("--force secret/")
         self.assertEqual(origins(), ["old", "first", "old"])
         new("secret/data/app/db", {"data": {"password": "p14"}}, status=400)
         new("secret/data/app/db", {"data": {"password": "p14"}, "options": {"cas": 13}})
@@ -103,7 +103,7 @@ class Vault(Case):
         own = "{{identity.entity.aliases.%s.metadata.role_name}}" % old("sys/auth")["ci/"]["accessor"]
         old("sys/policies/acl/own", {"policy": 'path "secret/data/%s" { capabilities = ["read"] }' % own})
         old("sys/policies/acl/wrapped", {"policy": 'path "secret/*" { min_wrapping_ttl = "1s" }'})
-        old("auth/ci/role/shop", {"token_policies": ["own"], "token_ttl": "20m"})
+        old("auth/ci/role/shop", {"token_policies": ["own"], "token_ttl": "20m", "token_bound_cidrs": "127.0.0.1"})
         old("auth/ci/role/strict", {"token_policies": ["own", "wrapped"]})
         old("auth/token/roles/nomad", {"allowed_policies": ["own"], "orphan": True, "token_period": "72h"})
         authority = self.sh("openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=kube -keyout kube.key")
@@ -130,7 +130,8 @@ class Vault(Case):
         new("secret/data/bank", token=auth["client_token"], status=403)
 
         new("sys/policies/acl/wrapped", {"policy": 'path "secret/*" { capabilities = ["deny"] }'})
-        self.assertEqual([step["path"] for step in self.move()["steps"]], ["auth/token/", "auth/userpass/", "secret/"])
+        steps = [step["path"] for step in self.move()["steps"]]
+        self.assertEqual(steps, ["auth/ci/role/shop", "auth/token/", "auth/userpass/", "secret/"])
         new("auth/ci/role/strict")
 
     def test_ciphertexts_and_signatures_work_on_both_sides(self):
@@ -144,7 +145,9 @@ class Vault(Case):
             old(f"transit/keys/{name}/rotate", {})
         (self.folder / "app.yaml").write_text("password: horse\n")
         self.sh(f"sops encrypt -i --hc-vault-transit {OLD}/v1/transit/keys/aes256-gcm96 app.yaml", VAULT_TOKEN="root")
-        self.follow(self.move("--dry-run"), "transit/")
+        report = self.move()
+        new("transit/encrypt/aes256-gcm96", {"plaintext": TEXT}, status=400)
+        self.follow(report, "transit/")
         self.move()
         self.assertEqual(self.sh(f"sed -i 's#{OLD}#{NEW}#' app.yaml; sops decrypt app.yaml"), "password: horse\n")
         for name, settings in keys.items():
@@ -163,7 +166,7 @@ class Vault(Case):
         for name in ["aes256-gcm96", "same-aes128-gcm96", "ed25519"]:
             new(f"transit/keys/{name}/rotate", {})
             new(f"transit/keys/{name}/config", {"allow_plaintext_backup": True})
-            self.assertEqual(list(self.move("--force", code=1)["problems"]), [f"transit/keys/{name}"])
+            self.assertEqual(list(self.move("--force transit/", code=1)["problems"]), [f"transit/keys/{name}"])
             old(f"transit/restore/{name}", new(f"transit/backup/{name}") | {"force": True})
             self.check_key(name, keys[name], new, old, version=3)
             old(f"transit/keys/{name}/rotate", {})
@@ -205,7 +208,7 @@ class Vault(Case):
             old(f"sys/mounts/{mount}", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
         root = old("pki/root/generate/internal", {"common_name": "Root", "ttl": "87000h", "issuer_name": "root"})
         request = old("pki_int/intermediate/generate/exported", {"common_name": "Issuing"})
-        signed = old("pki/root/sign-intermediate", {"csr": request["csr"], "format": "pem_bundle", "ttl": "8000h"})
+        signed = old("pki/root/sign-intermediate", {"csr": request["csr"], "ttl": "8000h", "permitted_dns_domains": "web.internal"})
         issuer = old("pki_int/intermediate/set-signed", {"certificate": signed["certificate"]})["imported_issuers"][0]
         old("pki_int/roles/web", {"allowed_domains": "internal", "allow_subdomains": True, "issuer_ref": issuer})
         wanted = {"common_name": "web.internal", "ttl": "1h"}
@@ -223,7 +226,7 @@ class Vault(Case):
         self.assertEqual(new("sys/mounts")["pki_int/"]["config"]["default_lease_ttl"], 768 * 3600)
         moved = new("pki_int/config/issuers")["default"]
         self.follow(report, "pki")
-        self.assertEqual([step["path"] for step in self.move()["steps"]], ["auth/token/", "secret/"])
+        self.assertEqual([step["path"] for step in self.move()["steps"]], ["auth/token/", "pki/", "secret/"])
 
         def verify(leaf, issuer, code):
             self.sh(
@@ -232,6 +235,8 @@ class Vault(Case):
                 LEAF=leaf["certificate"],
             )
 
+        new("pki_int/issue/web", {"common_name": "bank.internal"}, status=400)
+        self.assertEqual(new("pki/cert/ca")["certificate"].strip(), root["certificate"])
         fresh = new("pki_int/issue/web", wanted)
         self.assertIn(f"{NEW}/v1/pki_int/issuer/", self.sh('openssl x509 -text <<<"$LEAF"', LEAF=fresh["certificate"]))
         verify(fresh, "default", 0)

@@ -20,7 +20,7 @@ pub(crate) enum PolicyCommand {
     #[command(after_help = "Example:\n  aspen secret policy ls")]
     Ls,
     /// Print a policy.
-    #[command(after_help = "Example:\n  aspen secret policy show developer > developer.hcl")]
+    #[command(after_help = "Example:\n  aspen secret policy show aspen-developer > developer.hcl")]
     Show {
         /// The policy.
         name: String,

@@ -21,6 +21,18 @@ impl Networks {
         networks.map_err(|why| invalid(format!("invalid {name}: {why}")))
     }
 
+    /// As Vault shows those of tokens: a single address has no length.
+    pub(crate) fn serialize_short<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let short = |it: &IpNet| {
+            if it.prefix_len() == it.max_prefix_len() {
+                it.addr().to_string()
+            } else {
+                it.to_string()
+            }
+        };
+        to.collect_seq(self.iter().map(short))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -83,6 +83,11 @@ struct Block {
     capabilities: Vec<String>,
     #[serde(default)]
     policy: Option<String>,
+    #[serde(default, rename = "comment")]
+    _comment: Option<String>,
+    /// There are no events to subscribe to.
+    #[serde(default, rename = "subscribe_event_types")]
+    _events: Vec<String>,
 }
 
 /// The one spelling of the name of a policy or of a role for logins.

@@ -67,7 +67,12 @@ pub(crate) fn initial_policies() -> Texts {
                 &format!("path \"secret/{kind}/{folder}/*\" {{ capabilities = [\"list\"] }}\n");
         }
     }
-    let all = [(DEFAULT, DEFAULT_POLICY), ("developer", &developer), ("viewer", VIEWER_POLICY)];
+    // The prefix keeps them apart from the policies that teams bring from Vault.
+    let all = [
+        (DEFAULT, DEFAULT_POLICY),
+        ("aspen-developer", &developer),
+        ("aspen-viewer", VIEWER_POLICY),
+    ];
     all.map(|(name, text)| (name.to_owned(), text.to_owned())).into()
 }
 

@@ -3,6 +3,7 @@
 mod backup;
 mod batch;
 mod cipher;
+mod config;
 mod digest;
 mod encrypt;
 mod export;
@@ -33,7 +34,7 @@ impl Engine for TransitEngine {
     }
 
     fn tables(&self) -> Tables {
-        &[&key::KEYS, &import::WRAPPING_KEYS]
+        &[&key::KEYS, &import::WRAPPING_KEYS, &config::CONFIGS]
     }
 
     fn call<'c>(&'c self, rows: &'c Rows, call: Call<'c>) -> BoxFuture<'c, Result<Reply, Failure>> {
@@ -64,6 +65,7 @@ async fn route(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> {
             return list(rows, &key::KEYS, rows.name(""), arguments).await;
         }
         ("wrapping_key", Read) if rest.is_empty() => return import::wrapping_key(rows).await,
+        ("config", _) if rest == "keys" => return config::call(rows, call).await,
         ("random", Write) => return tools::random(rest, arguments),
         ("hash", Write) => return tools::hash(rest, arguments),
         ("restore", Write) => return backup::restore(rows, rest, arguments).await,

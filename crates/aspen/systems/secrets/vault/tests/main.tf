@@ -76,7 +76,7 @@ resource "vault_approle_auth_backend_role" "web" {
   token_ttl             = local.ttl
   token_max_ttl         = 365 * 86400
   secret_id_bound_cidrs = ["127.0.0.1/32"]
-  token_bound_cidrs     = ["127.0.0.1/32", "10.0.0.0/8"]
+  token_bound_cidrs     = ["127.0.0.1", "10.0.0.0/8"]
 }
 resource "vault_approle_auth_backend_role" "old" {
   backend    = vault_auth_backend.machines.path

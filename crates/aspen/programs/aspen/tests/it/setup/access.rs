@@ -161,7 +161,7 @@ fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
         "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAfOsUWoRqTVBAcEu9ttFWnGzkXZZvTNJKgL2UNx41riU=\n-----END PUBLIC KEY-----"}"#;
     let jwt = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJwcm9iZSIsImV4cCI6OTk5OTk5OTk5OX0.\
                0SMOgKLmm9oocKeY7PLTYlUi_qrE2BUzg_wbmtpsbzjPr2B8qu4Ee9h8GWiMWzY4fBwl1_zNrmj9kb7xkuFrDw";
-    let role = r#"{"bound_subject": "probe", "user_claim": "sub", "policies": "developer"}"#;
+    let role = r#"{"bound_subject": "probe", "user_claim": "sub", "policies": "aspen-developer"}"#;
     let (node, admin) = cluster();
     let login = format!(r#"{{"role": "ci", "jwt": "{jwt}"}}"#);
     let listeners = Listeners(&node);

@@ -168,10 +168,12 @@ impl<'c> Target<'c> {
         let earlier = item.and_then(|item| serde_json::from_slice::<(u64, u64)>(&item.value).ok());
         if let Some((id, revision)) = earlier.filter(|_| !overwrite && !self.keys.is_empty())
             && (head.revision < revision
+ // A snapshot does not say which etcd it is from.
+ || head.cluster_id == 0 && head.revision != revision
                 || ![id, head.cluster_id].contains(&0) && id != head.cluster_id)
         {
             let text = format!(
-                "cannot import: this cluster has the keys of another etcd, or newer keys (revision {revision}; the \
+                "cannot import: this cluster may have the keys of another etcd, or newer keys (revision {revision}; the \
                  source has {}). To replace them, run `aspen import etcd` with --force",
                 head.revision
             );

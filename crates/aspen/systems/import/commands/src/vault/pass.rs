@@ -16,7 +16,7 @@ use super::ledger::{Changes, Ledger};
 use super::report::{Report, quoted};
 use super::side::{Side, fields, text, texts, write};
 use super::survey::{POLICIES, Survey};
-use super::{kv, pki};
+use super::{kv, pki, transit};
 use crate::limits::PARALLEL_COPIES;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(super) struct Import<'i> {
     pub(super) source: Side<'i>,
     pub(super) cluster: &'i Secrets<'i>,
     pub(super) ledger: Ledger<'i>,
-    pub(super) is_forced: bool,
+    pub(super) forced: Vec<String>,
     pub(super) is_quiet: bool,
 }
 
@@ -118,6 +118,10 @@ impl Import<'_> {
                 }
             }
         }
+        if item.kind == Kind::Settings && item.name == "config/keys" {
+            wanted["reserved_names"] =
+                json!(transit::not_exportable(self.source, &item.mount).await?);
+        }
         let issuer = text(&wanted["issuer_ref"]);
         if item.kind == Kind::Role && !["", "default"].contains(&issuer) {
             let old = self.source.read(&format!("{}issuer/{issuer}", item.mount)).await?;
@@ -183,9 +187,12 @@ impl Import<'_> {
             )));
         }
         let is_equal = item.difference(wanted, found).is_none();
+        let path = item.path();
+        let is_forced =
+            self.forced.iter().any(|it| *it == path || it.ends_with('/') && path.starts_with(it));
         // Revocations are only added, so they cannot conflict.
-        let may_replace = self.is_forced || item.kind == Kind::Revocations;
-        match self.ledger.changes(&item.path(), wanted, found).await? {
+        let may_replace = is_forced || item.kind == Kind::Revocations;
+        match self.ledger.changes(&path, wanted, found).await? {
             Some(Changes { in_source: false, was_copied: true, .. }) if is_equal => {
                 Ok(State::Equal)
             }
@@ -197,10 +204,12 @@ impl Import<'_> {
             }
             _ if may_replace || is_equal => Ok(State::Due),
             Some(Changes { in_cluster: false, .. }) => Ok(State::Due),
-            Some(_) => Err(Failure::other("it has changed on both sides; --force takes Vault's")),
+            Some(_) => {
+                Err(Failure::other("it has changed on both sides; --force PATH takes Vault's"))
+            }
             None if item.is_untouched(found) => Ok(State::Due),
             None => Err(Failure::other(
-                "the cluster has another one of this name; --force takes Vault's",
+                "the cluster has another one of this name; --force PATH takes Vault's",
             )),
         }
     }

@@ -86,7 +86,7 @@ impl Report {
         if !self.steps.is_empty() {
             lines.extend([String::new(), "These cannot move by themselves. `vault` talks to the cluster, and `old` to the source:".to_owned()]);
             lines.push(format!(
-                "  old() {{ VAULT_ADDR={} VAULT_TOKEN=$OLD_TOKEN vault \"$@\"; }}",
+                "  old() {{ VAULT_ADDR={} VAULT_TOKEN=$OLD_ADMIN_TOKEN vault \"$@\"; }}",
                 quoted(source)
             ));
         }

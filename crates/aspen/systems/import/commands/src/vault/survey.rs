@@ -4,8 +4,9 @@ use aspen_command::{Exit, Failure};
 use aspen_secrets_commands::secrets_call::Secrets;
 use serde_json::Value;
 
+use super::authority;
 use super::item::{Item, Kind, different_settings, engine};
-use super::pki::{check_same_root, has_key};
+use super::pki::check_same_root;
 use super::report::{Report, quoted};
 use super::side::{Side, fields, pick, text, texts};
 use crate::limits::MAX_VAULT_ITEMS;
@@ -74,7 +75,7 @@ impl Survey<'_> {
         }
         if mount == "secret/" {
             let why = "The cluster's role developer reads and writes this mount, and viewer lists it. Check their policies";
-            self.report.step(mount, why, ["aspen secret policy show developer".to_owned()]);
+            self.report.step(mount, why, ["aspen secret policy show aspen-developer".to_owned()]);
         }
         match engine(about) {
             ("kv", Some("2")) => {
@@ -119,6 +120,7 @@ impl Survey<'_> {
     }
 
     async fn keys(&mut self, mount: &str) -> Result<(), Failure> {
+        self.add(Kind::Settings, mount, "config/keys");
         for name in self.source.list(&format!("{mount}keys")).await? {
             let path = format!("{mount}keys/{name}");
             let key = self.source.read(&path).await?;
@@ -126,7 +128,7 @@ impl Survey<'_> {
                 [format!("old write {} {setting}", quoted(&format!("{path}/config")))]
             };
             if key["exportable"] != true {
-                let why = "The key is not exportable. Allow that, which cannot be undone, and repeat the import";
+                let why = "The key is not exportable. Allow that for good, also in Terraform's files, and repeat the import";
                 self.report.step(&path, why, configure("exportable=true"));
                 continue;
             }
@@ -149,7 +151,7 @@ impl Survey<'_> {
         issuers.iter().for_each(|id| self.add(Kind::Issuer, mount, id));
         self.add(Kind::Settings, mount, "config/urls");
         self.add(Kind::Settings, mount, "config/crl");
-        self.add_all(Kind::Role, mount, "roles").await?;
+        let roles = self.add_all(Kind::Role, mount, "roles").await?;
         if self.source.read(&format!("{mount}config/acme")).await?["enabled"] == true {
             let why = "ACME accounts stay in Vault. Enable ACME for a role, and give clients the new directory";
             self.report.step(&format!("{mount}config/acme"), why, []);
@@ -158,58 +160,7 @@ impl Survey<'_> {
             return Ok(());
         }
         self.add(Kind::Revocations, mount, "certs/revoked");
-        if !has_key(self.cluster, mount, "default").await? {
-            let why = "Vault keeps the key of the authority. If you have a copy, write it to config/ca. \
-                       Otherwise create an intermediate under the old root";
-            let at = |path: &str| quoted(&format!("{mount}{path}"));
-            let sign = quoted(&format!("{}root/sign-intermediate", self.root_of(mount).await?));
-            let name = quoted(&format!("common_name={} in Aspen", mount.trim_end_matches('/')));
-            let commands = [
-                format!(
-                    "vault write -field=csr {} {name} > ca.csr",
-                    at("intermediate/generate/internal")
-                ),
-                format!(
-                    "old write -field=certificate {sign} csr=@ca.csr format=pem_bundle ttl=43800h > ca.pem"
-                ),
-                format!("vault write {} certificate=@ca.pem", at("intermediate/set-signed")),
-            ];
-            self.report.step(mount, why, commands);
-            let urls = self.source.read(&format!("{mount}config/urls")).await?;
-            if fields(&urls).any(|(_, list)| !texts(list).is_empty()) {
-                let why = "These URLs lead to Vault's lists. Let new certificates name the list of their own issuer";
-                let issuer = "{{cluster_path}}/issuer/{{issuer_id}}";
-                let commands = [
-                    format!(
-                        "vault write {} path=\"$VAULT_ADDR\"/v1/{}",
-                        at("config/cluster"),
-                        quoted(mount.trim_end_matches('/'))
-                    ),
-                    format!(
-                        "vault write {} enable_templating=true ocsp_servers= issuing_certificates='{issuer}/der' \
-                         crl_distribution_points='{issuer}/crl/der'",
-                        at("config/urls")
-                    ),
-                ];
-                self.report.step(&format!("{mount}config/urls"), why, commands);
-            }
-        }
-        Ok(())
-    }
-
-    /// The mount that signs with the root of a mount's chain, or else the mount itself.
-    async fn root_of(&self, mount: &str) -> Result<String, Failure> {
-        // Vault answers with an error if a mount has no default.
-        let default = async |mount: &str| {
-            self.source.read(&format!("{mount}issuer/default")).await.unwrap_or_default()
-        };
-        let root = texts(&default(mount).await["ca_chain"]).pop().unwrap_or_default();
-        for (other, about) in fields(&self.source.read("sys/mounts").await?) {
-            if about["type"] == "pki" && default(other).await["certificate"] == root {
-                return Ok(other.clone());
-            }
-        }
-        Ok(mount.to_owned())
+        authority::steps(self.source, self.cluster, mount, &roles, self.report).await
     }
 
     async fn identities(&mut self) -> Result<(), Failure> {
@@ -243,8 +194,12 @@ impl Survey<'_> {
                 for role in self.add_all(Kind::AppRole, mount, "role").await? {
                     let ids = format!("{role}/secret-id");
                     let old = self.source.list(&ids).await?.len();
-                    if old > Side::Cluster(self.cluster).list(&ids).await?.len() {
-                        let why = format!("Vault keeps its secret IDs ({old}). Register those that your programs have");
+                    let own = Side::Cluster(self.cluster).list(&ids).await?.len();
+                    if old + own > 0 {
+                        let why = format!(
+                            "Vault keeps its secret IDs, so they are not compared: it has {old}, and the cluster {own}. \
+                             Register those in use, and destroy here what you destroy there"
+                        );
                         let path = quoted(&format!("{role}/custom-secret-id"));
                         self.report.step(&role, why, [format!("vault write {path} secret_id=\"$SECRET_ID\"")]);
                     }
@@ -285,7 +240,9 @@ impl Survey<'_> {
                 "the cluster's mount has another {what}, so its roles would let others in"
             )));
         }
-        if own.is_null() {
+        let differences = different_settings(&settings, &own)
+            .map(|what| format!("The cluster has another {what}. "));
+        if own.is_null() || differences.is_some() {
             let shown = quoted(&path);
             let variable = hidden.to_uppercase();
             let command = format!(
@@ -293,7 +250,10 @@ impl Survey<'_> {
             );
             self.report.step(
                 &path,
-                format!("Vault keeps {hidden}. Copy the settings, and add it"),
+                format!(
+                    "{}Vault keeps {hidden}. Copy the settings, and add it",
+                    differences.unwrap_or_default()
+                ),
                 [command],
             );
         }

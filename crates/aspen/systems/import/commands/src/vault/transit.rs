@@ -80,3 +80,14 @@ pub(super) async fn copy(
         json!({ "backup": backup, "force": !found.is_null(), "keep_older_versions": true });
     write(cluster, &format!("{mount}restore/{name}"), arguments).await
 }
+
+/// The names of the keys that cannot move yet.
+pub(super) async fn not_exportable(source: Side<'_>, mount: &str) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
+    for name in source.list(&format!("{mount}keys")).await? {
+        if source.read(&format!("{mount}keys/{name}")).await?["exportable"] != true {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}

@@ -90,9 +90,7 @@ impl System {
                         own.config.extend(mount.config.clone());
                         own.local = mount.local;
                         own.seal_wrap = mount.seal_wrap;
-                        if !mount.description.is_empty() {
-                            own.description.clone_from(&mount.description);
-                        }
+                        own.description.clone_from(&mount.description);
                     }
                     _ => {
                         mounts.check_free(path)?;

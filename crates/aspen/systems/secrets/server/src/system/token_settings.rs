@@ -32,6 +32,7 @@ pub(super) struct TokenSettings {
     pub(super) token_no_default_policy: bool,
     pub(super) token_type: TokenType,
     /// Where the tokens work.
+    #[serde(serialize_with = "Networks::serialize_short")]
     pub(super) token_bound_cidrs: Networks,
 }
 

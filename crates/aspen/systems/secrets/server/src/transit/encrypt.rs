@@ -24,6 +24,7 @@ pub(super) async fn encrypt(rows: &Rows, name: &str, call: Call<'_>) -> Result<R
         check_wanted(&key, arguments)?;
         return each_new(rows, (name, &key), call, &encrypt_item).await;
     }
+    super::config::check_new(rows, name, true).await?;
     let first = arguments.value("batch_input").and_then(|items| items.get(0)?.as_object());
     let is_derived = first.map_or(arguments, |first| arguments.item(first)).is_set("context");
     let mut new = new(arguments, is_derived)?;

@@ -16,6 +16,7 @@ pub(super) async fn create(
     arguments: Arguments<'_>,
     now_ms: u64,
 ) -> Result<Reply, Failure> {
+    super::config::check_new(rows, name, false).await?;
     let mut wanted = wanted(arguments)?;
     let mut bytes = wanted.bytes();
     if wanted.kind == KeyType::Hmac && arguments.is_set("key_size") {

@@ -170,7 +170,7 @@ fn rule(path: &str, block: Value) -> Result<Rule, String> {
         Some(other) => return Err(format!("path {path:?}: invalid policy {other:?}")),
     };
     let names = block.capabilities.iter().map(String::as_str).chain(old.iter().copied());
-    let rights = names.map(|name| {
+    let rights = names.filter(|name| *name != "subscribe").map(|name| {
         Rights::named(name).ok_or_else(|| format!("path {path:?}: invalid capability {name:?}"))
     });
     let rights =

@@ -91,7 +91,7 @@ impl Server {
                     return Ok(page);
                 }
                 Err(failure) if failure.code == TOO_LARGE && keys > 1 => {
-                    self.page_keys.set(keys.div_ceil(16))
+                    self.page_keys.set(keys.div_ceil(16));
                 }
                 Err(failure) => return Err(failure),
             }

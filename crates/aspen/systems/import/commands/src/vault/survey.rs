@@ -40,7 +40,7 @@ impl Survey<'_> {
                 };
                 match listed {
                     Err(failure) if failure.exit != Exit::NotConnected => {
-                        self.report.problem(&mount, failure.message)
+                        self.report.problem(&mount, failure.message);
                     }
                     listed => listed?,
                 }

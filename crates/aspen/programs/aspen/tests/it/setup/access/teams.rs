@@ -190,7 +190,8 @@ fn what_an_administrator_has_set_up_is_handed_over_and_ends_with_the_heir() {
     let (node, _) = cluster();
     let (laptop, token) = person(&node, "ann", "admin");
     let listeners = Listeners(&node);
-    let more = ["-H", &format!("X-Vault-Token: {token}"), "-d", r#"{"policies": ["aspen-developer"]}"#];
+    let more =
+        ["-H", &format!("X-Vault-Token: {token}"), "-d", r#"{"policies": ["aspen-developer"]}"#];
     assert_eq!(listeners.status(7080, "/v1/auth/token/create", &more), 200);
     let answer: Value = serde_json::from_slice(&fs::read(node.path("body")).unwrap()).unwrap();
     let program = answer["auth"]["client_token"].as_str().unwrap();

@@ -90,7 +90,10 @@ impl System {
                         own.config.extend(mount.config.clone());
                         own.local = mount.local;
                         own.seal_wrap = mount.seal_wrap;
-                        own.description.clone_from(&mount.description);
+                        // Terraform would see the description of a built-in engine as a change.
+                        if !mount.description.is_empty() || !mount.is_login() {
+                            own.description.clone_from(&mount.description);
+                        }
                     }
                     _ => {
                         mounts.check_free(path)?;

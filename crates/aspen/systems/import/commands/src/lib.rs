@@ -21,7 +21,7 @@ pub fn entries() -> Vec<Entry> {
         etcd::entry(),
         Entry::arguments(
             "import vault",
-            "Copy secrets, policies, roles and keys from Vault or OpenBao",
+            "Copy secrets, policies, roles and keys from Vault",
             vault::run,
         ),
         Entry::arguments("import s3", "Copy a bucket from an S3 server", s3::run),

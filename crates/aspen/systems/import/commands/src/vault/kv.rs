@@ -13,7 +13,7 @@ use super::side::{Side, field, fields, pick, time, write};
 const SETTINGS: [&str; 4] =
     ["cas_required", "custom_metadata", "delete_version_after", "max_versions"];
 
-/// The settings of a secret, and its versions from the oldest on. `data` is `null` for one that is gone.
+/// The settings and versions of a secret, oldest first. A deleted or destroyed version has no `data`.
 pub(super) async fn read(side: Side<'_>, mount: &str, name: &str) -> Result<Value, Failure> {
     let about = side.read(&format!("{mount}metadata/{name}")).await?;
     if about.is_null() {

@@ -36,7 +36,7 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 30] = [
+pub(crate) const SHARED: [&str; 29] = [
     "auto-compaction",
     "blob-cache-mib",
     "dns-forward",
@@ -61,7 +61,6 @@ pub(crate) const SHARED: [&str; 30] = [
     "proxy-allow",
     "s3-memory-mib",
     "s3-names",
-    "s3-origins",
     "s3-port",
     "sql-port",
     "vault-port",

@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen` that change them, if any does.
-const PROTECTED: [(&str, &str); 29] = [
+const PROTECTED: [(&str, &str); 30] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
@@ -42,6 +42,8 @@ const PROTECTED: [(&str, &str); 29] = [
     // Nodes load these rows without the limits that a change must pass.
     ("_sys:doc/", "doc"),
     ("_sys:volume/", "volume"),
+    // A direct write could publish an object, or end its lock.
+    ("_system:s3:", ""),
     // Nodes sign these rows, and machines run what is signed.
     ("_sys:nix/", "nix"),
     // A forged reply would tell a client that its change has happened.

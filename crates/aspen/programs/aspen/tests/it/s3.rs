@@ -13,14 +13,7 @@ use crate::process::Node;
 fn start(folder: &TempDir) -> (Node, String, Vec<(String, String)>) {
     let node = Node::start(
         &folder.path().join("node"),
-        &[
-            "--s3-port",
-            "0",
-            "--s3-names",
-            "s3.example.com",
-            "--s3-origins",
-            "https://app.example.com",
-        ],
+        &["--s3-port", "0", "--s3-names", "s3.example.com"],
     )
     .unwrap();
     let url = format!("http://{}", node.field("s3"));
@@ -81,11 +74,57 @@ fn boto3_finds_what_it_expects() {
 
 #[test]
 #[ignore = "cargo xtask test s3"]
-fn buckets_in_host_names_and_pages_of_other_sites_are_served() {
+fn buckets_in_host_names_are_served() {
     let python = python();
     let folder = TempDir::new().unwrap();
     let (_node, url, key) = start(&folder);
     succeeds(Command::new(&python).arg(tests().join("addresses.py")).arg(url).envs(key));
+}
+
+#[test]
+#[ignore = "cargo xtask test s3"]
+fn applications_and_browsers_find_the_features_that_they_use() {
+    let folder = TempDir::new().unwrap();
+    let (node, url, key) = start(&folder);
+    let cli = Cli::of(&node);
+    let limited = ["s3", "key", "create", "--capability", "write:", "--capability", "delete:"];
+    let limited = cli.json(&limited).json();
+    let mut program = Command::new(python());
+    program.args(["-B", "-m", "unittest", "applications", "web"]).current_dir(tests());
+    program.envs(key).env("AWS_ENDPOINT_URL", url);
+    program.env("LIMITED_ID", limited["access_key_id"].as_str().unwrap());
+    program.env("LIMITED_SECRET", limited["secret_access_key"].as_str().unwrap());
+    succeeds(&mut program);
+    assert!(cli.run(&["admin", "audit"]).text().contains("s3 put-bucket-policy b-"));
+}
+
+#[test]
+#[ignore = "cargo xtask test s3"]
+fn old_versions_outlast_collections_and_restores() {
+    let folder = TempDir::new().unwrap();
+    let (node, url, key) = start(&folder);
+    let cli = Cli::of(&node);
+    let run = |program: &str| {
+        let mut command = Command::new(python());
+        succeeds(command.args(["-c", &format!("{CLIENT}{program}"), &url]).envs(key.clone()));
+    };
+    let aspen = |line: &str| {
+        let ran = cli.run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(ran.code, 0, "{line}: {}", ran.stderr);
+    };
+    let backup = folder.path().join("backup").display().to_string();
+    run("s3.create_bucket(Bucket='films', ObjectLockEnabledForBucket=True)\n\
+         s3.put_object(Bucket='films', Key='a', Body='1' * 99999)");
+    aspen(&format!("backup create {backup}"));
+    run("s3.put_object(Bucket='films', Key='a', Body='2' * 99999, ObjectLockLegalHoldStatus='ON')");
+    aspen(&format!("restore {backup} --only bucket:films --force"));
+    aspen(&format!("restore {backup} --only bucket:films --as copy"));
+    aspen("blob gc --yes --older-than 0s");
+    assert_ne!(cli.run(&["kv", "rm", "_system:s3:o:films/a"]).code, 0);
+    run("for bucket, expected in [('films', b'121'), ('copy', b'1')]:
+    ids = [it['VersionId'] for it in s3.list_object_versions(Bucket=bucket)['Versions']]
+    found = bytes(s3.get_object(Bucket=bucket, Key='a', VersionId=it)['Body'].read()[-1] for it in ids)
+    assert found == expected, found");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Invariant: bytes whose digest or checksum is wrong never become an object.
 
 use std::io;
+use std::ops::RangeInclusive;
 
 use aspen_auth::s3::BLOB_NAME;
 use aspen_blobs::{BlobsError, Hold, RowBlobs};
@@ -45,6 +46,8 @@ pub(crate) fn failed(error: BlobsError) -> S3Error {
 pub(crate) struct Expected {
     pub(crate) md5: Option<String>,
     pub(crate) bytes: Option<i64>,
+    /// The sizes that the policy of a form allows.
+    pub(crate) sizes: Option<RangeInclusive<u64>>,
     pub(crate) checksum: Checksum,
     /// Which checksum the client computes.
     pub(crate) algorithm: Option<String>,
@@ -134,6 +137,9 @@ async fn pass(
             md5.update(&piece);
             sums.update(&piece);
             len += piece.len() as i64;
+            if let Some(sizes) = expected.sizes.as_ref().filter(|it| len as u64 > *it.end()) {
+                return Err(s3_error!(EntityTooLarge, "the file may have {} bytes", sizes.end()));
+            }
             if tell.send(Ok(piece)).await.is_err() {
                 // Why the blob ended is in its own result.
                 return Ok(([0; 16], None));
@@ -176,6 +182,9 @@ fn check(
     let mut sent = None;
     if expected.bytes.is_some_and(|bytes| bytes != len) {
         return Err(s3_error!(IncompleteBody, "the body has {len} bytes"));
+    }
+    if let Some(sizes) = expected.sizes.as_ref().filter(|it| (len as u64) < *it.start()) {
+        return Err(s3_error!(EntityTooSmall, "the file must have {} bytes", sizes.start()));
     }
     if let Some(text) = &expected.md5 {
         let digest = BASE64.decode(text.as_bytes()).ok().filter(|digest| digest.len() == 16);

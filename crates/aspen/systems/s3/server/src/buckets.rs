@@ -17,7 +17,10 @@ use s3s::{S3Error, S3ErrorCode};
 use tokio::sync::mpsc::Receiver;
 
 use crate::body::{Expected, store};
-use crate::catalog::{Catalog, ChangeOptions, Condition};
+use crate::catalog::Catalog;
+use crate::conditions::WriteConditions;
+use crate::controls::Controls;
+use crate::history::VersionId;
 use crate::listing::Query;
 use crate::rows::{BUCKETS, BucketRow, OBJECTS, ObjectRow, Properties, object_key};
 
@@ -39,7 +42,7 @@ pub struct Listed {
     pub time_ms: Option<u64>,
 }
 
-fn failed(error: S3Error) -> ApiError {
+pub(crate) fn failed(error: S3Error) -> ApiError {
     let code = match error.code() {
         S3ErrorCode::NoSuchBucket | S3ErrorCode::NoSuchKey => ErrorCode::NotFound,
         S3ErrorCode::PreconditionFailed => ErrorCode::Conflict,
@@ -100,7 +103,7 @@ impl Buckets {
     #[net_task::boxed]
     pub async fn create(&self, bucket: &str) -> Result<(), ApiError> {
         self.require(Role::Admin, bucket)?;
-        let row = BucketRow { created_ms: self.catalog.now_ms() };
+        let row = BucketRow::new(self.catalog.now_ms());
         let is_new = self.catalog.create_bucket(bucket, &row).await.map_err(failed)?;
         let taken = || ApiError::new(ErrorCode::Conflict, format!("the bucket {bucket} exists"));
         is_new.then_some(()).ok_or_else(taken)
@@ -117,7 +120,7 @@ impl Buckets {
     ) -> Result<(Vec<Listed>, Option<String>), ApiError> {
         self.require(Role::Read, bucket)?;
         self.catalog.ensure_bucket(bucket).await.map_err(failed)?;
-        let query = Query { bucket, prefix, delimiter: Some("/"), after, limit };
+        let query = Query { bucket, prefix, delimiter: Some("/"), after, limit, revision: None };
         let page = self.catalog.list(OBJECTS, &query).await.map_err(failed)?;
         let folders =
             page.shared.into_iter().map(|name| Listed { name, bytes: None, time_ms: None });
@@ -133,7 +136,7 @@ impl Buckets {
     #[net_task::boxed]
     pub async fn contents(&self, bucket: &str, name: &str) -> Result<Part, ApiError> {
         self.require(Role::Read, bucket)?;
-        Ok(self.catalog.object(bucket, name).await.map_err(failed)?.0.data)
+        Ok(self.catalog.object(bucket, name).await.map_err(failed)?.data)
     }
 
     /// Stores an object once the sender of its pieces is dropped. To abort, drop this future first.
@@ -163,26 +166,20 @@ impl Buckets {
             properties: Properties { headers, ..Properties::default() },
             parts: 0,
             checksum: None,
+            version: VersionId::default(),
+            controls: Controls::default(),
         };
-        let condition = if may_replace { Condition::Any } else { Condition::Absent };
-        let put = self.catalog.put_object(
-            bucket,
-            name,
-            Some(&object),
-            condition,
-            ChangeOptions::default(),
-        );
-        put.await.map_err(failed)?;
+        let conditions = WriteConditions { if_match: None, is_new: !may_replace };
+        self.catalog.put_object(bucket, name, Some(&object), &conditions).await.map_err(failed)?;
         received.hold.end().await;
         Ok(())
     }
 
-    /// Deletes an object.
+    /// Deletes an object. A bucket with versions keeps it behind a delete marker.
     #[net_task::boxed]
     pub async fn delete(&self, bucket: &str, name: &str) -> Result<(), ApiError> {
         self.require(Role::Write, bucket)?;
-        let deletion =
-            self.catalog.put_object(bucket, name, None, Condition::Any, ChangeOptions::default());
-        deletion.await.map_err(failed)
+        let conditions = WriteConditions::default();
+        self.catalog.put_object(bucket, name, None, &conditions).await.map(drop).map_err(failed)
     }
 }

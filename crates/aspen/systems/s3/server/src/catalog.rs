@@ -1,39 +1,20 @@
-//! Reads and writes the rows of S3 buckets and objects.
-//!
-//! Invariant: a row is written only if what the writer knew still holds, in one transaction.
+//! Reads the rows of S3 buckets and objects, and creates buckets. `history.rs` changes objects.
 
 use std::sync::Arc;
 
-use aspen_api::kv::{Compare, CompareTarget, Relation, Transact, WriteOperation};
+use aspen_api::kv::Consistency;
 use aspen_api::service::Member;
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
+use aspen_api::{ApiError, ErrorCode, Revision};
 use aspen_blobs::RowBlobs;
 use aspen_table::{AnyStore, Transactor, Txn};
 use net_blobs::Blobs;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
-use crate::rows::{BUCKETS, BucketRow, OBJECTS, ObjectRow, object_key};
+use crate::rows::{BUCKETS, BucketRow, OBJECTS, ObjectRow, VERSIONS, object_key};
 
 /// The rows of S3 in a store, and the member whose clock dates them.
 #[derive(Clone)]
 pub(crate) struct Catalog(pub(crate) AnyStore, pub(crate) Arc<dyn Member>);
-
-/// What must hold of an object for a change of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
-    Any,
-    Absent,
-    At(Revision),
-}
-
-/// What belongs to a change of an object.
-#[derive(Default)]
-pub(crate) struct ChangeOptions {
-    /// What must hold too, and the error if it does not.
-    pub(crate) needs: Option<(Compare, S3Error)>,
-    /// Changes of other rows.
-    pub(crate) changes: Vec<WriteOperation>,
-}
 
 /// An error of the store for clients, which repeat requests that get a 503.
 pub(crate) fn failed(error: ApiError) -> S3Error {
@@ -86,66 +67,43 @@ impl Catalog {
         self.bucket(bucket).await?.ok_or_else(|| s3_error!(NoSuchBucket, "no bucket {bucket}"))
     }
 
-    /// Checks that no object is in a bucket, not even a damaged one.
-    pub(crate) async fn ensure_empty(&self, bucket: &str) -> S3Result<()> {
-        let objects = OBJECTS.scan().under(&bucket.to_owned());
-        if objects.keys(&self.0, 1).await.map_err(failed)?.is_empty() {
+    /// Fails early, before a client sends its bytes. The write itself checks the bucket again.
+    pub(crate) async fn expect_bucket(&self, bucket: &str) -> S3Result<()> {
+        let known = BUCKETS.get_with(&self.0, &bucket.to_owned(), Consistency::Stale).await;
+        if matches!(known, Ok(Some(_))) {
             Ok(())
         } else {
-            Err(s3_error!(BucketNotEmpty, "{bucket} has objects: delete them first"))
+            self.ensure_bucket(bucket).await.map(drop)
         }
     }
 
-    pub(crate) async fn object(&self, bucket: &str, name: &str) -> S3Result<(ObjectRow, Revision)> {
+    /// Checks that no object and no version is in a bucket, not even a damaged one.
+    pub(crate) async fn ensure_empty(&self, bucket: &str) -> S3Result<()> {
+        let bucket = &bucket.to_owned();
+        let objects = OBJECTS.scan().under(bucket).limit(1).page(&self.0).await.map_err(failed)?;
+        if !objects.rows.is_empty() || !objects.damaged.is_empty() {
+            return Err(s3_error!(BucketNotEmpty, "{bucket} has objects: delete them first"));
+        }
+        // A version may move from one table to the other meanwhile.
+        let versions = VERSIONS.scan().under(bucket).at(objects.revision);
+        if versions.keys(&self.0, 1).await.map_err(failed)?.is_empty() {
+            Ok(())
+        } else {
+            Err(s3_error!(
+                BucketNotEmpty,
+                "{bucket} has old versions or delete markers: delete them first"
+            ))
+        }
+    }
+
+    /// The latest version of an object.
+    pub(crate) async fn object(&self, bucket: &str, name: &str) -> S3Result<ObjectRow> {
         match OBJECTS.get(&self.0, &object_key(bucket, name)?).await.map_err(failed)? {
-            Some(row) => Ok((row.value, row.revision)),
+            Some(row) => Ok(row.value),
             None => {
                 self.ensure_bucket(bucket).await?;
                 Err(s3_error!(NoSuchKey, "no object {name}"))
             }
         }
     }
-
-    /// Writes or removes an object, with other changes that belong to it. This is no [`Txn`]: the client must
-    /// learn which condition has failed, and the store tells that without a further request.
-    pub(crate) async fn put_object(
-        &self,
-        bucket: &str,
-        name: &str,
-        object: Option<&ObjectRow>,
-        condition: Condition,
-        with: ChangeOptions,
-    ) -> S3Result<()> {
-        let path = object_key(bucket, name)?;
-        let write =
-            object.map_or_else(|| OBJECTS.delete(&path), |object| OBJECTS.set(&path, object));
-        let write = write.map_err(failed)?;
-        let mut compares = vec![exists(BUCKETS.key(&path.0).map_err(failed)?, true)];
-        let needed = with.needs.as_ref().map(|_| 1);
-        let (needs, fault) = with.needs.unzip();
-        compares.extend(needs);
-        match condition {
-            Condition::Any => {}
-            Condition::Absent => compares.push(exists(write.key().clone(), false)),
-            Condition::At(revision) => compares.push(unchanged(write.key().clone(), revision)),
-        }
-        let changes = with.changes.into_iter().chain([write]);
-        let transaction = Transact { compares, ..Transact::always(changes) };
-        match self.0.transact(transaction).await.map_err(failed)?.failed_compare {
-            None => Ok(()),
-            Some(0) => Err(s3_error!(NoSuchBucket, "no bucket {bucket}")),
-            failed if failed == needed => Err(fault.unwrap_or_else(|| s3_error!(InternalError))),
-            Some(_) => Err(s3_error!(PreconditionFailed, "the object has changed or exists")),
-        }
-    }
-}
-
-/// Holds if the row still has this revision.
-pub(crate) fn unchanged(key: Key, revision: Revision) -> Compare {
-    let target = CompareTarget::ModRevision { revision };
-    Compare { key, relation: Relation::Equal, target }
-}
-
-pub(crate) fn exists(key: Key, exists: bool) -> Compare {
-    Compare { key, relation: Relation::Equal, target: CompareTarget::Exists { exists } }
 }

@@ -1,13 +1,15 @@
-//! Cleans up after a node fails while it removes an S3 bucket. Restores buckets that still have objects, and
-//! removes unfinished uploads without a bucket.
+//! The leader's hourly work: it applies lifecycle rules, and cleans up after a node that failed while it removed
+//! a bucket. It restores such a bucket if it still has objects, and else removes its unfinished uploads.
 
 use std::time::Duration;
 
-use aspen_table::Table;
+use aspen_table::{Table, Update};
 use s3s::S3Result;
+use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::{Catalog, failed};
-use crate::rows::{BucketRow, OBJECTS, Path, UPLOADS};
+use crate::expiry::Pass;
+use crate::rows::{BUCKETS, BucketRow, OBJECTS, Path, UPLOADS, VERSIONS, Versioning};
 use crate::uploads::abort_all;
 
 const INTERVAL: Duration = Duration::from_secs(3_600);
@@ -15,15 +17,40 @@ const INTERVAL: Duration = Duration::from_secs(3_600);
 /// Runs until it is dropped.
 pub(crate) async fn run(catalog: &Catalog) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        expire_until(catalog, Instant::now() + INTERVAL).await;
         if let Err(error) = tidy(catalog).await {
             tracing::warn!(%error, "cannot look for S3 objects without a bucket; retrying in an hour");
         }
     }
 }
 
+/// Passes over all buckets, however long that takes, and then over each bucket whose settings change.
+async fn expire_until(catalog: &Catalog, end: Instant) {
+    let mut buckets = BUCKETS.watch(&catalog.0);
+    let mut has_seen_all = false;
+    loop {
+        let next = buckets.next();
+        let update = if has_seen_all { timeout_at(end, next).await } else { Ok(next.await) };
+        match update {
+            Ok(Update::Rows(rows)) => {
+                for bucket in rows.iter().filter_map(|(_, row)| row.as_ref()) {
+                    if let Err(error) =
+                        (Pass { catalog, bucket, now_ms: catalog.now_ms() }).run().await
+                    {
+                        let bucket = &bucket.key;
+                        tracing::warn!(bucket, %error, "cannot remove expired S3 objects; retrying in an hour");
+                    }
+                }
+            }
+            Ok(Update::Current(_)) => has_seen_all = true,
+            Ok(Update::Reset | Update::Failed(_)) => {}
+            Err(_) => return,
+        }
+    }
+}
+
 async fn tidy(catalog: &Catalog) -> S3Result<()> {
-    for bucket in buckets(catalog, OBJECTS).await? {
+    for bucket in [buckets(catalog, OBJECTS).await?, buckets(catalog, VERSIONS).await?].concat() {
         restore(catalog, &bucket).await?;
     }
     for bucket in buckets(catalog, UPLOADS).await? {
@@ -52,7 +79,12 @@ async fn restore(catalog: &Catalog, bucket: &str) -> S3Result<()> {
     if catalog.bucket(bucket).await?.is_some() || catalog.ensure_empty(bucket).await.is_ok() {
         return Ok(());
     }
-    catalog.create_bucket(bucket, &BucketRow { created_ms: catalog.now_ms() }).await?;
-    tracing::warn!(bucket, "a bucket with objects was missing and is restored");
+    // Its settings are lost. With versioning, no later write can destroy a version.
+    let row = BucketRow { versioning: Versioning::Enabled, ..BucketRow::new(catalog.now_ms()) };
+    catalog.create_bucket(bucket, &row).await?;
+    tracing::warn!(
+        bucket,
+        "a bucket with objects was missing and is restored, with versioning and no other settings"
+    );
     Ok(())
 }

@@ -15,7 +15,6 @@ use crate::limits::MAX_S3_DOCUMENT_BYTES;
 use crate::middleware::Middleware;
 use crate::names::Names;
 use crate::node_chooser::NodeChooser;
-use crate::origins::Origins;
 use crate::service::Objects;
 
 /// Serves S3. Rows are in the store, and bytes in the blobs.
@@ -24,29 +23,27 @@ pub(crate) struct S3Listener {
     pub(crate) blobs: Blobs,
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) names: Names,
-    pub(crate) origins: Origins,
 }
 
 impl Listener for S3Listener {
     const NAME: &'static str = "s3";
 
     async fn serve(self, listener: Acceptor, stop: Stop) -> io::Result<()> {
-        let catalog = self.catalog.clone();
-        let blobs = self.blobs.clone();
-        let mut builder = S3ServiceBuilder::new(Objects {
-            catalog,
-            gate: NodeChooser::new(blobs).await,
+        let objects = Objects {
+            catalog: self.catalog.clone(),
+            gate: Arc::new(NodeChooser::new(self.blobs).await),
             transfers: self.transfers,
-        });
+        };
+        let mut builder = S3ServiceBuilder::new(objects.clone());
         let mut limits = S3Config::default();
         limits.xml_max_body_size = MAX_S3_DOCUMENT_BYTES;
         // `Middleware` checks the dates of signatures.
         limits.presigned_url_max_skew_time_secs = u32::MAX;
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(limits))));
-        builder.set_host(self.names);
-        builder.set_auth(Access(self.catalog.0.clone()));
-        builder.set_access(Access(self.catalog.0.clone()));
-        let front = Arc::new(Middleware::new(builder.build(), self.origins, self.catalog.1));
+        builder.set_host(self.names.clone());
+        builder.set_auth(Access(self.catalog.clone()));
+        builder.set_access(Access(self.catalog));
+        let front = Arc::new(Middleware::new(builder.build(), objects, self.names));
         let answer = move |request| {
             let front = front.clone();
             async move { front.answer(request).await }

@@ -3,6 +3,7 @@
 //! Invariants: names come in the order of their bytes, each once over all pages; a shared part counts as one
 //! name.
 
+use aspen_api::Revision;
 use aspen_table::{Row, Table};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::{CommonPrefix, EncodingType};
@@ -22,6 +23,8 @@ pub(crate) struct Query<'a> {
     /// Names up to this one are left out, and a shared part that is this one.
     pub(crate) after: Option<&'a str>,
     pub(crate) limit: usize,
+    /// The revision to read. `None` is the newest.
+    pub(crate) revision: Option<Revision>,
 }
 
 /// A page of names.
@@ -30,6 +33,8 @@ pub(crate) struct Page<V> {
     pub(crate) shared: Vec<String>,
     /// The last name, if there are more.
     pub(crate) next: Option<String>,
+    /// The revision that was read, if the range may have rows.
+    pub(crate) revision: Option<Revision>,
 }
 
 /// The name in the key of a row. What follows a byte 0 is not part of it.
@@ -53,7 +58,7 @@ impl Catalog {
         table: Table<Path, V>,
         query: &Query<'_>,
     ) -> S3Result<Page<V>> {
-        let mut page = Page { rows: vec![], shared: vec![], next: None };
+        let mut page = Page { rows: vec![], shared: vec![], next: None, revision: query.revision };
         let mut last = None;
         if query.limit == 0 {
             return Ok(page);
@@ -65,13 +70,16 @@ impl Catalog {
         let start =
             |text: &str| key((LONGEST..text.len()).find_map(|end| text.get(..end)).unwrap_or(text));
         let mut rest = all().continuing(query.after.map(start).as_ref());
+        let after = query.after.and_then(|after| after.split('\0').next());
         loop {
             let remaining = query.limit - page.rows.len() - page.shared.len();
-            let found = rest.limit(remaining + 1).page(&self.0).await.map_err(failed)?;
+            let found =
+                rest.limit(remaining + 1).at(page.revision).page(&self.0).await.map_err(failed)?;
+            page.revision = Some(found.revision).filter(|revision| revision.0 > 0);
             let next = found.next.clone();
             for row in found.complete().map_err(failed)? {
                 let shared = query.shared(name_of(&row.key));
-                if shared.is_some() && (shared == query.after || shared == last.as_deref()) {
+                if shared.is_some() && (shared == after || shared == last.as_deref()) {
                     continue;
                 } else if page.rows.len() + page.shared.len() == query.limit {
                     return Ok(Page { next: last, ..page });
@@ -148,8 +156,14 @@ mod tests {
                 let mut found = Vec::new();
                 let mut next = start.map(str::to_owned);
                 loop {
-                    let query =
-                        Query { bucket: "b", prefix, delimiter, after: next.as_deref(), limit };
+                    let query = Query {
+                        bucket: "b",
+                        prefix,
+                        delimiter,
+                        after: next.as_deref(),
+                        limit,
+                        revision: None,
+                    };
                     let page = catalog.list(NAMES, &query).await.unwrap();
                     found.extend(page.rows.into_iter().map(|row| row.key.1).chain(page.shared));
                     let Some(last) = page.next else { break };

@@ -1,76 +1,109 @@
 //! Middleware around the crate `s3s`: checks requests before it, and completes its responses.
 //!
-//! Invariant: no body is read before the signature is checked.
+//! Invariants: no body but the fields of a form is read before the signature is checked; no object runs a script
+//! as a page of a host name that other buckets or the console share.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aspen_api::service::Member;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use hyper::header::{
-    AUTHORIZATION, CONNECTION, CONTENT_RANGE, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue,
-    TRANSFER_ENCODING,
+    AUTHORIZATION, CONNECTION, CONTENT_RANGE, CONTENT_SECURITY_POLICY, CONTENT_TYPE, EXPECT,
+    HeaderName, HeaderValue, ORIGIN, TRANSFER_ENCODING, VARY,
 };
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, StatusCode};
+use s3s::dto::CORSConfiguration;
 use s3s::service::S3Service;
 use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 
+use crate::names::{Names, Target};
 use crate::operations::is_harmless;
 use crate::options::Options;
-use crate::origins::Origins;
+use crate::service::Objects;
+use crate::settings::from_xml;
 use crate::signatures::{self, Now};
+use crate::{cors, forms};
 
 /// Where clients find the number of a request, which they print with errors.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 
+/// Without `allow-same-origin`, a page has no origin: it can neither read nor set the cookies of its host.
+const SANDBOX: &str = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts";
+
 /// Checks requests before `s3s`, and completes its answers.
 pub(crate) struct Middleware {
     service: S3Service,
-    origins: Origins,
-    member: Arc<dyn Member>,
+    objects: Objects,
+    names: Names,
     next_id: AtomicU64,
 }
 
 impl Middleware {
-    pub(crate) fn new(service: S3Service, origins: Origins, member: Arc<dyn Member>) -> Self {
+    pub(crate) fn new(service: S3Service, objects: Objects, names: Names) -> Self {
         // Numbers of a later start are greater.
-        Self { service, origins, next_id: AtomicU64::new(member.wall().0 << 20), member }
+        Self { service, names, next_id: AtomicU64::new(objects.catalog.now_ms() << 20), objects }
     }
 
     /// Refuses a request whose signature is out of date or does not cover all its options.
     fn admit(&self, request: &mut Request<Incoming>) -> S3Result<()> {
         take_presigned(request);
         Options::new(request.uri(), request.headers()).check_signed()?;
-        let wall = self.member.wall().0 / 1_000;
-        let latest = self.member.latest_wall().0 / 1_000;
+        let wall = self.objects.catalog.now_ms() / 1_000;
+        let latest = self.objects.catalog.1.latest_wall().0 / 1_000;
         signatures::check_dates(request, Now { wall, latest })?;
         signatures::move_into_headers(request);
         Ok(())
     }
 
-    pub(crate) async fn answer(&self, mut request: Request<Incoming>) -> HttpResponse {
+    /// The headers with which the rules of a bucket allow the request of a web page, if they do.
+    async fn cors(&self, request: &Parts, target: Option<&Target>) -> S3Result<Option<HeaderMap>> {
+        let Some(target) = target.filter(|_| request.headers.contains_key(ORIGIN)) else {
+            return Ok(None);
+        };
+        let text = self.objects.catalog.bucket(&target.bucket).await?.and_then(|row| row.cors);
+        let rules: Option<CORSConfiguration> = text.as_deref().map(from_xml).transpose()?;
+        Ok(rules.and_then(|it| cors::allow(&it.cors_rules, &request.method, &request.headers)))
+    }
+
+    async fn route(
+        &self,
+        mut request: Request<Incoming>,
+        target: Option<&Target>,
+        is_allowed: bool,
+    ) -> S3Result<HttpResponse> {
+        if request.method() == Method::OPTIONS {
+            let why = "no CORS rule of the bucket allows this origin, method and headers";
+            let answer = is_allowed.then(|| HttpResponse::new(Body::empty()));
+            return answer.ok_or_else(|| s3_error!(AccessDenied, "{why}: see put-bucket-cors"));
+        } else if is_form(request.method(), request.headers()) {
+            let target = target.filter(|target| !target.has_key);
+            let target =
+                target.ok_or_else(|| s3_error!(MethodNotAllowed, "send a form to its bucket"))?;
+            return forms::upload(&self.objects, &target.bucket, request).await;
+        }
+        check(request.headers())?;
+        self.admit(&mut request)?;
+        let answer = self.service.call(request.map(Body::from)).await;
+        answer.map_err(|error| s3_error!(InternalError, "{error:?}"))
+    }
+
+    pub(crate) async fn answer(&self, request: Request<Incoming>) -> HttpResponse {
         let is_head = request.method() == Method::HEAD;
         let is_body_awaited = request.headers().contains_key(EXPECT);
-        let origin = self.origins.allowed(request.headers());
-        let answer = match check(request.method(), request.headers()) {
-            Ok(()) if request.method() == Method::OPTIONS => {
-                let answer = self.origins.preflight(request.headers());
-                answer.or_else(S3Error::to_http_response).map_err(|error| error.to_string())
+        let target = self.names.target(&request);
+        let (head, body) = request.into_parts();
+        let (answer, cors) = match self.cors(&head, target.as_ref()).await {
+            Ok(cors) => {
+                let request = Request::from_parts(head, body);
+                (self.route(request, target.as_ref(), cors.is_some()).await, cors)
             }
-            Ok(()) => match self.admit(&mut request) {
-                Ok(()) => {
-                    let answer = self.service.call(request.map(Body::from)).await;
-                    answer.map_err(|error| format!("{error:?}"))
-                }
-                Err(error) => error.to_http_response().map_err(|error| error.to_string()),
-            },
-            Err(error) => error.to_http_response().map_err(|error| error.to_string()),
+            Err(error) => (Err(error), None),
         };
-        let mut answer = answer.unwrap_or_else(|error| {
-            tracing::warn!(error, "an S3 request has no answer");
+        let mut answer = answer.or_else(S3Error::to_http_response).unwrap_or_else(|error| {
+            tracing::warn!(%error, "an S3 request has no answer");
             let mut answer = HttpResponse::new(Body::empty());
             *answer.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
             answer
@@ -79,7 +112,12 @@ impl Middleware {
             // The client may never send its body, and its next request would be taken for that body.
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.origins.mark(origin, answer.headers_mut());
+        answer.headers_mut().extend(cors.unwrap_or_default());
+        // A cache must not give a page the answer that it has stored for a request without an origin.
+        answer.headers_mut().append(VARY, HeaderValue::from_static("origin"));
+        if !target.is_some_and(|target| target.has_own_host) && may_be_page(answer.headers()) {
+            answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
+        }
         let id = format!("{:016X}", self.next_id.fetch_add(1, Ordering::Relaxed));
         if let Ok(id) = HeaderValue::from_str(&id) {
             answer.headers_mut().insert(REQUEST_ID, id);
@@ -96,17 +134,24 @@ impl Middleware {
     }
 }
 
-/// Refuses requests of which the crate reads the body to find the signature.
-fn check(method: &Method, headers: &HeaderMap) -> S3Result<()> {
-    let is_form = |kind: &HeaderValue| {
+/// Whether a browser might run scripts of a response. Browsers show no PDF and no video in a sandbox.
+fn may_be_page(response: &HeaderMap) -> bool {
+    let kind = response.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let is_media = kind.starts_with("video/") || kind.starts_with("audio/");
+    // A browser takes the last type of a list, and runs the scripts in any kind of XML.
+    let is_plain = kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-.".contains(&byte));
+    !(kind == "application/pdf" || (is_media && is_plain))
+}
+
+fn is_form(method: &Method, headers: &HeaderMap) -> bool {
+    let is_multipart = |kind: &HeaderValue| {
         kind.as_bytes().get(..10).is_some_and(|start| start.eq_ignore_ascii_case(b"multipart/"))
     };
-    if *method == Method::POST && headers.get_all(CONTENT_TYPE).iter().any(is_form) {
-        return Err(s3_error!(
-            NotImplemented,
-            "uploads by HTML forms are not supported: use a presigned URL and PUT"
-        ));
-    }
+    *method == Method::POST && headers.get_all(CONTENT_TYPE).iter().any(is_multipart)
+}
+
+/// Refuses requests of which the crate reads the body to find the signature.
+fn check(headers: &HeaderMap) -> S3Result<()> {
     let mut digests = headers.get_all("x-amz-content-sha256").iter();
     let has_digest = digests.next().is_some_and(|digest| digest.to_str().is_ok());
     if headers.contains_key(AUTHORIZATION) && (!has_digest || digests.next().is_some()) {
@@ -165,12 +210,13 @@ mod tests {
     }
 
     #[test]
-    fn no_body_of_an_outsider_is_read() {
+    fn the_library_reads_no_body_of_an_outsider() {
         let check = |headers: &[(&'static str, &'static str)]| {
             let pair = |(name, value): &(&'static str, &'static str)| {
                 (HeaderName::from_static(name), HeaderValue::from_static(value))
             };
-            check(&Method::POST, &headers.iter().map(pair).collect()).is_ok()
+            let headers = headers.iter().map(pair).collect();
+            !is_form(&Method::POST, &headers) && check(&headers).is_ok()
         };
         assert!(!check(&[("content-type", "Multipart/Form-Data; boundary=a")]));
         assert!(!check(&[(

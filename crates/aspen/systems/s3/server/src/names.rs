@@ -3,11 +3,22 @@
 //! Invariant: a host name that may begin with a bucket is never taken for the server's own. The first folder of
 //! the key would become the bucket.
 
+use hyper::Request;
+use hyper::header::HOST;
 use s3s::host::{S3Host, VirtualHost};
 use s3s::{S3Result, s3_error};
 
 /// The names of the server, in lower case and with the longest first.
+#[derive(Clone)]
 pub(crate) struct Names(Vec<String>);
+
+/// What the host name and the path of a request name.
+pub(crate) struct Target {
+    pub(crate) bucket: String,
+    pub(crate) has_key: bool,
+    /// Whether the bucket is in the host name, and so has an origin of its own.
+    pub(crate) has_own_host: bool,
+}
 
 fn canonical(name: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase()
@@ -27,6 +38,23 @@ impl Names {
             names.iter().map(|name| canonical(name)).chain(["localhost".to_owned()]).collect();
         all.sort_by_key(|name| std::cmp::Reverse(name.len()));
         Ok(Self(all))
+    }
+
+    /// The bucket that a request is about, for the steps that do not pass through `s3s`.
+    pub(crate) fn target<B>(&self, request: &Request<B>) -> Option<Target> {
+        let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
+        let host = host.and_then(|host| self.parse_host_header(host).ok());
+        let in_host = host.as_ref().and_then(VirtualHost::bucket);
+        let path = request.uri().path().strip_prefix('/')?;
+        let (bucket, key) = match in_host {
+            Some(bucket) => (bucket, path),
+            None => path.split_once('/').unwrap_or((path, "")),
+        };
+        s3s::path::check_bucket_name(bucket).then(|| Target {
+            bucket: bucket.to_owned(),
+            has_key: !key.is_empty(),
+            has_own_host: in_host.is_some(),
+        })
     }
 }
 

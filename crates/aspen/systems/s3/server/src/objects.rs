@@ -1,8 +1,7 @@
-//! Stores, reads, copies, lists and removes S3 objects.
+//! Stores, reads, copies and lists S3 objects.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
-use aspen_api::kv::Compare;
 use aspen_transfers::Transfer;
 use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
 use data_encoding::BASE64URL_NOPAD;
@@ -12,15 +11,18 @@ use s3s::dto::{
     self, Checksum, CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag,
     GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, ListObjectsInput,
     ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output, MetadataDirective, Object,
-    ObjectStorageClass, PutObjectInput, PutObjectOutput, Timestamp, TimestampFormat,
+    ObjectStorageClass, PutObjectInput, PutObjectOutput, TaggingDirective, Timestamp,
+    TimestampFormat,
 };
 use s3s::{S3Result, TrailingHeaders, s3_error};
 
 use crate::body::{Expected, overloaded, receive, send};
-use crate::catalog::{Catalog, ChangeOptions, Condition, failed, unchanged};
-use crate::conditions::{ReadConditions, of_write, time};
+use crate::catalog::Catalog;
+use crate::conditions::{ReadConditions, WriteConditions, exact_time, time};
+use crate::controls::Controls;
+use crate::history::VersionId;
 use crate::listing::{Encoding, Page, Query, name_of};
-use crate::rows::{OBJECTS, ObjectRow, Properties, object_key};
+use crate::rows::{OBJECTS, ObjectRow, Properties};
 
 /// Maximum number of names in one answer.
 const MAX_LISTED: i32 = 1_000;
@@ -70,6 +72,19 @@ macro_rules! with_checksum {
     }};
 }
 
+/// Adds the version and the lock of an object to the output of a read.
+macro_rules! with_version {
+    ($output:expr, $object:expr) => {{
+        let Controls { retention, has_legal_hold, .. } = $object.controls;
+        let mut output = $output;
+        output.version_id = $object.version.header();
+        output.object_lock_mode = retention.map(|it| it.mode.name().to_owned().into());
+        output.object_lock_retain_until_date = retention.map(|it| exact_time(it.until_ms));
+        output.object_lock_legal_hold_status = has_legal_hold.then(|| "ON".to_owned().into());
+        output
+    }};
+}
+
 /// The encoding of an object's contents. Clients also name the one in which they send their request.
 pub(crate) fn encoding(text: Option<&str>) -> Option<String> {
     let names = text?.split(',').map(str::trim);
@@ -88,49 +103,60 @@ pub(crate) fn etag(row: &str) -> Option<ETag> {
     Some(ETag::Strong(row.to_owned()))
 }
 
-pub(crate) async fn put(
-    catalog: &Catalog,
-    blobs: &Blobs,
-    input: PutObjectInput,
-    trailers: Option<TrailingHeaders>,
-    transfer: Transfer,
-) -> S3Result<PutObjectOutput> {
-    catalog.ensure_bucket(&input.bucket).await?;
-    let bucket = &input.bucket;
-    let name = &input.key;
-    let if_match = input.if_match.as_ref();
-    let if_none_match = input.if_none_match.as_ref();
-    // Before the bytes are sent, and again when they are there.
-    of_write(catalog, bucket, name, if_match, if_none_match).await?;
-    let properties = properties!(input);
-    let expected = Expected {
-        md5: input.content_md5.clone(),
-        bytes: input.content_length,
-        checksum: Checksum {
-            checksum_crc32: input.checksum_crc32.clone(),
-            checksum_crc32c: input.checksum_crc32c.clone(),
-            checksum_crc64nvme: input.checksum_crc64nvme.clone(),
-            checksum_sha1: input.checksum_sha1.clone(),
-            checksum_sha256: input.checksum_sha256.clone(),
-            checksum_type: None,
-        },
-        algorithm: input.checksum_algorithm.as_ref().map(|name| name.as_str().to_owned()),
-        trailers,
-    };
-    let received = receive(&catalog.row_blobs(blobs), input.body, expected, transfer).await?;
-    let object = ObjectRow {
-        data: received.data,
-        etag: received.etag(),
-        modified_ms: catalog.now_ms(),
-        properties,
-        parts: 0,
-        checksum: received.checksum,
-    };
-    let condition = of_write(catalog, bucket, name, if_match, if_none_match).await?;
-    catalog.put_object(bucket, name, Some(&object), condition, ChangeOptions::default()).await?;
-    received.hold.end().await;
-    let output = PutObjectOutput { e_tag: etag(&object.etag), ..Default::default() };
-    Ok(with_checksum!(output, &object))
+/// Stores the bytes of one request, within the quota of its key.
+pub(crate) struct Writer {
+    pub(crate) catalog: Catalog,
+    pub(crate) blobs: Blobs,
+    pub(crate) transfer: Transfer,
+}
+
+impl Writer {
+    pub(crate) async fn put(
+        self,
+        input: PutObjectInput,
+        controls: Controls,
+        trailers: Option<TrailingHeaders>,
+        sizes: Option<RangeInclusive<u64>>,
+    ) -> S3Result<PutObjectOutput> {
+        let Self { catalog, blobs, transfer } = self;
+        let properties = properties!(input);
+        let conditions = WriteConditions::new(input.if_match, input.if_none_match.as_ref())?;
+        conditions.expect(&catalog, &input.bucket, &input.key).await?;
+        let expected = Expected {
+            md5: input.content_md5,
+            bytes: input.content_length,
+            sizes,
+            checksum: Checksum {
+                checksum_crc32: input.checksum_crc32,
+                checksum_crc32c: input.checksum_crc32c,
+                checksum_crc64nvme: input.checksum_crc64nvme,
+                checksum_sha1: input.checksum_sha1,
+                checksum_sha256: input.checksum_sha256,
+                checksum_type: None,
+            },
+            algorithm: input.checksum_algorithm.as_ref().map(|name| name.as_str().to_owned()),
+            trailers,
+        };
+        let received = receive(&catalog.row_blobs(&blobs), input.body, expected, transfer).await?;
+        let object = ObjectRow {
+            data: received.data,
+            etag: received.etag(),
+            modified_ms: catalog.now_ms(),
+            properties,
+            parts: 0,
+            checksum: received.checksum,
+            version: VersionId::default(),
+            controls,
+        };
+        let id = catalog.put_object(&input.bucket, &input.key, Some(&object), &conditions).await?;
+        received.hold.end().await;
+        let output = PutObjectOutput {
+            e_tag: etag(&object.etag),
+            version_id: id.header(),
+            ..Default::default()
+        };
+        Ok(with_checksum!(output, &object))
+    }
 }
 
 /// The part of an object that is asked for, and the text that says so.
@@ -170,14 +196,13 @@ fn expires(properties: &Properties) -> Option<Timestamp> {
 }
 
 pub(crate) async fn get(
-    catalog: &Catalog,
+    object: ObjectRow,
     blobs: &Blobs,
     input: GetObjectInput,
     if_range: Option<HeaderValue>,
     transfer: Transfer,
 ) -> S3Result<GetObjectOutput> {
     check_part(input.part_number)?;
-    let (object, _) = catalog.object(&input.bucket, &input.key).await?;
     let conditions = ReadConditions {
         if_match: input.if_match,
         if_none_match: input.if_none_match,
@@ -209,19 +234,20 @@ pub(crate) async fn get(
         expires: input.response_expires.or_else(|| expires(properties)),
         last_modified: Some(time(object.modified_ms)),
         metadata: Some(properties.metadata.clone().into_iter().collect()),
+        tag_count: Some(object.controls.tags.len() as i32).filter(|count| *count > 0),
         body: Some(body),
         ..Default::default()
     };
+    let output = with_version!(output, &object);
     Ok(if shows_checksum { with_checksum!(output, &object) } else { output })
 }
 
 pub(crate) async fn head(
-    catalog: &Catalog,
+    object: ObjectRow,
     blobs: &Blobs,
     input: HeadObjectInput,
 ) -> S3Result<HeadObjectOutput> {
     check_part(input.part_number)?;
-    let (object, _) = catalog.object(&input.bucket, &input.key).await?;
     if !lost(blobs, &[object.data.hash]).await?.is_empty() {
         // A client that asks before it uploads then sends the object again.
         return Err(s3_error!(NoSuchKey, "the object's contents are lost"));
@@ -251,58 +277,72 @@ pub(crate) async fn head(
         metadata: Some(properties.metadata.clone().into_iter().collect()),
         ..Default::default()
     };
+    let output = with_version!(output, &object);
     Ok(if shows_checksum { with_checksum!(output, &object) } else { output })
 }
 
-/// The object that a copy is made of, and that it is still there: only then its blob is sure to be kept.
-pub(crate) async fn source(
-    catalog: &Catalog,
-    source: &CopySource,
-    conditions: &ReadConditions,
-) -> S3Result<(ObjectRow, Compare)> {
-    let CopySource::Bucket { bucket, key, version_id: None } = source else {
-        return Err(s3_error!(NotImplemented, "objects have no versions and no access points"));
-    };
-    let (object, revision) = catalog.object(bucket, key).await?;
-    let key = OBJECTS.key(&object_key(bucket, key)?).map_err(failed)?;
-    match conditions.check(&object) {
-        Ok(()) => Ok((object, unchanged(key, revision))),
-        Err(_) => Err(s3_error!(PreconditionFailed, "the source has changed")),
+/// The bucket, the name and the version that a copy reads.
+pub(crate) fn source(source: &CopySource) -> S3Result<(&str, &str, Option<&str>)> {
+    match source {
+        CopySource::Bucket { bucket, key, version_id } => Ok((bucket, key, version_id.as_deref())),
+        CopySource::AccessPoint { .. } | CopySource::Outpost { .. } => {
+            Err(s3_error!(NotImplemented, "there are no access points"))
+        }
     }
 }
 
-pub(crate) async fn copy(catalog: &Catalog, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
-    let conditions = ReadConditions {
+/// Copies an object. It gets the ACL and the lock of the request, and never those of its source.
+pub(crate) async fn copy(
+    catalog: &Catalog,
+    input: &CopyObjectInput,
+    controls: &Controls,
+) -> S3Result<CopyObjectOutput> {
+    let conditions = &ReadConditions {
         if_match: input.copy_source_if_match.clone(),
         if_none_match: input.copy_source_if_none_match.clone(),
         if_modified_since: input.copy_source_if_modified_since.clone(),
         if_unmodified_since: input.copy_source_if_unmodified_since.clone(),
     };
-    let (mut object, is_there) = source(catalog, &input.copy_source, &conditions).await?;
-    let replaces = input
-        .metadata_directive
-        .as_ref()
-        .is_some_and(|directive| directive.as_str() == MetadataDirective::REPLACE);
-    if replaces {
-        object.properties = properties!(input);
-    } else if let CopySource::Bucket { bucket, key, .. } = &input.copy_source
-        && (&**bucket, &**key) == (&*input.bucket, &*input.key)
-    {
+    let (bucket, name, id) = source(&input.copy_source)?;
+    let replaces = |directive: Option<&str>| {
+        directive.is_some_and(|it| it.eq_ignore_ascii_case(MetadataDirective::REPLACE))
+    };
+    let has_properties = replaces(input.metadata_directive.as_ref().map(MetadataDirective::as_str));
+    let has_tags = replaces(input.tagging_directive.as_ref().map(TaggingDirective::as_str));
+    if !has_properties && (bucket, name, id) == (&*input.bucket, &*input.key, None) {
         return Err(s3_error!(InvalidRequest, "a copy onto itself must replace the metadata"));
     }
-    object.modified_ms = catalog.now_ms();
-    let changed = s3_error!(OperationAborted, "the source has changed meanwhile: copy it again");
-    let with = ChangeOptions { needs: Some((is_there, changed)), changes: Vec::new() };
-    catalog.put_object(&input.bucket, &input.key, Some(&object), Condition::Any, with).await?;
-    let result = CopyObjectResult {
-        e_tag: etag(&object.etag),
-        last_modified: Some(time(object.modified_ms)),
-        ..Default::default()
+    // The transaction reads the source too: only while that row exists is its blob sure to be kept.
+    let copy = |txn: aspen_table::Txn| async move {
+        let (mut object, _) = catalog.history(txn.clone(), bucket, name).await?.object(id).await?;
+        conditions.check_source(&object)?;
+        let source = std::mem::replace(&mut object.controls, controls.clone());
+        if !has_tags {
+            object.controls.tags = source.tags;
+        }
+        if has_properties {
+            object.properties = properties!(input);
+        }
+        object.modified_ms = catalog.now_ms();
+        let copy_source_version_id = object.version.header();
+        let copy_object_result = Some(CopyObjectResult {
+            e_tag: etag(&object.etag),
+            last_modified: Some(time(object.modified_ms)),
+            ..Default::default()
+        });
+        let target = catalog.history(txn, &input.bucket, &input.key).await?;
+        let version_id = target.push(Some(object), &WriteConditions::default()).await?.header();
+        Ok(CopyObjectOutput {
+            copy_object_result,
+            copy_source_version_id,
+            version_id,
+            ..Default::default()
+        })
     };
-    Ok(CopyObjectOutput { copy_object_result: Some(result), ..Default::default() })
+    catalog.transact(copy).await
 }
 
-fn limit(asked: Option<i32>) -> S3Result<i32> {
+pub(crate) fn limit(asked: Option<i32>) -> S3Result<i32> {
     match asked.unwrap_or(MAX_LISTED) {
         count if count < 0 => Err(s3_error!(InvalidArgument, "max-keys is negative")),
         count => Ok(count.min(MAX_LISTED)),
@@ -353,6 +393,7 @@ pub(crate) async fn list_v2(
         delimiter: input.delimiter.as_deref(),
         after: token.as_deref().or(input.start_after.as_deref()),
         limit: max as usize,
+        revision: None,
     };
     let page = catalog.list(OBJECTS, &query).await?;
     let encoding = Encoding::new(input.encoding_type.as_ref());
@@ -386,6 +427,7 @@ pub(crate) async fn list(
         delimiter: input.delimiter.as_deref(),
         after: input.marker.as_deref().filter(|marker| !marker.is_empty()),
         limit: max as usize,
+        revision: None,
     };
     let page = catalog.list(OBJECTS, &query).await?;
     let encoding = Encoding::new(input.encoding_type.as_ref());

@@ -30,6 +30,7 @@ const HARMLESS: &[&str] = &[
     "Expires",
     "Signature",
     "x-amz-algorithm",
+    "x-amz-api-version",
     "x-amz-cf-id",
     "x-amz-checksum-algorithm",
     "x-amz-checksum-crc32",
@@ -56,12 +57,22 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// What a client says of an object beside its bytes.
-const PROPERTIES: &[&str] = &["x-amz-acl", "x-amz-meta-*", "x-amz-storage-class"];
+const PROPERTIES: &[&str] = &[
+    "x-amz-acl",
+    "x-amz-meta-*",
+    "x-amz-object-lock-legal-hold",
+    "x-amz-object-lock-mode",
+    "x-amz-object-lock-retain-until-date",
+    "x-amz-storage-class",
+    "x-amz-tagging",
+];
+const BYPASS: &str = "x-amz-bypass-governance-retention";
 /// Whether a copy keeps the properties of its source. s3fs also sends `REPLACE` with uploads.
 const DIRECTIVE: &str = "x-amz-metadata-directive";
 const TAGS: &[&str] = &["if-match", "if-none-match"];
 const PART: &[&str] = &["partNumber", "uploadId"];
-const LIST: &[&str] = &["delimiter", "encoding-type", "prefix"];
+/// The only optional attribute is the state of a restore from an archive, which no object has.
+const LIST: &[&str] = &["delimiter", "encoding-type", "prefix", "x-amz-optional-object-attributes"];
 const READ: &[&str] = &[
     "partNumber",
     "response-cache-control",
@@ -81,7 +92,7 @@ const SOURCE: &[&str] = &[
 ];
 
 /// All operations.
-const OPERATIONS: [Operation; 22] = [
+const OPERATIONS: &[Operation] = &[
     of("AbortMultipartUpload", Action::Write, &[&["uploadId"]]),
     of("CompleteMultipartUpload", Action::Write, &[&["uploadId", "x-amz-mp-object-size"], TAGS]),
     of("CopyObject", Action::Write, &[PROPERTIES, SOURCE, &[DIRECTIVE, "x-amz-tagging-directive"]]),
@@ -92,13 +103,28 @@ const OPERATIONS: [Operation; 22] = [
     ),
     of("CreateMultipartUpload", Action::Write, &[PROPERTIES, &["uploads", DIRECTIVE]]),
     of("DeleteBucket", Action::Delete, &[]),
-    of("DeleteObject", Action::Delete, &[&["if-match", "versionId"]]),
-    of("DeleteObjects", Action::Delete, &[&["delete"]]),
+    of("DeleteBucketCors", Action::Write, &[&["cors"]]),
+    of("DeleteBucketLifecycle", Action::Write, &[&["lifecycle"]]),
+    of("DeleteBucketPolicy", Action::Write, &[&["policy"]]),
+    of("DeleteBucketTagging", Action::Write, &[&["tagging"]]),
+    of("DeleteObject", Action::Delete, &[&["if-match", "versionId", BYPASS]]),
+    of("DeleteObjectTagging", Action::Write, &[&["tagging", "versionId"]]),
+    of("DeleteObjects", Action::Delete, &[&["delete", BYPASS]]),
+    of("DeletePublicAccessBlock", Action::Write, &[&["publicAccessBlock"]]),
+    of("GetBucketAcl", Action::Read, &[&["acl"]]),
+    of("GetBucketCors", Action::Read, &[&["cors"]]),
+    of("GetBucketLifecycleConfiguration", Action::Read, &[&["lifecycle"]]),
     of("GetBucketLocation", Action::Read, &[&["location"]]),
+    of("GetBucketPolicy", Action::Read, &[&["policy"]]),
+    of("GetBucketTagging", Action::Read, &[&["tagging"]]),
     of("GetBucketVersioning", Action::Read, &[&["versioning"]]),
     of("GetObject", Action::Read, &[READ]),
-    // Clients ask for tags before they copy large objects.
+    of("GetObjectAcl", Action::Read, &[&["acl", "versionId"]]),
+    of("GetObjectLegalHold", Action::Read, &[&["legal-hold", "versionId"]]),
+    of("GetObjectLockConfiguration", Action::Read, &[&["object-lock"]]),
+    of("GetObjectRetention", Action::Read, &[&["retention", "versionId"]]),
     of("GetObjectTagging", Action::Read, &[&["tagging", "versionId"]]),
+    of("GetPublicAccessBlock", Action::Read, &[&["publicAccessBlock"]]),
     of("HeadBucket", Action::Read, &[]),
     of("HeadObject", Action::Read, &[READ]),
     of("ListBuckets", Action::Read, &[]),
@@ -106,6 +132,11 @@ const OPERATIONS: [Operation; 22] = [
         "ListMultipartUploads",
         Action::Read,
         &[LIST, &["key-marker", "max-uploads", "upload-id-marker", "uploads"]],
+    ),
+    of(
+        "ListObjectVersions",
+        Action::Read,
+        &[LIST, &["key-marker", "max-keys", "version-id-marker", "versions"]],
     ),
     of("ListObjects", Action::Read, &[LIST, &["marker", "max-keys"]]),
     of(
@@ -125,19 +156,47 @@ const OPERATIONS: [Operation; 22] = [
         ],
     ),
     of("ListParts", Action::Read, &[&["max-parts", "part-number-marker", "uploadId"]]),
+    of("PutBucketAcl", Action::Write, &[&["acl", "x-amz-acl"]]),
+    of("PutBucketCors", Action::Write, &[&["cors"]]),
+    of(
+        "PutBucketLifecycleConfiguration",
+        Action::Write,
+        &[&["lifecycle", "x-amz-transition-default-minimum-object-size"]],
+    ),
+    of("PutBucketPolicy", Action::Write, &[&["policy", "x-amz-confirm-remove-self-bucket-access"]]),
+    of("PutBucketTagging", Action::Write, &[&["tagging"]]),
+    of("PutBucketVersioning", Action::Write, &[&["versioning"]]),
     of("PutObject", Action::Write, &[PROPERTIES, TAGS, &[DIRECTIVE]]),
+    of("PutObjectAcl", Action::Write, &[&["acl", "versionId", "x-amz-acl"]]),
+    of("PutObjectLegalHold", Action::Write, &[&["legal-hold", "versionId"]]),
+    of(
+        "PutObjectLockConfiguration",
+        Action::Write,
+        &[&["object-lock", "x-amz-bucket-object-lock-token"]],
+    ),
+    of("PutObjectRetention", Action::Write, &[&["retention", "versionId", BYPASS]]),
+    of("PutObjectTagging", Action::Write, &[&["tagging", "versionId"]]),
+    of("PutPublicAccessBlock", Action::Write, &[&["publicAccessBlock"]]),
     of("UploadPart", Action::Write, &[PART]),
     of("UploadPartCopy", Action::Write, &[PART, SOURCE, &["x-amz-copy-source-range"]]),
 ];
 
 /// Options of which some values ask for nothing more than the server does anyway.
-const VALUES: [(&str, &[&str]); 8] = [
-    ("versionId", &["null"]),
-    ("x-amz-acl", &["private", "bucket-owner-full-control"]),
-    ("x-amz-bucket-object-lock-enabled", &["false"]),
+const VALUES: [(&str, &[&str]); 5] = [
     ("x-amz-metadata-directive", &["copy", "replace"]),
-    ("x-amz-object-ownership", &["BucketOwnerEnforced"]),
-    ("x-amz-storage-class", &["standard"]),
+    ("x-amz-object-ownership", &["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]),
+    // These classes allow less redundancy or speed. The archives also forbid reads.
+    (
+        "x-amz-storage-class",
+        &[
+            "standard",
+            "standard_ia",
+            "onezone_ia",
+            "reduced_redundancy",
+            "intelligent_tiering",
+            "glacier_ir",
+        ],
+    ),
     ("x-amz-tagging-directive", &["copy", "replace"]),
     (
         "x-amz-trailer",
@@ -173,6 +232,10 @@ impl Operation {
     /// Refuses a request with an option that the operation does not understand.
     pub(crate) fn check(&self, options: &Options<'_>) -> S3Result<()> {
         for (name, value) in options.all(self.action) {
+            // An empty header asks for nothing.
+            if value.is_empty() && name.starts_with("x-amz-") {
+                continue;
+            }
             if !is_harmless(&name) && !self.options.iter().any(|known| has(known, &name)) {
                 return Err(s3_error!(NotImplemented, "{} does not support {name}", self.name));
             }
@@ -213,7 +276,7 @@ mod tests {
 
     #[test]
     fn an_option_that_nobody_knows_is_refused_by_every_operation() {
-        for operation in &OPERATIONS {
+        for operation in OPERATIONS {
             assert_eq!(check(operation.name, "x-id=a", &[("x-amz-user-agent", "b")]), "");
             assert_eq!(check(operation.name, "foo", &[]), "NotImplemented", "{}", operation.name);
             let header = [("x-amz-foo", "a")];
@@ -222,8 +285,8 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_with_a_version_a_sub_resource_or_a_size_is_refused() {
-        for query in ["acl", "retention", "legal-hold", "torrent", "restore", "versionId=1"] {
+    fn a_deletion_with_a_sub_resource_or_a_size_is_refused() {
+        for query in ["acl", "retention", "legal-hold", "torrent", "restore"] {
             assert_eq!(check("DeleteObject", query, &[]), "NotImplemented", "{query}");
         }
         for query in ["acl", "versioning", "logging", "notification"] {
@@ -235,22 +298,20 @@ mod tests {
     }
 
     #[test]
-    fn locks_keys_tags_and_public_objects_are_refused() {
+    fn keys_grants_and_unknown_conditions_are_refused() {
         for (name, value) in [
             ("x-amz-server-side-encryption", "aws:kms"),
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
-            ("x-amz-object-lock-mode", "COMPLIANCE"),
-            ("x-amz-tagging", "a=b"),
             (DIRECTIVE, "COPY"),
-            ("x-amz-acl", "public-read"),
+            ("x-amz-grant-read", "id=a"),
             ("x-amz-trailer", "x-amz-checksum-md5"),
             ("if-unmodified-since", "Tue, 27 Mar 2007 19:36:42 GMT"),
         ] {
             assert_eq!(check("PutObject", "", &[(name, value)]), "NotImplemented", "{name}");
         }
-        assert_eq!(check("PutObject", "X-Amz-Tagging=a%3Db", &[]), "NotImplemented");
+        assert_eq!(check("PutObject", "X-Amz-Grant-Read=id%3Da", &[]), "NotImplemented");
         let usual =
-            [("x-amz-acl", "private"), ("x-amz-storage-class", "STANDARD"), (DIRECTIVE, "REPLACE")];
+            [("x-amz-grant-read", ""), ("x-amz-storage-class", "STANDARD"), (DIRECTIVE, "REPLACE")];
         assert_eq!(check("PutObject", "", &usual), "");
     }
 }

@@ -11,7 +11,6 @@ use crate::keys::KeyService;
 use crate::limits::DEFAULT_S3_MEMORY_MIB;
 use crate::listener::S3Listener;
 use crate::names::Names;
-use crate::origins::Origins;
 use crate::rows::TABLES;
 
 /// Where a node serves S3.
@@ -36,15 +35,6 @@ pub struct Settings {
         requires = "s3_port"
     )]
     pub s3_names: Vec<String>,
-    /// Sites whose web pages may use presigned URLs (CORS), such as `https://app.example.com`, or `*` for all.
-    #[arg(
-        long,
-        env = "ASPEN_S3_ORIGINS",
-        value_name = "ORIGIN",
-        value_delimiter = ',',
-        requires = "s3_port"
-    )]
-    pub s3_origins: Vec<String>,
 }
 
 /// S3 as a part of a node. Nodes without an S3 port keep the blobs of objects too.
@@ -63,13 +53,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
             format!("{name:?} is not a host name; leave out the scheme and the port"),
         )
     })?;
-    let origins = Origins::new(&settings.s3_origins).map_err(|origin| {
-        InvalidSetting::new(
-            "--s3-origins",
-            format!("{origin:?} is not an origin such as https://app.example.com"),
-        )
-    })?;
     let transfers = Transfers::new(settings.s3_memory_mib.unwrap_or(DEFAULT_S3_MEMORY_MIB)).into();
-    let server = S3Listener { catalog: rows, transfers, blobs: site.blobs.clone(), names, origins };
+    let server = S3Listener { catalog: rows, transfers, blobs: site.blobs.clone(), names };
     Ok(WebPart::from(part).listener(port, |_| server))
 }

@@ -1,4 +1,4 @@
-//! The rows that hold S3 buckets, objects, uploads and access keys.
+//! The rows that hold S3 buckets, objects, versions, uploads and access keys.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,12 @@ use net_blobs::Part;
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
+use crate::controls::{Controls, DefaultRetention, Tags};
+use crate::history::VersionId;
+use crate::listing::name_of;
+use crate::policy::Policy;
+use crate::settings::Block;
+
 /// A bucket, and a name in it.
 pub(crate) type Path = (String, String);
 
@@ -20,7 +26,13 @@ pub(crate) const BUCKETS: Table<String, BucketRow> =
         .columns(&[
             Column::text("name", |name, _| name.clone()),
             Column::date("created_ms", |_, row| Some(row.created_ms)),
+            Column::text("versioning", |_, row| row.versioning.name().unwrap_or("Off").to_owned()),
+            Column::flag("has_object_lock", |_, row| row.has_object_lock),
+            Column::flag("is_public", |name, row| {
+                Policy::of(name, row).is_ok_and(|it| it.is_public())
+            }),
         ]);
+/// The latest version of each object, unless that is a delete marker.
 pub(crate) const OBJECTS: Table<Path, ObjectRow> =
     Table::<Path, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
@@ -33,6 +45,24 @@ pub(crate) const OBJECTS: Table<Path, ObjectRow> =
             Column::number("bytes", |_, row| row.data.bytes),
             Column::text("etag", |_, row| row.etag.clone()),
             Column::date("modified_ms", |_, row| Some(row.modified_ms)),
+            Column::flag("has_public_acl", |_, row| row.controls.is_public),
+        ]);
+/// Delete markers and older versions. `history.rs` explains their names.
+pub(crate) const VERSIONS: Table<Path, VersionRow> =
+    Table::<Path, VersionRow>::json("s3_versions", "_system:s3:v:{}/{}")
+        .blobs(BLOB_NAME, |row| row.object.iter().map(|object| object.data.hash.0).collect())
+        .known_as("old version of the object")
+        .named_by(|path| format!("{}/{}", path.0, name_of(&path)))
+        .readers(Scope::Buckets, |(bucket, _), _| bucket)
+        .key_columns(1)
+        .columns(&[
+            Column::text("bucket", |(bucket, _), _| bucket.clone()),
+            Column::text("key", |path, _| name_of(path).to_owned()),
+            Column::text("version_id", |_, row| row.id.shown().to_owned()),
+            Column::flag("is_delete_marker", |_, row| row.object.is_none()),
+            Column::number("bytes", |_, row| row.object.as_ref().map_or(0, |it| it.data.bytes)),
+            Column::date("modified_ms", |_, row| Some(row.modified_ms)),
+            Column::date("replaced_ms", |_, row| row.replaced_ms),
         ]);
 /// Uploads in parts. The name is that of the object, a byte 0, and the id of the upload.
 pub(crate) const UPLOADS: Table<Path, UploadRow> =
@@ -59,15 +89,50 @@ pub(crate) const KEYS: Table<String, S3Key> = Table::<String, S3Key>::with_codec
     Column::text("name", |_, key| key.name.clone()),
     Column::date("created_ms", |_, key| Some(key.created_ms)),
 ]);
-pub(crate) const TABLES: [&dyn AnyTable; 5] = [&BUCKETS, &OBJECTS, &UPLOADS, &PARTS, &KEYS];
+pub(crate) const TABLES: [&dyn AnyTable; 6] =
+    [&BUCKETS, &OBJECTS, &VERSIONS, &UPLOADS, &PARTS, &KEYS];
 
 /// Maximum size in bytes of an object's key, as S3 has it.
 const MAX_OBJECT_NAME_BYTES: usize = 1_024;
 
 /// A bucket.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct BucketRow {
     pub(crate) created_ms: u64,
+    pub(crate) versioning: Versioning,
+    pub(crate) has_object_lock: bool,
+    pub(crate) default_retention: Option<DefaultRetention>,
+    /// JSON, as the client has sent it.
+    pub(crate) policy: Option<String>,
+    /// Whether it has the ACL `public-read`. As at Amazon, that opens its list, and not its objects.
+    pub(crate) is_listed: bool,
+    pub(crate) block: Block,
+    /// XML of a `CORSConfiguration`.
+    pub(crate) cors: Option<String>,
+    /// XML of a `LifecycleConfiguration`.
+    pub(crate) lifecycle: Option<String>,
+    pub(crate) tags: Tags,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Versioning {
+    #[default]
+    Off,
+    Enabled,
+    /// Older versions stay, and each write replaces the version `null`.
+    Suspended,
+}
+
+impl Versioning {
+    /// The status in S3.
+    pub(crate) fn name(self) -> Option<&'static str> {
+        match self {
+            Self::Off => None,
+            Self::Enabled => Some("Enabled"),
+            Self::Suspended => Some("Suspended"),
+        }
+    }
 }
 
 /// What a client says of an object beside its bytes.
@@ -95,6 +160,29 @@ pub(crate) struct ObjectRow {
     /// The header and the value of a checksum of all bytes, if the client has sent one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) checksum: Option<(String, String)>,
+    #[serde(default, skip_serializing_if = "VersionId::is_default")]
+    pub(crate) version: VersionId,
+    #[serde(default, skip_serializing_if = "Controls::is_default")]
+    pub(crate) controls: Controls,
+}
+
+/// A version of an object, or a delete marker.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct VersionRow {
+    pub(crate) id: VersionId,
+    pub(crate) modified_ms: u64,
+    /// When a newer version came. `None` for the latest version.
+    pub(crate) replaced_ms: Option<u64>,
+    /// `None` for a delete marker.
+    pub(crate) object: Option<ObjectRow>,
+}
+
+impl VersionRow {
+    /// An object as the latest version.
+    pub(crate) fn of(object: ObjectRow) -> Self {
+        let id = object.version.clone();
+        Self { id, modified_ms: object.modified_ms, replaced_ms: None, object: Some(object) }
+    }
 }
 
 /// An upload in parts.
@@ -102,6 +190,8 @@ pub(crate) struct ObjectRow {
 pub(crate) struct UploadRow {
     pub(crate) created_ms: u64,
     pub(crate) properties: Properties,
+    #[serde(default)]
+    pub(crate) controls: Controls,
 }
 
 /// A part of an upload.

@@ -1,4 +1,4 @@
-//! The handler of each S3 operation.
+//! The handler of each S3 operation. `access.rs` has checked the request before.
 
 use std::sync::Arc;
 
@@ -7,54 +7,21 @@ use aspen_table::Page;
 use aspen_transfers::{Transfer, Transfers};
 use async_trait::async_trait;
 use hyper::header::IF_RANGE;
-use net_blobs::Blobs;
-use s3s::dto::{
-    self, AbortMultipartUploadInput, AbortMultipartUploadOutput, Bucket, BucketLocationConstraint,
-    CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CopyObjectInput, CopyObjectOutput,
-    CreateBucketInput, CreateBucketOutput, CreateMultipartUploadInput, CreateMultipartUploadOutput,
-    DeleteBucketInput, DeleteBucketOutput, DeleteObjectInput, DeleteObjectOutput,
-    DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETagCondition, GetBucketLocationInput,
-    GetBucketLocationOutput, GetBucketVersioningInput, GetBucketVersioningOutput, GetObjectInput,
-    GetObjectOutput, GetObjectTaggingInput, GetObjectTaggingOutput, HeadBucketInput,
-    HeadBucketOutput, HeadObjectInput, HeadObjectOutput, ListBucketsInput, ListBucketsOutput,
-    ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectsInput, ListObjectsOutput,
-    ListObjectsV2Input, ListObjectsV2Output, ListPartsInput, ListPartsOutput, ObjectIdentifier,
-    PutObjectInput, PutObjectOutput, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput,
-    UploadPartOutput,
+use net_listener::Client;
+use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
+
+use crate::access::{Anonymous, Rights, rights, unsigned};
+use crate::catalog::{Catalog, failed};
+use crate::conditions::{exact_time, time};
+use crate::controls::{
+    Controls, Retention, Tags, grants, is_hold_on, is_public, owner, parse_tags, tag_set,
 };
-use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
-
-use crate::catalog::{Catalog, ChangeOptions, Condition, failed};
-use crate::conditions::{of_write, time};
+use crate::limits::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS};
 use crate::node_chooser::NodeChooser;
-use crate::rows::{BUCKETS, BucketRow};
-use crate::{access, objects, uploads};
-
-/// Maximum number of objects that one request removes, by the protocol.
-const MAX_DELETED: usize = 1_000;
-
-/// Carries out the operations of S3.
-pub(crate) struct Objects {
-    pub(crate) catalog: Catalog,
-    pub(crate) gate: NodeChooser,
-    pub(crate) transfers: Arc<Transfers>,
-}
-
-impl Objects {
-    fn transfer<T>(&self, request: &Request<T>) -> Transfer {
-        Transfer { all: self.transfers.clone(), client: request.extensions.get().cloned() }
-    }
-
-    /// The rows for storing, within the quota of the request's key.
-    fn catalog_of<T>(&self, request: &Request<T>) -> Catalog {
-        Catalog(self.catalog.0.for_team(access::team(request)), self.catalog.1.clone())
-    }
-
-    /// The blobs for storing, within the quota of the request's key.
-    async fn storing<T: Sync>(&self, request: &Request<T>) -> Blobs {
-        self.gate.with_free_space().await.for_team(access::team(request))
-    }
-}
+use crate::objects::Writer;
+use crate::rows::{BUCKETS, BucketRow, ObjectRow};
+use crate::settings::{Block, from_xml, to_xml};
+use crate::{cors, lifecycle, objects, uploads, versions};
 
 type Request<T> = S3Request<T>;
 type S3Reply<T> = S3Result<S3Response<T>>;
@@ -63,24 +30,64 @@ fn answer<T>(output: T) -> S3Reply<T> {
     Ok(S3Response::new(output))
 }
 
+/// Whether a request asks to bypass a retention in the mode `GOVERNANCE`, and has the right to.
+fn may_bypass<T>(request: &Request<T>, bucket: &str, is_asked: Option<bool>) -> bool {
+    is_asked == Some(true) && rights(request).and_then(|it| it.ensure_manager(bucket)).is_ok()
+}
+
+/// Carries out the operations of S3.
+#[derive(Clone)]
+pub(crate) struct Objects {
+    pub(crate) catalog: Catalog,
+    pub(crate) gate: Arc<NodeChooser>,
+    pub(crate) transfers: Arc<Transfers>,
+}
+
 impl Objects {
-    async fn delete(&self, bucket: &str, name: &str, condition: Condition) -> S3Result<()> {
-        self.catalog.put_object(bucket, name, None, condition, ChangeOptions::default()).await
+    fn transfer(&self, client: Option<Client>) -> Transfer {
+        Transfer { all: self.transfers.clone(), client }
     }
 
-    /// Deletes an object of a list.
-    async fn delete_one(&self, bucket: &str, object: &ObjectIdentifier) -> S3Result<()> {
-        let ObjectIdentifier { key, e_tag, last_modified_time, size, version_id } = object;
-        let is_current = version_id.as_ref().is_none_or(|version| version == "null");
-        if !is_current || last_modified_time.is_some() || size.is_some() {
-            return Err(s3_error!(
-                NotImplemented,
-                "a deletion supports no version, time or size as a condition, only an ETag"
-            ));
+    /// The rows for storing, within the quota of a key.
+    fn catalog_of(&self, rights: &Rights) -> Catalog {
+        Catalog(self.catalog.0.for_team(Some(rights.team.as_str())), self.catalog.1.clone())
+    }
+
+    pub(crate) async fn writer(&self, rights: &Rights, client: Option<Client>) -> Writer {
+        let blobs = self.gate.with_free_space().await.for_team(Some(rights.team.as_str()));
+        Writer { catalog: self.catalog_of(rights), blobs, transfer: self.transfer(client) }
+    }
+
+    /// The object that a read asks for. A client without a key does not learn whether a private object exists.
+    async fn readable<T: Sync>(
+        &self,
+        request: &Request<T>,
+        (bucket, name, id): (&str, &str, Option<&str>),
+    ) -> S3Result<ObjectRow> {
+        let found = self.catalog.version(bucket, name, id).await;
+        if request.extensions.get() != Some(&Anonymous::IfPublic) {
+            return found;
         }
-        let if_match = e_tag.clone().map(ETagCondition::ETag);
-        let condition = of_write(&self.catalog, bucket, key, if_match.as_ref(), None).await?;
-        self.delete(bucket, key, condition).await
+        match found {
+            Ok(object) if object.controls.is_public => {
+                request.extensions.get::<Client>().into_iter().for_each(Client::prove);
+                Ok(object)
+            }
+            Err(error) if error.status_code().is_some_and(|it| it.is_server_error()) => Err(error),
+            Ok(_) | Err(_) => Err(unsigned()),
+        }
+    }
+
+    async fn configure<T: Sync, Output: Default>(
+        &self,
+        request: &Request<T>,
+        bucket: &str,
+        what: &str,
+        change: &(dyn Fn(&mut BucketRow) -> S3Result<()> + Sync),
+    ) -> S3Reply<Output> {
+        let rights = rights(request)?;
+        self.catalog_of(rights).configure(bucket, (rights.team.as_str(), what), change).await?;
+        answer(Output::default())
     }
 }
 
@@ -88,47 +95,40 @@ impl Objects {
 impl S3 for Objects {
     async fn create_bucket(
         &self,
-        request: Request<CreateBucketInput>,
-    ) -> S3Reply<CreateBucketOutput> {
-        let catalog = self.catalog_of(&request);
-        let CreateBucketInput { bucket, create_bucket_configuration: asked, .. } = request.input;
-        if asked.is_some_and(|asked| asked.bucket.is_some() || asked.location.is_some()) {
-            return Err(s3_error!(NotImplemented, "directory buckets are not supported"));
+        request: Request<dto::CreateBucketInput>,
+    ) -> S3Reply<dto::CreateBucketOutput> {
+        let bucket = &request.input.bucket;
+        let row = BucketRow::asked(&request.input, self.catalog.now_ms())?;
+        if row.is_listed {
+            rights(&request)?.ensure_manager(bucket)?;
         }
-        let row = BucketRow { created_ms: self.catalog.now_ms() };
-        if catalog.create_bucket(&bucket, &row).await? {
-            answer(CreateBucketOutput { location: Some(format!("/{bucket}")) })
+        if self.catalog_of(rights(&request)?).create_bucket(bucket, &row).await? {
+            answer(dto::CreateBucketOutput { location: Some(format!("/{bucket}")) })
         } else {
             Err(s3_error!(BucketAlreadyOwnedByYou, "{bucket} exists"))
         }
     }
 
-    async fn head_bucket(&self, request: Request<HeadBucketInput>) -> S3Reply<HeadBucketOutput> {
+    async fn head_bucket(
+        &self,
+        request: Request<dto::HeadBucketInput>,
+    ) -> S3Reply<dto::HeadBucketOutput> {
         self.catalog.ensure_bucket(&request.input.bucket).await?;
-        answer(HeadBucketOutput::default())
+        answer(dto::HeadBucketOutput::default())
     }
 
     async fn get_bucket_location(
         &self,
-        request: Request<GetBucketLocationInput>,
-    ) -> S3Reply<GetBucketLocationOutput> {
+        request: Request<dto::GetBucketLocationInput>,
+    ) -> S3Reply<dto::GetBucketLocationOutput> {
         self.catalog.ensure_bucket(&request.input.bucket).await?;
-        let location_constraint = None::<BucketLocationConstraint>;
-        answer(GetBucketLocationOutput { location_constraint })
-    }
-
-    async fn get_bucket_versioning(
-        &self,
-        request: Request<GetBucketVersioningInput>,
-    ) -> S3Reply<GetBucketVersioningOutput> {
-        self.catalog.ensure_bucket(&request.input.bucket).await?;
-        answer(GetBucketVersioningOutput::default())
+        answer(dto::GetBucketLocationOutput { location_constraint: None })
     }
 
     async fn delete_bucket(
         &self,
-        request: Request<DeleteBucketInput>,
-    ) -> S3Reply<DeleteBucketOutput> {
+        request: Request<dto::DeleteBucketInput>,
+    ) -> S3Reply<dto::DeleteBucketOutput> {
         let bucket = request.input.bucket;
         let row = self.catalog.ensure_bucket(&bucket).await?;
         self.catalog.ensure_empty(&bucket).await?;
@@ -139,155 +139,551 @@ impl S3 for Objects {
             return Err(error);
         }
         uploads::abort_all(&self.catalog, &bucket).await?;
-        answer(DeleteBucketOutput {})
+        answer(dto::DeleteBucketOutput {})
     }
 
-    async fn list_buckets(&self, _: Request<ListBucketsInput>) -> S3Reply<ListBucketsOutput> {
+    async fn list_buckets(
+        &self,
+        _: Request<dto::ListBucketsInput>,
+    ) -> S3Reply<dto::ListBucketsOutput> {
         let rows = BUCKETS.scan().all(&self.catalog.0).await.and_then(Page::complete);
-        let buckets = rows.map_err(failed)?.into_iter().map(|row| Bucket {
+        let buckets = rows.map_err(failed)?.into_iter().map(|row| dto::Bucket {
             name: Some(row.key),
             creation_date: Some(time(row.value.created_ms)),
             bucket_region: None,
         });
-        answer(ListBucketsOutput { buckets: Some(buckets.collect()), ..Default::default() })
+        answer(dto::ListBucketsOutput {
+            buckets: Some(buckets.collect()),
+            owner: owner(),
+            ..Default::default()
+        })
     }
 
-    async fn put_object(&self, request: Request<PutObjectInput>) -> S3Reply<PutObjectOutput> {
-        let catalog = self.catalog_of(&request);
-        let blobs = self.storing(&request).await;
-        let transfer = self.transfer(&request);
-        let trailers = request.trailing_headers;
-        answer(objects::put(&catalog, &blobs, request.input, trailers, transfer).await?)
-    }
-
-    async fn get_object(&self, request: Request<GetObjectInput>) -> S3Reply<GetObjectOutput> {
-        let transfer = self.transfer(&request);
-        let if_range = request.headers.get(IF_RANGE).cloned();
-        answer(
-            objects::get(&self.catalog, self.gate.own(), request.input, if_range, transfer).await?,
-        )
-    }
-
-    async fn head_object(&self, request: Request<HeadObjectInput>) -> S3Reply<HeadObjectOutput> {
-        answer(objects::head(&self.catalog, self.gate.own(), request.input).await?)
-    }
-
-    async fn get_object_tagging(
+    async fn put_object(
         &self,
-        request: Request<GetObjectTaggingInput>,
-    ) -> S3Reply<GetObjectTaggingOutput> {
-        self.catalog.object(&request.input.bucket, &request.input.key).await?;
-        answer(GetObjectTaggingOutput { tag_set: Vec::new(), version_id: None })
+        request: Request<dto::PutObjectInput>,
+    ) -> S3Reply<dto::PutObjectOutput> {
+        let controls = Controls::parse(&request.headers, self.catalog.now_ms())?;
+        let writer = self.writer(rights(&request)?, request.extensions.get().cloned()).await;
+        answer(writer.put(request.input, controls, request.trailing_headers, None).await?)
     }
 
-    async fn copy_object(&self, request: Request<CopyObjectInput>) -> S3Reply<CopyObjectOutput> {
-        answer(objects::copy(&self.catalog_of(&request), request.input).await?)
+    async fn get_object(
+        &self,
+        request: Request<dto::GetObjectInput>,
+    ) -> S3Reply<dto::GetObjectOutput> {
+        let input = &request.input;
+        let object = self
+            .readable(&request, (&input.bucket, &input.key, input.version_id.as_deref()))
+            .await?;
+        let transfer = self.transfer(request.extensions.get().cloned());
+        let if_range = request.headers.get(IF_RANGE).cloned();
+        answer(objects::get(object, self.gate.own(), request.input, if_range, transfer).await?)
+    }
+
+    async fn head_object(
+        &self,
+        request: Request<dto::HeadObjectInput>,
+    ) -> S3Reply<dto::HeadObjectOutput> {
+        let input = &request.input;
+        let object = self
+            .readable(&request, (&input.bucket, &input.key, input.version_id.as_deref()))
+            .await?;
+        answer(objects::head(object, self.gate.own(), request.input).await?)
+    }
+
+    async fn copy_object(
+        &self,
+        request: Request<dto::CopyObjectInput>,
+    ) -> S3Reply<dto::CopyObjectOutput> {
+        let controls = Controls::parse(&request.headers, self.catalog.now_ms())?;
+        answer(objects::copy(&self.catalog_of(rights(&request)?), &request.input, &controls).await?)
     }
 
     async fn delete_object(
         &self,
-        request: Request<DeleteObjectInput>,
-    ) -> S3Reply<DeleteObjectOutput> {
-        let DeleteObjectInput { bucket, key, if_match, .. } = request.input;
-        let condition = of_write(&self.catalog, &bucket, &key, if_match.as_ref(), None).await?;
-        self.delete(&bucket, &key, condition).await?;
-        answer(DeleteObjectOutput::default())
+        request: Request<dto::DeleteObjectInput>,
+    ) -> S3Reply<dto::DeleteObjectOutput> {
+        let input = &request.input;
+        let may_bypass = may_bypass(&request, &input.bucket, input.bypass_governance_retention);
+        let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let deleted =
+            versions::delete(&self.catalog, version, input.if_match.clone(), may_bypass).await?;
+        let version_id = deleted.version_id.or(deleted.delete_marker_version_id);
+        answer(dto::DeleteObjectOutput {
+            delete_marker: deleted.delete_marker,
+            version_id,
+            request_charged: None,
+        })
     }
 
     async fn delete_objects(
         &self,
-        request: Request<DeleteObjectsInput>,
-    ) -> S3Reply<DeleteObjectsOutput> {
-        let DeleteObjectsInput { bucket, delete, .. } = request.input;
-        if delete.objects.len() > MAX_DELETED {
-            return Err(s3_error!(MalformedXML, "a request deletes {MAX_DELETED} objects at most"));
-        }
-        self.catalog.ensure_bucket(&bucket).await?;
-        let mut deleted = Vec::new();
-        let mut errors = Vec::new();
-        for object in delete.objects {
-            match self.delete_one(&bucket, &object).await {
-                Ok(()) if delete.quiet == Some(true) => {}
-                Ok(()) => {
-                    deleted.push(DeletedObject { key: Some(object.key), ..Default::default() });
-                }
-                Err(error) => errors.push(dto::Error {
-                    code: Some(error.code().as_str().to_owned()),
-                    key: Some(object.key),
-                    message: error.message().map(str::to_owned),
-                    version_id: None,
-                }),
-            }
-        }
-        let output = DeleteObjectsOutput {
-            deleted: Some(deleted),
-            errors: Some(errors).filter(|errors| !errors.is_empty()),
-            ..Default::default()
-        };
-        answer(output)
+        request: Request<dto::DeleteObjectsInput>,
+    ) -> S3Reply<dto::DeleteObjectsOutput> {
+        let may_bypass =
+            may_bypass(&request, &request.input.bucket, request.input.bypass_governance_retention);
+        answer(versions::delete_many(&self.catalog, request.input, may_bypass).await?)
     }
 
-    async fn list_objects(&self, request: Request<ListObjectsInput>) -> S3Reply<ListObjectsOutput> {
+    async fn list_objects(
+        &self,
+        request: Request<dto::ListObjectsInput>,
+    ) -> S3Reply<dto::ListObjectsOutput> {
         answer(objects::list(&self.catalog, self.gate.own(), request.input).await?)
     }
 
     async fn list_objects_v2(
         &self,
-        request: Request<ListObjectsV2Input>,
-    ) -> S3Reply<ListObjectsV2Output> {
+        request: Request<dto::ListObjectsV2Input>,
+    ) -> S3Reply<dto::ListObjectsV2Output> {
         answer(objects::list_v2(&self.catalog, self.gate.own(), request.input).await?)
+    }
+
+    async fn list_object_versions(
+        &self,
+        request: Request<dto::ListObjectVersionsInput>,
+    ) -> S3Reply<dto::ListObjectVersionsOutput> {
+        answer(versions::list(&self.catalog, request.input).await?)
     }
 
     async fn create_multipart_upload(
         &self,
-        request: Request<CreateMultipartUploadInput>,
-    ) -> S3Reply<CreateMultipartUploadOutput> {
-        answer(uploads::create(&self.catalog_of(&request), request.input).await?)
+        request: Request<dto::CreateMultipartUploadInput>,
+    ) -> S3Reply<dto::CreateMultipartUploadOutput> {
+        let controls = Controls::parse(&request.headers, self.catalog.now_ms())?;
+        answer(uploads::create(&self.catalog_of(rights(&request)?), request.input, controls).await?)
     }
 
-    async fn upload_part(&self, request: Request<UploadPartInput>) -> S3Reply<UploadPartOutput> {
-        let catalog = self.catalog_of(&request);
-        let blobs = self.storing(&request).await;
-        let transfer = self.transfer(&request);
-        let trailers = request.trailing_headers;
-        answer(uploads::put_part(&catalog, &blobs, request.input, trailers, transfer).await?)
+    async fn upload_part(
+        &self,
+        request: Request<dto::UploadPartInput>,
+    ) -> S3Reply<dto::UploadPartOutput> {
+        let writer = self.writer(rights(&request)?, request.extensions.get().cloned()).await;
+        answer(uploads::put_part(writer, request.input, request.trailing_headers).await?)
     }
 
     async fn upload_part_copy(
         &self,
-        request: Request<UploadPartCopyInput>,
-    ) -> S3Reply<UploadPartCopyOutput> {
-        let transfer = self.transfer(&request);
-        let blobs = self.storing(&request).await;
-        answer(
-            uploads::copy_part(&self.catalog_of(&request), &blobs, request.input, transfer).await?,
-        )
+        request: Request<dto::UploadPartCopyInput>,
+    ) -> S3Reply<dto::UploadPartCopyOutput> {
+        let writer = self.writer(rights(&request)?, request.extensions.get().cloned()).await;
+        answer(uploads::copy_part(writer, request.input).await?)
     }
 
     async fn complete_multipart_upload(
         &self,
-        request: Request<CompleteMultipartUploadInput>,
-    ) -> S3Reply<CompleteMultipartUploadOutput> {
-        let blobs = self.storing(&request).await;
-        answer(uploads::complete(self.catalog_of(&request), blobs, request.input).await?)
+        request: Request<dto::CompleteMultipartUploadInput>,
+    ) -> S3Reply<dto::CompleteMultipartUploadOutput> {
+        let writer = self.writer(rights(&request)?, None).await;
+        answer(uploads::complete(writer.catalog, writer.blobs, request.input).await?)
     }
 
     async fn abort_multipart_upload(
         &self,
-        request: Request<AbortMultipartUploadInput>,
-    ) -> S3Reply<AbortMultipartUploadOutput> {
+        request: Request<dto::AbortMultipartUploadInput>,
+    ) -> S3Reply<dto::AbortMultipartUploadOutput> {
         uploads::abort(&self.catalog, request.input).await?;
-        answer(AbortMultipartUploadOutput::default())
+        answer(dto::AbortMultipartUploadOutput::default())
     }
 
-    async fn list_parts(&self, request: Request<ListPartsInput>) -> S3Reply<ListPartsOutput> {
+    async fn list_parts(
+        &self,
+        request: Request<dto::ListPartsInput>,
+    ) -> S3Reply<dto::ListPartsOutput> {
         answer(uploads::list_parts(&self.catalog, request.input).await?)
     }
 
     async fn list_multipart_uploads(
         &self,
-        request: Request<ListMultipartUploadsInput>,
-    ) -> S3Reply<ListMultipartUploadsOutput> {
+        request: Request<dto::ListMultipartUploadsInput>,
+    ) -> S3Reply<dto::ListMultipartUploadsOutput> {
         answer(uploads::list(&self.catalog, request.input).await?)
+    }
+
+    // The tags, the ACL and the lock of an object.
+
+    async fn get_object_tagging(
+        &self,
+        request: Request<dto::GetObjectTaggingInput>,
+    ) -> S3Reply<dto::GetObjectTaggingOutput> {
+        let object = self
+            .catalog
+            .version(&request.input.bucket, &request.input.key, request.input.version_id.as_deref())
+            .await?;
+        answer(dto::GetObjectTaggingOutput {
+            tag_set: tag_set(object.controls.tags),
+            version_id: object.version.header(),
+        })
+    }
+
+    async fn put_object_tagging(
+        &self,
+        request: Request<dto::PutObjectTaggingInput>,
+    ) -> S3Reply<dto::PutObjectTaggingOutput> {
+        let input = &request.input;
+        let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let version_id = self
+            .catalog_of(rights(&request)?)
+            .change_controls(version, &|controls, _| {
+                controls.tags = parse_tags(input.tagging.tag_set.clone(), MAX_OBJECT_TAGS)?;
+                Ok(())
+            })
+            .await?;
+        answer(dto::PutObjectTaggingOutput { version_id })
+    }
+
+    async fn delete_object_tagging(
+        &self,
+        request: Request<dto::DeleteObjectTaggingInput>,
+    ) -> S3Reply<dto::DeleteObjectTaggingOutput> {
+        let input = &request.input;
+        let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let version_id = self
+            .catalog_of(rights(&request)?)
+            .change_controls(version, &|controls, _| {
+                controls.tags.clear();
+                Ok(())
+            })
+            .await?;
+        answer(dto::DeleteObjectTaggingOutput { version_id })
+    }
+
+    async fn get_object_acl(
+        &self,
+        request: Request<dto::GetObjectAclInput>,
+    ) -> S3Reply<dto::GetObjectAclOutput> {
+        let object = self
+            .catalog
+            .version(&request.input.bucket, &request.input.key, request.input.version_id.as_deref())
+            .await?;
+        answer(dto::GetObjectAclOutput {
+            grants: grants(object.controls.is_public),
+            owner: owner(),
+            request_charged: None,
+        })
+    }
+
+    async fn put_object_acl(
+        &self,
+        request: Request<dto::PutObjectAclInput>,
+    ) -> S3Reply<dto::PutObjectAclOutput> {
+        let input = &request.input;
+        let canned = input.acl.as_ref().map(dto::ObjectCannedACL::as_str);
+        let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.catalog_of(rights(&request)?)
+            .change_controls(version, &|controls, bucket| {
+                controls.is_public = is_public(canned, input.access_control_policy.as_ref())?;
+                bucket.ensure_acl(controls.is_public)
+            })
+            .await?;
+        answer(dto::PutObjectAclOutput::default())
+    }
+
+    async fn get_object_retention(
+        &self,
+        request: Request<dto::GetObjectRetentionInput>,
+    ) -> S3Reply<dto::GetObjectRetentionOutput> {
+        let object = self
+            .catalog
+            .version(&request.input.bucket, &request.input.key, request.input.version_id.as_deref())
+            .await?;
+        let found =
+            object.controls.retention.ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration))?;
+        let mode = Some(found.mode.name().to_owned().into());
+        let retention =
+            dto::ObjectLockRetention { mode, retain_until_date: Some(exact_time(found.until_ms)) };
+        answer(dto::GetObjectRetentionOutput { retention: Some(retention) })
+    }
+
+    async fn put_object_retention(
+        &self,
+        request: Request<dto::PutObjectRetentionInput>,
+    ) -> S3Reply<dto::PutObjectRetentionOutput> {
+        let input = &request.input;
+        let asked = input.retention.clone().unwrap_or_default();
+        let mode = asked.mode.as_ref().map(dto::ObjectLockRetentionMode::as_str);
+        let now_ms = self.catalog.now_ms();
+        let new = Retention::parse(mode, asked.retain_until_date.as_ref(), now_ms)?;
+        let may_bypass = may_bypass(&request, &input.bucket, input.bypass_governance_retention);
+        let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.catalog_of(rights(&request)?)
+            .change_controls(version, &|controls, bucket| {
+                bucket.ensure_object_lock()?;
+                controls.retain(new, now_ms, may_bypass)
+            })
+            .await?;
+        answer(dto::PutObjectRetentionOutput::default())
+    }
+
+    async fn get_object_legal_hold(
+        &self,
+        request: Request<dto::GetObjectLegalHoldInput>,
+    ) -> S3Reply<dto::GetObjectLegalHoldOutput> {
+        let object = self
+            .catalog
+            .version(&request.input.bucket, &request.input.key, request.input.version_id.as_deref())
+            .await?;
+        let status = if object.controls.has_legal_hold { "ON" } else { "OFF" };
+        let status = Some(dto::ObjectLockLegalHoldStatus::from_static(status));
+        answer(dto::GetObjectLegalHoldOutput {
+            legal_hold: Some(dto::ObjectLockLegalHold { status }),
+        })
+    }
+
+    async fn put_object_legal_hold(
+        &self,
+        request: Request<dto::PutObjectLegalHoldInput>,
+    ) -> S3Reply<dto::PutObjectLegalHoldOutput> {
+        let input = &request.input;
+        let status = input.legal_hold.as_ref().and_then(|hold| hold.status.as_ref());
+        let is_on = is_hold_on(status.map_or("", |status| status.as_str()))?;
+        if !is_on {
+            rights(&request)?.ensure_manager(&input.bucket)?;
+        }
+        let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.catalog_of(rights(&request)?)
+            .change_controls(version, &|controls, bucket| {
+                controls.has_legal_hold = is_on;
+                bucket.ensure_object_lock()
+            })
+            .await?;
+        answer(dto::PutObjectLegalHoldOutput::default())
+    }
+
+    // The settings of a bucket.
+
+    async fn get_bucket_versioning(
+        &self,
+        request: Request<dto::GetBucketVersioningInput>,
+    ) -> S3Reply<dto::GetBucketVersioningOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let status = row.versioning.name().map(dto::BucketVersioningStatus::from_static);
+        answer(dto::GetBucketVersioningOutput { status, mfa_delete: None })
+    }
+
+    async fn put_bucket_versioning(
+        &self,
+        request: Request<dto::PutBucketVersioningInput>,
+    ) -> S3Reply<dto::PutBucketVersioningOutput> {
+        self.configure(&request, &request.input.bucket, "put-bucket-versioning", &|row| {
+            row.set_versioning(&request.input.versioning_configuration)
+        })
+        .await
+    }
+
+    async fn get_object_lock_configuration(
+        &self,
+        request: Request<dto::GetObjectLockConfigurationInput>,
+    ) -> S3Reply<dto::GetObjectLockConfigurationOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let missing =
+            || s3_error!(ObjectLockConfigurationNotFoundError, "the bucket has no object lock");
+        answer(dto::GetObjectLockConfigurationOutput {
+            object_lock_configuration: Some(row.object_lock().ok_or_else(missing)?),
+        })
+    }
+
+    async fn put_object_lock_configuration(
+        &self,
+        request: Request<dto::PutObjectLockConfigurationInput>,
+    ) -> S3Reply<dto::PutObjectLockConfigurationOutput> {
+        let asked = request.input.object_lock_configuration.clone().unwrap_or_default();
+        self.configure(&request, &request.input.bucket, "put-object-lock-configuration", &|row| {
+            row.set_object_lock(&asked)
+        })
+        .await
+    }
+
+    async fn get_bucket_policy(
+        &self,
+        request: Request<dto::GetBucketPolicyInput>,
+    ) -> S3Reply<dto::GetBucketPolicyOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let policy = row.policy.ok_or_else(|| s3_error!(NoSuchBucketPolicy))?;
+        answer(dto::GetBucketPolicyOutput { policy: Some(policy) })
+    }
+
+    async fn put_bucket_policy(
+        &self,
+        request: Request<dto::PutBucketPolicyInput>,
+    ) -> S3Reply<dto::PutBucketPolicyOutput> {
+        let dto::PutBucketPolicyInput { bucket, policy, .. } = &request.input;
+        self.configure(&request, &request.input.bucket, "put-bucket-policy", &|row| {
+            row.set_policy(bucket, policy)
+        })
+        .await
+    }
+
+    async fn delete_bucket_policy(
+        &self,
+        request: Request<dto::DeleteBucketPolicyInput>,
+    ) -> S3Reply<dto::DeleteBucketPolicyOutput> {
+        self.configure(&request, &request.input.bucket, "delete-bucket-policy", &|row| {
+            row.policy = None;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn get_bucket_acl(
+        &self,
+        request: Request<dto::GetBucketAclInput>,
+    ) -> S3Reply<dto::GetBucketAclOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        answer(dto::GetBucketAclOutput { grants: grants(row.is_listed), owner: owner() })
+    }
+
+    async fn put_bucket_acl(
+        &self,
+        request: Request<dto::PutBucketAclInput>,
+    ) -> S3Reply<dto::PutBucketAclOutput> {
+        let canned = request.input.acl.as_ref().map(dto::BucketCannedACL::as_str);
+        let is_listed = is_public(canned, request.input.access_control_policy.as_ref())?;
+        self.configure(&request, &request.input.bucket, "put-bucket-acl", &|row| {
+            row.set_listed(is_listed)
+        })
+        .await
+    }
+
+    async fn get_public_access_block(
+        &self,
+        request: Request<dto::GetPublicAccessBlockInput>,
+    ) -> S3Reply<dto::GetPublicAccessBlockOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        answer(dto::GetPublicAccessBlockOutput {
+            public_access_block_configuration: Some(row.block.into()),
+        })
+    }
+
+    async fn put_public_access_block(
+        &self,
+        request: Request<dto::PutPublicAccessBlockInput>,
+    ) -> S3Reply<dto::PutPublicAccessBlockOutput> {
+        let block = Block::from(&request.input.public_access_block_configuration);
+        self.configure(&request, &request.input.bucket, "put-public-access-block", &|row| {
+            row.block = block;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn delete_public_access_block(
+        &self,
+        request: Request<dto::DeletePublicAccessBlockInput>,
+    ) -> S3Reply<dto::DeletePublicAccessBlockOutput> {
+        self.configure(&request, &request.input.bucket, "delete-public-access-block", &|row| {
+            row.block = Block::default();
+            Ok(())
+        })
+        .await
+    }
+
+    async fn get_bucket_cors(
+        &self,
+        request: Request<dto::GetBucketCorsInput>,
+    ) -> S3Reply<dto::GetBucketCorsOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let text = row.cors.ok_or_else(|| s3_error!(NoSuchCORSConfiguration))?;
+        answer(dto::GetBucketCorsOutput {
+            cors_rules: Some(from_xml::<dto::CORSConfiguration>(&text)?.cors_rules),
+        })
+    }
+
+    async fn put_bucket_cors(
+        &self,
+        request: Request<dto::PutBucketCorsInput>,
+    ) -> S3Reply<dto::PutBucketCorsOutput> {
+        let asked = &request.input.cors_configuration;
+        cors::check(asked)?;
+        self.configure(&request, &request.input.bucket, "put-bucket-cors", &|row| {
+            row.cors = Some(to_xml(asked)?);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn delete_bucket_cors(
+        &self,
+        request: Request<dto::DeleteBucketCorsInput>,
+    ) -> S3Reply<dto::DeleteBucketCorsOutput> {
+        self.configure(&request, &request.input.bucket, "delete-bucket-cors", &|row| {
+            row.cors = None;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn get_bucket_lifecycle_configuration(
+        &self,
+        request: Request<dto::GetBucketLifecycleConfigurationInput>,
+    ) -> S3Reply<dto::GetBucketLifecycleConfigurationOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let text = row.lifecycle.ok_or_else(|| s3_error!(NoSuchLifecycleConfiguration))?;
+        let rules = Some(from_xml::<dto::BucketLifecycleConfiguration>(&text)?.rules);
+        answer(dto::GetBucketLifecycleConfigurationOutput { rules, ..Default::default() })
+    }
+
+    async fn put_bucket_lifecycle_configuration(
+        &self,
+        request: Request<dto::PutBucketLifecycleConfigurationInput>,
+    ) -> S3Reply<dto::PutBucketLifecycleConfigurationOutput> {
+        let asked = request.input.lifecycle_configuration.as_ref();
+        asked.map(lifecycle::check).transpose()?;
+        self.configure(
+            &request,
+            &request.input.bucket,
+            "put-bucket-lifecycle-configuration",
+            &|row| {
+                row.lifecycle = asked.map(to_xml).transpose()?;
+                Ok(())
+            },
+        )
+        .await
+    }
+
+    async fn delete_bucket_lifecycle(
+        &self,
+        request: Request<dto::DeleteBucketLifecycleInput>,
+    ) -> S3Reply<dto::DeleteBucketLifecycleOutput> {
+        self.configure(&request, &request.input.bucket, "delete-bucket-lifecycle", &|row| {
+            row.lifecycle = None;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn get_bucket_tagging(
+        &self,
+        request: Request<dto::GetBucketTaggingInput>,
+    ) -> S3Reply<dto::GetBucketTaggingOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let tags = Some(row.tags).filter(|tags| !tags.is_empty());
+        answer(dto::GetBucketTaggingOutput {
+            tag_set: tag_set(tags.ok_or_else(|| s3_error!(NoSuchTagSet))?),
+        })
+    }
+
+    async fn put_bucket_tagging(
+        &self,
+        request: Request<dto::PutBucketTaggingInput>,
+    ) -> S3Reply<dto::PutBucketTaggingOutput> {
+        let tags = &request.input.tagging.tag_set;
+        self.configure(&request, &request.input.bucket, "put-bucket-tagging", &|row| {
+            row.tags = parse_tags(tags.clone(), MAX_BUCKET_TAGS)?;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn delete_bucket_tagging(
+        &self,
+        request: Request<dto::DeleteBucketTaggingInput>,
+    ) -> S3Reply<dto::DeleteBucketTaggingOutput> {
+        self.configure(&request, &request.input.bucket, "delete-bucket-tagging", &|row| {
+            row.tags = Tags::new();
+            Ok(())
+        })
+        .await
     }
 }

@@ -1,26 +1,39 @@
-//! Restores buckets and single objects from a backup.
+//! Restores buckets and single objects from a backup: the latest versions, and no older ones.
+//!
+//! Invariant: in a bucket with versions, a restore only adds versions. So it breaks no lock.
 
 use std::sync::Arc;
 
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, invalid};
+use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Prefix, invalid};
 use aspen_part::{Live, Undo};
 use aspen_table::AnyTable;
 
-use crate::rows::{BUCKETS, OBJECTS, object_key};
+use crate::buckets::failed;
+use crate::catalog::Catalog;
+use crate::conditions::WriteConditions;
+use crate::rows::{BUCKETS, BucketRow, OBJECTS, Versioning, object_key};
 
 pub(crate) async fn buckets(undo: Arc<Undo>) -> Result<(), ApiError> {
-    for (name, new_name, row) in undo.named(&BUCKETS).await? {
+    for (name, new_name, mut row) in undo.named(&BUCKETS).await? {
         if !s3s::path::check_bucket_name(&new_name) {
             return Err(invalid(format!(
                 "invalid bucket name {new_name:?}: use 3 to 63 lower-case letters, digits and hyphens"
             )));
         }
-        let exists = BUCKETS.get(&undo.site.store, &new_name).await?.is_some();
-        if undo.admit(&new_name, if exists { Live::Same } else { Live::Absent }) {
+        // A policy names its bucket, and a copy for inspection should neither be public nor expire.
+        if name != new_name {
+            row = BucketRow { policy: None, is_listed: false, lifecycle: None, ..row };
+            row.block.ignores_acls = true;
+        }
+        let live = BUCKETS.get(&undo.site.store, &new_name).await?.map(|live| live.value);
+        if live.as_ref().unwrap_or(&row).versioning != Versioning::Off {
+            undo.reject_delete()?;
+        }
+        if undo.admit(&new_name, if live.is_some() { Live::Same } else { Live::Absent }) {
             undo.site.store.write(vec![BUCKETS.set(&new_name, &row)?]).await?;
         }
-        undo.copy_rows(OBJECTS.prefix(), (&format!("{name}/"), &format!("{new_name}/")), true)
-            .await?;
+        let prefixes = (&*format!("{name}/"), &*format!("{new_name}/"));
+        copy(&undo, &live.unwrap_or(row), prefixes, true).await?;
     }
     Ok(())
 }
@@ -36,11 +49,52 @@ pub(crate) async fn objects(undo: Arc<Undo>) -> Result<(), ApiError> {
     let Some((bucket, _)) = wanted.new_name.split_once('/').filter(is_valid) else {
         return Err(invalid("invalid name of an object: write BUCKET/KEY, also after --as"));
     };
-    if BUCKETS.get(&undo.site.store, &bucket.to_owned()).await?.is_none() {
+    let Some(live) = BUCKETS.get(&undo.site.store, &bucket.to_owned()).await? else {
         let text = format!(
             "there is no bucket {bucket}. Create it, or restore it with --only bucket:{bucket}"
         );
         return Err(ApiError::new(ErrorCode::NotFound, text));
+    };
+    copy(&undo, &live.value, (&wanted.name, &wanted.new_name), wanted.is_prefix).await
+}
+
+/// Restores the objects with a name or a prefix in the backup under another one, which is in `target`.
+async fn copy(
+    undo: &Undo,
+    target: &BucketRow,
+    (from, to): (&str, &str),
+    is_prefix: bool,
+) -> Result<(), ApiError> {
+    if target.versioning == Versioning::Off {
+        return undo.copy_rows(OBJECTS.prefix(), (from, to), is_prefix).await;
     }
-    undo.copy_rows(OBJECTS.prefix(), (&wanted.name, &wanted.new_name), wanted.is_prefix).await
+    undo.reject_delete()?;
+    let catalog = Catalog(undo.site.store.clone(), undo.site.member.clone());
+    let start = format!("{}{from}", OBJECTS.prefix());
+    let range = if is_prefix {
+        Prefix::new(start.clone()).map(KeyRange::from).ok()
+    } else {
+        Key::new(start.clone()).map(|key| KeyRange::from(&key)).ok()
+    };
+    let mut rest = Some(range.ok_or_else(|| invalid("the name is too long"))?);
+    while let Some(page) = undo.next_page(&mut rest).await? {
+        for row in page {
+            let name = [to.as_bytes(), &row.key.as_bytes()[start.len()..]].concat();
+            let name = String::from_utf8_lossy(&name);
+            let (bucket, key) = name.split_once('/').unwrap_or_default();
+            let mut saved = OBJECTS.decode(&row.key, row.item.value.clone())?;
+            let live = OBJECTS.get(&catalog.0, &object_key(bucket, key).map_err(failed)?).await?;
+            let live = live.as_ref().map(|live| (live.value.data, &live.value.properties));
+            let state = Live::of(live.as_ref(), &(saved.data, &saved.properties));
+            if undo.admit(&*name, state) {
+                undo.saved.bring_blobs(&[row], false).await?;
+                saved.controls.fit(target);
+                let conditions = WriteConditions { if_match: None, is_new: state == Live::Absent };
+                catalog.put_object(bucket, key, Some(&saved), &conditions).await.map_err(failed)?;
+            } else if state == Live::Same {
+                undo.repair(&[row]).await?;
+            }
+        }
+    }
+    Ok(())
 }

@@ -5,8 +5,7 @@
 
 use aspen_api::{ApiError, KeyValueStore};
 use aspen_auth::s3::BLOB_NAME;
-use aspen_table::{Hex, Page, Row};
-use aspen_transfers::Transfer;
+use aspen_table::{Hex, Page, Row, Txn};
 use data_encoding::HEXLOWER;
 use net_blobs::{Blobs, KeepOptions, Part as Data};
 use rand_core::{OsRng, RngCore};
@@ -22,11 +21,13 @@ use s3s::{S3Result, TrailingHeaders, s3_error};
 use tokio::time::timeout;
 
 use crate::body::{self, Expected, overloaded, receive, send, store};
-use crate::catalog::{Catalog, ChangeOptions, exists, failed};
-use crate::conditions::{ReadConditions, of_write, time};
+use crate::catalog::{Catalog, failed};
+use crate::conditions::{ReadConditions, WriteConditions, time};
+use crate::controls::Controls;
+use crate::history::VersionId;
 use crate::limits::S3_JOIN_TIMEOUT;
 use crate::listing::{Encoding, Query, name_of};
-use crate::objects::{etag, properties, source};
+use crate::objects::{Writer, etag, properties, source};
 use crate::rows::{ObjectRow, PARTS, PartRow, Path, UPLOADS, UploadRow, upload_id, upload_key};
 
 /// Bytes of each part but the last.
@@ -39,12 +40,13 @@ const DELETED_AT_ONCE: usize = 900;
 pub(crate) async fn create(
     catalog: &Catalog,
     input: CreateMultipartUploadInput,
+    controls: Controls,
 ) -> S3Result<CreateMultipartUploadOutput> {
-    catalog.ensure_bucket(&input.bucket).await?;
+    controls.check(&catalog.ensure_bucket(&input.bucket).await?)?;
     let mut id = [0; 16];
     OsRng.fill_bytes(&mut id);
     let id = HEXLOWER.encode(&id);
-    let row = UploadRow { created_ms: catalog.now_ms(), properties: properties!(input) };
+    let row = UploadRow { created_ms: catalog.now_ms(), properties: properties!(input), controls };
     let write = UPLOADS.set(&upload_key(&input.bucket, &input.key, &id)?, &row);
     catalog.0.write(vec![write.map_err(failed)?]).await.map_err(failed)?;
     Ok(CreateMultipartUploadOutput {
@@ -92,17 +94,17 @@ fn check_number(number: i32) -> S3Result<()> {
 }
 
 pub(crate) async fn put_part(
-    catalog: &Catalog,
-    blobs: &Blobs,
+    writer: Writer,
     input: UploadPartInput,
     trailers: Option<TrailingHeaders>,
-    transfer: Transfer,
 ) -> S3Result<UploadPartOutput> {
+    let Writer { ref catalog, ref blobs, transfer } = writer;
     check_number(input.part_number)?;
     let upload = find(catalog, &input.bucket, &input.key, &input.upload_id).await?;
     let expected = Expected {
         md5: input.content_md5,
         bytes: input.content_length,
+        sizes: None,
         checksum: Checksum {
             checksum_crc32: input.checksum_crc32,
             checksum_crc32c: input.checksum_crc32c,
@@ -124,11 +126,10 @@ pub(crate) async fn put_part(
 
 /// A part that is a part of an object. Its bytes pass through this node, which computes their ETag.
 pub(crate) async fn copy_part(
-    catalog: &Catalog,
-    blobs: &Blobs,
+    writer: Writer,
     input: UploadPartCopyInput,
-    transfer: Transfer,
 ) -> S3Result<UploadPartCopyOutput> {
+    let Writer { ref catalog, ref blobs, transfer } = writer;
     check_number(input.part_number)?;
     let upload = find(catalog, &input.bucket, &input.key, &input.upload_id).await?;
     let conditions = ReadConditions {
@@ -137,7 +138,9 @@ pub(crate) async fn copy_part(
         if_modified_since: input.copy_source_if_modified_since,
         if_unmodified_since: input.copy_source_if_unmodified_since,
     };
-    let (object, _) = source(catalog, &input.copy_source, &conditions).await?;
+    let (bucket, name, id) = source(&input.copy_source)?;
+    let object = catalog.version(bucket, name, id).await?;
+    conditions.check_source(&object)?;
     let bad = |_| s3_error!(InvalidArgument, "invalid x-amz-copy-source-range");
     let asked = input.copy_source_range.map(|text| Range::parse(&text).map_err(bad));
     let part = match asked.transpose()? {
@@ -148,13 +151,7 @@ pub(crate) async fn copy_part(
         Some(range) => range.check(object.data.bytes)?,
         None => 0..object.data.bytes,
     };
-    let expected = Expected {
-        md5: None,
-        bytes: Some((part.end - part.start) as i64),
-        checksum: Checksum::default(),
-        algorithm: None,
-        trailers: None,
-    };
+    let expected = Expected { bytes: Some((part.end - part.start) as i64), ..Expected::default() };
     // No client can stall a copy.
     let _reservation = transfer.upload(None).await.map_err(overloaded)?;
     let source = send(blobs, object.data, part, None).await?;
@@ -172,7 +169,7 @@ pub(crate) async fn copy_part(
 }
 
 /// All parts of an upload, by number. A damaged part is an error.
-async fn parts(catalog: &Catalog, upload: &str) -> S3Result<Vec<(i32, PartRow)>> {
+pub(crate) async fn parts(catalog: &Catalog, upload: &str) -> S3Result<Vec<(i32, PartRow)>> {
     let rows = PARTS.scan().under(&upload.to_owned()).all(&catalog.0).await;
     let rows = rows.and_then(Page::complete).map_err(failed)?;
     Ok(rows.into_iter().map(|row| (row.key.1.0 as i32, row.value)).collect())
@@ -203,8 +200,9 @@ fn choose(asked: &[CompletedPart], known: &[(i32, PartRow)]) -> S3Result<Vec<Par
     if chosen.is_empty() { Err(s3_error!(MalformedXML, "no parts are named")) } else { Ok(chosen) }
 }
 
-fn completed(bucket: &str, name: &str, tag: &str) -> CompleteMultipartUploadOutput {
+fn completed(bucket: &str, name: &str, tag: &str, id: &VersionId) -> CompleteMultipartUploadOutput {
     CompleteMultipartUploadOutput {
+        version_id: id.header(),
         bucket: Some(bucket.to_owned()),
         key: Some(name.to_owned()),
         e_tag: etag(tag),
@@ -232,8 +230,8 @@ pub(crate) async fn complete(
             let tags = asked.iter().filter_map(|part| Some(part.e_tag.as_ref()?.value()));
             let expected = etag_of_parts(tags);
             return match catalog.object(bucket, name).await {
-                Ok((object, _)) if expected.as_ref() == Some(&object.etag) => {
-                    Ok(completed(bucket, name, &object.etag))
+                Ok(object) if expected.as_ref() == Some(&object.etag) => {
+                    Ok(completed(bucket, name, &object.etag, &object.version))
                 }
                 _ => Err(error),
             };
@@ -243,16 +241,15 @@ pub(crate) async fn complete(
     let chosen = choose(&asked, &known)?;
     let tag = etag_of_parts(chosen.iter().map(|part| &*part.etag));
     let tag = tag.ok_or_else(|| s3_error!(InternalError, "a part has no ETag"))?;
-    let if_match = input.if_match.as_ref();
-    let if_none_match = input.if_none_match.as_ref();
-    of_write(&catalog, bucket, name, if_match, if_none_match).await?;
+    let conditions = WriteConditions::new(input.if_match.clone(), input.if_none_match.as_ref())?;
+    conditions.expect(&catalog, bucket, name).await?;
     let numbers: Vec<i32> = known.iter().map(|(number, _)| *number).collect();
     let data: Vec<Data> = chosen.iter().map(|part| part.data).collect();
     let bytes: u64 = data.iter().map(|part| part.bytes).sum();
     if input.mpu_object_size.is_some_and(|wanted| u64::try_from(wanted) != Ok(bytes)) {
         return Err(s3_error!(InvalidRequest, "the parts have {bytes} bytes together"));
     }
-    let upload = Upload { input, row: upload, data, tag, numbers };
+    let upload = Upload { input, conditions, row: upload, data, tag, numbers };
     let mut future = Box::pin(async move { upload.join(&catalog, &blobs).await });
     if let Ok(joined) = timeout(S3_JOIN_TIMEOUT, &mut future).await {
         return joined;
@@ -263,6 +260,7 @@ pub(crate) async fn complete(
 /// An upload whose parts are there.
 struct Upload {
     input: CompleteMultipartUploadInput,
+    conditions: WriteConditions,
     row: UploadRow,
     data: Vec<Data>,
     tag: String,
@@ -276,7 +274,7 @@ impl Upload {
         catalog: &Catalog,
         blobs: &Blobs,
     ) -> S3Result<CompleteMultipartUploadOutput> {
-        let Self { input, row, data, tag, numbers } = self;
+        let Self { input, conditions, row, data, tag, numbers } = self;
         let bucket = &*input.bucket;
         let name = &*input.key;
         let id = &*input.upload_id;
@@ -292,21 +290,27 @@ impl Upload {
             properties: row.properties,
             parts: data.len(),
             checksum: None,
+            version: VersionId::default(),
+            controls: row.controls,
         };
-        let if_match = input.if_match.as_ref();
-        let if_none_match = input.if_none_match.as_ref();
-        let condition = of_write(catalog, bucket, name, if_match, if_none_match).await?;
         let key = upload_key(bucket, name, id)?;
-        let over = s3_error!(NoSuchUpload, "the upload was completed or aborted meanwhile");
-        let needs = Some((exists(UPLOADS.key(&key).map_err(failed)?, true), over));
-        let parts = numbers.iter().take(DELETED_AT_ONCE);
-        let parts = parts.map(|number| PARTS.delete(&(id.to_owned(), Hex(*number as u64))));
-        let changes: Result<_, _> = parts.chain([UPLOADS.delete(&key)]).collect();
-        let with = ChangeOptions { needs, changes: changes.map_err(failed)? };
-        catalog.put_object(bucket, name, Some(&object), condition, with).await?;
+        let finish = async |txn: Txn| {
+            if txn.get(&UPLOADS, &key).await.map_err(failed)?.is_none() {
+                return Err(s3_error!(
+                    NoSuchUpload,
+                    "the upload was completed or aborted meanwhile"
+                ));
+            }
+            txn.delete(&UPLOADS, &key);
+            for number in numbers.iter().take(DELETED_AT_ONCE) {
+                txn.delete(&PARTS, &(id.to_owned(), Hex(*number as u64)));
+            }
+            catalog.history(txn, bucket, name).await?.push(Some(object.clone()), &conditions).await
+        };
+        let version = catalog.transact(&finish).await?;
         hold.end().await;
         PARTS.scan().under(&id.to_owned()).clear(&catalog.0).await.map_err(failed)?;
-        Ok(completed(bucket, name, &object.etag))
+        Ok(completed(bucket, name, &object.etag, &version))
     }
 }
 
@@ -333,7 +337,7 @@ pub(crate) async fn abort_all(catalog: &Catalog, bucket: &str) -> S3Result<()> {
 }
 
 /// Removes an upload and its parts.
-async fn remove(catalog: &Catalog, key: &Path) -> Result<(), ApiError> {
+pub(crate) async fn remove(catalog: &Catalog, key: &Path) -> Result<(), ApiError> {
     catalog.0.delete(UPLOADS.key(key)?).await?;
     PARTS.scan().under(&upload_id(&key.1).to_owned()).clear(&catalog.0).await.map(drop)
 }
@@ -393,6 +397,7 @@ pub(crate) async fn list(
         delimiter: input.delimiter.as_deref(),
         after: after.as_deref(),
         limit: max as usize,
+        revision: None,
     };
     let page = catalog.list(UPLOADS, &query).await?;
     let encoding = Encoding::new(input.encoding_type.as_ref());

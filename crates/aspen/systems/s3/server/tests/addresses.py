@@ -1,5 +1,4 @@
-"""addresses.py URL: buckets in host names, and CORS. The node has the name s3.example.com, and allows the pages
-of https://app.example.com."""
+"""addresses.py URL: buckets in host names. The node has the name s3.example.com."""
 
 import http.client
 import sys
@@ -9,7 +8,6 @@ import boto3
 from botocore.config import Config
 
 url = sys.argv[1]
-PAGE = "https://app.example.com"
 
 
 def client(endpoint, style):
@@ -21,12 +19,11 @@ def link(endpoint, style, key):
     return client(endpoint, style).generate_presigned_url("put_object", {"Bucket": "bkt", "Key": key})
 
 
-def send(method, link, body=None, **headers):
+def send(method, link, body):
     # No resolver knows these names, so the request goes to the node's address.
     parts = urlsplit(link)
     connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=60)
-    headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    connection.request(method, f"{parts.path}?{parts.query}", body, {"Host": parts.netloc, **headers})
+    connection.request(method, f"{parts.path}?{parts.query}", body, {"Host": parts.netloc})
     return connection.getresponse()
 
 
@@ -43,14 +40,3 @@ refused = send("PUT", link("http://other.example.com", "virtual", "logs/other"),
 assert refused.status == 400 and b"--s3-names" in refused.read()
 assert s3.list_objects_v2(Bucket="logs")["KeyCount"] == 0
 assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == ["bkt", "logs"]
-
-upload = link(url, "path", "photo")
-asked = {"Access_Control_Request_Method": "PUT", "Access_Control_Request_Headers": "content-type"}
-allowed = send("OPTIONS", upload, Origin=PAGE, **asked)
-assert allowed.status == 200 and allowed.headers["Access-Control-Allow-Origin"] == PAGE
-assert "PUT" in allowed.headers["Access-Control-Allow-Methods"]
-assert allowed.headers["Access-Control-Allow-Headers"] == "content-type"
-stored = send("PUT", upload, b"photo", Origin=PAGE)
-assert stored.status == 200 and stored.headers["Access-Control-Allow-Origin"] == PAGE
-other = send("OPTIONS", upload, Origin="https://other.example.com", **asked)
-assert other.status == 403 and "Access-Control-Allow-Origin" not in other.headers

@@ -253,14 +253,16 @@ def unsupported():
     for options in [
         {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32},
         {"ServerSideEncryption": "aws:kms"},
-        {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": "2037-06-01T00:00:00Z"},
-        {"Tagging": "a=b"},
-        {"ACL": "public-read"},
+        {"ACL": "public-read-write"},
+        {"GrantRead": "id=a"},
     ]:
         refused("NotImplemented", s3.put_object, **place, Body=b"b", **options)
-    refused("NotImplemented", s3.create_bucket, Bucket="locked", ObjectLockEnabledForBucket=True)
-    refused("NotImplemented", s3.delete_object, **place, VersionId="no-such")
-    refused(501, s3.get_object, **place, VersionId="no-such")
+    lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": "2137-06-01T00:00:00Z"}
+    refused("InvalidRequest", s3.put_object, **place, Body=b"b", **lock)
+    refused("InvalidArgument", s3.delete_object, **place, VersionId="no-such")
+    refused("InvalidArgument", s3.get_object, **place, VersionId="no-such")
+    moves = {"Status": "Enabled", "Filter": {}, "Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}
+    refused("NotImplemented", s3.put_bucket_lifecycle_configuration, Bucket="films", LifecycleConfiguration={"Rules": [moves]})
     refused(416, s3.get_object, **place, PartNumber=2)
     for condition in [{"VersionId": "no-such"}, {"ETag": "0" * 32}]:
         answer = s3.delete_objects(Bucket="films", Delete={"Objects": [{"Key": "precious", **condition}]})
@@ -276,8 +278,9 @@ def outsiders():
     with socket.create_connection((address.hostname, address.port), timeout=20) as outsider:
         head = "POST /films HTTP/1.1\r\nHost: a\r\nContent-Length: 9999999\r\n"
         form = "Content-Type: multipart/form-data; boundary=b\r\n\r\n--b\r\n"
+        form += 'Content-Disposition: form-data; name="file"\r\n\r\n'
         outsider.sendall((head + form).encode())
-        assert outsider.recv(12) == b"HTTP/1.1 501"
+        assert outsider.recv(12) == b"HTTP/1.1 403"
 
 
 for check in [buckets, objects, conditions, listing, multipart, links, rights, names, removal, checksums, unsupported, outsiders]:

@@ -34,6 +34,22 @@ use crate::options::Options;
 use crate::policy::Policy;
 use crate::rows::KEYS;
 
+/// What a presigned URL of version 2 may do. Its signature leaves out most parameters, so its user could turn
+/// an upload into the change of a lock, or a list into a wider one.
+const OLD_LINK_OPERATIONS: [&str; 11] = [
+    "AbortMultipartUpload",
+    "CompleteMultipartUpload",
+    "CopyObject",
+    "CreateMultipartUpload",
+    "DeleteObject",
+    "GetObject",
+    "HeadObject",
+    "ListParts",
+    "PutObject",
+    "UploadPart",
+    "UploadPartCopy",
+];
+
 /// Finds access keys and checks their capabilities.
 pub(crate) struct Access(pub(crate) Catalog);
 
@@ -190,7 +206,7 @@ impl Access {
         };
         if is_open {
             Ok(Anonymous::Allowed)
-        } else if key.is_some() && !has_version && !row.block.ignores_acls {
+        } else if key.is_some() && !has_version && !row.block().ignores_acls {
             Ok(Anonymous::IfPublic)
         } else {
             Err(unsigned())
@@ -225,7 +241,6 @@ impl S3Access for Access {
         let Some(credentials) = cx.credentials() else {
             let options = Options::new(cx.uri(), cx.headers());
             let allowed = self.anonymous(cx.s3_op().name(), cx.s3_path(), &options).await?;
-            client.iter().filter(|_| allowed == Anonymous::Allowed).for_each(Client::prove);
             cx.extensions_mut().insert(allowed);
             return Ok(());
         };
@@ -235,8 +250,8 @@ impl S3Access for Access {
         let permit = client.filter(|_| is_document).map(|client| client.admit_body(cx.headers()));
         let permit = permit.transpose().map_err(|full| s3_error!(SlowDown, "{full}"))?;
         let options = Options::new(cx.uri(), cx.headers());
-        if options.is_old_link() && !matches!(cx.s3_path(), S3Path::Object { .. }) {
-            let why = "a presigned URL of version 2 cannot limit a list";
+        if options.is_old_link() && !OLD_LINK_OPERATIONS.contains(&cx.s3_op().name()) {
+            let why = "a presigned URL of version 2 cannot limit this operation";
             return Err(s3_error!(InvalidRequest, "{why}: use AWS4-HMAC-SHA256 (version 4)"));
         }
         let name = cx.s3_op().name();

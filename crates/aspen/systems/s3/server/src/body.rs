@@ -11,7 +11,7 @@ use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
 use aspen_transfers::{Incoming, Outgoing, Reservation, SendError, Transfer, TransferError, wait};
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use net_blobs::{BlobError, Blobs, KeepOptions, Part};
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256};
@@ -225,6 +225,13 @@ pub(crate) async fn send(
     reservation: Option<Reservation>,
 ) -> S3Result<StreamingBlob> {
     match Outgoing::start(blobs, data, range, reservation).await {
+        // The listener charges a client without a key less for a body of known length.
+        Ok(pieces) if data.bytes <= MAX_SMALL_TRANSFER_BYTES as u64 => {
+            let pieces: Result<Vec<Bytes>, _> = pieces.try_collect().await;
+            let pieces =
+                pieces.map_err(|error| s3_error!(ServiceUnavailable, "{error}: retry later"))?;
+            Ok(s3s::Body::from(pieces.concat()).into())
+        }
         Ok(pieces) => Ok(StreamingBlob::wrap(pieces)),
         // Clients would repeat a request that gets a 500 for a long time.
         Err(error @ SendError::Lost(_)) => {

@@ -86,10 +86,15 @@ impl Retention {
     ) -> S3Result<Option<Self>> {
         match (mode, until.map(unix_ms)) {
             (None, None) => Ok(None),
-            (Some(mode), Some(until_ms)) if until_ms > now_ms => {
+            (Some(mode), Some(until_ms))
+                if until_ms > now_ms && until_ms - now_ms <= 36_525 * DAY_MS =>
+            {
                 Ok(Some(Self { mode: Mode::parse(mode)?, until_ms }))
             }
-            _ => Err(s3_error!(InvalidArgument, "a retention needs a mode and a future date")),
+            _ => Err(s3_error!(
+                InvalidArgument,
+                "a retention needs a mode, and a date within the next 100 years"
+            )),
         }
     }
 
@@ -141,7 +146,7 @@ impl Controls {
     pub(crate) fn fit(&mut self, bucket: &BucketRow) {
         self.retention = self.retention.filter(|_| bucket.has_object_lock);
         self.has_legal_hold &= bucket.has_object_lock;
-        self.is_public &= !bucket.block.rejects_acls;
+        self.is_public &= !bucket.block().rejects_acls;
     }
 
     pub(crate) fn ensure_unlocked(&self, now_ms: u64, may_bypass: bool) -> S3Result<()> {

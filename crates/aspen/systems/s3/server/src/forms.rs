@@ -29,8 +29,10 @@ use crate::access::Access;
 use crate::conditions::unix_ms;
 use crate::controls::{Controls, parse_tags};
 use crate::limits::{MAX_FORM_FIELDS_BYTES, MAX_FORM_START_BYTES, MAX_OBJECT_TAGS};
+use crate::listing::Encoding;
 use crate::operations::Operation;
 use crate::options::Options;
+use crate::rows::object_key;
 use crate::service::Objects;
 use crate::settings::{from_xml, to_xml};
 
@@ -197,22 +199,23 @@ impl Form {
         }
     }
 
-    fn response(&self, bucket: &str, key: &str, etag: &str) -> S3Result<HttpResponse> {
+    fn response(&self, url: &str, bucket: &str, key: &str, etag: &str) -> S3Result<HttpResponse> {
         let response = hyper::Response::builder().header(ETAG, format!("\"{etag}\""));
         let redirect = self.get("success_action_redirect").or(self.get("redirect"));
         let redirect =
             redirect.filter(|url| !url.is_empty() && HeaderValue::try_from(*url).is_ok());
-        let response = if let Some(url) = redirect {
+        let response = if let Some(page) = redirect {
             let mut query = form_urlencoded::Serializer::new(String::new());
             let query =
                 query.extend_pairs([("bucket", bucket), ("key", key), ("etag", etag)]).finish();
-            let location = format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' });
+            let location = format!("{page}{}{query}", if page.contains('?') { '&' } else { '?' });
             response.status(StatusCode::SEE_OTHER).header(LOCATION, location).body(Body::empty())
         } else {
+            let location = &format!("{}/{}", url.trim_end_matches('/'), Encoding(true).name(key));
+            let response = response.header(LOCATION, location);
             match self.get("success_action_status") {
                 Some("200") => response.body(Body::empty()),
                 Some("201") => {
-                    let location = &format!("/{bucket}/{key}");
                     let body = Body::from(to_xml(&PostResponse { location, bucket, key, etag })?);
                     response
                         .status(StatusCode::CREATED)
@@ -240,9 +243,10 @@ fn parts(request: Request<Incoming>, is_signed: Arc<AtomicBool>) -> S3Result<Mul
     Ok(Multipart::new(body, boundary))
 }
 
-/// Stores the file of a form.
+/// Stores the file of a form that was sent to `url`.
 pub(crate) async fn upload(
     objects: &Objects,
+    url: &str,
     bucket: &str,
     request: Request<Incoming>,
 ) -> S3Result<HttpResponse> {
@@ -257,7 +261,10 @@ pub(crate) async fn upload(
         return Err(s3_error!(AccessDenied, "the form's policy has expired"));
     }
     let file_name = file.file_name().and_then(|path| path.rsplit(['/', '\\']).next());
-    let key = form.required("key")?.replace("${filename}", file_name.unwrap_or_default());
+    // Each part is checked first, since the key may have the variable many times.
+    let (_, file_name) = object_key(bucket, file_name.unwrap_or_default())?;
+    let (_, key) = object_key(bucket, form.required("key")?)?;
+    let (_, key) = object_key(bucket, &key.replace("${filename}", &file_name))?;
     let sizes = form.check(&policy, bucket, &key)?;
     if key.is_empty() {
         return Err(s3_error!(InvalidArgument, "the key is empty: choose a file"));
@@ -271,5 +278,5 @@ pub(crate) async fn upload(
     client.iter().for_each(Client::prove);
     let writer = objects.writer(&rights, client).await;
     let stored = writer.put(form.input(bucket, &key, file), controls, None, Some(sizes)).await?;
-    form.response(bucket, &key, stored.e_tag.as_ref().map_or("", |etag| etag.value()))
+    form.response(url, bucket, &key, stored.e_tag.as_ref().map_or("", |etag| etag.value()))
 }

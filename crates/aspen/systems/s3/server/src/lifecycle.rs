@@ -82,6 +82,12 @@ fn fault(rule: &LifecycleRule) -> Option<&'static str> {
         Some("NewerNoncurrentVersions is negative")
     } else if expiration.days.is_some() && expiration.date.is_some() {
         Some("an Expiration has either Days or a Date")
+    } else if expiration
+        .date
+        .is_some_and(|date| !::time::OffsetDateTime::from(date).offset().is_utc())
+    {
+        // The library would store the date without its time zone.
+        Some("its Date must be in UTC")
     } else {
         is_ambiguous.then_some("put all its conditions into one Filter, within And")
     }

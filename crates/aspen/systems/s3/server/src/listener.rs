@@ -23,6 +23,7 @@ pub(crate) struct S3Listener {
     pub(crate) blobs: Blobs,
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) names: Names,
+    pub(crate) has_tls: bool,
 }
 
 impl Listener for S3Listener {
@@ -43,7 +44,7 @@ impl Listener for S3Listener {
         builder.set_host(self.names.clone());
         builder.set_auth(Access(self.catalog.clone()));
         builder.set_access(Access(self.catalog));
-        let front = Arc::new(Middleware::new(builder.build(), objects, self.names));
+        let front = Arc::new(Middleware::new(builder.build(), objects, self.names, self.has_tls));
         let answer = move |request| {
             let front = front.clone();
             async move { front.answer(request).await }

@@ -25,6 +25,7 @@ use crate::options::Options;
 use crate::service::Objects;
 use crate::settings::from_xml;
 use crate::signatures::{self, Now};
+use crate::versions::Document;
 use crate::{cors, forms};
 
 /// Where clients find the number of a request, which they print with errors.
@@ -38,13 +39,20 @@ pub(crate) struct Middleware {
     service: S3Service,
     objects: Objects,
     names: Names,
+    has_tls: bool,
     next_id: AtomicU64,
 }
 
 impl Middleware {
-    pub(crate) fn new(service: S3Service, objects: Objects, names: Names) -> Self {
+    pub(crate) fn new(service: S3Service, objects: Objects, names: Names, has_tls: bool) -> Self {
         // Numbers of a later start are greater.
-        Self { service, names, next_id: AtomicU64::new(objects.catalog.now_ms() << 20), objects }
+        Self {
+            service,
+            names,
+            has_tls,
+            next_id: AtomicU64::new(objects.catalog.now_ms() << 20),
+            objects,
+        }
     }
 
     /// Refuses a request whose signature is out of date or does not cover all its options.
@@ -82,7 +90,12 @@ impl Middleware {
             let target = target.filter(|target| !target.has_key);
             let target =
                 target.ok_or_else(|| s3_error!(MethodNotAllowed, "send a form to its bucket"))?;
-            return forms::upload(&self.objects, &target.bucket, request).await;
+            let text = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
+            let has_tls = self.has_tls || text("x-forwarded-proto") == Some("https");
+            let scheme = if has_tls { "https" } else { "http" };
+            let url =
+                format!("{scheme}://{}{}", text("host").unwrap_or_default(), request.uri().path());
+            return forms::upload(&self.objects, &url, &target.bucket, request).await;
         }
         check(request.headers())?;
         self.admit(&mut request)?;
@@ -115,7 +128,10 @@ impl Middleware {
         answer.headers_mut().extend(cors.unwrap_or_default());
         // A cache must not give a page the answer that it has stored for a request without an origin.
         answer.headers_mut().append(VARY, HeaderValue::from_static("origin"));
-        if !target.is_some_and(|target| target.has_own_host) && may_be_page(answer.headers()) {
+        if let Some(Document(text)) = answer.extensions_mut().remove() {
+            *answer.body_mut() = Body::from(text);
+        }
+        if !target.is_some_and(|target| target.has_own_host) && may_be_page(&answer) {
             answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
         }
         let id = format!("{:016X}", self.next_id.fetch_add(1, Ordering::Relaxed));
@@ -135,8 +151,16 @@ impl Middleware {
 }
 
 /// Whether a browser might run scripts of a response. Browsers show no PDF and no video in a sandbox.
-fn may_be_page(response: &HeaderMap) -> bool {
-    let kind = response.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+fn may_be_page(response: &HttpResponse) -> bool {
+    // A browser adds the headers of a 304 to those that it has stored.
+    if response.status() == StatusCode::NOT_MODIFIED {
+        return false;
+    }
+    let kind = response
+        .headers()
+        .get(CONTENT_TYPE)
+        .and_then(|kind| kind.to_str().ok())
+        .unwrap_or_default();
     let is_media = kind.starts_with("video/") || kind.starts_with("audio/");
     // A browser takes the last type of a list, and runs the scripts in any kind of XML.
     let is_plain = kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-.".contains(&byte));

@@ -54,7 +54,8 @@ impl<'a> Options<'a> {
 
     /// Headers in a presigned URL. Clients put them there, and do not send them again.
     pub(crate) fn presigned(&self) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
-        let is_presigned = self.parameter("X-Amz-Signature").is_some();
+        let is_presigned =
+            self.parameter("X-Amz-Signature").or(self.parameter("Signature")).is_some();
         let all = self.query.iter().filter(move |_| is_presigned);
         let all = all.map(|(name, value)| (canonical(name), &**value));
         all.filter(|(name, value)| {
@@ -104,6 +105,16 @@ impl<'a> Options<'a> {
                 InvalidRequest,
                 "signature version 2 is not supported: use AWS4-HMAC-SHA256 (version 4)"
             ));
+        }
+        // The library must find the same list of headers. It takes any first word for the algorithm.
+        let is_clear = authorization.starts_with("AWS4-HMAC-SHA256 ")
+            && authorization.matches("SignedHeaders=").count() == 1;
+        if signatures > 0 && !is_clear {
+            return Err(s3_error!(AuthorizationHeaderMalformed, "sign with AWS4-HMAC-SHA256"));
+        }
+        // The options in a presigned URL would not apply if its user moved the signature into a header.
+        if signatures > 0 && self.parameter("X-Amz-Credential").is_some() {
+            return Err(s3_error!(AccessDenied, "a presigned URL needs its own signature"));
         }
         let signed = authorization.split_once("SignedHeaders=").map(|(_, rest)| rest);
         Ok(Some(signed.and_then(|rest| rest.split(',').next()).unwrap_or_default().trim()))
@@ -155,6 +166,16 @@ mod tests {
         let headers: HeaderMap = headers.iter().map(pair).collect();
         let checked = Options::new(&uri, &headers).check_signed();
         checked.err().map_or_else(String::new, |error| error.code().as_str().to_owned())
+    }
+
+    #[test]
+    fn the_signature_of_a_link_does_not_work_in_a_header() {
+        let twice = "SignedHeaders=host;x-amz-acl, Credential=a, SignedHeaders=host, Signature=0";
+        let headers = [("authorization", twice), ("x-amz-acl", "public-read")];
+        assert_eq!(check("/b/k", &headers), "AuthorizationHeaderMalformed");
+        let moved =
+            [("authorization", "AWS4-HMAC-SHA256 Credential=a, SignedHeaders=host, Signature=0")];
+        assert_eq!(check("/b/k?X-Amz-Credential=a&x-amz-tagging=a", &moved), "AccessDenied");
     }
 
     #[test]

@@ -54,6 +54,12 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         )
     })?;
     let transfers = Transfers::new(settings.s3_memory_mib.unwrap_or(DEFAULT_S3_MEMORY_MIB)).into();
-    let server = S3Listener { catalog: rows, transfers, blobs: site.blobs.clone(), names };
-    Ok(WebPart::from(part).listener(port, |_| server))
+    let blobs = site.blobs.clone();
+    Ok(WebPart::from(part).listener(port, |context| S3Listener {
+        catalog: rows,
+        transfers,
+        blobs,
+        names,
+        has_tls: context.config.tls.is_some(),
+    }))
 }

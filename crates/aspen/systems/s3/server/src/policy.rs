@@ -76,12 +76,12 @@ impl Policy {
 
     /// What the policy and the ACL of a bucket allow, unless the bucket blocks them.
     pub(crate) fn of(name: &str, bucket: &BucketRow) -> S3Result<Self> {
-        let text = bucket.policy.as_ref().filter(|_| !bucket.block.ignores_policy);
+        let text = bucket.policy.as_ref().filter(|_| !bucket.block().ignores_policy);
         let mut policy =
             text.map_or_else(|| Ok(Self::default()), |text| Self::parse(name, text))?;
-        policy
-            .lists
-            .extend((bucket.is_listed && !bucket.block.ignores_acls).then(|| WildMatch::new("*")));
+        policy.lists.extend(
+            (bucket.is_listed && !bucket.block().ignores_acls).then(|| WildMatch::new("*")),
+        );
         Ok(policy)
     }
 

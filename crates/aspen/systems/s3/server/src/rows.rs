@@ -107,7 +107,7 @@ pub(crate) struct BucketRow {
     pub(crate) policy: Option<String>,
     /// Whether it has the ACL `public-read`. As at Amazon, that opens its list, and not its objects.
     pub(crate) is_listed: bool,
-    pub(crate) block: Block,
+    pub(crate) block: Option<Block>,
     /// XML of a `CORSConfiguration`.
     pub(crate) cors: Option<String>,
     /// XML of a `LifecycleConfiguration`.

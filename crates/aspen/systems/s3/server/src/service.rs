@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use aspen_api::KeyValueStore;
 use aspen_table::Page;
+use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
 use aspen_transfers::{Transfer, Transfers};
 use async_trait::async_trait;
-use hyper::header::IF_RANGE;
+use hyper::header::{CONNECTION, HeaderValue, IF_RANGE};
 use net_listener::Client;
-use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
+use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, dto, s3_error};
 
 use crate::access::{Anonymous, Rights, rights, unsigned};
 use crate::catalog::{Catalog, failed};
@@ -21,6 +22,7 @@ use crate::node_chooser::NodeChooser;
 use crate::objects::Writer;
 use crate::rows::{BUCKETS, BucketRow, ObjectRow};
 use crate::settings::{Block, from_xml, to_xml};
+use crate::versions::Deleter;
 use crate::{cors, lifecycle, objects, uploads, versions};
 
 type Request<T> = S3Request<T>;
@@ -28,11 +30,6 @@ type S3Reply<T> = S3Result<S3Response<T>>;
 
 fn answer<T>(output: T) -> S3Reply<T> {
     Ok(S3Response::new(output))
-}
-
-/// Whether a request asks to bypass a retention in the mode `GOVERNANCE`, and has the right to.
-fn may_bypass<T>(request: &Request<T>, bucket: &str, is_asked: Option<bool>) -> bool {
-    is_asked == Some(true) && rights(request).and_then(|it| it.ensure_manager(bucket)).is_ok()
 }
 
 /// Carries out the operations of S3.
@@ -58,6 +55,14 @@ impl Objects {
         Writer { catalog: self.catalog_of(rights), blobs, transfer: self.transfer(client) }
     }
 
+    fn deleter(&self, rights: &Rights, bucket: &str, bypass: Option<bool>) -> Deleter {
+        Deleter {
+            catalog: self.catalog_of(rights),
+            is_manager: rights.ensure_manager(bucket).is_ok(),
+            asks_to_bypass: bypass == Some(true),
+        }
+    }
+
     /// The object that a read asks for. A client without a key does not learn whether a private object exists.
     async fn readable<T: Sync>(
         &self,
@@ -69,10 +74,7 @@ impl Objects {
             return found;
         }
         match found {
-            Ok(object) if object.controls.is_public => {
-                request.extensions.get::<Client>().into_iter().for_each(Client::prove);
-                Ok(object)
-            }
+            Ok(object) if object.controls.is_public => Ok(object),
             Err(error) if error.status_code().is_some_and(|it| it.is_server_error()) => Err(error),
             Ok(_) | Err(_) => Err(unsigned()),
         }
@@ -178,7 +180,17 @@ impl S3 for Objects {
             .await?;
         let transfer = self.transfer(request.extensions.get().cloned());
         let if_range = request.headers.get(IF_RANGE).cloned();
-        answer(objects::get(object, self.gate.own(), request.input, if_range, transfer).await?)
+        let is_large = object.data.bytes > MAX_SMALL_TRANSFER_BYTES as u64;
+        let mut response = S3Response::new(
+            objects::get(object, self.gate.own(), request.input, if_range, transfer).await?,
+        );
+        // A long download needs a lasting slot. A client without a key keeps it only while it holds a part of the
+        // memory for transfers, which limits the number of such clients.
+        if is_large && request.extensions.get::<Anonymous>().is_some() {
+            request.extensions.get::<Client>().into_iter().for_each(Client::prove);
+            response.headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(response)
     }
 
     async fn head_object(
@@ -205,10 +217,11 @@ impl S3 for Objects {
         request: Request<dto::DeleteObjectInput>,
     ) -> S3Reply<dto::DeleteObjectOutput> {
         let input = &request.input;
-        let may_bypass = may_bypass(&request, &input.bucket, input.bypass_governance_retention);
+        let deleter =
+            self.deleter(rights(&request)?, &input.bucket, input.bypass_governance_retention);
         let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
         let deleted =
-            versions::delete(&self.catalog, version, input.if_match.clone(), may_bypass).await?;
+            versions::delete(&self.catalog, version, input.if_match.clone(), &deleter).await?;
         let version_id = deleted.version_id.or(deleted.delete_marker_version_id);
         answer(dto::DeleteObjectOutput {
             delete_marker: deleted.delete_marker,
@@ -221,9 +234,10 @@ impl S3 for Objects {
         &self,
         request: Request<dto::DeleteObjectsInput>,
     ) -> S3Reply<dto::DeleteObjectsOutput> {
-        let may_bypass =
-            may_bypass(&request, &request.input.bucket, request.input.bypass_governance_retention);
-        answer(versions::delete_many(&self.catalog, request.input, may_bypass).await?)
+        let input = &request.input;
+        let deleter =
+            self.deleter(rights(&request)?, &input.bucket, input.bypass_governance_retention);
+        answer(versions::delete_many(&self.catalog, request.input, &deleter).await?)
     }
 
     async fn list_objects(
@@ -244,7 +258,9 @@ impl S3 for Objects {
         &self,
         request: Request<dto::ListObjectVersionsInput>,
     ) -> S3Reply<dto::ListObjectVersionsOutput> {
-        answer(versions::list(&self.catalog, request.input).await?)
+        let mut response = S3Response::new(dto::ListObjectVersionsOutput::default());
+        response.extensions.insert(versions::list(&self.catalog, request.input).await?);
+        Ok(response)
     }
 
     async fn create_multipart_upload(
@@ -405,7 +421,8 @@ impl S3 for Objects {
         let mode = asked.mode.as_ref().map(dto::ObjectLockRetentionMode::as_str);
         let now_ms = self.catalog.now_ms();
         let new = Retention::parse(mode, asked.retain_until_date.as_ref(), now_ms)?;
-        let may_bypass = may_bypass(&request, &input.bucket, input.bypass_governance_retention);
+        let may_bypass = input.bypass_governance_retention == Some(true)
+            && rights(&request)?.ensure_manager(&input.bucket).is_ok();
         let version = (&*input.bucket, &*input.key, input.version_id.as_deref());
         self.catalog_of(rights(&request)?)
             .change_controls(version, &|controls, bucket| {
@@ -551,8 +568,14 @@ impl S3 for Objects {
         request: Request<dto::GetPublicAccessBlockInput>,
     ) -> S3Reply<dto::GetPublicAccessBlockOutput> {
         let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let block = row.block.ok_or_else(|| {
+            let mut missing =
+                S3Error::new(S3ErrorCode::Custom("NoSuchPublicAccessBlockConfiguration".into()));
+            missing.set_status_code(hyper::StatusCode::NOT_FOUND);
+            missing
+        })?;
         answer(dto::GetPublicAccessBlockOutput {
-            public_access_block_configuration: Some(row.block.into()),
+            public_access_block_configuration: Some(block.into()),
         })
     }
 
@@ -562,7 +585,7 @@ impl S3 for Objects {
     ) -> S3Reply<dto::PutPublicAccessBlockOutput> {
         let block = Block::from(&request.input.public_access_block_configuration);
         self.configure(&request, &request.input.bucket, "put-public-access-block", &|row| {
-            row.block = block;
+            row.block = Some(block);
             Ok(())
         })
         .await
@@ -573,7 +596,7 @@ impl S3 for Objects {
         request: Request<dto::DeletePublicAccessBlockInput>,
     ) -> S3Reply<dto::DeletePublicAccessBlockOutput> {
         self.configure(&request, &request.input.bucket, "delete-public-access-block", &|row| {
-            row.block = Block::default();
+            row.block = None;
             Ok(())
         })
         .await
@@ -621,7 +644,12 @@ impl S3 for Objects {
         let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
         let text = row.lifecycle.ok_or_else(|| s3_error!(NoSuchLifecycleConfiguration))?;
         let rules = Some(from_xml::<dto::BucketLifecycleConfiguration>(&text)?.rules);
-        answer(dto::GetBucketLifecycleConfigurationOutput { rules, ..Default::default() })
+        // It is about transitions, which no rule has. Terraform waits until it reads Amazon's default back.
+        let size = Some("all_storage_classes_128K".to_owned().into());
+        answer(dto::GetBucketLifecycleConfigurationOutput {
+            rules,
+            transition_default_minimum_object_size: size,
+        })
     }
 
     async fn put_bucket_lifecycle_configuration(

@@ -84,7 +84,8 @@ impl BucketRow {
         }
         let ownership = input.object_ownership.as_ref().map(ObjectOwnership::as_str);
         let mut row = Self::new(created_ms);
-        row.block.rejects_acls = ownership == Some(ObjectOwnership::BUCKET_OWNER_ENFORCED);
+        let has_no_acls = ownership == Some(ObjectOwnership::BUCKET_OWNER_ENFORCED);
+        row.block = has_no_acls.then(|| Block { rejects_acls: true, ..Block::default() });
         row.set_listed(is_public(input.acl.as_ref().map(|acl| acl.as_str()), None)?)?;
         if input.object_lock_enabled_for_bucket == Some(true) {
             row.versioning = Versioning::Enabled;
@@ -93,13 +94,17 @@ impl BucketRow {
         Ok(row)
     }
 
+    pub(crate) fn block(&self) -> Block {
+        self.block.unwrap_or_default()
+    }
+
     pub(crate) fn ensure_object_lock(&self) -> S3Result<()> {
         let missing = || s3_error!(InvalidRequest, "the bucket has no object lock configuration");
         self.has_object_lock.then_some(()).ok_or_else(missing)
     }
 
     pub(crate) fn ensure_acl(&self, is_public: bool) -> S3Result<()> {
-        if is_public && self.block.rejects_acls {
+        if is_public && self.block().rejects_acls {
             return Err(s3_error!(
                 AccessDenied,
                 "the bucket's public access block forbids public-read"
@@ -116,7 +121,7 @@ impl BucketRow {
 
     pub(crate) fn set_policy(&mut self, bucket: &str, text: &str) -> S3Result<()> {
         let text = within_limit(text.to_owned())?;
-        if Policy::parse(bucket, &text)?.is_public() && self.block.rejects_policy {
+        if Policy::parse(bucket, &text)?.is_public() && self.block().rejects_policy {
             return Err(s3_error!(
                 AccessDenied,
                 "the bucket's public access block forbids this policy"

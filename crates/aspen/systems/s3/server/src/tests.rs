@@ -51,13 +51,15 @@ async fn put(catalog: &Catalog, name: &str, bytes: u64, controls: Controls) {
 }
 
 /// The sizes of the versions that a pass at a later time leaves, and the number of delete markers.
-async fn left_at(catalog: &Catalog, now_ms: u64) -> (Vec<i64>, usize) {
+async fn left_at(catalog: &Catalog, now_ms: u64) -> (Vec<u64>, usize) {
     let bucket = &BUCKETS.get(&catalog.0, &"b".to_owned()).await.unwrap().unwrap();
     Pass { catalog, bucket, now_ms }.run().await.unwrap();
     let input = ListObjectVersionsInput { bucket: "b".into(), ..Default::default() };
-    let list = versions::list(catalog, input).await.unwrap();
-    let sizes = list.versions.into_iter().flatten().filter_map(|version| version.size);
-    (sizes.collect(), list.delete_markers.unwrap_or_default().len())
+    let (entries, _) = versions::entries(catalog, &input, 99).await.unwrap();
+    let sizes: Vec<_> =
+        entries.iter().filter_map(|it| Some(it.1.as_ref()?.object.as_ref()?.data.bytes)).collect();
+    let markers = entries.len() - sizes.len();
+    (sizes, markers)
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use aspen_table::AnyTable;
 use crate::buckets::failed;
 use crate::catalog::Catalog;
 use crate::conditions::WriteConditions;
+use crate::controls::Controls;
 use crate::rows::{BUCKETS, BucketRow, OBJECTS, Versioning, object_key};
 
 pub(crate) async fn buckets(undo: Arc<Undo>) -> Result<(), ApiError> {
@@ -20,13 +21,16 @@ pub(crate) async fn buckets(undo: Arc<Undo>) -> Result<(), ApiError> {
                 "invalid bucket name {new_name:?}: use 3 to 63 lower-case letters, digits and hyphens"
             )));
         }
-        // A policy names its bucket, and a copy for inspection should neither be public nor expire.
+        // A copy is for inspection. It is not public, does not expire, and can be deleted.
         if name != new_name {
-            row = BucketRow { policy: None, is_listed: false, lifecycle: None, ..row };
-            row.block.ignores_acls = true;
+            row = BucketRow {
+                versioning: row.versioning,
+                tags: row.tags,
+                ..BucketRow::new(row.created_ms)
+            };
         }
         let live = BUCKETS.get(&undo.site.store, &new_name).await?.map(|live| live.value);
-        if live.as_ref().unwrap_or(&row).versioning != Versioning::Off {
+        if name != new_name || live.as_ref().unwrap_or(&row).versioning != Versioning::Off {
             undo.reject_delete()?;
         }
         if undo.admit(&new_name, if live.is_some() { Live::Same } else { Live::Absent }) {
@@ -65,7 +69,7 @@ async fn copy(
     (from, to): (&str, &str),
     is_prefix: bool,
 ) -> Result<(), ApiError> {
-    if target.versioning == Versioning::Off {
+    if target.versioning == Versioning::Off && from == to && target.block.is_none() {
         return undo.copy_rows(OBJECTS.prefix(), (from, to), is_prefix).await;
     }
     undo.reject_delete()?;
@@ -88,7 +92,14 @@ async fn copy(
             let state = Live::of(live.as_ref(), &(saved.data, &saved.properties));
             if undo.admit(&*name, state) {
                 undo.saved.bring_blobs(&[row], false).await?;
+                if from != to {
+                    saved.controls = Controls { tags: saved.controls.tags, ..Controls::default() };
+                }
                 saved.controls.fit(target);
+                if target.versioning != Versioning::Off {
+                    // Clients order versions by their dates.
+                    saved.modified_ms = catalog.now_ms();
+                }
                 let conditions = WriteConditions { if_match: None, is_new: state == Live::Absent };
                 catalog.put_object(bucket, key, Some(&saved), &conditions).await.map_err(failed)?;
             } else if state == Live::Same {

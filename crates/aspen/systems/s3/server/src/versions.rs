@@ -7,6 +7,7 @@ use s3s::dto::{
     ListObjectVersionsInput, ListObjectVersionsOutput, ObjectIdentifier, ObjectVersion,
     ObjectVersionStorageClass,
 };
+use s3s::xml::{SerResult, SerializeContent, Serializer};
 use s3s::{S3Result, s3_error};
 
 use crate::catalog::Catalog;
@@ -15,16 +16,30 @@ use crate::controls::owner;
 use crate::history::NULL;
 use crate::listing::{Encoding, Query, name_of};
 use crate::objects::{etag, limit};
-use crate::rows::{OBJECTS, VERSIONS, VersionRow};
+use crate::rows::{OBJECTS, VERSIONS, VersionRow, Versioning};
 
 /// Maximum number of objects that one request removes, by the protocol.
 const MAX_DELETED: usize = 1_000;
+
+/// The body of a list of versions. `s3s` would write all delete markers first, but clients such as `mc` take
+/// the entries of a name to be neighbours.
+#[derive(Clone)]
+pub(crate) struct Document(pub(crate) Vec<u8>);
+
+/// What the key of a request may delete, beyond the latest objects.
+pub(crate) struct Deleter {
+    /// The rows within the key's quota, for new delete markers.
+    pub(crate) catalog: Catalog,
+    /// Only a manager of the bucket destroys history. So versions undo all that a narrower key has done.
+    pub(crate) is_manager: bool,
+    pub(crate) asks_to_bypass: bool,
+}
 
 /// A name with one of its versions, or a prefix that names share.
 type Entry = (String, Option<VersionRow>);
 
 /// The first entries of both tables in their order, and whether there are more.
-async fn entries(
+pub(crate) async fn entries(
     catalog: &Catalog,
     input: &ListObjectVersionsInput,
     limit: usize,
@@ -69,16 +84,13 @@ async fn entries(
     Ok((all, has_more))
 }
 
-pub(crate) async fn list(
-    catalog: &Catalog,
-    input: ListObjectVersionsInput,
-) -> S3Result<ListObjectVersionsOutput> {
+pub(crate) async fn list(catalog: &Catalog, input: ListObjectVersionsInput) -> S3Result<Document> {
     catalog.ensure_bucket(&input.bucket).await?;
     let max = limit(input.max_keys)?;
     let (entries, has_more) = entries(catalog, &input, max as usize).await?;
     let encoding = Encoding::new(input.encoding_type.as_ref());
     let last = entries.last().filter(|_| has_more);
-    let mut output = ListObjectVersionsOutput {
+    let output = ListObjectVersionsOutput {
         is_truncated: Some(has_more),
         next_key_marker: last.map(|(name, _)| encoding.name(name)),
         // The stored id, since `null` does not tell where a version is.
@@ -92,16 +104,26 @@ pub(crate) async fn list(
         name: Some(input.bucket),
         ..Default::default()
     };
-    for (name, version) in entries {
-        match version {
-            Some(version) => add(&mut output, encoding.name(&name), version),
-            None => output.common_prefixes.get_or_insert_default().extend(encoding.shared(&[name])),
-        }
-    }
-    Ok(output)
+    let mut text = Vec::new();
+    let mut xml = Serializer::new(&mut text);
+    let written = xml.decl().and_then(|()| {
+        xml.element_with_ns(
+            "ListVersionsResult",
+            "http://s3.amazonaws.com/doc/2006-03-01/",
+            |xml| {
+                output.serialize_content(xml)?;
+                entries.into_iter().try_for_each(|(name, version)| match version {
+                    Some(version) => write(xml, encoding.name(&name), version),
+                    None => xml.flattened_list("CommonPrefixes", &encoding.shared(&[name])),
+                })
+            },
+        )
+    });
+    written.map_err(|error| s3_error!(InternalError, "{error}"))?;
+    Ok(Document(text))
 }
 
-fn add(output: &mut ListObjectVersionsOutput, key: String, version: VersionRow) {
+fn write(xml: &mut Serializer<&mut Vec<u8>>, key: String, version: VersionRow) -> SerResult {
     let entry = DeleteMarkerEntry {
         is_latest: Some(version.replaced_ms.is_none()),
         key: Some(key),
@@ -110,20 +132,23 @@ fn add(output: &mut ListObjectVersionsOutput, key: String, version: VersionRow) 
         version_id: Some(version.id.shown().to_owned()),
     };
     let Some(object) = version.object else {
-        return output.delete_markers.get_or_insert_default().push(entry);
+        return xml.content("DeleteMarker", &entry);
     };
     let class = ObjectVersionStorageClass::from_static(ObjectVersionStorageClass::STANDARD);
-    output.versions.get_or_insert_default().push(ObjectVersion {
-        e_tag: etag(&object.etag),
-        is_latest: entry.is_latest,
-        key: entry.key,
-        last_modified: entry.last_modified,
-        owner: entry.owner,
-        size: Some(object.data.bytes as i64),
-        storage_class: Some(class),
-        version_id: entry.version_id,
-        ..Default::default()
-    });
+    xml.content(
+        "Version",
+        &ObjectVersion {
+            e_tag: etag(&object.etag),
+            is_latest: entry.is_latest,
+            key: entry.key,
+            last_modified: entry.last_modified,
+            owner: entry.owner,
+            size: Some(object.data.bytes as i64),
+            storage_class: Some(class),
+            version_id: entry.version_id,
+            ..Default::default()
+        },
+    )
 }
 
 /// Deletes an object, or removes one of its versions for good. A missing object or version is no error.
@@ -131,17 +156,24 @@ pub(crate) async fn delete(
     catalog: &Catalog,
     (bucket, name, id): (&str, &str, Option<&str>),
     if_match: Option<ETagCondition>,
-    may_bypass: bool,
+    deleter: &Deleter,
 ) -> S3Result<DeletedObject> {
     let conditions = &WriteConditions::new(if_match, None)?;
     let marker = match id {
-        None => catalog.put_object(bucket, name, None, conditions).await?.header(),
+        None => deleter.catalog.put_object(bucket, name, None, conditions).await?.header(),
         Some(id) => {
             let remove = |txn| async move {
                 let history = catalog.history(txn, bucket, name).await?;
                 let Some(version) = history.find(id).await? else { return Ok(None) };
                 conditions.check(version.object.as_ref())?;
-                history.remove(&version, may_bypass).await?;
+                let has_history = history.bucket.versioning != Versioning::Off;
+                if has_history && version.object.is_some() && !deleter.is_manager {
+                    return Err(s3_error!(
+                        AccessDenied,
+                        "only a key with full:{bucket}/ removes versions"
+                    ));
+                }
+                history.remove(&version, deleter.is_manager && deleter.asks_to_bypass).await?;
                 Ok(version.object.is_none().then(|| id.to_owned()))
             };
             catalog.transact(remove).await?
@@ -158,7 +190,7 @@ pub(crate) async fn delete(
 pub(crate) async fn delete_many(
     catalog: &Catalog,
     input: DeleteObjectsInput,
-    may_bypass: bool,
+    deleter: &Deleter,
 ) -> S3Result<DeleteObjectsOutput> {
     let DeleteObjectsInput { bucket, delete: list, .. } = input;
     if list.objects.len() > MAX_DELETED {
@@ -171,7 +203,7 @@ pub(crate) async fn delete_many(
             Err(s3_error!(NotImplemented, "the only condition of a deletion is an ETag"))
         } else {
             let version = (&*bucket, &*key, version_id.as_deref());
-            delete(catalog, version, e_tag.map(ETagCondition::ETag), may_bypass).await
+            delete(catalog, version, e_tag.map(ETagCondition::ETag), deleter).await
         };
         match result {
             Ok(_) if list.quiet == Some(true) => {}

@@ -5,6 +5,7 @@ Tests with `limited` also need LIMITED_ID and LIMITED_SECRET, a key with write: 
 
 import json
 import os
+import re
 import time
 import unittest
 import uuid
@@ -103,6 +104,13 @@ class Public(Case):
         s3.put_object_acl(**self.at("copy"), ACL="private")
         self.assertEqual(self.statuses("/copy"), [403])
 
+    def test_a_link_of_either_version_uploads_a_public_object(self):
+        for version in ["s3", "s3v4"]:
+            link = client(version).generate_presigned_url("put_object", self.at(version) | {"ACL": "public-read"})
+            headers = {"x-amz-acl": "public-read"} if version == "s3v4" else {}
+            self.assertEqual(requests.put(link, b"a" * 99_999, headers=headers).status_code, 200)
+            self.assertEqual(len(self.unsigned(f"/{version}").content), 99_999)
+
     def test_old_versions_of_a_public_object_stay_private(self):
         self.versioning("Enabled")
         s3.put_bucket_policy(**self.bucket, Policy=self.policy())
@@ -121,6 +129,7 @@ class Public(Case):
         self.refused("AccessDenied", self.put, key="b", ACL="public-read")
         self.refused("AccessDenied", s3.put_bucket_policy, **self.bucket, Policy=self.policy())
         s3.delete_public_access_block(**self.bucket)
+        self.refused("NoSuchPublicAccessBlockConfiguration", s3.get_public_access_block, **self.bucket)
         self.assertEqual(self.statuses("/a", "/public/a"), [200, 200])
 
     def test_a_limited_key_that_cannot_read_publishes_nothing(self):
@@ -182,6 +191,8 @@ class Versions(Case):
             **self.bucket, PaginationConfig={"PageSize": size}, **options
         )
         versions = lambda page: [(it["Key"], it["VersionId"]) for it in page.get("Versions", []) + page.get("DeleteMarkers", [])]
+        in_order = re.findall("<Key>(.*?)</Key>", requests.get(s3.generate_presigned_url("list_object_versions", dict(self.bucket))).text)
+        self.assertEqual((len(in_order), in_order[:5]), (len(written), ["a"] * 4 + ["a%20b"]))
         for size in [1, 2, 3, 1000]:
             self.assertCountEqual([it for page in pages(size) for it in versions(page)], written)
             folders = [it["Prefix"] for page in pages(size, Delimiter="/") for it in page.get("CommonPrefixes", [])]
@@ -233,7 +244,15 @@ class Locks(Case):
         s3.delete_object(**version, BypassGovernanceRetention=True)
         s3.delete_bucket(**self.bucket)
 
-    def test_a_limited_key_ends_no_lock(self):
+    def test_an_upload_link_changes_no_lock(self):
+        version = self.at("a", self.put("a", ObjectLockLegalHoldStatus="ON"))
+        link = client("s3").generate_presigned_url("put_object", self.at("a"))
+        requests.put(f"{link}&legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>")
+        self.assertEqual(s3.get_object_legal_hold(**version)["LegalHold"], {"Status": "ON"})
+
+    def test_a_limited_key_ends_no_lock_and_destroys_no_version(self):
+        self.refused("AccessDenied", limited().delete_object, **self.at("b", self.put("b")))
+        limited().delete_object(**self.at("b", limited().delete_object(**self.at("b"))["VersionId"]))
         version = self.at("a", self.put("a", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=in_days(1)))
         self.refused("AccessDenied", limited().delete_object, **version, BypassGovernanceRetention=True)
         self.refused("AccessDenied", limited().put_object_legal_hold, **version, LegalHold={"Status": "OFF"})
@@ -305,7 +324,9 @@ class Forms(Case):
         self.assertEqual(self.send(s3.generate_presigned_post(self.name, "a", ExpiresIn=-60)).status_code, 403)
         self.assertEqual(self.send({"url": form["url"], "fields": {"key": "a"}}).status_code, 403)
         self.assertEqual(self.keys(), [])
-        self.assertEqual(self.send(form).status_code, 204)
+        self.assertEqual(self.send(form, key="up/" + "${filename}" * 200).status_code, 400)
+        sent = self.send(form, key="up/a b#")
+        self.assertEqual((sent.status_code, sent.headers["Location"]), (204, f"{URL}/{self.name}/up/a%20b%23"))
 
 
 if __name__ == "__main__":

@@ -257,7 +257,7 @@ def unsupported():
         {"GrantRead": "id=a"},
     ]:
         refused("NotImplemented", s3.put_object, **place, Body=b"b", **options)
-    lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": "2137-06-01T00:00:00Z"}
+    lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": "2087-06-01T00:00:00Z"}
     refused("InvalidRequest", s3.put_object, **place, Body=b"b", **lock)
     refused("InvalidArgument", s3.delete_object, **place, VersionId="no-such")
     refused("InvalidArgument", s3.get_object, **place, VersionId="no-such")

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds with Nix in a job, reads from a cache of the cluster, and uploads the results. build.rs has its inputs.
+# Builds with Nix in a job, reads from a cache of the cluster, and uploads all that it has built. build.rs has its inputs.
 set -euf
 fail() { echo "$1" >&2; exit 1; }
 setting() { export NIX_CONFIG="${NIX_CONFIG:-}
@@ -64,14 +64,37 @@ elif [ ${#commit} = 40 ] && [ "$1" = -- ]; then
     done
 fi
 
+# The next job needs the tools and libraries that only the build depends on. The hook lists their derivations,
+# because Nix 2.8 leaves OUT_PATHS empty.
+: >"$own/built"
+if [ "$NIX_CACHE_UPLOAD" = true ]; then
+    # shellcheck disable=SC2016 # Nix sets the variable for the hook.
+    printf '#!/bin/sh\necho "$DRV_PATH" >>"%s"\n' "$own/built" >"$own/hook"
+    chmod +x "$own/hook"
+    setting "post-build-hook = $own/hook"
+fi
+
+upload() { # A file with store paths.
+    for url in $cache $NIX_CACHE_URLS; do
+        if xargs -r nix copy --refresh --to "$url?compression=zstd" <"$1"; then return; fi
+    done
+    return 1
+}
+upload_built() {
+    xargs -r nix-store --query --outputs <"$own/built" >"$own/outputs" && upload "$own/outputs" ||
+        echo "cannot upload all that was built, so the next job builds it again" >&2
+}
+
 # Nix turns caches off on a machine that has only a loopback interface, unless the option is explicit.
-nix build --option substitute true --fallback --print-build-logs --json --out-link "$own/result" "$@" >"$ASPEN_RESULT"
-results=$(set +f; readlink "$own"/result*) || fail "the build has no results"
-echo "$results"
+nix build --option substitute true --fallback --print-build-logs --json --out-link "$own/result" "$@" >"$ASPEN_RESULT" || {
+    status=$?
+    upload_built
+    exit $status
+}
+(set +f; readlink "$own"/result*) >"$own/outputs" || fail "the build has no results"
+cat "$own/outputs"
 if [ "$NIX_CACHE_UPLOAD" != true ]; then echo "this build does not upload its results" >&2; exit; fi
 
-for url in $cache $NIX_CACHE_URLS; do
-    # shellcheck disable=SC2086 # Store paths have no blanks.
-    if nix copy --refresh --to "$url?compression=zstd" $results; then exit; fi
-done
-fail "cannot upload the results. If the cache denies it, give the job a secret whose field nix_token may write there"
+upload "$own/outputs" ||
+    fail "cannot upload the results. If the cache denies it, give the job a secret whose field nix_token may write there"
+upload_built

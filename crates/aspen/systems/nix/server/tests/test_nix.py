@@ -3,6 +3,7 @@
 import json
 import os
 import platform
+import signal
 
 from cluster import PACKAGES, Case, Machine, path_hash
 from nodes import eventually
@@ -72,6 +73,19 @@ class Clients(Case):
         machine.build("a", "--refresh", "--max-jobs", 0, "--substitute", "--substituters", url)
 
 
+class SilentMember(Case):
+    def test_the_printed_settings_survive_a_silent_member(self):
+        path, reader = self.writer().upload("a", self.cache.urls[0]), Machine(self.it, self.cache.reader)
+        lines = self.cache.cli("cache show", code=0).split("\n\n")[-1]
+        reader.env["NIX_CONFIG"] += f"\n{lines}"
+        silent = self.it.nodes[self.cache.urls.index(self.cache.cli("cache show")["urls"][0])]
+        silent.send_signal(signal.SIGSTOP)
+        self.addCleanup(silent.send_signal, signal.SIGCONT)
+        eventually(lambda: self.it.cli("kv", "set", "alive", "yes", code=None))
+        # Without the settings, each of five attempts waits for minutes.
+        reader.run("timeout", "300", "nix-store", "--realise", path)
+
+
 class Outages(Case):
     def test_members_die(self):
         cache, absent = self.cache, f"{path_hash('absent')}.narinfo"
@@ -128,6 +142,24 @@ class Builds(Case):
         self.assertEqual(self.cache.names(), ["app", "lib"])
         self.assertNotIn("making", build("--file", "default.nix", "--secrets", "nix/job"))
         self.reader().substitute("job", self.cache.urls[1])
+
+    def test_a_job_uploads_what_only_the_build_needs(self):
+        folder = self.it.home / self.cache.name
+        folder.mkdir()
+        self.it.cli("secret", "put", "nix/tools", f"nix_token={self.cache.writer}")
+
+        def build(tool, script):
+            make = 'name: text: derivation { inherit name; system = builtins.currentSystem; builder = "/bin/sh"; args = [ "-c" "echo making $name; ${text}" ]; }'
+            (folder / "default.nix").write_text(f'let make = {make}; in make "app" ": ${{make "{tool}" "echo > $out"}}; {script}"')
+            words = ["--cache", self.cache.name, "--source", folder, "--env", f"NIX_CONFIG={self.OFFLINE}", "--secrets", "nix/tools"]
+            return self.it.run("sh", "-c", 'aspen nix build "$@" 2>&1; echo "exit $?"', "-", *words, "--file", "default.nix")
+
+        self.assertRegex(build("tool", "echo 1 > $out"), "(?s)making tool.*exit 0")
+        second = build("tool", "echo 2 > $out")
+        self.assertRegex(second, "(?s)making app.*exit 0")
+        self.assertNotIn("making tool", second)
+        self.assertNotIn("exit 0", build("other", "false"))
+        self.assertEqual(self.cache.names(), ["app", "app", "other", "tool"])
 
     def test_a_job_gets_what_local_nix_reads(self):
         root, machine = self.it.home / "mono", Machine(self.it)

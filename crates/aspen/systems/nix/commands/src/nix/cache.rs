@@ -27,9 +27,12 @@ const CACHE: Columns<NixCache> = columns!(|it| {
     public_key: it.public_key,
 });
 
+/// Without these settings, one silent member blocks Nix for minutes, and then fails the build.
+const FAILOVER_SETTINGS: &str = "connect-timeout = 5\nfallback = true";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum CacheCommand {
-    /// Create a cache with its own signing key, and print the two lines for nix.conf.
+    /// Create a cache with its own signing key, and print the lines for nix.conf.
     #[command(after_help = "\
 Examples:
   aspen nix cache create team >> ~/.config/nix/nix.conf
@@ -175,13 +178,13 @@ pub(super) async fn run(client: &Client, command: CacheCommand) -> Result<Outcom
 /// A text, and the lines for nix.conf. A change has happened even if the URLs are unknown.
 async fn with_config(client: &Client, cache: &NixCache, text: &str) -> Outcome {
     let mut json = CACHE.json(cache);
-    let key = format!("extra-trusted-public-keys = {}", cache.public_key);
+    let rest = format!("extra-trusted-public-keys = {}\n{FAILOVER_SETTINGS}", cache.public_key);
     match client.send(GetNixEndpoint { cache: cache.name.clone() }).await {
         Ok(endpoint) => {
             json["urls"] = endpoint.urls.split(' ').collect();
-            Outcome::new(json, format!("{text}extra-substituters = {}\n{key}", endpoint.urls))
+            Outcome::new(json, format!("{text}extra-substituters = {}\n{rest}", endpoint.urls))
         }
-        Err(error) => Outcome::new(json, format!("{text}{key}"))
+        Err(error) => Outcome::new(json, format!("{text}{rest}"))
             .with_note(format!("cannot tell the cache's URLs: {}", error.message)),
     }
 }

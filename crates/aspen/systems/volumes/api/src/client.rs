@@ -1,27 +1,21 @@
 //! The client for one volume.
-//!
-//! Invariant: during an outage a call waits for the client's deadline. Once a call has timed out, further
-//! calls fail sooner, since the kernel queues some calls behind others.
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_api::service::BoxFuture;
-use aspen_api::{ApiError, ErrorCode, Request};
+use aspen_api::{ApiError, Request};
 use aspen_blobs::{ClusterBlobs, Rights, RowBlobs};
 use aspen_client::Client;
 use net_blobs::Blobs;
-use tokio::time::{Instant, sleep};
 
 use crate::contents::Transfers;
-use crate::{Change, ChangeVolume, Changed, ShowVolume, Timestamp, VolumeId, VolumeInfo, random};
-
-/// The deadline of calls while the cluster is known to be unreachable.
-const OUTAGE_DEADLINE: Duration = Duration::from_secs(2);
-/// The pause between two attempts.
-pub(crate) const PAUSE: Duration = Duration::from_millis(200);
+use crate::{
+    Change, ChangeVolume, Changed, Retries, ShowVolume, Timestamp, VolumeId, VolumeInfo,
+    is_in_doubt, random,
+};
 
 /// Blobs that may be used for as long as this lives.
 pub type OpenedBlobs = Arc<dyn Deref<Target = Blobs> + Send + Sync>;
@@ -80,7 +74,7 @@ pub struct VolumeClient<C = Client> {
     pub(crate) transfers: Transfers,
     volume: VolumeId,
     sequence: AtomicU64,
-    is_unreachable: AtomicBool,
+    retries: Retries,
 }
 
 impl<C: Transport> VolumeClient<C> {
@@ -88,11 +82,11 @@ impl<C: Transport> VolumeClient<C> {
     pub async fn open(client: C, name: &str) -> Result<(Self, VolumeInfo), ApiError> {
         let info = client.ask(ShowVolume { name: name.to_owned() }, client.deadline()).await?;
         let opened = Self {
+            retries: Retries::new(client.deadline()),
             client,
             transfers: Transfers::new(info.may_write, C::CACHE_BYTES),
             volume: info.volume.clone(),
             sequence: AtomicU64::new(random() >> 1),
-            is_unreachable: AtomicBool::new(false),
         };
         Ok((opened, info))
     }
@@ -107,39 +101,32 @@ impl<C: Transport> VolumeClient<C> {
         self.sequence.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn deadline(&self) -> Instant {
-        let is_unreachable = self.is_unreachable.load(Ordering::Relaxed);
-        let most = if is_unreachable { OUTAGE_DEADLINE } else { Duration::MAX };
-        Instant::now() + self.client.deadline().min(most)
+    /// For how long its calls wait for the cluster: at first, for the deadline of the transport.
+    pub fn retries(&self) -> &Retries {
+        &self.retries
     }
 
-    pub(crate) fn note<T>(&self, result: Result<T, ApiError>) -> Result<T, ApiError> {
-        let has_failed = result.as_ref().is_err_and(|error| error.code.is_unavailable());
-        self.is_unreachable.store(has_failed, Ordering::Relaxed);
-        result
-    }
-
-    /// Like [`Client::send`], and also waits for a lost majority: programs do not retry a failed system call.
+    /// Like [`Client::send`], and also waits for a lost majority. A change fails if it may have been applied.
     pub async fn send<R: Request>(&self, request: R) -> Result<R::Reply, ApiError> {
-        let deadline = self.deadline();
-        loop {
-            let result = self.client.ask(request.clone(), deadline - Instant::now()).await;
-            let may_repeat = result.as_ref().is_err_and(|error| match error.code {
-                ErrorCode::Timeout | ErrorCode::SessionExpired => !request.kind().is_change(),
-                code => code.is_unavailable() || code == ErrorCode::RateLimited,
-            });
-            if !may_repeat || Instant::now() + 2 * PAUSE >= deadline {
-                return self.note(result);
-            }
-            sleep(PAUSE).await;
-        }
+        let is_change = request.kind().is_change();
+        self.send_while(request, |error| !is_change || !is_in_doubt(error)).await
+    }
+
+    /// Repeats a request during an outage while `may_repeat` accepts its errors. Each repetition has a new
+    /// request id, so the request itself must be safe to repeat.
+    pub async fn send_while<R: Request>(
+        &self,
+        request: R,
+        may_repeat: impl Fn(&ApiError) -> bool,
+    ) -> Result<R::Reply, ApiError> {
+        self.retries.run(|time| self.client.ask(request.clone(), time), may_repeat).await
     }
 
     /// The request for a change that happens now and relies on no lock.
     pub fn request(&self, change: Change) -> ChangeVolume {
         let time = Timestamp::now();
         let sequence = self.next_sequence();
-        ChangeVolume { volume: self.id(), change, time, sequence, fence: None }
+        ChangeVolume { volume: self.id(), change, time, sequence, fence: None, slot: None }
     }
 
     /// Sends [`Self::request`].

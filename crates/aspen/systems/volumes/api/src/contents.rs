@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::ops::Range;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode};
@@ -14,9 +15,8 @@ use net_types::lock;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::timeout;
 
-use crate::client::PAUSE;
 use crate::limits::*;
 use crate::{BLOB_NAME, Extent, Extents, OpenedBlobs, Source, Transport, VolumeClient};
 
@@ -84,11 +84,11 @@ fn damaged(blob: Part) -> ApiError {
 }
 
 impl<C: Transport> VolumeClient<C> {
-    async fn access(&self, deadline: Instant) -> Result<OpenedBlobs, ApiError> {
+    async fn access(&self, time: Duration) -> Result<OpenedBlobs, ApiError> {
         if let Some(access) = lock(&self.transfers.access).clone() {
             return Ok(access);
         }
-        let opened = timeout_at(deadline, self.client.open_blobs(self.transfers.rights)).await;
+        let opened = timeout(time, self.client.open_blobs(self.transfers.rights)).await;
         let opened =
             opened.map_err(|_| ApiError::new(ErrorCode::Timeout, "no member answers"))??;
         Ok(lock(&self.transfers.access).get_or_insert(opened).clone())
@@ -100,21 +100,16 @@ impl<C: Transport> VolumeClient<C> {
     where
         F: Future<Output = Result<T, BlobsError>>,
     {
-        let deadline = self.deadline();
-        loop {
-            let result = match self.access(deadline).await {
-                Ok(access) => work(Blobs::clone(&access)).await.map_err(ApiError::from),
-                Err(error) => Err(error),
-            };
-            if !result.as_ref().is_err_and(|error| error.code.is_unavailable()) {
-                return result;
+        let work = &work;
+        let attempt = |time| async move {
+            let access = self.access(time).await?;
+            let result = work(Blobs::clone(&access)).await.map_err(ApiError::from);
+            if result.as_ref().is_err_and(|error| error.code.is_unavailable()) {
+                *lock(&self.transfers.access) = None;
             }
-            *lock(&self.transfers.access) = None;
-            if Instant::now() + PAUSE >= deadline {
-                return self.note(result);
-            }
-            sleep(PAUSE).await;
-        }
+            result
+        };
+        self.retries().run(attempt, |_| true).await
     }
 
     /// Stores the inline extents of a map: for each chunk in one blob, unless they fit into its row.

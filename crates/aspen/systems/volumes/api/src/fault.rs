@@ -46,6 +46,7 @@ faults! {
     TooManyLocks: "ENOLCK", Conflict, "too many mounts lock this file";
     Gone: "ESTALE", NotFound, "the file, its folder or its volume was removed";
     SessionEnded: "EIO", Conflict, "the mount was silent for too long, and has lost its locks";
+    MissingBlob: "EAGAIN", ServiceUnavailable, "no member that answers has the uploaded contents";
     Superseded: "ECANCELED", Conflict, "a later request of this client came first";
 }
 

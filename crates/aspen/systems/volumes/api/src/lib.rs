@@ -16,6 +16,7 @@ mod inode;
 pub mod limits;
 mod lock;
 mod requests;
+mod retries;
 
 pub use client::{OpenedBlobs, Transport, VolumeClient};
 pub use contents::{Upload, assemble};
@@ -27,6 +28,7 @@ pub use inode::{
 };
 pub use lock::FileLock;
 pub use requests::*;
+pub use retries::{Retries, is_in_doubt};
 
 /// The name that keeps the blobs of all volumes.
 pub const BLOB_NAME: &str = "volume";

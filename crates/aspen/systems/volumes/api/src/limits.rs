@@ -39,6 +39,8 @@ pub const MAX_OPEN_FILES: usize = 16_384;
 pub const LOCK_LEASE: Duration = Duration::from_secs(30);
 /// Time between two renewals of a mount's session.
 pub const SESSION_RENEWAL: Duration = Duration::from_secs(8);
+/// Time for which a mount may repeat a change. The leader keeps the reply for a day longer.
+pub const MAX_REPEAT_TIME: Duration = Duration::from_secs(7 * 86_400);
 /// Memory of a client for the pieces of blobs that it has read.
 pub const PIECE_CACHE_BYTES: u64 = 128 << 20;
 /// Maximum number of pieces that a client fetches at once; up to 4 MiB each.

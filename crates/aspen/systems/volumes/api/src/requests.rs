@@ -313,6 +313,9 @@ request! {
         pub sequence: u64,
         /// A session that must still exist, since the caller relies on its locks.
         pub fence: Option<u64>,
+        /// A random number under which the leader keeps the reply, so that a repetition changes nothing. The
+        /// client uses the number again, for one change at a time and with rising sequence numbers.
+        pub slot: Option<u64>,
     }
     number: family::VOLUME, 8;
     reply: Changed;

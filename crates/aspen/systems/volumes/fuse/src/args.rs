@@ -55,9 +55,10 @@ pub(crate) struct Cli {
     /// which may also be the text, or else the token of the login.
     #[arg(long, value_name = "FILE")]
     token: Option<String>,
-    /// Time after which a request to the cluster fails, with all retries.
-    #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_timeout)]
-    timeout: Duration,
+    /// Time after which a call fails with EIO if the cluster does not answer. Default: calls wait until the
+    /// cluster returns, or until a signal ends their program.
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
     /// Append the log to this file. Default: a file in ~/.local/state/aspen-mount, or in /var/log/aspen-mount
     /// for root.
     #[arg(long, value_name = "FILE")]
@@ -99,7 +100,7 @@ pub(crate) struct Settings {
     pub(crate) ticket: Option<String>,
     pub(crate) context: Option<String>,
     pub(crate) token: Option<String>,
-    pub(crate) timeout: Duration,
+    pub(crate) timeout: Option<Duration>,
     pub(crate) log_file: Option<PathBuf>,
 }
 

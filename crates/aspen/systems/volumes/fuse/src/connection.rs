@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_client::{Choice, Client, ClientOptions, Target, token_from};
 use net_types::Failure;
 
@@ -57,7 +58,8 @@ pub(crate) fn connect(settings: &Settings, folder: &Path) -> Result<Client, Fail
         mount_point::outside(context.file(), folder)?;
     }
     let token = token.map(|token| token.record().clone());
-    let options = ClientOptions { deadline: settings.timeout, token, ..ClientOptions::default() };
+    let deadline = settings.timeout.unwrap_or(DEFAULT_REQUEST_DEADLINE);
+    let options = ClientOptions { deadline, token, ..ClientOptions::default() };
     let client = Client::connect(&ticket, options)
         .map_err(|error| Failure::not_connected(error.to_string()))?;
     let renewed = client.clone();

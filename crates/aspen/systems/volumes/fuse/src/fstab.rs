@@ -72,7 +72,7 @@ pub(crate) fn apply(option: &str, settings: &mut Settings) -> Result<(), String>
         ("aspen_context", Some(name)) => settings.context = Some(name.into()),
         ("log_file", Some(file)) => settings.log_file = Some(file.into()),
         ("timeout", Some(time)) => {
-            settings.timeout = parse_timeout(time).map_err(|why| format!("timeout: {why}"))?;
+            settings.timeout = Some(parse_timeout(time).map_err(|why| format!("timeout: {why}"))?);
         }
         // Each mount is like this.
         ("defaults" | "async" | "noatime" | "nodiratime" | "default_permissions", None) => {}
@@ -109,7 +109,7 @@ mod tests {
         let found = mount(&format!("keys:a:b/ /mnt -n -o {options} -t fuse.aspen")).unwrap();
         assert_eq!(found.source.to_string(), "keys:a:b/");
         assert_eq!((found.is_read_only, found.kernel), (true, vec![MountOption::Dev]));
-        assert_eq!((found.timeout.as_secs(), found.ticket.as_deref()), (5, Some("/t")));
+        assert_eq!((found.timeout.unwrap().as_secs(), found.ticket.as_deref()), (5, Some("/t")));
     }
 
     #[test]

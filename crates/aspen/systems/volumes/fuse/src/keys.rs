@@ -55,6 +55,7 @@ impl MountedKeys {
         prefix: &Prefix,
         mount_point: &Path,
         is_read_only: bool,
+        is_unlimited: bool,
     ) -> std::result::Result<Self, ApiError> {
         let store = Store::open(client, prefix, is_read_only).await?;
         let Ok(Some(root)) = store.read(&store.root).await else {
@@ -63,6 +64,7 @@ impl MountedKeys {
                 "the cluster has stopped answering; try again",
             ));
         };
+        store.retries.set_unlimited(is_unlimited);
         Ok(Self(Arc::new(Keys {
             inodes: Mutex::new(Inodes::new(store.root.clone(), root)),
             store,
@@ -91,6 +93,7 @@ impl MountedKeys {
 
     /// Finishes the changes under way. Files that programs still write are incomplete, and are not saved.
     pub(crate) async fn close(&self, are_files_closed: bool) {
+        self.0.store.retries.set_unlimited(false);
         // The kernel drops its last `release` calls when it unmounts.
         let handles = self.0.inodes().handles();
         for handle in handles.into_iter().filter(|_| are_files_closed) {
@@ -105,8 +108,11 @@ impl Keys {
         lock(&self.inodes)
     }
 
-    /// Waits for other changes. The wait is limited, so that timeouts do not add up during an outage.
+    /// Waits for other changes. A timeout limits this wait too, so that timeouts do not add up during an outage.
     async fn lock_tree(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        if self.store.retries.is_unlimited() {
+            return Ok(self.changing.lock().await);
+        }
         let lock_tree = tokio::time::timeout(self.store.client.deadline(), self.changing.lock());
         lock_tree.await.map_err(|_| Errno::EIO)
     }

@@ -71,17 +71,26 @@ async fn serve(settings: &Settings, printer: &Printer) -> Result<(), Failure> {
         tracing::info!("mounted {} at {}", settings.source, folder.display());
         background::detach()
     };
+    let is_unlimited = settings.timeout.is_none();
     let end = match &settings.source {
         Source::Keys(prefix) => {
-            let keys =
-                MountedKeys::open(client.clone(), prefix, &folder, settings.is_read_only).await?;
+            let keys = MountedKeys::open(
+                client.clone(),
+                prefix,
+                &folder,
+                settings.is_read_only,
+                is_unlimited,
+            )
+            .await?;
             keys.warning().iter().for_each(|warning| printer.note(warning));
             let end = Session::mount(keys.clone(), &folder, settings)?.serve(announce).await;
             keys.close(end == Ok(End::Idle)).await;
             end
         }
         Source::Volume(name) => {
-            let volume = MountedVolume::open(client.clone(), name, settings.is_read_only).await?;
+            let volume =
+                MountedVolume::open(client.clone(), name, settings.is_read_only, is_unlimited)
+                    .await?;
             let served = async {
                 let session = Session::mount(volume.clone(), &folder, settings)?;
                 volume.set_notifier(session.notifier());

@@ -46,6 +46,7 @@ fn of_fault(fault: Fault) -> Errno {
         Fault::NoXattr => Errno::NO_XATTR,
         Fault::XattrsFull => Errno::ENOSPC,
         Fault::TooManyLocks => Errno::ENOLCK,
+        Fault::MissingBlob => Errno::EAGAIN,
         Fault::Gone => Errno::ESTALE,
         Fault::SessionEnded | Fault::Superseded => Errno::EIO,
     }

@@ -23,6 +23,8 @@ use crate::{Mount, Result};
 pub(crate) struct Handle {
     pub(crate) node: Arc<Node>,
     pub(crate) is_writer: bool,
+    /// Whether it reads through the page cache, although it could bypass it.
+    pub(crate) is_cached: bool,
     pub(crate) has_written: AtomicBool,
     /// The foreign edits for which the kernel has dropped its pages when it opened the file.
     purged_edits: u64,
@@ -38,6 +40,13 @@ pub(crate) struct Handles {
     open: HashMap<u64, Arc<Handle>>,
     /// Nodes that are open, or whose locks the cluster still has. Each holds a reference.
     busy: HashMap<u64, Arc<Node>>,
+}
+
+impl Node {
+    pub(crate) fn attributes(&self) -> AttrResponse {
+        let mut state = self.state();
+        AttrResponse::new(state.time_left(), state.tell())
+    }
 }
 
 impl Handle {
@@ -84,14 +93,21 @@ impl Mount {
         let is_writer = flags.acc_mode() != OpenAccMode::O_RDONLY;
         state.handles += 1;
         let mut options = FopenFlags::empty();
-        options.set(FopenFlags::FOPEN_KEEP_CACHE, state.purged_edits == state.foreign_edits);
-        // The kernel's cache shows zeros while a file grows elsewhere, and splits appends at the ends of pages.
+        options.set(FopenFlags::FOPEN_KEEP_CACHE, state.pages.purged_edits == state.foreign_edits);
+        let is_file = !state.inode.is_folder();
+        let can_bypass = self.can_bypass_cache.load(Ordering::Relaxed);
+        let is_cached = is_file && can_bypass && !is_writer && state.is_at_rest();
+        if is_cached {
+            state.pages.readers += 1;
+            state.pages.safe_size = state.current().size;
+        }
+        // The page cache splits appends at the ends of pages.
         let appends = is_writer && flags.0 & libc::O_APPEND != 0;
-        let bypasses = appends || self.can_bypass_cache.load(Ordering::Relaxed);
-        options.set(FopenFlags::FOPEN_DIRECT_IO, bypasses && !state.inode.is_folder());
+        options.set(FopenFlags::FOPEN_DIRECT_IO, is_file && !is_cached && (appends || can_bypass));
         let handle = Handle {
             node: node.clone(),
             is_writer,
+            is_cached,
             has_written: AtomicBool::new(false),
             purged_edits: state.foreign_edits,
             lock_losses: state.locks.losses,
@@ -116,7 +132,9 @@ impl Mount {
         }
         let node = self.nodes.get(inode.0)?;
         let will_read = flags.acc_mode() != OpenAccMode::O_WRONLY && self.lacks_first_chunk(&node);
-        self.revalidate(call.pid(), &node, will_read.then_some(0)).await?;
+        let checked = self.revalidate(call.pid(), &node, will_read.then_some(0)).await;
+        // The second attempt after `ESTALE` needs the new size.
+        self.protect_readers(&node).await.and(checked)?;
         if flags.0 & libc::O_TRUNC != 0 {
             if call.uid() != Some(0) {
                 self.drop_privileges(&node).await?;
@@ -194,7 +212,8 @@ impl Mount {
         {
             let mut state = node.state();
             state.handles -= 1;
-            state.purged_edits = state.purged_edits.max(handle.purged_edits);
+            state.pages.readers -= usize::from(handle.is_cached);
+            state.pages.purged_edits = state.pages.purged_edits.max(handle.purged_edits);
         }
         self.release_if_idle(node);
         synced
@@ -203,7 +222,7 @@ impl Mount {
     /// The node, with an inode that is not older than the cache allows.
     pub(crate) async fn fresh(&self, inode: INodeNo) -> Result<Arc<Node>> {
         let node = self.nodes.get(inode.0)?;
-        if node.state().time_left().is_zero() {
+        if !node.state().is_fresh() {
             self.read_inode(&node, self.read_request(&node, None)).await?;
         }
         Ok(node)
@@ -211,13 +230,11 @@ impl Mount {
 
     pub(crate) async fn attributes(&self, inode: INodeNo) -> Result<AttrResponse> {
         let node = self.fresh(inode).await?;
-        let mut state = node.state();
-        Ok(AttrResponse::new(state.time_left(), state.tell()))
-    }
-
-    pub(crate) fn expire_attributes(&self, node: &Node) {
-        // This fails only if the kernel has nothing cached. Without pages, it does not block.
-        let _ = self.notifier.get().map(|kernel| kernel.inval_inode(INodeNo(node.number), -1, 0));
+        // The kernel must not ignore a smaller size, and drops the pages itself then.
+        if !node.state().has_shrunk() {
+            self.protect_readers(&node).await?;
+        }
+        Ok(node.attributes())
     }
 
     pub(crate) async fn xattrs(&self, inode: INodeNo) -> Result<Vec<Xattr>> {
@@ -239,7 +256,7 @@ impl Mount {
         let value = value.map(Bytes::copy_from_slice);
         self.revalidate_unless_open(pid, &*self.nodes.get(inode.0)?).await?;
         let change = Change::SetXattr { inode: inode.0, name, value, must_exist };
-        self.change(self.volume.request(change)).await.map(drop)
+        self.change(change).await.map(drop)
     }
 }
 

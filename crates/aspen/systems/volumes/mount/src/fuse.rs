@@ -56,7 +56,10 @@ impl MountedVolume {
             _ if waits => call.interruptible(self.0.lock(held, true)).await??,
             _ => interruptible(call, self.0.lock(held, false)).await?,
         }
-        self.0.drop_stale_pages(inode).await
+        // The new holder must see the writes of the previous holder.
+        let node = self.0.nodes.get(inode.0)?;
+        self.0.expire_attributes(&node);
+        self.0.drop_stale_pages(&node).await
     }
 }
 
@@ -123,7 +126,7 @@ impl AsyncFilesystem for MountedVolume {
                 None => self.0.revalidate_unless_open(call.pid(), &node).await?,
             }
             self.0.update(&node, attributes, set.size).await?;
-            self.0.attributes(inode).await
+            Ok(self.0.fresh(inode).await?.attributes())
         };
         interruptible(call, update).await
     }
@@ -280,21 +283,21 @@ impl AsyncFilesystem for MountedVolume {
         _: Option<LockOwner>,
     ) -> Result<u32> {
         let length = data.len() as u32;
-        let bytes = Bytes::from_owner(data);
+        let extent = Extent::inline(offset, Bytes::from_owner(data));
+        let node = &self.0.handle(handle)?.node;
         if origin.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) {
-            interruptible(call, self.0.drop_privileges(&self.0.handle(handle)?.node)).await?;
+            interruptible(call, self.0.drop_privileges(node)).await?;
         }
         if origin.contains(WriteFlags::FUSE_WRITE_CACHE) {
             // The pages of a mapping must arrive even if their process was killed.
-            self.0.write(handle, Extent::inline(offset, bytes)).await?;
-        } else if flags.0 & libc::O_APPEND != 0 {
-            abandonable(call, self.0.append(handle, bytes)).await?;
-        } else {
-            interruptible(call, self.0.write(handle, Extent::inline(offset, bytes))).await?;
-            // Without its cache, the kernel leaves `O_SYNC` to the file system.
-            if flags.0 & libc::O_DSYNC != 0 {
-                interruptible(call, self.0.flush(&self.0.handle(handle)?.node)).await?;
-            }
+            return self.0.write(handle, extent, false).await.map(|()| length);
+        }
+        interruptible(call, self.0.write(handle, extent, flags.0 & libc::O_APPEND != 0)).await?;
+        // The write is accepted, so the program must not repeat it after `EINTR`.
+        abandonable(call, self.0.protect_readers(node)).await?;
+        // Without its cache, the kernel leaves `O_SYNC` to the file system.
+        if flags.0 & libc::O_DSYNC != 0 {
+            abandonable(call, self.0.flush(node)).await?;
         }
         Ok(length)
     }

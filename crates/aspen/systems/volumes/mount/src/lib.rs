@@ -7,6 +7,7 @@
 //! Invariants: `close` and `fsync` succeed only once the cluster has all earlier writes; the cluster hears of
 //! an unlock only after the writes under that lock; each future may be dropped at any point.
 
+mod changes;
 mod errors;
 mod files;
 mod folders;
@@ -17,9 +18,11 @@ mod lock_table;
 mod locks;
 mod names;
 mod node;
+mod pages;
 mod paths;
 mod reads;
 mod session;
+mod unsent;
 mod writes;
 
 use std::collections::HashMap;
@@ -34,6 +37,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub use aspen_volumes::{Retries, is_in_doubt};
 pub use errors::errno;
 pub use interrupts::{abandonable, interruptible};
 
@@ -43,6 +47,7 @@ struct Mount {
     volume: VolumeClient,
     /// The error of each change, if none is allowed.
     refusal: Option<Errno>,
+    free_slots: changes::FreeSlots,
     nodes: node::Nodes,
     handles: Mutex<files::Handles>,
     chunks: reads::Chunks,
@@ -63,12 +68,14 @@ struct Mount {
 pub struct MountedVolume(Arc<Mount>);
 
 impl MountedVolume {
-    /// Begins a session with a volume. System calls fail after the client's deadline.
+    /// Begins a session with a volume. System calls wait through an outage if `is_unlimited`, and else
+    /// fail after the client's deadline.
     #[net_task::boxed]
     pub async fn open(
         client: Client,
         name: &str,
         is_read_only: bool,
+        is_unlimited: bool,
     ) -> std::result::Result<Self, ApiError> {
         let (volume, info) = VolumeClient::open(client, name).await?;
         let asked = Instant::now();
@@ -78,6 +85,7 @@ impl MountedVolume {
             refusal: is_read_only
                 .then_some(Errno::EROFS)
                 .or((!info.may_write).then_some(Errno::EACCES)),
+            free_slots: Arc::default(),
             nodes: node::Nodes::default(),
             handles: Mutex::default(),
             chunks: reads::chunks(),
@@ -91,6 +99,7 @@ impl MountedVolume {
         });
         mount.nodes.acquire(root.inode.ok_or(aspen_volumes::Fault::Gone)?, asked);
         mount.renew().await?;
+        mount.volume.retries().set_unlimited(is_unlimited);
         mount.start();
         Ok(Self(mount))
     }
@@ -100,7 +109,8 @@ impl MountedVolume {
         self.0.notifier.get_or_init(|| notifier);
     }
 
-    /// Sends the remaining writes, and ends the session with its locks. Failures are logged.
+    /// Sends the remaining writes, and ends the session with its locks. Failures are logged. An outage
+    /// delays this by the client's deadline.
     #[net_task::boxed]
     pub async fn close(&self) {
         self.0.close().await;

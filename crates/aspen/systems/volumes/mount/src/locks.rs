@@ -4,10 +4,12 @@
 //! Invariant: the leader has at least the locks of the table, while their session exists.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use aspen_api::ApiError;
 use aspen_volumes::limits::MAX_FILE_LOCKS;
-use aspen_volumes::{Fault, FileLock, SetFileLocks, random};
-use fuser::{Errno, FileHandle, INodeNo};
+use aspen_volumes::{Fault, FileLock, SetFileLocks, is_in_doubt, random};
+use fuser::{Errno, FileHandle};
 use net_types::Backoff;
 use tokio::time::{Instant, timeout};
 
@@ -101,7 +103,14 @@ impl Mount {
         let request =
             SetFileLocks { follows_failure, ..self.lock_request(node, session, locks.clone()) };
         let asked = Instant::now();
-        let answer = self.volume.send(request).await;
+        let has_copies = AtomicBool::new(false);
+        let may_repeat = |error: &ApiError| {
+            has_copies.fetch_or(is_in_doubt(error), Ordering::Relaxed);
+            true
+        };
+        let answer = self.volume.send_while(request, may_repeat).await;
+        // A delayed copy could still take the lock. The next request then leaves its higher number.
+        let has_copies = has_copies.into_inner();
         if answer.as_ref().is_err_and(|error| Fault::of(error) == Some(Fault::SessionEnded)) {
             self.renew().await.map_err(|error| errno(&error))?;
             return if own.is_some() {
@@ -119,9 +128,9 @@ impl Mount {
             return Err(Errno::EIO);
         }
         let own = &mut state.locks;
-        own.is_in_doubt = follows_failure;
+        own.is_in_doubt = follows_failure || has_copies;
         if answer.conflict.is_some() {
-            own.is_unsynced = synced.as_ref() != Some(&own.table);
+            own.is_unsynced = has_copies || synced.as_ref() != Some(&own.table);
             return Err(Errno::EAGAIN);
         }
         // Processes may have released locks meanwhile.
@@ -178,22 +187,6 @@ impl Mount {
         }
     }
 
-    /// Makes the writes of the previous holder visible, also in mappings.
-    pub(crate) async fn drop_stale_pages(&self, inode: INodeNo) -> Result<()> {
-        let node = self.nodes.get(inode.0)?;
-        self.expire_attributes(&node);
-        let edits = node.state().foreign_edits;
-        if let Some(kernel) =
-            self.notifier.get().filter(|_| edits != node.state().purged_edits).cloned()
-        {
-            // The kernel waits here for reads of these pages, which other tasks answer.
-            let dropped = net_task::spawn_blocking(move || kernel.inval_inode(inode, 0, 0)).await;
-            dropped.ok().and_then(std::result::Result::ok).ok_or(Errno::EIO)?;
-            node.state().purged_edits = edits;
-        }
-        Ok(())
-    }
-
     /// A lock that is in the way, with its process; 0 on another machine.
     pub(crate) async fn find_conflict(&self, wanted: Held) -> Result<Option<(FileLock, u32)>> {
         let node = &self.handle(FileHandle(wanted.handle))?.node;
@@ -202,10 +195,8 @@ impl Mount {
             return Ok(Some((held.lock, held.pid)));
         }
         let request = self.lock_request(node, self.session.id(), vec![wanted.lock]);
-        Ok(self
-            .send(SetFileLocks { is_test: true, ..request })
-            .await?
-            .conflict
-            .map(|lock| (lock, 0)))
+        let answer =
+            self.volume.send_while(SetFileLocks { is_test: true, ..request }, |_| true).await;
+        Ok(answer.map_err(|error| errno(&error))?.conflict.map(|lock| (lock, 0)))
     }
 }

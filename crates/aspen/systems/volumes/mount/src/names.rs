@@ -51,20 +51,10 @@ impl Mount {
         }
     }
 
-    pub(crate) async fn change(&self, request: ChangeVolume) -> Result<Changed> {
-        // The fence comes first: a session that begins afterwards cannot let this change through.
-        let fence = request.fence.or(self.session.fence());
-        self.check_writable()?;
-        let asked = Instant::now();
-        let changed = self.send(ChangeVolume { fence, ..request }).await?;
-        self.nodes.observe(&changed, asked);
-        Ok(changed)
-    }
-
     /// Carries out a change that adds a name, and adds a reference to its inode.
     pub(crate) async fn add(&self, change: Change) -> Result<Arc<Node>> {
         let asked = Instant::now();
-        let changed = self.change(self.volume.request(change)).await?;
+        let changed = self.change(change).await?;
         Ok(self.nodes.acquire(changed.inode, asked))
     }
 
@@ -87,7 +77,7 @@ impl Mount {
 
     pub(crate) async fn remove(&self, entry: Entry, is_folder: bool) -> Result<()> {
         let remove = Change::Remove { entry: entry.clone(), is_folder };
-        self.move_name(&self.change(self.volume.request(remove)).await?.inode, &entry, None);
+        self.move_name(&self.change(remove).await?.inode, &entry, None);
         Ok(())
     }
 
@@ -99,7 +89,7 @@ impl Mount {
             }
         }
         let rename = Change::Rename { from: from.clone(), to: to.clone(), mode };
-        let changed = self.change(self.volume.request(rename)).await?;
+        let changed = self.change(rename).await?;
         self.move_name(&changed.inode, &from, Some(&to));
         if let Some(replaced) = &changed.replaced {
             self.move_name(replaced, &to, Some(&from).filter(|_| mode == RenameMode::Exchange));

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use crate::Result;
 use crate::limits::CACHE_TIME;
 use crate::locks::Locks;
-use crate::writes::Unsent;
+use crate::pages::Pages;
+use crate::unsent::Unsent;
 
 pub(crate) const KINDS: [(FileKind, FileType); 7] = [
     (FileKind::File, FileType::RegularFile),
@@ -44,8 +45,7 @@ pub(crate) struct State {
     pub(crate) names: Vec<(Entry, Instant)>,
     /// Counts the changes of the contents that this kernel has not made.
     pub(crate) foreign_edits: u64,
-    /// How many of them were before the kernel last dropped its pages.
-    pub(crate) purged_edits: u64,
+    pub(crate) pages: Pages,
     /// The [`permissions`] that the kernel got last.
     pub(crate) told: (u32, u32, u32),
     pub(crate) handles: usize,
@@ -108,13 +108,22 @@ impl State {
 
     /// The attributes for the kernel.
     pub(crate) fn tell(&mut self) -> FileAttr {
-        let inode = self.current();
+        let mut inode = self.current();
         self.told = permissions(&inode);
+        if self.has_stale_readers() {
+            inode.size = inode.size.min(self.pages.safe_size);
+        }
+        self.pages.safe_size = inode.size;
         attr(&inode)
     }
 
+    pub(crate) fn is_fresh(&self) -> bool {
+        !time_left(self.asked).is_zero()
+    }
+
+    /// For how long the kernel may cache the attributes. Its next `getattr` drops stale pages.
     pub(crate) fn time_left(&self) -> Duration {
-        time_left(self.asked)
+        if self.has_stale_readers() { Duration::ZERO } else { time_left(self.asked) }
     }
 }
 
@@ -133,7 +142,7 @@ impl Node {
             answered: Instant::now(),
             names: Vec::new(),
             foreign_edits: 0,
-            purged_edits: 0,
+            pages: Pages::default(),
             handles: 0,
             writers: 0,
             unsent: Unsent::default(),

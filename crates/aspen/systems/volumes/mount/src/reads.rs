@@ -12,7 +12,7 @@ use quick_cache::sync::Cache;
 use tokio::time::Instant;
 
 use crate::limits::{CHUNK_CACHE_BYTES, MAX_READ_AHEAD_BYTES};
-use crate::node::Node;
+use crate::node::{Node, State};
 use crate::{Mount, Result, errno};
 
 /// The inode, its version and the chunk's index. So no entry ever becomes wrong.
@@ -52,6 +52,17 @@ impl ReadAhead {
         let distance = (4 * (self.run.end - self.run.start)).min(MAX_READ_AHEAD_BYTES);
         let next = self.fetched.max(self.run.end)..self.run.end + distance;
         (next.end >= next.start + Self::STEP).then_some(next)
+    }
+}
+
+impl State {
+    /// Whether a range may have waiting appends. Another machine may append first, so they cannot be read yet.
+    fn awaits_offsets(&self, range: &Range<u64>) -> bool {
+        self.unsent.has_appends() && range.end > self.inode.size
+    }
+
+    fn readable_size(&self) -> u64 {
+        if self.unsent.has_appends() { self.inode.size } else { self.current().size }
     }
 }
 
@@ -107,7 +118,14 @@ impl Mount {
     ) -> Result<Bytes> {
         let handle = self.handle(handle)?;
         self.fresh(INodeNo(handle.node.number)).await?;
-        let size = || handle.node.state().current().size;
+        if handle.node.state().awaits_offsets(&range) {
+            match self.flush(&handle.node).await {
+                // A full volume stays readable. The page cache would fill the missing bytes with zeros.
+                Err(errno) if errno == Errno::EIO || handle.is_cached => return Err(errno),
+                _ => {}
+            }
+        }
+        let size = || handle.node.state().readable_size();
         let range = range.start..range.end.min(size());
         if range.is_empty() {
             return handle.check().map(|()| Bytes::new());

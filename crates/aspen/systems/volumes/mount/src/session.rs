@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
-use aspen_api::ApiError;
 use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
-use aspen_volumes::limits::{MAX_OPEN_FILES, SESSION_RENEWAL};
-use aspen_volumes::{EndMount, RenewMount};
+use aspen_api::{ApiError, ErrorCode};
+use aspen_volumes::limits::{LOCK_LEASE, MAX_OPEN_FILES, SESSION_RENEWAL};
+use aspen_volumes::{EndMount, RenewMount, ShowVolume};
 use fuser::FileHandle;
 use futures_util::{StreamExt, stream};
 use net_types::lock;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::Mount;
 use crate::limits::WRITE_DELAY;
@@ -54,10 +54,8 @@ impl Mount {
         machine.truncate(machine.floor_char_boundary(MAX_MACHINE_NAME_BYTES));
         let open = self.busy_nodes().iter().map(|node| node.number).take(MAX_OPEN_FILES).collect();
         let session = *lock(&self.session.id);
-        let id = self
-            .volume
-            .send(RenewMount { volume: self.volume.id(), session, machine, open })
-            .await?;
+        let request = RenewMount { volume: self.volume.id(), session, machine, open };
+        let id = self.volume.send_while(request, |_| true).await?;
         let nodes = self.busy_nodes();
         if nodes.iter().any(|node| node.state().locks.session.is_some_and(|own| own != id)) {
             let lost: Vec<_> = nodes.iter().flat_map(|node| node.state().lose_locks()).collect();
@@ -90,7 +88,10 @@ impl Mount {
         let mut has_failed = false;
         loop {
             sleep(if has_failed { SESSION_RENEWAL / 4 } else { SESSION_RENEWAL }).await;
-            let result = self.renew().await;
+            // The limit lets the log report an outage, and keeps the list of open files current.
+            let result = timeout(LOCK_LEASE, self.renew()).await;
+            let result =
+                result.unwrap_or_else(|_| Err(ApiError::new(ErrorCode::Timeout, "no answer")));
             match &result {
                 Err(error) if !has_failed => {
                     tracing::warn!(%error, "cannot reach the volume; retrying");
@@ -105,14 +106,21 @@ impl Mount {
     async fn send_in_time(self: Arc<Self>) {
         loop {
             sleep(WRITE_DELAY / 2).await;
-            stream::iter(self.busy_nodes())
-                .for_each_concurrent(16, |node| self.catch_up(node))
-                .await;
+            let catch_up = |node| {
+                // A file that waits for a missing member continues in its task, and does not block the others.
+                let task = net_task::spawn(self.clone().catch_up(node));
+                async { drop(timeout(SESSION_RENEWAL, task).await) }
+            };
+            let nodes = self.busy_nodes().into_iter().filter(|node| {
+                let state = node.state();
+                state.unsent.is_due() || state.locks.is_unsynced || state.handles == 0
+            });
+            stream::iter(nodes.collect::<Vec<_>>()).for_each_concurrent(16, catch_up).await;
         }
     }
 
     /// The node remembers a failure, for its next caller and for the next round.
-    async fn catch_up(&self, node: Arc<Node>) {
+    async fn catch_up(self: Arc<Self>, node: Arc<Node>) {
         if node.state().unsent.is_due() && node.sending.try_lock().is_ok() {
             let _ = self.flush(&node).await;
         }
@@ -122,14 +130,27 @@ impl Mount {
         self.release_if_idle(&node);
     }
 
+    async fn await_outage(&self) {
+        while self.volume.send(ShowVolume { name: self.volume.id().name }).await.is_ok() {
+            sleep(WRITE_DELAY).await;
+        }
+    }
+
     pub(crate) async fn close(&self) {
-        if self.flush_all().await.is_err() {
+        self.volume.retries().set_unlimited(false);
+        // Otherwise the timeouts of many files would add up.
+        let is_stored = tokio::select! {
+            biased;
+            result = self.flush_all() => result.is_ok(),
+            () = self.await_outage() => false,
+        };
+        if !is_stored {
             tracing::error!("writes to files that were still open are lost");
         }
         lock(&self.background).abort_all();
         let end =
             self.volume.send(EndMount { volume: self.volume.id(), session: self.session.id() });
         // Otherwise the session ends by itself.
-        let _ = tokio::time::timeout(SESSION_RENEWAL / 4, end).await;
+        let _ = timeout(SESSION_RENEWAL / 4, end).await;
     }
 }

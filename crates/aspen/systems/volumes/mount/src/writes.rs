@@ -3,132 +3,24 @@
 //! Invariant: writes stay until the cluster has them or their last writer is gone. So an `fsync` after a failed
 //! one succeeds only if it has stored everything.
 
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::SystemTime;
+use std::sync::atomic::Ordering;
 
 use aspen_volumes::limits::MAX_FILE_BYTES;
 use aspen_volumes::*;
-use bytes::Bytes;
 use fuser::{Errno, FileHandle};
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
-use crate::limits::{BATCH_BYTES, MAX_UNSENT_BYTES, WRITE_DELAY};
+use crate::changes::ChangeId;
+use crate::files::Handle;
+use crate::limits::{APPEND_BATCH_BYTES, BATCH_BYTES, MAX_UNSENT_BYTES};
 use crate::node::{Node, State};
 use crate::{Mount, Result, errno};
 
-/// Memory of a write beside its bytes.
-const OVERHEAD_BYTES: usize = 256;
-
-/// Changes of one file that are sent together.
-struct Batch {
-    extents: Extents,
-    attributes: Attributes,
-    changed: Timestamp,
-    begun: Instant,
-    /// Its part of `total`. Overwritten bytes count too, since they may share a buffer with others.
-    bytes: usize,
-    total: Arc<AtomicUsize>,
-}
-
-impl Drop for Batch {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-/// The changes of a file that the cluster does not have yet.
-#[derive(Default)]
-pub(crate) struct Unsent {
-    /// On its way, or left by a failure.
-    sending: Option<Box<Batch>>,
-    filling: Option<Box<Batch>>,
-    /// How and when the last attempt has failed.
-    failure: Option<(Errno, Instant)>,
-}
-
-impl Unsent {
-    fn batches(&self) -> impl Iterator<Item = &Batch> {
-        [&self.sending, &self.filling].into_iter().flatten().map(|batch| &**batch)
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.batches().next().is_none()
-    }
-
-    /// Whether the timer should send it. A refusal is left to the writer, which hears of it.
-    pub(crate) fn is_due(&self) -> bool {
-        self.failure.is_none_or(|(errno, _)| errno == Errno::EIO)
-            && self.batches().any(|batch| batch.begun.elapsed() >= WRITE_DELAY)
-    }
-
-    /// The extents in a range, older ones first.
-    pub(crate) fn within(&self, range: &Range<u64>) -> Vec<Extent> {
-        self.batches().flat_map(|batch| batch.extents.within(range)).collect()
-    }
-
-    pub(crate) fn apply(&self, inode: &mut Inode) {
-        for batch in self.batches() {
-            batch.attributes.apply(inode);
-            inode.size = inode.size.max(batch.extents.end());
-            inode.changed =
-                std::cmp::max_by_key(inode.changed, batch.changed, |time| SystemTime::from(*time));
-        }
-    }
-
-    /// Adds a change, and returns the bytes that wait to be sent.
-    fn add(
-        &mut self,
-        total: &Arc<AtomicUsize>,
-        attributes: Attributes,
-        extent: Option<Extent>,
-    ) -> usize {
-        let changed = Timestamp::now();
-        let begun = Instant::now();
-        let batch = self.filling.get_or_insert_with(|| {
-            Box::new(Batch {
-                extents: Extents::default(),
-                attributes,
-                changed,
-                begun,
-                bytes: 0,
-                total: total.clone(),
-            })
-        });
-        let bytes = extent.as_ref().map_or(0, |extent| extent.length() as usize + OVERHEAD_BYTES);
-        total.fetch_add(bytes, Ordering::Relaxed);
-        batch.bytes += bytes;
-        batch.extents.extend(extent);
-        (batch.attributes, batch.changed) = (attributes.over(batch.attributes), changed);
-        batch.bytes
-    }
-
-    /// Makes one batch of all changes so far.
-    fn seal(&mut self) -> Option<&mut Batch> {
-        match (&mut self.sending, self.filling.take()) {
-            (Some(older), Some(mut newer)) => {
-                older.extents.extend(newer.extents.iter().cloned());
-                (older.attributes, older.changed) =
-                    (newer.attributes.over(older.attributes), newer.changed);
-                older.bytes += std::mem::take(&mut newer.bytes);
-            }
-            (Some(_), None) => {}
-            (None, newer) => self.sending = newer,
-        }
-        self.sending.as_deref_mut()
-    }
-}
-
-impl State {
-    pub(crate) fn discard_writes(&mut self, reason: &str) {
-        if !std::mem::take(&mut self.unsent).is_empty() {
-            // The kernel's pages still have them.
-            self.foreign_edits += 1;
-            tracing::error!(inode = self.inode.number, "writes to a file are discarded: {reason}");
-        }
-    }
+/// The number of waiting bytes that start an upload.
+fn batch_bytes(is_append: bool) -> usize {
+    if is_append { APPEND_BATCH_BYTES } else { BATCH_BYTES }
 }
 
 /// The fields that all requests of one update share.
@@ -158,31 +50,61 @@ impl Mount {
         Ok(())
     }
 
-    pub(crate) async fn write(self: &Arc<Self>, handle: FileHandle, extent: Extent) -> Result<()> {
+    /// Collects a write. The leader chooses the offset of an append, so appends of several machines do not
+    /// overwrite each other.
+    pub(crate) async fn write(
+        self: &Arc<Self>,
+        handle: FileHandle,
+        extent: Extent,
+        is_append: bool,
+    ) -> Result<()> {
         let handle = self.handle(handle)?;
         if extent.range().end > MAX_FILE_BYTES {
             return Err(Errno::EFBIG);
         }
-        self.free_capacity(&handle.node).await?;
-        let mut state = handle.node.state();
-        let length = extent.length() as usize;
-        if state.locks.losses != handle.lock_losses {
-            return Err(Errno::EIO);
-        }
-        let attributes = Attributes { modified: Some(Timestamp::now()), ..Attributes::default() };
-        state.writers += usize::from(!handle.has_written.swap(true, Ordering::Relaxed));
-        let bytes = state.unsent.add(&self.unsent_bytes, attributes, Some(extent));
-        if bytes >= BATCH_BYTES && bytes - length - OVERHEAD_BYTES < BATCH_BYTES {
-            let mount = self.clone();
-            let node = handle.node.clone();
-            net_task::spawn(async move { mount.flush(&node).await });
+        self.free_capacity(&handle.node, batch_bytes(is_append)).await?;
+        while !self.try_write(&handle, &extent, is_append)? {
+            self.flush(&handle.node).await?;
         }
         Ok(())
     }
 
-    async fn free_capacity(&self, node: &Node) -> Result<()> {
-        let is_full =
-            || node.state().unsent.filling.as_ref().is_some_and(|it| it.bytes >= 2 * BATCH_BYTES);
+    /// `false` if the other kind of write is waiting: appends and writes at an offset cannot share a request.
+    fn try_write(
+        self: &Arc<Self>,
+        handle: &Handle,
+        extent: &Extent,
+        is_append: bool,
+    ) -> Result<bool> {
+        let mut state = handle.node.state();
+        if state.locks.losses != handle.lock_losses {
+            return Err(Errno::EIO);
+        }
+        if !state.unsent.is_empty() && state.unsent.has_appends() != is_append {
+            return Ok(false);
+        }
+        let mut extent = extent.clone();
+        let size = state.current().size;
+        // The kernel has its own idea of an append's offset. Its last page also ends with zeros.
+        let outgrows_pages = state.pages.readers > 0 && extent.range().end > size;
+        state.foreign_edits += u64::from(is_append || outgrows_pages);
+        if is_append {
+            extent = state.unsent.place_append(size, extent);
+        }
+        let attributes = Attributes { modified: Some(Timestamp::now()), ..Attributes::default() };
+        state.writers += usize::from(!handle.has_written.swap(true, Ordering::Relaxed));
+        let before = state.unsent.waiting_bytes();
+        state.unsent.add(&self.unsent_bytes, attributes, Some(extent));
+        if (before + 1..=state.unsent.waiting_bytes()).contains(&batch_bytes(is_append)) {
+            let mount = self.clone();
+            let node = handle.node.clone();
+            net_task::spawn(async move { mount.flush(&node).await });
+        }
+        Ok(true)
+    }
+
+    async fn free_capacity(&self, node: &Node, batch_bytes: usize) -> Result<()> {
+        let is_full = || node.state().unsent.waiting_bytes() >= 2 * batch_bytes;
         while is_full() && node.sending.try_lock().is_err() {
             // The next upload begins when this one ends, and the writer need not wait for both.
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
@@ -195,19 +117,6 @@ impl Mount {
             self.flush_all().await.or_else(|errno| if is_short() { Err(errno) } else { Ok(()) })?;
         }
         Ok(())
-    }
-
-    /// The leader chooses the offset, so appends of several machines do not overwrite each other.
-    pub(crate) async fn append(&self, handle: FileHandle, bytes: Bytes) -> Result<()> {
-        let handle = self.handle(handle)?;
-        let asked = Instant::now();
-        let _guard = handle.node.sending.lock().await;
-        self.send_batch(&handle.node, asked).await?;
-        let update = self.begin_update(&handle.node.state(), Attributes::default());
-        handle.check()?;
-        // The kernel has its own idea of the offset.
-        handle.node.state().foreign_edits += 1;
-        self.send_extents(update, &Extents::from_iter([Extent::inline(0, bytes)]), true).await
     }
 
     /// Sets attributes and the size. Attributes travel with the writes that wait, which saves `cp -a` three
@@ -225,17 +134,20 @@ impl Mount {
                 return Ok(());
             }
         }
+        let asked = Instant::now();
         let _guard = node.sending.lock().await;
+        // Only the leader knows which appends lie below the size. The kernel holds back further appends.
+        if size.is_some_and(|size| size > 0) && node.state().unsent.has_appends() {
+            self.send_batches(node, asked).await?;
+        }
         let update = self.begin_update(&node.state(), attributes);
         let edit = size.map(|size| Edit::Truncate { size });
-        while self.send_update(update, edit.clone()).await?.size > size.unwrap_or(u64::MAX) {}
-        // Waiting writes were not sent first, so that a truncation works in a full volume.
+        while self.send_update(update, edit.clone(), None).await?.size > size.unwrap_or(u64::MAX) {}
+        // Other waiting writes were not sent first, so that a truncation works in a full volume.
         let mut state = node.state();
         let modified = size.map(|_| state.inode.modified).or(attributes.modified);
-        if let Some(batch) = state.unsent.seal() {
-            batch.extents.erase(&(size.unwrap_or(u64::MAX)..u64::MAX));
-            batch.attributes = Attributes { modified, ..attributes }.over(batch.attributes);
-        }
+        state.unsent.overtake(Attributes { modified, ..attributes }, size);
+        state.pages.safe_size = size.unwrap_or(state.pages.safe_size);
         Ok(())
     }
 
@@ -246,7 +158,7 @@ impl Mount {
         }
         let asked = Instant::now();
         let _guard = node.sending.lock().await;
-        self.send_batch(node, asked).await
+        self.send_batches(node, asked).await
     }
 
     pub(crate) async fn flush_all(&self) -> Result<()> {
@@ -271,44 +183,74 @@ impl Mount {
 
     /// The caller has waited for `sending` since `asked`. It shares a failure of that time, and does not wait
     /// again.
-    async fn send_batch(&self, node: &Node, asked: Instant) -> Result<()> {
-        let (update, extents) = {
-            let mut state = node.state();
-            if let Some((errno, _)) = state.unsent.failure.filter(|(_, time)| *time > asked) {
-                return Err(errno);
-            }
-            let Some(batch) = state.unsent.seal() else { return Ok(()) };
-            let attributes = batch.attributes;
-            let extents = batch.extents.clone();
-            (
-                Update { time: state.current().changed, ..self.begin_update(&state, attributes) },
-                extents,
-            )
-        };
-        let result = self.send_extents(update, &extents, false).await;
-        let unsent = &mut node.state().unsent;
-        // The batch may have been discarded meanwhile.
-        unsent.failure =
-            result.err().filter(|_| unsent.sending.is_some()).map(|errno| (errno, Instant::now()));
-        result.map(|()| unsent.sending = None)
+    async fn send_batches(&self, node: &Node, asked: Instant) -> Result<()> {
+        if let Some((errno, _)) = node.state().unsent.failure.filter(|(_, time)| *time > asked) {
+            return Err(errno);
+        }
+        if node.state().unsent.is_frozen() {
+            self.send_batch(node).await?;
+        }
+        self.send_batch(node).await
     }
 
-    async fn send_extents(&self, update: Update, extents: &Extents, is_append: bool) -> Result<()> {
+    async fn send_batch(&self, node: &Node) -> Result<()> {
+        let (update, extents, id) = {
+            let mut state = node.state();
+            let is_append = state.unsent.has_appends();
+            let Some(batch) = state.unsent.seal() else { return Ok(()) };
+            // An append must keep its id after a timeout or a signal, or it could be applied twice.
+            let id = is_append
+                .then(|| batch.id.get_or_insert_with(|| Arc::new(self.change_id())).clone());
+            let attributes = batch.attributes;
+            let extents = batch.extents.clone();
+            let time = state.current().changed;
+            (Update { time, ..self.begin_update(&state, attributes) }, extents, id)
+        };
+        let result = loop {
+            match self.send_extents(update, &extents, id.as_deref()).await {
+                // The hold on the blobs has ended during a long outage.
+                Err(Errno::EAGAIN) if self.volume.retries().is_unlimited() => {}
+                Err(Errno::EAGAIN) => break Err(Errno::EIO),
+                result => break result,
+            }
+        };
+        node.state().unsent.settle(result.err());
+        result
+    }
+
+    /// Appends come with an id, and fit into one request.
+    async fn send_extents(
+        &self,
+        update: Update,
+        extents: &Extents,
+        append: Option<&ChangeId>,
+    ) -> Result<()> {
         let Upload { writes, hold } =
             self.volume.upload(extents).await.map_err(|error| errno(&error))?;
         if writes.is_empty() {
-            self.send_update(update, None).await?;
+            self.send_update(update, None, append).await?;
         }
         for extents in writes {
-            self.send_update(update, Some(Edit::Write { extents, is_append })).await?;
+            let edit = Edit::Write { extents, is_append: append.is_some() };
+            self.send_update(update, Some(edit), append).await?;
         }
         net_task::spawn(hold.end());
         Ok(())
     }
 
-    async fn send_update(&self, update: Update, edit: Option<Edit>) -> Result<Inode> {
+    async fn send_update(
+        &self,
+        update: Update,
+        edit: Option<Edit>,
+        id: Option<&ChangeId>,
+    ) -> Result<Inode> {
         let Update { inode, attributes, time, fence } = update;
         let request = self.volume.request(Change::Update { inode, attributes, edit });
-        Ok(self.change(ChangeVolume { time, fence, ..request }).await?.inode)
+        let request = ChangeVolume { time, fence, ..request };
+        let changed = match id {
+            Some(id) => self.send_change(id, request).await,
+            None => self.send_change(&self.change_id(), request).await,
+        };
+        Ok(changed?.inode)
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::ApiError;
 use aspen_blobs::BlobsError;
 use aspen_volumes::limits::{CHUNK_BYTES, MAX_FILE_BYTES, MAX_INLINE_BYTES, MAX_WRITE_BLOBS};
 use aspen_volumes::*;
@@ -35,8 +35,7 @@ impl Volumes {
             if !matches!(self.site.blobs.has_piece(blob.hash).await, Ok(true))
                 && self.site.blobs.info(blob.hash).await.map_err(BlobsError::from)?.is_none()
             {
-                let text = format!("no member that answers has the blob {}", blob.hash);
-                return Err(ApiError::new(ErrorCode::ServiceUnavailable, text));
+                return Err(Fault::MissingBlob.into());
             }
         }
         Ok(())

@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex};
 
 use aspen_api::kv::Consistency;
 use aspen_api::service::{Family, Routes, Service, Tier};
-use aspen_api::{ApiError, ErrorCode, LogTime, family};
+use aspen_api::{ApiError, ErrorCode, family};
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_table::Transactor;
 use net_task::KeyedMutex;
@@ -40,8 +40,7 @@ struct Volumes {
     compactions: Semaphore,
     /// Begins at a random number, so that no leader and no restored cluster repeats a number.
     next_inode: AtomicU64,
-    /// Since when this node leads without an outage. Mounts could renew their sessions since then.
-    serving_since: Mutex<Option<LogTime>>,
+    uptime: Mutex<Option<reaper::Uptime>>,
 }
 
 impl Volumes {
@@ -51,7 +50,7 @@ impl Volumes {
             inode_locks: KeyedMutex::default(),
             compactions: Semaphore::new(limits::MAX_COMPACTIONS),
             next_inode: AtomicU64::new((aspen_volumes::random() >> 12) + 2),
-            serving_since: Mutex::default(),
+            uptime: Mutex::default(),
         })
     }
 

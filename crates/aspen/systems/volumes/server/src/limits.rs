@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_volumes::limits::CHUNK_BYTES;
+use aspen_volumes::limits::{CHUNK_BYTES, MAX_REPEAT_TIME};
 
 /// Maximum number of chunks that the leader rewrites at once; up to 32 MiB of memory each.
 pub const MAX_COMPACTIONS: usize = 4;
@@ -17,7 +17,10 @@ pub const MAX_MOVE_DEPTH: usize = 900;
 pub const MAX_VOLUME_MOUNTS: usize = 2_000;
 /// Maximum number of mounts with locks on one file; up to 3 KiB each.
 pub const MAX_LOCKING_MOUNTS: usize = 256;
-/// Time for which a silent mount keeps its open files, and the locks that no other mount wants.
+/// Time for which the last reply of a slot stays; about 300 bytes for each concurrent change of a mount.
+pub const REPLY_LIFE: Duration = MAX_REPEAT_TIME.saturating_add(Duration::from_secs(86_400));
+/// Time for which a silent mount keeps its open files, and the locks that no other mount wants. Outages of the
+/// cluster do not count.
 pub const SESSION_LIFE: Duration = Duration::from_secs(600);
 /// Time for which a file stays after its last name. A mount that has it open says so meanwhile.
 pub const ORPHAN_LIFE: Duration = Duration::from_secs(60);

@@ -8,22 +8,20 @@
 use std::sync::Arc;
 
 use aspen_api::cluster::Done;
-use aspen_api::kv::Lifetime;
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, Role, Scope};
 use aspen_table::Txn;
 use aspen_volumes::limits::LOCK_LEASE;
 use aspen_volumes::{EndMount, Fault, Locked, RenewMount, SetFileLocks, random};
-use net_types::lock;
 
-use crate::limits::{MAX_LOCKING_MOUNTS, MAX_VOLUME_MOUNTS, SESSION_LIFE};
+use crate::limits::{MAX_LOCKING_MOUNTS, MAX_VOLUME_MOUNTS};
 use crate::rows::{Holder, Holders, LOCKS, Rows, SESSIONS, Session};
 use crate::{Volumes, outside_quota};
 
 impl Volumes {
     /// Whether a mount has not renewed its session although it could.
     pub(crate) fn is_silent(&self, session: &Session) -> bool {
-        let Some(since) = *lock(&self.serving_since) else { return false };
+        let Some(since) = self.serving_since() else { return false };
         u128::from(self.site.member.log_time().ms_since(session.renewed.max(since)))
             > LOCK_LEASE.as_millis()
     }
@@ -48,9 +46,8 @@ impl Volumes {
             renewed_at_ms: self.site.member.wall().0,
             open: request.open.clone(),
         };
-        let lifetime = Lifetime::Ttl { ttl_ms: SESSION_LIFE.as_millis() as u64 };
         rows.txn.allow_on_full_disk();
-        rows.txn.set_with_lifetime(&SESSIONS, &rows.key(id), &session, lifetime);
+        rows.txn.set(&SESSIONS, &rows.key(id), &session);
         Ok(id)
     }
 

@@ -1,4 +1,5 @@
-//! Deletes the rows of removed volumes, and of files that have no name and that no mount has open.
+//! Deletes the rows of removed volumes, of silent mounts, and of files that have no name and that no mount has
+//! open.
 //!
 //! Invariant: the row that asks for a deletion goes last, so the next leader can continue.
 
@@ -8,46 +9,71 @@ use std::time::Duration;
 
 use aspen_api::kv::Transact;
 use aspen_api::{ApiError, KeyValueStore, LogTime};
-use aspen_table::{AnyStore, Hex};
+use aspen_table::{AnyStore, Hex, Transactor};
 use aspen_volumes::limits::CHUNK_BYTES;
 use net_types::lock;
 
 use crate::Volumes;
-use crate::limits::{MAX_DELETED_CHUNKS, ORPHAN_LIFE};
+use crate::limits::{MAX_DELETED_CHUNKS, ORPHAN_LIFE, SESSION_LIFE};
 use crate::rows::*;
 
 /// Time between two passes.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Marks the time in which the leader answers.
+/// The time in which this node has led without an outage.
+#[derive(Clone, Copy)]
+pub(crate) struct Uptime {
+    pub(crate) since: LogTime,
+    /// When a majority last answered.
+    pub(crate) confirmed: LogTime,
+}
+
+/// Ends the uptime with the leadership.
 struct Serving<'v>(&'v Volumes);
 
 impl Drop for Serving<'_> {
     fn drop(&mut self) {
-        *lock(&self.0.serving_since) = None;
+        *lock(&self.0.uptime) = None;
+    }
+}
+
+impl Volumes {
+    /// Since when mounts could renew their sessions. After an outage or a suspension, they need time for that.
+    pub(crate) fn serving_since(&self) -> Option<LogTime> {
+        let Uptime { since, confirmed } = (*lock(&self.uptime))?;
+        let age_ms = self.site.member.log_time().ms_since(confirmed);
+        (u128::from(age_ms) <= 2 * INTERVAL.as_millis()).then_some(since)
+    }
+
+    async fn track_uptime(&self) {
+        let _serving = Serving(self);
+        loop {
+            let is_served = REMOVED.scan().keys(&self.site.store, 1).await.is_ok();
+            let confirmed = self.site.member.log_time();
+            let since = self.serving_since().unwrap_or(confirmed);
+            *lock(&self.uptime) = is_served.then_some(Uptime { since, confirmed });
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    async fn run_passes(&self) {
+        loop {
+            // This time comes first, so that a suspension cannot lie between it and the check.
+            let now = self.site.member.log_time();
+            if let Some(since) = self.serving_since()
+                && let Err(error) = pass(&self.site.store, since, now).await
+            {
+                tracing::warn!(%error, "cannot delete the rows of removed files; retrying");
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
     }
 }
 
 pub(crate) async fn run(volumes: Arc<Volumes>) {
     let volumes = &*volumes;
     let work = |_| async move {
-        let _serving = Serving(volumes);
-        let site = &volumes.site;
-        let mut woken = site.member.log_time();
-        loop {
-            let is_served = REMOVED.scan().keys(&site.store, 1).await.is_ok();
-            let now = site.member.log_time();
-            // After an outage or a suspension, mounts need time to speak again.
-            let is_late = u128::from(now.ms_since(woken)) > 2 * INTERVAL.as_millis();
-            let since =
-                lock(&volumes.serving_since).filter(|_| is_served && !is_late).unwrap_or(now);
-            *lock(&volumes.serving_since) = Some(since);
-            if is_served && let Err(error) = pass(&site.store, since, now).await {
-                tracing::warn!(%error, "cannot delete the rows of removed files; retrying");
-            }
-            woken = site.member.log_time();
-            tokio::time::sleep(INTERVAL).await;
-        }
+        tokio::join!(volumes.track_uptime(), volumes.run_passes());
     };
     volumes.site.while_leading(work).await;
 }
@@ -57,8 +83,18 @@ pub(crate) async fn pass(store: &AnyStore, since: LogTime, now: LogTime) -> Resu
     for id in REMOVED.scan().keys(store, 100).await? {
         clear(store, id).await?;
     }
-    let is_old =
-        |time: LogTime| u128::from(now.ms_since(time.max(since))) > ORPHAN_LIFE.as_millis();
+    let age = |time: LogTime| Duration::from_millis(now.ms_since(time.max(since)));
+    // Sessions have no time to live, because log time continues while a majority is missing.
+    let mut sessions = SESSIONS.scan();
+    while let Some(page) = sessions.next_page(store).await? {
+        for row in page.rows.iter().filter(|row| age(row.value.renewed) > SESSION_LIFE) {
+            let txn = Transactor::new(store.clone()).begin();
+            txn.expect(&SESSIONS, &row.key, row.revision);
+            txn.delete(&SESSIONS, &row.key);
+            txn.commit().await?;
+        }
+    }
+    let is_old = |time| age(time) > ORPHAN_LIFE;
     let mut next = None;
     loop {
         let page =
@@ -94,7 +130,7 @@ async fn reap(store: &AnyStore, orphans: &[Numbered]) -> Result<(), ApiError> {
         return Ok(());
     }
     // The inodes go first. A late reader then gets an error and no zeros, and a late writer adds no chunk.
-    let txn = aspen_table::Transactor::new(store.clone()).begin();
+    let txn = Transactor::new(store.clone()).begin();
     txn.load(orphans.iter().map(|key| INODES.key(key)).collect::<Result<_, _>>()?).await?;
     let mut large = Vec::new();
     let mut rest = Vec::new();
@@ -128,5 +164,6 @@ async fn clear(store: &AnyStore, id: Hex) -> Result<(), ApiError> {
     ORPHANS.scan().under(&id).clear(store).await?;
     SESSIONS.scan().under(&id).clear(store).await?;
     LOCKS.scan().under(&id).clear(store).await?;
+    REPLIES.scan().under(&id).clear(store).await?;
     store.delete(REMOVED.key(&id)?).await.map(drop)
 }

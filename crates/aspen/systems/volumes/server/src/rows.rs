@@ -5,7 +5,9 @@ use aspen_api::{ApiError, Key, LogTime, Scope, record};
 use aspen_table::requests::{Cell, ColumnType};
 use aspen_table::{AnyTable, Column, Hex, PartRole, Table, Txn};
 use aspen_volumes::limits::{MAX_FILE_LOCKS, MAX_OPEN_FILES};
-use aspen_volumes::{BLOB_NAME, Chunk, Entry, Extent, Fault, FileLock, Inode, VolumeId, Xattrs};
+use aspen_volumes::{
+    BLOB_NAME, Changed, Chunk, Entry, Extent, Fault, FileLock, Inode, VolumeId, Xattrs,
+};
 use net_blobs::Part;
 
 use crate::limits::MAX_LOCKING_MOUNTS;
@@ -37,6 +39,12 @@ mod values {
             pub open: Vec<u64> [MAX_OPEN_FILES],
         }
 
+        /// The last change in a slot.
+        pub struct Reply {
+            pub sequence: u64,
+            pub changed: Changed,
+        }
+
         /// The locks of one mount. They count while its session exists.
         pub struct Holder {
             pub session: u64,
@@ -52,7 +60,7 @@ mod values {
 }
 pub(crate) use values::*;
 
-/// A volume's id, and the number of an inode, a session or a shard.
+/// A volume's id, and the number of an inode, a session, a slot or a shard.
 pub(crate) type Numbered = (Hex, Hex);
 type Named = (Hex, Hex, Key);
 
@@ -123,10 +131,12 @@ pub(crate) const SESSIONS: Table<Numbered, Session> =
     ]);
 pub(crate) const LOCKS: Table<Numbered, Holders> =
     Table::new("volume_locks", "_sys:volume/lock/{}/{}");
+pub(crate) const REPLIES: Table<Numbered, Reply> =
+    Table::new("volume_replies", "_sys:volume/reply/{}/{}");
 
 pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &VOLUMES, &REMOVED, &INODES, &ENTRIES, &PARENTS, &CHUNKS, &XATTRS, &USAGE, &ORPHANS, &SESSIONS,
-    &LOCKS,
+    &LOCKS, &REPLIES,
 ];
 
 /// The blobs of some extents, each once.

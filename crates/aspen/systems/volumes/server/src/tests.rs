@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use aspen_api::kv::ScanKeys;
 use aspen_api::service::{BoxFuture, Caller, Member};
-use aspen_api::{KeyValueStore, MemberId, Prefix, UnixMillis};
+use aspen_api::{KeyValueStore, LogTime, MemberId, Prefix, UnixMillis};
 use aspen_kv::{MemoryStore, Store};
 use aspen_part::testing::{SingleNode, site};
 use aspen_table::Hex;
@@ -46,6 +46,7 @@ struct Rig {
     id: VolumeId,
     sequence: AtomicU64,
     fence: Option<u64>,
+    slot: Option<u64>,
 }
 
 fn at(folder: u64, name: &str) -> Entry {
@@ -65,7 +66,14 @@ impl Rig {
         let info =
             volumes::show(volumes.clone(), Caller::process(), ShowVolume { name: "a".into() })
                 .await;
-        Self { volumes, clock, id: info.unwrap().volume, sequence: 1.into(), fence: None }
+        Self {
+            volumes,
+            clock,
+            id: info.unwrap().volume,
+            sequence: 1.into(),
+            fence: None,
+            slot: None,
+        }
     }
 
     async fn call<R, T>(
@@ -86,6 +94,7 @@ impl Rig {
             time: Timestamp::default(),
             sequence,
             fence: self.fence,
+            slot: self.slot,
         };
         Ok(self.call(transaction::change, request).await?.inode)
     }
@@ -217,6 +226,43 @@ async fn writes_beyond_a_limit_and_delayed_writes_change_nothing() {
 }
 
 #[tokio::test]
+async fn a_change_in_a_slot_applies_once() {
+    let mut rig = Rig::new(None).await;
+    rig.slot = Some(7);
+    let file = rig.make(at(ROOT, "f"), FileKind::File).await.unwrap();
+    rig.sequence.store(1, Ordering::Relaxed);
+    assert_eq!(rig.make(at(ROOT, "f"), FileKind::File).await, Ok(file));
+    let append = Edit::Write { extents: vec![Extent::inline(0, "a".into())], is_append: true };
+    assert_eq!(rig.edit(file, append.clone()).await, Ok(1));
+    // The write of another machine hides the sequence number in the inode.
+    rig.slot = None;
+    rig.sequence.store(1 << 40, Ordering::Relaxed);
+    assert_eq!(rig.edit(file, append.clone()).await, Ok(2));
+    rig.slot = Some(7);
+    rig.sequence.store(2, Ordering::Relaxed);
+    assert_eq!(rig.edit(file, append.clone()).await, Ok(1));
+    assert_eq!(rig.edit(file, append.clone()).await, Ok(3));
+    rig.sequence.store(1, Ordering::Relaxed);
+    assert_eq!(rig.make(at(ROOT, "g"), FileKind::File).await, Err(Fault::Superseded));
+    assert_eq!(rig.rows("reply").await, 1);
+}
+
+#[tokio::test]
+async fn an_outage_does_not_count_as_the_silence_of_a_mount() {
+    let rig = Rig::new(None).await;
+    rig.mount(None, Vec::new()).await;
+    let hour = 3_600_000;
+    let uptime = reaper::Uptime { since: LogTime(0), confirmed: LogTime(0) };
+    *rig.volumes.uptime.lock().unwrap() = Some(uptime);
+    rig.clock.0.store(hour, Ordering::Relaxed);
+    assert_eq!(rig.volumes.serving_since(), None);
+    rig.reap(hour, hour + 599_000).await;
+    assert_eq!(rig.rows("mount").await, 1);
+    rig.reap(hour, hour + 601_000).await;
+    assert_eq!(rig.rows("mount").await, 0);
+}
+
+#[tokio::test]
 async fn a_file_without_a_name_stays_while_it_may_be_open() {
     let rig = Rig::new(None).await;
     let file = rig.make(at(ROOT, "f"), FileKind::File).await.unwrap();
@@ -248,7 +294,8 @@ async fn a_silent_mount_loses_a_wanted_lock_and_cannot_write_afterwards() {
     rig.fence = Some(first);
     let gets_lock = async |session, serving_since, now| {
         rig.clock.0.store(now, Ordering::Relaxed);
-        *rig.volumes.serving_since.lock().unwrap() = Some(LogTime(serving_since));
+        let uptime = reaper::Uptime { since: LogTime(serving_since), confirmed: LogTime(now) };
+        *rig.volumes.uptime.lock().unwrap() = Some(uptime);
         let locks = vec![FileLock { first: 0, last: 0, is_exclusive: true, is_flock: false }];
         let volume = rig.id.clone();
         let request = SetFileLocks {

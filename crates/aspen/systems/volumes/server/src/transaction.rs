@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use aspen_api::ApiError;
+use aspen_api::kv::Lifetime;
 use aspen_api::service::Caller;
 use aspen_blobs::Hold;
 use aspen_volumes::limits::{MAX_XATTR_BYTES, MAX_XATTRS};
@@ -11,8 +12,8 @@ use aspen_volumes::{Change, ChangeVolume, Changed, Edit, Fault, Inode, Xattr};
 use bytes::Bytes;
 use net_types::lock;
 
-use crate::limits::USAGE_SHARDS;
-use crate::rows::{INODES, Rows, USAGE, XATTRS};
+use crate::limits::{REPLY_LIFE, USAGE_SHARDS};
+use crate::rows::{INODES, REPLIES, Reply, Rows, USAGE, XATTRS};
 use crate::{Volumes, outside_quota};
 
 /// One attempt of a change.
@@ -60,9 +61,10 @@ async fn carry_out(
     }
     let attempt = |txn| async move {
         let rows = Rows::open(txn, &request.volume, request.fence).await?;
-        Transaction { volumes, caller, request, rows, hold }.apply().await
+        Transaction { volumes, caller, request, rows, hold }.apply_once().await
     };
-    let changed = volumes.transactor().once(caller.request_id, attempt).await?;
+    let id = caller.request_id.filter(|_| request.slot.is_none());
+    let changed = volumes.transactor().once(id, attempt).await?;
     let hold = std::mem::take(&mut *lock(hold));
     hold.end().await;
     Ok(changed)
@@ -73,7 +75,36 @@ pub(crate) fn changed(inode: Inode, folders: Vec<Inode>) -> Changed {
     Changed { previous_version: inode.version, inode, replaced: None, folders }
 }
 
+/// Whether a change can store more than a name.
+fn needs_space(change: &Change) -> bool {
+    match change {
+        Change::Create { .. } | Change::Link { .. } => true,
+        Change::Remove { .. } | Change::Rename { .. } => false,
+        Change::Update { edit, .. } => matches!(edit, Some(Edit::Write { .. })),
+        Change::SetXattr { value, .. } => value.is_some(),
+    }
+}
+
 impl Transaction<'_> {
+    /// Answers a repetition from its slot. Replies by request id last only ten minutes, and a mount waits longer.
+    async fn apply_once(&self) -> Result<Changed, ApiError> {
+        let ChangeVolume { slot, sequence, ref change, .. } = *self.request;
+        let Some(slot) = slot else { return self.apply().await };
+        let txn = &self.rows.txn;
+        let key = self.rows.key(slot);
+        if let Some(last) = txn.get(&REPLIES, &key).await?.filter(|it| it.sequence >= sequence) {
+            return Fault::Superseded.unless(last.sequence == sequence).map(|()| last.changed);
+        }
+        let reply = Reply { sequence, changed: self.apply().await? };
+        if !needs_space(change) {
+            // The reply alone must not make a change fail.
+            txn.allow_on_full_disk();
+        }
+        let lifetime = Lifetime::Ttl { ttl_ms: REPLY_LIFE.as_millis() as u64 };
+        txn.set_with_lifetime(&REPLIES, &key, &reply, lifetime);
+        Ok(reply.changed)
+    }
+
     async fn apply(&self) -> Result<Changed, ApiError> {
         match &self.request.change {
             Change::Create { entry, new } => self.create(entry, new.clone()).await,

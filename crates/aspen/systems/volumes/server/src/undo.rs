@@ -125,6 +125,7 @@ impl Files<'_> {
             time: Timestamp::now(),
             sequence: random(),
             fence: None,
+            slot: None,
         };
         Ok(transaction::change(self.volumes.clone(), Caller::process(), request)
             .await?

@@ -30,7 +30,8 @@ fn blank(inodes: &mut Inodes, ino: INodeNo, unsaved: Unsaved) -> Result<()> {
 impl Keys {
     /// Shells ignore errors of `close`, so `open` has to report a missing right or a lost cluster.
     pub(super) async fn check_writable(&self, path: &KeyPath) -> Result<()> {
-        self.store.send(dry_run([WriteOperation::set(path.key()?, "")])).await.map(drop)
+        let check = dry_run([WriteOperation::set(path.key()?, "")]);
+        self.store.repeat(check, true).await.map(drop).map_err(|error| errno(&error))
     }
 
     pub(super) async fn open(&self, ino: INodeNo, flags: OFlags, pid: u32) -> Result<FileHandle> {
@@ -190,9 +191,12 @@ impl Keys {
         value: Bytes,
         (attributes, lifetime): (&Attributes, Lifetime),
     ) -> Result<Option<Revision>> {
-        let mut hold = Hold::default();
-        let value = large::stored(&self.store.client, value, &mut hold).await;
-        let value = value.map_err(|error| errno(&error.into()))?;
+        let upload = |_| async {
+            let mut hold = Hold::default();
+            Ok((large::stored(&self.store.client, value.clone(), &mut hold).await?, hold))
+        };
+        let uploaded = self.store.retries.run(upload, |_| true).await;
+        let (value, hold) = uploaded.map_err(|error| errno(&error))?;
         let writes = self.store.set(path, Some(value), attributes, lifetime)?;
         let revision = self.store.commit(vec![unchanged(path.key()?, expected)], writes).await?;
         hold.end().await;

@@ -14,7 +14,7 @@ use aspen_api::{ApiError, ErrorCode, Key, KeyRange, Prefix, Request, Revision, i
 use aspen_blobs::large::{self, Reference};
 use aspen_blobs::limits::MAX_VALUE_IN_MEMORY;
 use aspen_client::Client;
-use aspen_volumes_mount::errno;
+use aspen_volumes_mount::{Retries, errno, is_in_doubt};
 use bytes::Bytes;
 use fuser::Errno;
 use fuser::asynchronous::Result;
@@ -26,6 +26,7 @@ use super::path::{ATTRIBUTES, KeyPath};
 
 pub(super) struct Store {
     pub(super) client: Client,
+    pub(super) retries: Retries,
     pub(super) root: KeyPath,
     /// The token's rights below `_files/` when the mount began.
     pub(super) reads_attributes: bool,
@@ -79,11 +80,23 @@ impl Store {
         for (number, range) in ranges.into_iter().enumerate() {
             net_task::spawn(cache::watch(client.clone(), range, cache.clone(), number));
         }
-        Ok(Self { client, root, reads_attributes, writes_attributes, cache })
+        let retries = Retries::new(client.deadline());
+        Ok(Self { client, retries, root, reads_attributes, writes_attributes, cache })
     }
 
+    /// Waits through an outage. A change fails if it may have been applied.
     pub(super) async fn send<R: Request>(&self, request: R) -> Result<R::Reply> {
-        self.client.send(request).await.map_err(|error| errno(&error))
+        let is_change = request.kind().is_change();
+        self.repeat(request, !is_change).await.map_err(|error| errno(&error))
+    }
+
+    pub(super) async fn repeat<R: Request>(
+        &self,
+        request: R,
+        is_harmless: bool,
+    ) -> std::result::Result<R::Reply, ApiError> {
+        let attempt = |time| Box::pin(self.client.send_within(request.clone(), time));
+        self.retries.run(attempt, |error| is_harmless || !is_in_doubt(error)).await
     }
 
     pub(super) async fn entry(&self, path: &KeyPath) -> Result<Option<Entry>> {
@@ -154,7 +167,7 @@ impl Store {
         let limit = Some(1);
         let consistency = Consistency::Linearizable;
         let read = ReadChanges { limit, consistency, ..ReadChanges::since(key, revision) };
-        let changes = match self.client.send(read).await {
+        let changes = match self.repeat(read, true).await {
             Ok(page) => page.changes,
             Err(error) if error.code == ErrorCode::Compacted => Vec::new(),
             Err(error) => return Err(errno(&error)),
@@ -175,9 +188,10 @@ impl Store {
         if let Some(Cached::Blob(value)) = cached {
             return Ok(value);
         }
-        let value = large::loaded(&self.client, held).await.map_err(|error| {
+        let load = |_| async { Ok(large::loaded(&self.client, held.clone()).await?) };
+        let value = self.retries.run(load, |_| true).await.map_err(|error| {
             // The file exists, even if its blob is lost.
-            Some(errno(&error.into())).filter(|it| *it == Errno::EACCES).unwrap_or(Errno::EIO)
+            Some(errno(&error)).filter(|it| *it == Errno::EACCES).unwrap_or(Errno::EIO)
         })?;
         lock(&self.cache).insert(query, Cached::Blob(value.clone()), generation);
         Ok(value)

@@ -30,7 +30,8 @@ class Overview(Case):
         self.assertEqual(self.outsider().goto("/").status, 401)
 
     def test_it_works_without_a_majority_and_a_restart_leaves_a_gap(self):
-        page = self.open("/")
+        # An older cluster would show a longer span, whose steps hide a short gap.
+        page = self.open("/?last=15m")
         curve = page.locator(".chart .series-2 .curve").first
         expect(curve).to_have_attribute("d", re.compile("M"))
         self.cluster.nodes[2].terminate()

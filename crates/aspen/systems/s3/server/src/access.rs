@@ -4,8 +4,8 @@
 //! the objects of the bucket `films` whose keys begin with `2024/`.
 //!
 //! Invariants: a request without a signature reads only what its bucket or object has opened to everyone; a
-//! request with an option that the server does not support is refused; a revoked key is refused as soon as the node has applied the revocation; a key with an
-//! owner allows nothing that its owner may not do.
+//! request with an option that the server does not support is refused; a revoked key is refused as soon as the
+//! node has applied the revocation; a key with an owner allows nothing that its owner may not do.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! The leader's hourly work: it applies lifecycle rules, and cleans up after a node that failed while it removed
-//! a bucket. It restores such a bucket if it still has objects, and else removes its unfinished uploads.
+//! The leader's hourly work: it applies lifecycle rules, and cleans up after a node that failed while it
+//! removed a bucket. It restores such a bucket if it still has objects, and else removes its unfinished
+//! uploads.
 
 use std::time::Duration;
 

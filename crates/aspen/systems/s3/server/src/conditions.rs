@@ -3,6 +3,7 @@
 use hyper::header::{ETAG, HeaderValue};
 use s3s::dto::{ETag, ETagCondition, Timestamp};
 use s3s::{S3ErrorCode, S3Result, s3_error};
+use time::OffsetDateTime;
 
 use crate::catalog::Catalog;
 use crate::rows::ObjectRow;
@@ -28,7 +29,7 @@ pub(crate) fn exact_time(unix_ms: u64) -> Timestamp {
 
 /// A time of a client. A date before 1970 is 0.
 pub(crate) fn unix_ms(date: &Timestamp) -> u64 {
-    let nanoseconds = ::time::OffsetDateTime::from(date.clone()).unix_timestamp_nanos();
+    let nanoseconds = OffsetDateTime::from(date.clone()).unix_timestamp_nanos();
     u64::try_from(nanoseconds / 1_000_000).unwrap_or(0)
 }
 

@@ -1,6 +1,6 @@
 //! The tags, the ACL and the lock of an object. Unlike its bytes and metadata, they can change later.
 //!
-//! Invariant: nobody shortens a retention in the mode `COMPLIANCE`.
+//! Invariant: no request shortens a retention in the mode `COMPLIANCE`.
 
 use std::collections::BTreeMap;
 

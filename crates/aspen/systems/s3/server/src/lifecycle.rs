@@ -4,6 +4,7 @@
 
 use s3s::dto::{BucketLifecycleConfiguration, ExpirationStatus, LifecycleRule, Tag};
 use s3s::{S3Result, s3_error};
+use time::OffsetDateTime;
 
 use crate::conditions::unix_ms;
 use crate::controls::DAY_MS;
@@ -82,10 +83,7 @@ fn fault(rule: &LifecycleRule) -> Option<&'static str> {
         Some("NewerNoncurrentVersions is negative")
     } else if expiration.days.is_some() && expiration.date.is_some() {
         Some("an Expiration has either Days or a Date")
-    } else if expiration
-        .date
-        .is_some_and(|date| !::time::OffsetDateTime::from(date).offset().is_utc())
-    {
+    } else if expiration.date.is_some_and(|date| !OffsetDateTime::from(date).offset().is_utc()) {
         // The library would store the date without its time zone.
         Some("its Date must be in UTC")
     } else {

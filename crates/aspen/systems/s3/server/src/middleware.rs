@@ -1,7 +1,7 @@
 //! Middleware around the crate `s3s`: checks requests before it, and completes its responses.
 //!
-//! Invariants: no body but the fields of a form is read before the signature is checked; no object runs a script
-//! as a page of a host name that other buckets or the console share.
+//! Invariants: no body but the fields of a form is read before the signature is checked; no object runs a
+//! script as a page of a host name that other buckets or the console share.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};

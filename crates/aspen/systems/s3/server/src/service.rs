@@ -184,8 +184,8 @@ impl S3 for Objects {
         let mut response = S3Response::new(
             objects::get(object, self.gate.own(), request.input, if_range, transfer).await?,
         );
-        // A long download needs a lasting slot. A client without a key keeps it only while it holds a part of the
-        // memory for transfers, which limits the number of such clients.
+        // A long download needs a lasting slot. A client without a key keeps it only while it holds a part of
+        // the memory for transfers, which limits the number of such clients.
         if is_large && request.extensions.get::<Anonymous>().is_some() {
             request.extensions.get::<Client>().into_iter().for_each(Client::prove);
             response.headers.insert(CONNECTION, HeaderValue::from_static("close"));

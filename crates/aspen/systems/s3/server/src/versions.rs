@@ -1,6 +1,7 @@
 //! Lists the versions of objects, and deletes objects and versions.
 //!
-//! Invariant: a client that deletes each page of a list before it asks for the next one still sees all versions.
+//! Invariant: a client that deletes each page of a list before it asks for the next one still sees all
+//! versions.
 
 use s3s::dto::{
     self, DeleteMarkerEntry, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETagCondition,

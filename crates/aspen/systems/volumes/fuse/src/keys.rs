@@ -108,7 +108,8 @@ impl Keys {
         lock(&self.inodes)
     }
 
-    /// Waits for other changes. A timeout limits this wait too, so that timeouts do not add up during an outage.
+    /// Waits for other changes. A timeout limits this wait too, so that timeouts do not add up during an
+    /// outage.
     async fn lock_tree(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
         if self.store.retries.is_unlimited() {
             return Ok(self.changing.lock().await);

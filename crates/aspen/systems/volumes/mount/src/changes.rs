@@ -1,7 +1,7 @@
 //! Sends changes, and repeats them until the cluster answers.
 //!
-//! The leader keeps the last reply of each slot, as in the sessions of NFS (RFC 8881, 2.10.6.1). So a repetition
-//! gets the first reply, and a delayed copy fails once the slot has a later change.
+//! The leader keeps the last reply of each slot, as in the sessions of NFS (RFC 8881, 2.10.6.1). So a
+//! repetition gets the first reply, and a delayed copy fails once the slot has a later change.
 //!
 //! Invariants: a slot has one change at a time; its sequence numbers rise; no change is sent after its reply
 //! may have expired.

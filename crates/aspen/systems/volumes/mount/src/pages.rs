@@ -58,7 +58,8 @@ impl Mount {
         // The kernel waits here for reads of these pages, which other tasks answer.
         let dropped = net_task::spawn_blocking(move || {
             kernel.inval_inode(inode, 0, 0)?;
-            // The kernel now ignores the reply to a running `getattr`. Storing no bytes raises its size instead.
+            // The kernel now ignores the reply to a running `getattr`. Storing no bytes raises its size
+            // instead.
             if has_readers { kernel.store(inode, size, &[]) } else { Ok(()) }
         });
         dropped.await.ok().and_then(std::result::Result::ok).ok_or(Errno::EIO)?;

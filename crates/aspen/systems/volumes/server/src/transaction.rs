@@ -86,7 +86,8 @@ fn needs_space(change: &Change) -> bool {
 }
 
 impl Transaction<'_> {
-    /// Answers a repetition from its slot. Replies by request id last only ten minutes, and a mount waits longer.
+    /// Answers a repetition from its slot. Replies by request id last only ten minutes, and a mount waits
+    /// longer.
     async fn apply_once(&self) -> Result<Changed, ApiError> {
         let ChangeVolume { slot, sequence, ref change, .. } = *self.request;
         let Some(slot) = slot else { return self.apply().await };

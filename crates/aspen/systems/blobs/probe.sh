@@ -1,6 +1,5 @@
-# Blobs: each round stores a file under a name. The nodes encrypt the files of all systems.
+# Blobs: each round stores a file under a name.
 RIGHTS="read:blobs/ write:blobs/"
-FLAGS="--encrypt-blobs"
 
 write() { bulk | aspen blob put - --name "$SAMPLE"; }
 

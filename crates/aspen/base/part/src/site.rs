@@ -12,7 +12,7 @@ use aspen_auth::Verified;
 use aspen_kv::export::FrozenRows;
 use aspen_table::{AnyStore, Transactor, Txn};
 use bytes::Bytes;
-use net_blobs::{BlobKey, Blobs};
+use net_blobs::Blobs;
 use net_disk::DiskQuotas;
 use net_node::MeshNode;
 use net_redex::Logs;
@@ -81,9 +81,6 @@ pub struct Site {
     pub blobs: Blobs,
     /// The logs as this member stores them, once it has opened them.
     pub logs: Arc<SetOnce<Logs>>,
-    /// The key that encrypts the blobs on this node's disk, if they are encrypted. The system that has the seal
-    /// key sets it.
-    pub blob_key: Option<BlobKey>,
     /// The disk quotas of this node's disk. Count the files of a team in an account, so that they stay within
     /// its quota.
     pub disk_quotas: DiskQuotas,

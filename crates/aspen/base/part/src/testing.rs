@@ -75,7 +75,6 @@ pub async fn site(
         }),
         blobs: Blobs::through(&mesh, mesh.node_id()),
         logs: Arc::default(),
-        blob_key: None,
         disk_quotas: net_disk::DiskQuotas::default(),
         pool: tokio::runtime::Handle::current(),
         ports: Ports {

@@ -168,8 +168,7 @@ async fn status(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
             "damaged_blobs": usage.damaged_blobs,
             "last_scrub": crate::scrubs::summary(usage.scrub, usage.blobs, "blobs"),
             "scrub": usage.scrub,
-            "is_encrypted": usage.is_encrypted,
-            "unencrypted_bytes": usage.unencrypted_bytes,
+            "piece_bytes": usage.piece_bytes,
         }),
         Err(error) => fault(node, &error),
     });

@@ -316,10 +316,6 @@ pub(crate) struct Start {
     /// twentieth of a smaller space]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_bytes)]
     pub(crate) blob_cache: Option<u64>,
-    /// Encrypt blobs on disk with the key in this file, which is created if it is missing. Keep it outside of
-    /// the data folder, and keep a copy. The node then needs it at each start
-    #[arg(long, value_name = "FILE")]
-    pub(crate) blob_key_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) restore: crate::restore::RestoreOptions,
     /// Do not relay packets between other nodes

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use net_backup::real_path;
-use net_blobs::BlobKey;
 use net_commands::attach::parse_peer;
 use net_commands::paths::{Paths, read_lines, write_lines};
 use net_commands::stop_signals;
@@ -21,7 +18,7 @@ use net_query::{OpenMesh, Queries};
 use serde_json::json;
 
 use crate::args::Start;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::inspect::{Links, Subject};
 use crate::machine::Machine;
 use crate::print::Printer;
@@ -55,8 +52,7 @@ pub(crate) async fn run(
     let machine = Machine::new(paths, &options.withhold).locate(&node, location)?;
     let maps_port = options.map_port || paths.maps_port;
     let ports = maps_port.then(|| PortMap::keep(&node, paths.port_file()));
-    let key = options.blob_key_file.as_deref().map(|file| blob_key(file, &folder)).transpose()?;
-    let mut host = Host::open(&node, &folder, stored(paths, options, key)).await?;
+    let mut host = Host::open(&node, &folder, stored(paths, options)).await?;
     if let Some(rebuild) = rebuild {
         tokio::select! {
             filled = restore::fill(rebuild, &host, printer) => filled?,
@@ -111,33 +107,14 @@ pub(crate) async fn run(
     stopped
 }
 
-/// The key in a file outside of the data folder, whose copies would else have the key beside the blobs.
-fn blob_key(file: &Path, folder: &Path) -> Result<BlobKey, Failure> {
-    // A folder that does not exist yet would hide where its parent leads.
-    if real_path(file).components().any(|part| part == std::path::Component::ParentDir) {
-        let text = format!("cannot resolve the path {}; write it without \"..\"", file.display());
-        return Err(Failure::new(Exit::Usage, text));
-    }
-    if real_path(file).starts_with(real_path(folder)) {
-        let text = format!(
-            "the key file {} is inside the data folder. Name a file outside of it, so that no copy of the data \
-             has the key",
-            file.display()
-        );
-        return Err(Failure::new(Exit::Usage, text));
-    }
-    Ok(BlobKey::from_file(file, &folder.join("blobs"))?)
-}
-
 /// How the node stores and runs things.
-fn stored(paths: &Paths, options: &Start, key: Option<BlobKey>) -> HostOptions {
+fn stored(paths: &Paths, options: &Start) -> HostOptions {
     let replace_after = options.replace_after;
     HostOptions {
         logs: net_redex::StorageOptions { replace_after, ..net_redex::StorageOptions::default() },
         blobs: net_blobs::StorageOptions {
             capacity_bytes: options.blob_space,
             cache_bytes: options.blob_cache,
-            key,
             ..net_blobs::StorageOptions::default()
         },
         daemons: net_daemons::HostOptions {

@@ -164,7 +164,7 @@ class Scenarios(unittest.TestCase):
         mesh, contents = self.mesh(1), noise(60 * MB)
         upload = mesh.spawn(*"aspen --node 0 blob put - --name film".split(), **PIPES)
         print(contents[: 50 * MB], end="", file=upload.stdin, flush=True)
-        eventually(lambda: mesh.ask(0, "blob status")[0]["unencrypted_bytes"] > 30 * MB)
+        eventually(lambda: mesh.ask(0, "blob status")[0]["piece_bytes"] > 30 * MB)
         upload.kill()
         self.assertEqual(mesh.ask(0, "blob ls"), [])
         firewall(f"udp dport {PORT} quota over {45 * MB} bytes drop")

@@ -1,4 +1,4 @@
-//! Encrypts the data that a node writes to its disk.
+//! Encrypts the files of the cache.
 //!
 //! ```text
 //! ciphertext · tag (16 bytes) · salt (24 bytes)
@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 const SALT_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 /// Bytes that encryption adds to a text.
-pub(crate) const OVERHEAD_BYTES: usize = TAG_BYTES + SALT_BYTES;
+const OVERHEAD_BYTES: usize = TAG_BYTES + SALT_BYTES;
 /// Each key encrypts one text, so all texts can have the same nonce.
 const NONCE: [u8; 12] = [0; 12];
 
@@ -25,17 +25,13 @@ const NONCE: [u8; 12] = [0; 12];
 pub(crate) struct Cipher(Zeroizing<[u8; 32]>);
 
 /// Random bytes from the system.
-pub(crate) fn random<const N: usize>() -> io::Result<Zeroizing<[u8; N]>> {
+fn random<const N: usize>() -> io::Result<Zeroizing<[u8; N]>> {
     let mut bytes = Zeroizing::new([0; N]);
     let filled = SystemRandom::new().fill(&mut *bytes);
     filled.map(|()| bytes).map_err(|_| io::Error::other("the system gives no random numbers"))
 }
 
 impl Cipher {
-    pub(crate) fn new(key: Zeroizing<[u8; 32]>) -> Self {
-        Self(key)
-    }
-
     /// A key that only memory has.
     pub(crate) fn random() -> io::Result<Self> {
         random().map(Self)
@@ -79,7 +75,7 @@ mod tests {
 
     #[test]
     fn an_encrypted_text_is_pinned() {
-        let cipher = Cipher::new([1; 32].into());
+        let cipher = Cipher([1; 32].into());
         let sealed = cipher.seal_with(&[2; SALT_BYTES], b"key", b"text").unwrap();
         let expected = ["a74985b082646f74fb1213e24adc6d8ba1e36e03", &"02".repeat(SALT_BYTES)];
         assert_eq!(HEXLOWER.encode(&sealed), expected.concat());

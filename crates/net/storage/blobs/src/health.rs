@@ -45,8 +45,6 @@ impl Store {
         out.gauge("net_blobs", "Blobs that this node keeps.", blobs as f64);
         out.gauge("net_blob_bytes", "Bytes of the pieces on this node.", bytes as f64);
         out.gauge("net_blobs_damaged", "Blobs whose copy on this node is damaged.", damaged as f64);
-        let plain = self.segments.plain_bytes().unwrap_or(bytes) as f64;
-        out.gauge("net_blob_unencrypted_bytes", "Bytes of pieces that are not encrypted.", plain);
         self.measure_placement(out);
         self.scrub.status().measure("net_blob", out);
     }
@@ -72,9 +70,6 @@ impl Store {
     }
 
     fn faults(&self) -> Vec<String> {
-        if let Err(error) = self.segments.key() {
-            return vec![error.to_string()];
-        }
         if self.segments.is_damaged() {
             return vec![
                 "the index of blobs is damaged; this node serves none until it has built it again"

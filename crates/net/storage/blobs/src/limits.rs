@@ -42,8 +42,6 @@ pub const MAX_UNINDEXED_CHANGES: usize = 32_768;
 pub const INDEX_CACHE_BYTES: usize = 16 << 20;
 /// Placement groups: the first 12 bits of a blob's hash. A node has 8 bytes for each group of each other node.
 pub const PLACEMENT_GROUPS: u32 = 4_096;
-/// Bytes of older pieces that a node encrypts in a second: 1 TB in about five hours.
-pub const ENCRYPTION_BYTES_PER_SECOND: u64 = 64 << 20;
 /// Bytes that a node moves in a second, unless copies are missing: 1.4 TB a day.
 pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
 /// Bytes of the cache of pieces by default, or a twentieth of a smaller disk.

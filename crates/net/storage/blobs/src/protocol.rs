@@ -218,12 +218,6 @@ pub struct Usage {
     /// Its scrub.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scrub: ScrubStatus,
-    /// Whether it encrypts pieces on its disk.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_encrypted: bool,
-    /// Bytes of its pieces that are not encrypted. While it encrypts older pieces, deleted ones count too.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub unencrypted_bytes: u64,
 }
 
 /// A blob that is kept.

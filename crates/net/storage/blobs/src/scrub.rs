@@ -50,7 +50,6 @@ impl Source for Pieces {
     async fn step(&self, pass: &mut Pass<Position>) -> BlobResult<bool> {
         let store = &self.0.store;
         let after = pass.state.position.after;
-        store.segments.key_known().await;
         let page = store.run(move |store| read_page(store, after)).await?;
         let has_more = !page.is_empty();
         for (record, sound_bytes) in page {

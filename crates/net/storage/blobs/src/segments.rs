@@ -7,7 +7,6 @@
 //! only durable frames; a crash keeps the changes up to some point, which is not before the last sync.
 
 mod compact;
-mod encrypt;
 mod frame;
 mod index;
 mod maintenance;
@@ -26,13 +25,10 @@ use net_disk::Disk;
 use net_types::{lock, lock_for_disk};
 
 pub(crate) use self::compact::CompactionLevel;
-use self::encrypt::Encryption;
-pub(crate) use self::encrypt::is_encrypted;
 use self::frame::{Frame, Kind};
 pub(crate) use self::index::Entry;
 use self::index::Index;
 use self::writer::Writer;
-use crate::BlobKey;
 use crate::limits::{MAX_SEGMENT_BYTES, MAX_UNINDEXED_CHANGES};
 use crate::totals::Totals;
 
@@ -68,22 +64,13 @@ pub(crate) struct Seeds {
     pub(crate) first_number: u64,
 }
 
-/// What the name of a segment's file has beside the number.
-#[derive(Clone, Copy, Debug, Default)]
-struct Name {
-    salt: u64,
-    /// The id of the key that encrypts its bodies.
-    key_id: Option<u64>,
-}
-
 /// The map. All its methods may wait for the disk.
 pub(crate) struct Segments {
     disk: Arc<dyn Disk>,
     sizes: Sizes,
     index: Index,
-    /// The name of each segment, by its number.
-    names: Mutex<BTreeMap<u64, Name>>,
-    encryption: Option<Encryption>,
+    /// The salt of each segment, by its number. Both are in the name of its file.
+    salts: Mutex<BTreeMap<u64, u64>>,
     writer: Mutex<Writer>,
     totals: Mutex<Totals>,
     /// Held during a sync. The writers that wait for it share the next one.
@@ -94,32 +81,23 @@ pub(crate) struct Segments {
     has_loss: AtomicBool,
 }
 
-fn file_name(number: u64, Name { salt, key_id }: Name) -> String {
-    let key_id = key_id.map(|id| format!("-{id:016x}")).unwrap_or_default();
-    format!("{number:013}-{salt:016x}{key_id}.seg")
+fn file_name(number: u64, salt: u64) -> String {
+    format!("{number:013}-{salt:016x}.seg")
 }
 
-fn parse_name(name: &str) -> Option<(u64, Name)> {
-    let mut parts = name.strip_suffix(".seg")?.splitn(3, '-');
-    let number = parts.next()?.parse().ok()?;
-    let mut parts = parts.map(|part| u64::from_str_radix(part, 16));
-    let salt = parts.next()?.ok()?;
-    Some((number, Name { salt, key_id: parts.next().transpose().ok()? }))
+fn parse_name(name: &str) -> Option<(u64, u64)> {
+    let (number, salt) = name.strip_suffix(".seg")?.split_once('-')?;
+    Some((number.parse().ok()?, u64::from_str_radix(salt, 16).ok()?))
 }
 
 impl Segments {
-    /// Opens the map in a folder. With a key, it encrypts the bodies.
-    pub(crate) fn open(
-        disk: Arc<dyn Disk>,
-        sizes: Sizes,
-        seeds: Seeds,
-        key: Option<BlobKey>,
-    ) -> io::Result<Self> {
+    /// Opens the map in a folder.
+    pub(crate) fn open(disk: Arc<dyn Disk>, sizes: Sizes, seeds: Seeds) -> io::Result<Self> {
         // A process that was killed may have left names that are not durable.
         disk.sync_dir()?;
-        let mut names = BTreeMap::new();
-        for (number, name) in disk.list()?.iter().filter_map(|name| parse_name(name)) {
-            if names.insert(number, name).is_some() {
+        let mut salts = BTreeMap::new();
+        for (number, salt) in disk.list()?.iter().filter_map(|name| parse_name(name)) {
+            if salts.insert(number, salt).is_some() {
                 let text = format!(
                     "two segments have the number {number}; give one of them an unused number"
                 );
@@ -127,11 +105,10 @@ impl Segments {
             }
         }
         let map = Self {
-            encryption: Encryption::open(&*disk, &names, key)?,
             index: Index::open(&disk)?,
             disk,
             sizes,
-            names: Mutex::new(names),
+            salts: Mutex::new(salts),
             writer: Mutex::new(Writer::new(seeds)),
             totals: Mutex::default(),
             syncing: Mutex::default(),
@@ -163,17 +140,10 @@ impl Segments {
         self.index.scan(from, to, limit)
     }
 
-    /// The entry of a key with its body, which may be damaged. The body is `None` if the disk cannot read it,
-    /// or if it does not decrypt.
+    /// The entry of a key with its body, which may be damaged. The body is `None` if the disk cannot read it.
     pub(crate) fn read(&self, key: &[u8]) -> io::Result<Option<(Entry, Option<Bytes>)>> {
-        let Some((entry, body)) = self.read_frame(key, Entry::body_offset)? else {
-            return Ok(None);
-        };
-        let body = match body {
-            Some(body) if entry.is_encrypted => self.unseal(key, body)?,
-            plain => plain,
-        };
-        Ok(Some((entry, body.map(Bytes::from))))
+        let found = self.read_frame(key, Entry::body_offset)?;
+        Ok(found.map(|(entry, body)| (entry, body.map(Bytes::from))))
     }
 
     /// The entry of a key, with its frame from the offset `start` of the segment on.
@@ -184,8 +154,8 @@ impl Segments {
     ) -> io::Result<Option<(Entry, Option<Vec<u8>>)>> {
         let mut found = self.get(key)?;
         while let Some(entry) = found {
-            let name = lock(&self.names).get(&entry.segment).copied();
-            match name.map(|name| self.disk.open(&file_name(entry.segment, name))) {
+            let salt = lock(&self.salts).get(&entry.segment).copied();
+            match salt.map(|salt| self.disk.open(&file_name(entry.segment, salt))) {
                 Some(Ok(file)) => {
                     let start = start(&entry, key);
                     let end = u64::from(entry.offset) + entry.frame_bytes(key);
@@ -207,7 +177,7 @@ impl Segments {
 
     /// Sets a key of at most 255 bytes. The change is durable after the next [`Self::sync`].
     pub(crate) fn set(&self, key: &[u8], value: &[u8], body: &[u8]) -> io::Result<()> {
-        self.change(Frame { kind: Kind::Set, key, value, body: &self.seal(key, body)? })
+        self.change(Frame { kind: Kind::Set, key, value, body })
     }
 
     /// Deletes a key. If the index is ever built again, a deleted key may return with an earlier value.

@@ -14,7 +14,6 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use crate::blobs::Blobs;
-use crate::encryption::Encrypt;
 use crate::groups::fingerprint;
 use crate::handover::HandoverTask;
 use crate::limits::MAX_ASKED_PIECES;
@@ -79,9 +78,6 @@ pub struct StorageOptions {
     pub cache_bytes: Option<u64>,
     /// Whether the node is meant to stay, as by default. Otherwise it gets copies only if no other node can.
     pub is_steady: bool,
-    /// The key that encrypts pieces on the disk, older ones included. A folder with encrypted pieces opens only
-    /// with their key. By default pieces are not encrypted.
-    pub key: Option<crate::BlobKey>,
     /// Runs what the node does for blobs without being asked.
     pub reconciler: Reconciler,
     /// Notes what callers delete, and their policies.
@@ -104,7 +100,6 @@ impl Default for StorageOptions {
             disk_quotas: None,
             cache_bytes: None,
             is_steady: true,
-            key: None,
             audit: Audit::default(),
             runtime: None,
             reconciler: Reconciler::default(),
@@ -171,7 +166,6 @@ impl BlobStorage {
             #[cfg(test)]
             peers: peers.clone(),
             tasks: Mutex::new(vec![
-                reconciler.run(Encrypt::new(peers.store.clone())),
                 reconciler.run(scrub::task(&peers)),
                 reconciler.run(Survey::new(peers.clone())),
                 reconciler.run(Mover::new(peers.clone())),
@@ -317,7 +311,6 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         });
     // The caller has digests with this fingerprint. Only different ones are sent.
     let service = on(service, peers, ("digests", Access::Member), async |peers, known: u64| {
-        peers.store.ensure_key().await?;
         let digests = peers.store.segments.totals(Totals::all_digests);
         Ok((fingerprint(digests.iter().copied()) != known).then_some(digests))
     });

@@ -21,7 +21,6 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use crate::cache::Cache;
-use crate::encryption::key_deadline;
 use crate::erasure::is_shard;
 use crate::limits::{DEFAULT_CACHE_BYTES, MAX_PIECE_BYTES};
 use crate::mover::Moves;
@@ -69,8 +68,6 @@ pub(crate) struct Store {
     changing_policies: Mutex<()>,
     pub(crate) uploads: Uploads,
     pub(crate) scrub: Arc<net_scrub::Control<scrub::Position>>,
-    /// Until when calls wait for a key that has not arrived yet.
-    pub(crate) key_deadline: tokio::time::Instant,
     _lock: FolderLock,
 }
 
@@ -97,7 +94,7 @@ impl Store {
         let sizes = Sizes::on(total_bytes);
         let cache_bytes = options.cache_bytes.unwrap_or(DEFAULT_CACHE_BYTES.min(total_bytes / 20));
         let seeds = Seeds { salt: RandomState::new().hash_one(()), first_number: unix_ms() };
-        let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds, options.key.clone())?);
+        let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds)?);
         let store = Self {
             quotas: TeamQuotas::new(
                 segments.totals(|all| all.quota_bytes.clone()),
@@ -123,7 +120,6 @@ impl Store {
             policies: Mutex::default(),
             changing_policies: Mutex::default(),
             uploads: Uploads::default(),
-            key_deadline: key_deadline(),
             _lock: lock,
         };
         *net_types::lock(&store.policies) = Arc::new(store.saved(POLICIES));
@@ -143,12 +139,11 @@ impl Store {
         self.segments.totals(|all| all.piece_bytes)
     }
 
-    /// Does work that waits for the disk on a thread of its own. Fails while the store lacks its key.
+    /// Does work that waits for the disk on a thread of its own.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> BlobResult<T> + Send + 'static,
     ) -> BlobResult<T> {
-        self.ensure_key().await?;
         let closed = |error: tokio::sync::AcquireError| BlobError::Storage(error.to_string());
         let permit = self.at_work.clone().acquire_owned().await.map_err(closed)?;
         let store = self.clone();
@@ -398,7 +393,6 @@ impl Store {
         let cache_bytes = self.cache.bytes();
         let policies = self.policies().digest();
         let missing_copies = *lock(&self.missing_copies);
-        let plain_bytes = self.segments.plain_bytes();
         Ok(Usage {
             blobs,
             bytes,
@@ -417,8 +411,6 @@ impl Store {
             has_full_quota,
             damaged_blobs: self.damaged_blobs(),
             scrub: self.scrub.status(),
-            is_encrypted: plain_bytes.is_some(),
-            unencrypted_bytes: plain_bytes.unwrap_or_else(|| self.piece_bytes()),
         })
     }
 }

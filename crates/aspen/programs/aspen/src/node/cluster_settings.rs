@@ -36,14 +36,13 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 29] = [
+pub(crate) const SHARED: [&str; 28] = [
     "auto-compaction",
     "blob-cache-mib",
     "dns-forward",
     "dns-port",
     "election-timeout-max-ms",
     "election-timeout-min-ms",
-    "encrypt-blobs",
     "etcd-port",
     "failed-job-retention",
     "heartbeat-interval-ms",

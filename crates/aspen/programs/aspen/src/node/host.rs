@@ -108,7 +108,6 @@ pub(crate) async fn open(
         members: Some(members.clone()),
         disk_quotas: Some(site.disk_quotas.clone()),
         cache_bytes,
-        key: site.blob_key.clone(),
         runtime: Some(site.pool.clone()),
         ..StorageOptions::default()
     };

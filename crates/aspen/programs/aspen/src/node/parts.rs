@@ -17,7 +17,7 @@ use aspen_listener::{HttpListener, ListenerContext, PartListener, WebPart};
 use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables};
 pub(crate) use member::ensure_readable;
 use member::{NodeDisk, form, open_folder, remember_tokens, say_what_it_is_in, start_node};
-use net_blobs::{BlobKey, Blobs};
+use net_blobs::Blobs;
 use net_detect::Watch;
 use net_host::Host;
 use net_listener::Listeners;
@@ -348,9 +348,6 @@ fn site(
         }),
         blobs: Blobs::through(mesh, mesh.node_id()),
         logs: Arc::default(),
-        blob_key: settings
-            .encrypts_blobs
-            .then(|| BlobKey::pending("it is looking for the seal key")),
         disk_quotas: node.disk_quotas().clone(),
         pool,
         ports: Ports {

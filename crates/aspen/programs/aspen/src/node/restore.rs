@@ -189,11 +189,6 @@ pub(crate) async fn await_election(site: &Site) {
 
 /// Fails if a setting needs the old seal key, and the node lacks it. The right key continues the restore.
 async fn ensure_unsealed(site: &Site, settings: &Settings) -> Result<(), BackupError> {
-    if site.blob_key.as_ref().is_some_and(|key| key.is_pending()) {
-        let text =
-            "--encrypt-blobs needs the seal key of the old cluster; pass it with --seal-key-file";
-        return Err(BackupError::Invalid(text.to_owned()));
-    }
     let trial = SignNodeCertificate { names: vec![HostName { text: "localhost".to_owned() }] };
     if settings.http.is_signed_by_cluster
         && let Err(error) = site.others.ask(&trial).await

@@ -88,7 +88,6 @@ pub(crate) struct Settings {
     /// Where the group of the node's user finds the ticket.
     pub(crate) client_dir: Option<PathBuf>,
     pub(crate) is_existing: bool,
-    pub(crate) encrypts_blobs: bool,
     pub(crate) blob_cache_bytes: Option<u64>,
     pub(crate) cookie: Option<String>,
     pub(crate) bind: SocketAddr,
@@ -240,7 +239,6 @@ impl Settings {
             client_dir: all.client_dir,
             is_existing: all.existing.unwrap_or(false),
             blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
-            encrypts_blobs: all.encrypt_blobs.unwrap_or(false),
             cookie: all.cookie,
             bind: SocketAddr::new(host, all.bind_port.unwrap_or(0)),
             maps_port: all.map_port.unwrap_or_default(),

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
 mod backups;
-mod blob_encryption;
 mod blob_quotas;
 mod blobs;
 mod cli;

@@ -216,7 +216,7 @@ fn a_node_without_a_quorum_is_not_healthy_for_clients_of_vault() {
 fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     let folder = TempDir::new().unwrap();
     let [[flag, path], [_, second_path]] = ["key-1", "key-2"].map(|name| key_file(&folder, name));
-    let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
+    let first = start(&folder, "1", &[&flag, &path]);
     let token = root_token(&first);
     let cli = Cli::of(&first);
     let (second, _) = join_with(&folder, "2", &cli, &first, &[&flag, &second_path], &[]);
@@ -225,7 +225,6 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     cli.json(&["secret", "put", "a", "password=hunter2"]).json();
     let old = fs::read_to_string(&path).unwrap();
     let read = "GET /v1/secret/data/a";
-    let blob = cli.json(&["blob", "put", &path]).json()["hash"].as_str().unwrap().to_owned();
 
     let rows = cli.json(&["kv", "count", "__secrets:"]).json()["count"].as_u64().unwrap();
     assert_eq!(
@@ -271,14 +270,11 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
 
     drop((first, second, third, fourth));
     fs::write(&path, &old).unwrap();
-    let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
+    let first = start(&folder, "1", &[&flag, &path]);
     assert!(call(&first, read, &token, "").contains("is sealed"));
-    // The new key is enough, also for the blobs, whose key derives from the old one.
+    // The new key is enough.
     fs::write(&path, new.lines().last().unwrap()).unwrap();
     until("the key", || call(&first, read, &token, "").contains("hunter2").then_some(()));
-    until("the blob", || {
-        (Cli::of(&first).run(&["blob", "get", &blob]).text() == old).then_some(())
-    });
 }
 
 #[test]

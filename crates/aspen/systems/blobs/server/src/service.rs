@@ -6,17 +6,18 @@ use std::time::Duration;
 use aspen_api::cluster::Done;
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
-use aspen_blobs::{HOLDS, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, write_hold};
+use aspen_blobs::{
+    HOLDS, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, SWEEP_FENCE, write_hold,
+};
 use aspen_part::{Part, Site};
+use net_blobs::Sweep;
 use net_blobs::limits::MAX_PIECE_BYTES;
-use net_blobs::{BlobKey, Sweep};
 use net_disk::DiskUsage;
 
 use crate::{Clients, sweep};
 
 /// A member with a full disk answers writers so much later. A client uses the first member that answers, so it
-/// finds one with space. It is not refused, since the member may have the pieces of its upload already. A
-/// member that lacks the key of its blobs answers late too.
+/// finds one with space. It is not refused, since the member may have the pieces of its upload already.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
 /// The blobs of clients and the large values of keys, as a part of a node. `clients` decides who may use the
@@ -24,7 +25,7 @@ const FULL_DELAY: Duration = Duration::from_secs(1);
 pub fn part(site: &Site, clients: Clients) -> Part {
     let service = BlobService { site: site.clone(), clients: clients.clone() };
     Part::service(service)
-        .tables(&[&HOLDS, &crate::pins::PINS, &sweep::PAUSES])
+        .tables(&[&HOLDS, &SWEEP_FENCE, &crate::pins::PINS, &sweep::PAUSES])
         .work(sweep::run(site.clone()))
         .work(clients.follow_revocations(site.clone()))
 }
@@ -52,9 +53,7 @@ async fn open(
 ) -> Result<Opened, ApiError> {
     let BlobService { site, clients } = &*service;
     let is_full = |disk| site.disk_quotas.for_files(disk).spare_bytes() < MAX_PIECE_BYTES as u64;
-    if site.blob_key.as_ref().is_some_and(BlobKey::is_pending)
-        || request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full)
-    {
+    if request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full) {
         tokio::time::sleep(FULL_DELAY).await;
     }
     match caller.origin {

@@ -1,8 +1,7 @@
 //! All keys that a cluster's secrets have had. The row `SEAL` has them, sealed with the present seal key.
 //!
 //! Layout: the first key of rows; then for each replacement the seal key before it, and the new key of rows.
-//! No key is ever dropped: backups have rows of older keys, and the key of blobs derives from the first seal
-//! key.
+//! No key is ever dropped: backups have rows of older keys.
 
 use aspen_table::{Only, Table};
 use bytes::Bytes;

@@ -63,9 +63,6 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
     let logs = logs.map_err(|error| InvalidSetting::new("--data-dir", error.to_string()))?;
     let mut unsealer = Unsealer::new(store, Arc::new(members.clone()), file, root_token);
     unsealer.lineage = Lineage::default().bound_to(site.mesh.entity_id());
-    if let Some(key) = &site.blob_key {
-        unsealer.unlock_blobs_with(key.clone());
-    }
     let secrets = Arc::new(Secrets {
         unsealer,
         members,

@@ -13,7 +13,6 @@ use aspen_api::kv::Consistency;
 use aspen_api::service::BoxFuture;
 use aspen_part::write_private;
 use aspen_table::{AnyStore, Only};
-use net_blobs::BlobKey;
 use net_types::Backoff;
 use tokio::time::Instant;
 
@@ -102,8 +101,6 @@ pub(crate) struct Unsealer {
     pub(crate) root_token: PathBuf,
     /// The lineage of the first root token. The token lies beside the node's key, so it ends with that key.
     pub(crate) lineage: aspen_api::Lineage,
-    /// The key of the node's blobs, which derives from the seal key.
-    blob_key: Option<BlobKey>,
     /// The first root token. Each attempt offers the same one, since an attempt without an answer may succeed.
     first: OnceLock<Ticket>,
     pub(crate) unsealed: OnceLock<Unsealed>,
@@ -127,24 +124,12 @@ impl Unsealer {
             file,
             root_token,
             lineage: Default::default(),
-            blob_key: None,
             first: OnceLock::new(),
             unsealed: OnceLock::new(),
             failed: tokio::sync::Mutex::default(),
             complaint: Mutex::default(),
             file_fault: Mutex::default(),
         }
-    }
-
-    /// Gives the seal key to the node's blobs once it is known. Blobs that the key in the file has encrypted
-    /// need not wait for a quorum to confirm it.
-    pub(crate) fn unlock_blobs_with(&mut self, blob_key: BlobKey) {
-        // The first attempt reports a file that cannot be read.
-        if let Some(key) = self.file.as_ref().and_then(|file| file.keys().ok()?.into_iter().next())
-        {
-            blob_key.offer(key.as_bytes());
-        }
-        self.blob_key = Some(blob_key);
     }
 
     /// The key, which is looked for if the node has none. `now_ms` is for what a new cluster gets.
@@ -165,16 +150,10 @@ impl Unsealer {
             Ok(unsealed) => {
                 *net_types::lock(&self.complaint) = None;
                 tracing::info!("secrets are unsealed");
-                if let (Some(key), Some(first)) =
-                    (&self.blob_key, unsealed.keyring().0.seal_keys().first())
-                {
-                    key.set(first.as_bytes());
-                }
                 Ok(self.unsealed.get_or_init(|| unsealed))
             }
             Err(why) => {
                 self.complain(&why);
-                self.blob_key.iter().for_each(|key| key.explain(&why.text));
                 *failed = Some((Instant::now(), why.clone()));
                 Err(why)
             }

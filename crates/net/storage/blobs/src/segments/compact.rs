@@ -1,11 +1,8 @@
 //! Compaction: reclaims the space of replaced and deleted frames. It appends the live frames of a segment
 //! again, and deletes the segment's file.
 //!
-//! Plain bodies are encrypted on the way, if the map is encrypted.
-//!
 //! Invariant: a segment is removed only once the durable index names none of its frames.
 
-use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 
 use net_types::{lock, lock_for_disk};
@@ -54,7 +51,7 @@ impl Segments {
     }
 
     /// Moves the live frames out of a segment, and removes it if none stays.
-    pub(super) fn compact_one(&self, number: u64) -> io::Result<()> {
+    fn compact_one(&self, number: u64) -> io::Result<()> {
         self.evacuate(number)?;
         if self.is_empty(number) {
             self.remove(&[number])?;
@@ -69,10 +66,10 @@ impl Segments {
         let Some((entry, bytes)) = self.read_frame(key, |entry, _| entry.offset.into())? else {
             return Ok(());
         };
-        let salt = lock(&self.names).get(&entry.segment).map_or(0, |name| name.salt);
+        let salt = lock(&self.salts).get(&entry.segment).copied().unwrap_or(0);
         let body = match &bytes {
             Some(bytes) if is_sound(bytes, salt, entry.offset) => return Ok(()),
-            Some(bytes) => &bytes[bytes.len() - entry.stored_bytes()..],
+            Some(bytes) => &bytes[bytes.len() - entry.body_bytes as usize..],
             None if entry.body_bytes == 0 => &[],
             None => return Ok(()),
         };
@@ -103,10 +100,9 @@ impl Segments {
         lock_for_disk(&self.writer).fills.get(&number).is_none_or(|fill| fill.live_bytes == 0)
     }
 
-    /// Appends the frame of an entry again, unless the key has a newer one. `body` is as its segment has it.
+    /// Appends the frame of an entry again, unless the key has a newer one.
     fn relocate(&self, entry: &Entry, key: &[u8], body: &[u8]) -> io::Result<()> {
-        let body = if entry.is_encrypted { Cow::Borrowed(body) } else { self.seal(key, body)? };
-        let frame = Frame { kind: Kind::Set, key, value: &entry.value, body: &body };
+        let frame = Frame { kind: Kind::Set, key, value: &entry.value, body };
         let checksum = frame.checksum();
         let writer = &mut lock_for_disk(&self.writer);
         match self.get(key)? {
@@ -117,12 +113,12 @@ impl Segments {
 
     /// Moves the live frames out of a segment. Bodies that cannot be read stay, since the fault may pass.
     fn evacuate(&self, number: u64) -> io::Result<()> {
-        let name = lock(&self.names).get(&number).copied();
-        let (bytes, is_whole) = match name.map(|name| self.read_segment(number, name, 0)) {
+        let salt = lock(&self.salts).get(&number).copied();
+        let (bytes, is_whole) = match salt.map(|salt| self.read_segment(number, salt, 0)) {
             Some(Err(error)) if error.kind() != ErrorKind::NotFound => return Err(error),
             read => read.and_then(Result::ok).unwrap_or_default(),
         };
-        for (offset, frame) in frames(&bytes, name.unwrap_or_default().salt, 0) {
+        for (offset, frame) in frames(&bytes, salt.unwrap_or(0), 0) {
             let is_here = |entry: &Entry| (entry.segment, entry.offset) == (number, offset);
             if let Some(entry) = self.get(frame.key)?.filter(is_here) {
                 self.relocate(&entry, frame.key, frame.body)?;
@@ -139,7 +135,7 @@ impl Segments {
             from = [last, &[0][..]].concat();
             for (key, entry) in page.iter().filter(|(_, entry)| entry.segment == number) {
                 let rest = bytes.get(entry.body_offset(key) as usize..).filter(|_| is_whole);
-                if let Some(body) = rest.unwrap_or_default().get(..entry.stored_bytes()) {
+                if let Some(body) = rest.unwrap_or_default().get(..entry.body_bytes as usize) {
                     self.relocate(entry, key, body)?;
                 }
             }
@@ -155,10 +151,10 @@ impl Segments {
         self.checkpoint(&mut writer)?;
         drop(writer);
         for number in empty {
-            let Some(name) = lock(&self.names).get(number).copied() else { continue };
-            match self.disk.remove(&file_name(*number, name)) {
+            let Some(salt) = lock(&self.salts).get(number).copied() else { continue };
+            match self.disk.remove(&file_name(*number, salt)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => lock(&self.names).remove(number),
+                Ok(()) | Err(_) => lock(&self.salts).remove(number),
             };
         }
         self.disk.sync_dir()?;
@@ -166,7 +162,6 @@ impl Segments {
         let mut writer = lock_for_disk(&self.writer);
         for number in empty {
             writer.fills.remove(number);
-            self.encryption.iter().for_each(|encryption| encryption.note_removal(*number));
         }
         Ok(())
     }

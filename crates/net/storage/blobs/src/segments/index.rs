@@ -16,7 +16,6 @@ use net_wire::record;
 use net_wire::schema::Wire;
 
 use super::frame::HEAD_BYTES;
-use crate::cipher::OVERHEAD_BYTES;
 use crate::limits::{INDEX_CACHE_BYTES, MAX_SEGMENT_BYTES};
 
 /// The key of the checkpoint's own row. It is below all other keys.
@@ -29,10 +28,8 @@ record! {
         pub segment: u64,
         /// Where the frame begins.
         pub offset: u32,
-        /// Bytes of the body, without those that encryption adds.
+        /// Bytes of the body.
         pub body_bytes: u32,
-        /// Whether the body is encrypted. An empty body never is.
-        pub is_encrypted: bool,
         /// The value.
         pub value: Bytes [MAX_SEGMENT_BYTES as usize],
     }
@@ -43,13 +40,8 @@ impl Entry {
         u64::from(self.offset) + (HEAD_BYTES + key.len() + self.value.len()) as u64
     }
 
-    /// Bytes of the body in the segment.
-    pub(super) fn stored_bytes(&self) -> usize {
-        self.body_bytes as usize + usize::from(self.is_encrypted) * OVERHEAD_BYTES
-    }
-
     pub(super) fn frame_bytes(&self, key: &[u8]) -> u64 {
-        self.body_offset(key) + self.stored_bytes() as u64 - u64::from(self.offset)
+        self.body_offset(key) + u64::from(self.body_bytes) - u64::from(self.offset)
     }
 }
 

@@ -31,7 +31,7 @@ impl Segments {
 
     /// The number of the oldest segment.
     pub(crate) fn first_number(&self) -> Option<u64> {
-        lock(&self.names).keys().next().copied()
+        lock(&self.salts).keys().next().copied()
     }
 
     /// The segments that have entries, and no file.

@@ -9,7 +9,7 @@ use net_wire::schema::{Input, Wire};
 
 use super::frame::{Kind, frames};
 use super::writer::{Checkpoint, Writer};
-use super::{Name, Segments, file_name};
+use super::{Segments, file_name};
 use crate::limits::MAX_SEGMENT_BYTES;
 use crate::totals::Totals;
 
@@ -21,10 +21,10 @@ impl Segments {
     pub(super) fn read_segment(
         &self,
         number: u64,
-        name: Name,
+        salt: u64,
         from: u32,
     ) -> io::Result<(Vec<u8>, bool)> {
-        let file = self.disk.open(&file_name(number, name))?;
+        let file = self.disk.open(&file_name(number, salt))?;
         // A killed process may have left frames that are not durable.
         file.sync_data()?;
         let len = file.len()?.min(2 * MAX_SEGMENT_BYTES).saturating_sub(from.into());
@@ -53,36 +53,31 @@ impl Segments {
             writer.fills.extend(checkpoint.fills.into_iter().map(|fill| (fill.number, fill)));
         }
         *lock(&self.totals) = totals;
-        let names = lock(&self.names).clone();
-        if names.range(..first.0).any(|(number, _)| !writer.fills.contains_key(number)) {
+        let salts = lock(&self.salts).clone();
+        if salts.range(..first.0).any(|(number, _)| !writer.fills.contains_key(number)) {
             return Err(self.index.damaged(&"it lacks a segment that has returned"));
         }
         for fill in writer
             .fills
             .values()
-            .filter(|fill| fill.live_bytes > 0 && !names.contains_key(&fill.number))
+            .filter(|fill| fill.live_bytes > 0 && !salts.contains_key(&fill.number))
         {
             tracing::error!(target: "net::blobs", segment = fill.number, "a file with blobs is missing");
             self.note_loss();
         }
-        let last = names.keys().copied().chain([first.0]).max().unwrap_or(0);
+        let last = salts.keys().copied().chain([first.0]).max().unwrap_or(0);
         writer.next_number = writer.next_number.max(last + 1);
-        for (number, name) in names.range(first.0..) {
-            self.replay(writer, (*number, *name), if *number == first.0 { first.1 } else { 0 })?;
+        for (number, salt) in salts.range(first.0..) {
+            self.replay(writer, (*number, *salt), if *number == first.0 { first.1 } else { 0 })?;
         }
         Ok(())
     }
 
-    fn replay(
-        &self,
-        writer: &mut Writer,
-        (number, name): (u64, Name),
-        from: u32,
-    ) -> io::Result<()> {
-        let (bytes, _) = self.read_segment(number, name, from)?;
+    fn replay(&self, writer: &mut Writer, (number, salt): (u64, u64), from: u32) -> io::Result<()> {
+        let (bytes, _) = self.read_segment(number, salt, from)?;
         writer.fill(number).bytes = u64::from(from) + bytes.len() as u64;
         let mut end = from;
-        for (offset, frame) in frames(&bytes, name.salt, from) {
+        for (offset, frame) in frames(&bytes, salt, from) {
             if offset != end {
                 tracing::error!(target: "net::blobs", segment = number, offset = end, "a file with blobs is damaged");
                 self.note_loss();
@@ -90,7 +85,7 @@ impl Segments {
             end = offset + frame.len() as u32;
             if frame.kind != Kind::Mark {
                 let old = self.index.get_so_far(frame.key)?;
-                self.apply(writer, (number, name, offset), frame, old);
+                self.apply(writer, (number, offset), frame, old);
             }
         }
         // A node must start on a full disk.

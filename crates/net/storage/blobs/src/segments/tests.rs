@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod encrypted;
-
 use std::io::ErrorKind;
 
 use net_disk::MemoryDisk;
@@ -29,7 +27,7 @@ fn open(disk: &(impl Disk + Clone)) -> io::Result<Segments> {
 }
 
 fn open_at(disk: &(impl Disk + Clone), first_number: u64) -> io::Result<Segments> {
-    Segments::open(Arc::new(disk.clone()), SIZES, Seeds { salt: 7, first_number }, None)
+    Segments::open(Arc::new(disk.clone()), SIZES, Seeds { salt: 7, first_number })
 }
 
 fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {

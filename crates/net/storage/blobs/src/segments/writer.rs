@@ -16,8 +16,7 @@ use net_wire::schema::Wire;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::frame::{Frame, Kind};
-use super::{Entry, Name, Seeds, Segments, UNINDEXED_SEGMENTS, file_name};
-use crate::cipher::OVERHEAD_BYTES;
+use super::{Entry, Seeds, Segments, UNINDEXED_SEGMENTS, file_name};
 use crate::totals::Change;
 
 /// A larger body has a write of its own, so that it is not copied.
@@ -50,7 +49,7 @@ record! {
 #[derive(Clone)]
 pub(super) struct Open {
     pub(super) number: u64,
-    name: Name,
+    salt: u64,
     file: Arc<dyn DiskFile>,
     len: u32,
     /// The end of the last frame that is no mark.
@@ -138,7 +137,7 @@ impl Open {
     /// Appends a frame, and returns its offset. After an error, the next frame takes its place.
     fn write(&mut self, frame: Frame<'_>, checksum: u64) -> io::Result<u32> {
         let offset = self.len;
-        let mut front = frame.front(checksum, self.name.salt, offset, self.synced);
+        let mut front = frame.front(checksum, self.salt, offset, self.synced);
         let (copied, apart) =
             frame.body.split_at(frame.body.len() * usize::from(frame.body.len() <= COPIED_BYTES));
         front.extend_from_slice(copied);
@@ -177,18 +176,16 @@ impl Segments {
 
     fn create(&self, writer: &mut Writer) -> io::Result<Open> {
         let number = writer.next_number;
-        let key_id = self.key()?.map(|key| key.id);
         writer.next_number += 1;
-        let name = Name { salt: xxh3_64_with_seed(&number.to_le_bytes(), writer.seed), key_id };
-        let file = self.disk.create(&file_name(number, name), 0)?;
-        lock(&self.names).insert(number, name);
+        let salt = xxh3_64_with_seed(&number.to_le_bytes(), writer.seed);
+        let file = self.disk.create(&file_name(number, salt), 0)?;
+        lock(&self.salts).insert(number, salt);
         writer.fill(number);
         self.disk.sync_dir()?;
-        Ok(Open { number, name, file, len: 0, changed: 0, synced: 0 })
+        Ok(Open { number, salt, file, len: 0, changed: 0, synced: 0 })
     }
 
-    /// Appends a frame that replaces the entry `old`. If the map is encrypted, the caller has encrypted the
-    /// body.
+    /// Appends a frame that replaces the entry `old`.
     pub(super) fn append(
         &self,
         writer: &mut Writer,
@@ -212,11 +209,10 @@ impl Segments {
         };
         let open = writer.open.insert(open);
         let number = open.number;
-        let name = open.name;
         let offset = open.write(frame, checksum)?;
         open.changed = open.len;
         writer.fill(number).bytes += frame.len() as u64;
-        self.apply(writer, (number, name, offset), frame, old);
+        self.apply(writer, (number, offset), frame, old);
         Ok(())
     }
 
@@ -224,17 +220,15 @@ impl Segments {
     pub(super) fn apply(
         &self,
         writer: &mut Writer,
-        (segment, name, offset): (u64, Name, u32),
+        (segment, offset): (u64, u32),
         frame: Frame<'_>,
         old: Option<Entry>,
     ) {
         let Frame { kind, key, value, body } = frame;
-        let plain_bytes = body.len().checked_sub(OVERHEAD_BYTES).filter(|_| name.key_id.is_some());
         let new = (kind == Kind::Set).then(|| Entry {
             segment,
             offset,
-            body_bytes: plain_bytes.unwrap_or(body.len()) as u32,
-            is_encrypted: plain_bytes.is_some(),
+            body_bytes: body.len() as u32,
             value: Bytes::copy_from_slice(value),
         });
         writer.unindexed_bytes += frame.len() as u64;

@@ -1,7 +1,6 @@
 //! Blobs on real nodes, sockets and disks.
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
-mod encryption;
 mod folders;
 mod mesh;
 mod quotas;

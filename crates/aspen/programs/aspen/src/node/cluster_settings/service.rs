@@ -51,8 +51,6 @@ impl Service for ClusterSettings {
 
 /// The settings after some changes.
 fn apply(mut all: Values, changes: &[Setting]) -> Result<Values, String> {
-    let encrypts = |all: &Values| all.get("encrypt-blobs").is_some_and(|value| value == "true");
-    let has_encrypted = encrypts(&all);
     for Setting { name, value } in changes {
         if !SHARED.contains(&name.as_str()) {
             return Err(format!(
@@ -63,9 +61,6 @@ fn apply(mut all: Values, changes: &[Setting]) -> Result<Values, String> {
         all.insert(name.clone(), value.clone());
     }
     all.retain(|_, value| !value.is_empty());
-    if has_encrypted && !encrypts(&all) {
-        return Err("encrypt-blobs cannot be turned off: members could not read their files".into());
-    }
     check(&all).map(|()| all)
 }
 

@@ -40,10 +40,6 @@ pub(crate) struct NodeArguments {
     /// not mounted.
     #[arg(long, env = "ASPEN_EXISTING", num_args = 0..=1, default_missing_value = "true")]
     pub(super) existing: Option<bool>,
-    /// Encrypt the files that this node stores, with a key that derives from the cluster's seal key (see
-    /// --seal-key-file). The node then needs this flag at each start
-    #[arg(long, env = "ASPEN_ENCRYPT_BLOBS", num_args = 0..=1, default_missing_value = "true")]
-    pub(super) encrypt_blobs: Option<bool>,
     /// MiB of disk for the parts of files that this node has read from others; 0 for none [default: 1024, or a
     /// twentieth of a smaller disk]
     #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]

@@ -21,25 +21,6 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
-fn an_encrypted_node_starts_only_with_its_key_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let [data, key, inside, file] =
-        ["data", "key", "data/key", "file"].map(|name| folder.join(name));
-    let start =
-        ["--identity", "0", "mesh", "start", "--listen", "127.0.0.1:0", "--data-dir", text(&data)];
-    let with = |key| [&start[..], &["--blob-key-file", text(key)]].concat();
-    assert_eq!(run(folder, &with(&inside)).status.code(), Some(2));
-    let node = Running::spawn(&mut command(folder, &with(&key)));
-    std::fs::write(&file, "a text").unwrap();
-    answer(folder, &["--node", "0", "blob", "put", text(&file)]);
-    assert_eq!(answer(folder, &["--node", "0", "blob", "status"])[0]["is_encrypted"], true);
-    assert_eq!(node.end("-TERM"), Some(0));
-    assert_eq!(run(folder, &start).status.code(), Some(1));
-    assert_eq!(Running::spawn(&mut command(folder, &with(&key))).end("-TERM"), Some(0));
-}
-
-#[test]
 fn a_policy_needs_enough_machines_and_a_running_node_is_not_forgotten() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -39,7 +39,7 @@ fn a_rehearsal_harms_nothing_and_the_release_brings_the_old_logins() {
     assert_rejected(&new, &[&init[..4], &["wrong"]].concat(), "another recovery key");
     assert!(!new.data().exists());
 
-    let [.., rehearsal] = new.init(&[&flags[..], &["--encrypt-blobs"]].concat());
+    let [.., rehearsal] = new.init(&flags);
     assert!(!new.printed().contains("aspen-recovery-"));
     assert_eq!(new.json("user whoami")["requires_tokens"], true);
     assert!(new.json("secret get app/db").to_string().contains("s3cret"));

@@ -170,9 +170,9 @@ impl Server {
         let client = |number: usize| {
             let agent = ureq::Agent::new_with_defaults();
             let name = format!("{bytes}/{number}");
-            // Bytes that no other object has.
-            let mut body: Vec<u8> =
-                (0..bytes).map(|at| (at.wrapping_mul(2_654_435_761) >> 11) as u8).collect();
+            // Bytes that no other object has, and that do not compress.
+            let mut body = vec![0; bytes];
+            blake3::Hasher::new().update(name.as_bytes()).finalize_xof().fill(&mut body);
             let mut done = 0;
             while done == 0 || start.elapsed() < time {
                 if is_put {

@@ -21,9 +21,10 @@ pub(super) fn disk_bytes(path: &Path) -> u64 {
 pub(super) fn fill(server: &Server, count: usize) {
     let client = |first: usize| {
         let agent = ureq::Agent::new_with_defaults();
-        let mut body = vec![7; TINY];
+        let mut body = vec![0; TINY];
         for number in (first..count).step_by(CLIENTS) {
-            body[..8].copy_from_slice(&(number as u64).to_le_bytes());
+            // Random bytes, so that compression does not hide the cost of an object.
+            blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut body);
             server.put(&agent, &number.to_string(), &body);
         }
     };

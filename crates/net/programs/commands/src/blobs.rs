@@ -43,6 +43,7 @@ const USAGE_COLUMNS: &[Column] = &[
     ("ZONE", "zone"),
     ("BLOBS", "blobs"),
     ("BYTES", "bytes"),
+    ("ON DISK", "stored_bytes"),
     ("DISK FREE", "free_bytes"),
     ("PRESSURE", "pressure"),
     ("MISSING COPIES", "missing_copies"),
@@ -156,7 +157,8 @@ async fn status(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
         Ok(usage) => json!({
             "node": node.to_string(),
             "blobs": usage.blobs,
-            "bytes": usage.bytes,
+            "bytes": usage.plain_bytes,
+            "stored_bytes": usage.piece_bytes,
             "free_bytes": usage.free_bytes,
             "disk_bytes": usage.disk_bytes,
             "pressure": usage.pressure.name(),
@@ -168,7 +170,6 @@ async fn status(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
             "damaged_blobs": usage.damaged_blobs,
             "last_scrub": crate::scrubs::summary(usage.scrub, usage.blobs, "blobs"),
             "scrub": usage.scrub,
-            "piece_bytes": usage.piece_bytes,
         }),
         Err(error) => fault(node, &error),
     });

@@ -316,6 +316,9 @@ pub(crate) struct Start {
     /// twentieth of a smaller space]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_bytes)]
     pub(crate) blob_cache: Option<u64>,
+    /// Compress new blobs on this node's disk with zstd [default: true]
+    #[arg(long, num_args = 0..=1, default_missing_value = "true")]
+    pub(crate) compress_blobs: Option<bool>,
     #[command(flatten)]
     pub(crate) restore: crate::restore::RestoreOptions,
     /// Do not relay packets between other nodes

@@ -115,6 +115,7 @@ fn stored(paths: &Paths, options: &Start) -> HostOptions {
         blobs: net_blobs::StorageOptions {
             capacity_bytes: options.blob_space,
             cache_bytes: options.blob_cache,
+            compresses: options.compress_blobs.unwrap_or(true),
             ..net_blobs::StorageOptions::default()
         },
         daemons: net_daemons::HostOptions {

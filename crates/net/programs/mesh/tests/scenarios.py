@@ -161,10 +161,10 @@ class Scenarios(unittest.TestCase):
             self.assertEqual(mesh.events(number, "chat"), ["before", "early", "majority", "after"])
 
     def test_scenario_24_an_upload_that_was_killed_sends_only_the_rest(self):
-        mesh, contents = self.mesh(1), noise(60 * MB)
+        mesh, contents = self.mesh(1, "--compress-blobs=false"), noise(60 * MB)
         upload = mesh.spawn(*"aspen --node 0 blob put - --name film".split(), **PIPES)
         print(contents[: 50 * MB], end="", file=upload.stdin, flush=True)
-        eventually(lambda: mesh.ask(0, "blob status")[0]["piece_bytes"] > 30 * MB)
+        eventually(lambda: mesh.ask(0, "blob status")[0]["stored_bytes"] > 30 * MB)
         upload.kill()
         self.assertEqual(mesh.ask(0, "blob ls"), [])
         firewall(f"udp dport {PORT} quota over {45 * MB} bytes drop")
@@ -172,7 +172,7 @@ class Scenarios(unittest.TestCase):
         self.assertTrue(mesh.at(0, f"blob get {stored['hash']}") == contents)
 
     def test_scenario_24_pressure_begins_at_85_percent_and_ends_below_70(self):
-        mesh, hashes, seen = self.mesh(1, "--blob-space", "20MB"), [], []
+        mesh, hashes, seen = self.mesh(1, "--blob-space", "20MB", "--compress-blobs=false"), [], []
         for percent in [65, 15, 7]:
             hashes.append(mesh.ask(0, "blob put - --name part", input=noise(percent * MB // 5))["hash"])
             seen.append(mesh.ask(0, "blob status")[0]["pressure"])

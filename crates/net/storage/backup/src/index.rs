@@ -1,8 +1,8 @@
 //! Pack files, and the index from a chunk's hash to its location in a pack.
 //!
 //! ```text
-//! pack   chunks, each encrypted · the pack's index file · bytes of that file, u32 le
-//! index  encrypted as a whole; for each chunk: hash [32] · is a node u8 · bytes with the tag, u32 le
+//! pack   chunks, each compressed if that helps, and encrypted · the pack's index file · bytes of that file, u32 le
+//! index  encrypted as a whole; for each chunk: hash [32] · flags u8 · bytes with the tag, u32 le
 //! ```
 //!
 //! Invariants: an index file is written after its pack, and deleted before it; a new backup relies only on
@@ -13,13 +13,16 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use futures_util::stream::iter;
 use futures_util::{StreamExt, TryStreamExt};
-use net_blobs::BlobHash;
+use net_blobs::{BlobHash, compress, decompress};
 
 use crate::key::TAG_BYTES;
-use crate::limits::{MAX_SMALL_FILE_BYTES, PARALLEL_FILES};
+use crate::limits::{MAX_COMPRESSED_CHUNK_BYTES, MAX_SMALL_FILE_BYTES, PARALLEL_FILES};
 use crate::{Archive, BackupError, BackupKey, Result};
 
 const ENTRY_BYTES: usize = 37;
+/// The flags of a chunk.
+const IS_NODE: u8 = 1;
+const IS_COMPRESSED: u8 = 2;
 /// Larger chunks are decrypted on another thread.
 const SMALL_CHUNK_BYTES: u32 = 64 << 10;
 
@@ -29,6 +32,7 @@ pub(crate) struct Slot {
     pub(crate) hash: BlobHash,
     /// Whether it is a node in the tree of a blob.
     pub(crate) is_node: bool,
+    is_compressed: bool,
     pub(crate) offset: u32,
     pub(crate) len: u32,
 }
@@ -50,8 +54,10 @@ fn file_name(folder: &str, id: &str) -> String {
 }
 
 fn encode_slots(slots: &[Slot]) -> Vec<u8> {
-    let entry =
-        |slot: &Slot| [&slot.hash.0[..], &[slot.is_node.into()], &slot.len.to_le_bytes()].concat();
+    let entry = |slot: &Slot| {
+        let flags = u8::from(slot.is_node) * IS_NODE + u8::from(slot.is_compressed) * IS_COMPRESSED;
+        [&slot.hash.0[..], &[flags], &slot.len.to_le_bytes()].concat()
+    };
     slots.iter().flat_map(entry).collect()
 }
 
@@ -59,11 +65,13 @@ fn decode_slots(plain: &[u8]) -> Option<Vec<Slot>> {
     let mut end = 0_u32;
     let slot = |entry: &[u8]| {
         let (hash, rest) = entry.split_first_chunk()?;
-        let (is_node, len) = rest.split_first()?;
+        let (flags, len) = rest.split_first()?;
         let offset = end;
         let len = u32::from_le_bytes(len.try_into().ok()?);
         end = offset.checked_add(len)?;
-        Some(Slot { hash: BlobHash(*hash), is_node: *is_node == 1, offset, len })
+        let is_node = flags & IS_NODE != 0;
+        let is_compressed = flags & IS_COMPRESSED != 0;
+        Some(Slot { hash: BlobHash(*hash), is_node, is_compressed, offset, len })
     };
     plain.chunks(ENTRY_BYTES).map(slot).collect()
 }
@@ -88,9 +96,13 @@ impl Pack {
         let mut file = Vec::with_capacity(bytes + 64);
         for (hash, is_node, plain) in chunks {
             let offset = file.len() as u32;
-            let len = (plain.len() + TAG_BYTES) as u32;
-            cipher.append(&mut file, &hash.0, plain);
-            pack.slots.push(Slot { hash: *hash, is_node: *is_node, offset, len });
+            let frame =
+                (plain.len() <= MAX_COMPRESSED_CHUNK_BYTES).then(|| compress(plain)).flatten();
+            let body = frame.as_deref().unwrap_or(plain);
+            let len = (body.len() + TAG_BYTES) as u32;
+            cipher.append(&mut file, &hash.0, body);
+            let is_compressed = frame.is_some();
+            pack.slots.push(Slot { hash: *hash, is_node: *is_node, is_compressed, offset, len });
         }
         let index = pack.index_file(key);
         file.extend_from_slice(&index);
@@ -212,8 +224,17 @@ impl Index {
         let offset = u64::from(slot.offset);
         let cipher = self.archive.key.cipher(&name, &[]);
         let sealed = self.archive.objects.get(&name, offset..offset + u64::from(slot.len)).await?;
-        let open = move || cipher.open(offset, &slot.hash.0, sealed?).map(Bytes::from);
-        Ok(if slot.len <= SMALL_CHUNK_BYTES {
+        let open = move || {
+            let body = cipher.open(offset, &slot.hash.0, sealed?)?;
+            let plain = if slot.is_compressed {
+                decompress(&body, MAX_COMPRESSED_CHUNK_BYTES)?
+            } else {
+                body
+            };
+            Some(Bytes::from(plain))
+        };
+        // A small frame can have megabytes of plain bytes.
+        Ok(if slot.len <= SMALL_CHUNK_BYTES && !slot.is_compressed {
             open()
         } else {
             net_task::spawn_blocking(open).await?
@@ -235,5 +256,20 @@ impl Index {
             BackupError::Damaged(format!("{} has no sound copy of the chunk {hash}", self.archive))
         };
         self.find(hash).await?.map(|(_, bytes)| bytes).ok_or_else(damaged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_of_the_index_is_pinned() {
+        for (flags, expected) in [(1, (true, false)), (2, (false, true)), (3, (true, true))] {
+            let entry = [&[7; 32][..], &[flags, 20, 0, 0, 0]].concat();
+            let slots = decode_slots(&entry).unwrap_or_default();
+            assert_eq!((slots[0].is_node, slots[0].is_compressed), expected);
+            assert_eq!((slots[0].len, encode_slots(&slots)), (20, entry));
+        }
     }
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-/// Bytes of chunks at which a pack ends. A writer has up to four packs in memory.
+/// Plain bytes of chunks at which a pack ends. A writer has up to four packs in memory.
 pub const PACK_BYTES: usize = 16 << 20;
+/// Maximum plain size in bytes of a compressed chunk, which a reader allocates. Larger chunks stay plain.
+pub const MAX_COMPRESSED_CHUNK_BYTES: usize = 16 << 20;
 /// Number of chunks at which a pack ends; its list has 37 bytes for each.
 pub const MAX_PACK_CHUNKS: usize = 65_536;
 /// Maximum size in bytes of a manifest, of the list of a pack, and of a lock.

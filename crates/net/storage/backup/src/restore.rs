@@ -55,7 +55,8 @@ impl Restore {
         }
     }
 
-    /// Fails if the archive lacks a chunk of the backup. Returns the bytes of its chunks. Reads no data.
+    /// Fails if the archive lacks a chunk of the backup. Returns the compressed size of its chunks, which is
+    /// about the least disk space that a restore needs. Reads no data.
     pub(crate) async fn check(&self) -> Result<u64> {
         let none = HashSet::new();
         let reach = Reachability::new(&self.index, &none);

@@ -165,6 +165,22 @@ async fn later_backups_add_only_changes_and_a_removal_frees_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn files_and_events_are_compressed() {
+    let (_folder, archive) = archive().await;
+    let mesh = Mesh::start().await;
+    let text = data_encoding::HEXLOWER.encode(&noise(1, 1 << 20));
+    let options = KeepOptions::named("a");
+    let blob = mesh.blobs.blobs().put(Cursor::new(text.clone()), &options).await.unwrap().hash;
+    mesh.append(&"event ".repeat(100_000)).await;
+    let added_bytes = mesh.back_up(&archive).await.added_bytes;
+    assert!(added_bytes < text.len() as u64 * 6 / 10, "{added_bytes}");
+    assert_sound(&archive, 1).await;
+    let restored = Mesh::from(&archive).await;
+    assert!(restored.blobs.blobs().get_bytes(blob, u64::MAX).await.unwrap() == text.as_bytes());
+    assert!(restored.events().await == mesh.events().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_whose_lock_was_broken_does_not_appear() {
     let (folder, archive) = archive().await;
     let mesh = Mesh::start().await;
@@ -262,7 +278,8 @@ async fn a_long_list_with_one_more_record_adds_a_few_chunks() {
         let mut list = crate::RecordWriter::new(writer.clone());
         let numbers: Vec<u32> = (0..20_000).filter(|it| *it != left_out).collect();
         for number in &numbers {
-            list.push(&number.to_le_bytes(), &crate::manifest::encode(&(number, "x".repeat(200))))
+            let text = blake3::hash(&number.to_le_bytes()).to_hex().repeat(3);
+            list.push(&number.to_le_bytes(), &crate::manifest::encode(&(number, text)))
                 .await
                 .unwrap();
         }

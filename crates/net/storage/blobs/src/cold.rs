@@ -7,6 +7,8 @@
 //! LOCATION/SPACE/BLOB-TIME-DIGITS/PIECE      AES-256-GCM, with a key for each piece
 //! ```
 //!
+//! The encrypted text is the piece and the byte 0, or its zstd frame and the byte 1.
+//!
 //! Invariants: a node gives up its data only after it has seen all pieces on the server; a server that does not
 //! answer never makes a blob count as damaged.
 
@@ -34,7 +36,7 @@ use crate::peers::Peers;
 use crate::protocol::BlobResult;
 use crate::record::Record;
 use crate::store::{Store, unix_ms};
-use crate::{BlobError, BlobHash};
+use crate::{BlobError, BlobHash, compress, decompress};
 
 /// Time after which a node reads the credentials of a server again.
 const CREDENTIALS_TIME: Duration = Duration::from_secs(60);
@@ -44,6 +46,9 @@ const PROBE: &str = "probe";
 const PROBE_TIME: Duration = Duration::from_secs(10);
 /// Time for which a failed probe makes reads fail at once, unless a later probe succeeds.
 const OUTAGE_TIME: Duration = Duration::from_secs(30);
+/// The last byte of a decrypted object.
+const PLAIN: u8 = 0;
+const COMPRESSED: u8 = 1;
 /// Time for the upload of one blob.
 const UPLOAD_MS: u64 = 24 * 3_600 * 1_000;
 
@@ -131,15 +136,22 @@ impl Cold {
 
     fn seal(&self, piece: BlobHash, plain: &[u8]) -> Bytes {
         let (key, nonce) = self.cipher(piece);
-        let mut bytes = plain.to_vec();
+        let mut bytes = match compress(plain) {
+            Some(frame) => [&frame, &[COMPRESSED][..]].concat(),
+            None => [plain, &[PLAIN]].concat(),
+        };
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut bytes).expect("a piece is small");
         bytes.into()
     }
 
     fn open(&self, piece: BlobHash, mut bytes: Vec<u8>) -> Option<Bytes> {
         let (key, nonce) = self.cipher(piece);
-        let len = key.open_in_place(nonce, Aad::empty(), &mut bytes).ok()?.len();
-        Some(Bytes::from(bytes).slice(..len)).filter(|bytes| piece.kind_of(bytes).is_some())
+        let plain = match key.open_in_place(nonce, Aad::empty(), &mut bytes).ok()?.split_last()? {
+            (&PLAIN, plain) => plain.to_vec(),
+            (&COMPRESSED, frame) => decompress(frame, MAX_PIECE_BYTES)?,
+            _ => return None,
+        };
+        piece.kind_of(&plain).map(|_| plain.into())
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use net_types::lock_for_disk;
 
-use crate::pieces::Swept;
+use crate::pieces::Space;
 use crate::protocol::{BlobResult, Collect, Collected};
 use crate::record::Record;
 use crate::segments::CompactionLevel;
@@ -79,7 +79,7 @@ impl Store {
             Ok(marked.contains(hash) || self.load(hash)?.is_some_and(is_whole))
         };
         let mut collected = Collected::default();
-        let mut count = |Swept { bytes, quota_id }| {
+        let mut count = |Space { bytes, quota_id }| {
             collected.pieces += 1;
             collected.bytes += bytes;
             if let Some(quota_id) = quota_id.filter(|_| !collect.is_dry) {

@@ -43,7 +43,13 @@ impl Store {
         let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.piece_bytes));
         let damaged = self.damaged_blobs();
         out.gauge("net_blobs", "Blobs that this node keeps.", blobs as f64);
-        out.gauge("net_blob_bytes", "Bytes of the pieces on this node.", bytes as f64);
+        out.gauge(
+            "net_blob_bytes",
+            "Bytes of the pieces on this node, after compression.",
+            bytes as f64,
+        );
+        let plain_bytes = self.segments.totals(|all| all.plain_bytes) as f64;
+        out.gauge("net_blob_plain_bytes", "Sizes of the blobs that this node keeps.", plain_bytes);
         out.gauge("net_blobs_damaged", "Blobs whose copy on this node is damaged.", damaged as f64);
         self.measure_placement(out);
         self.scrub.status().measure("net_blob", out);

@@ -15,7 +15,7 @@
 //!
 //! Content-defined chunking cuts a blob into pieces of about 1 MiB (FastCDC, Xia and others 2020), so versions
 //! of a file share most pieces. Each piece is named by its hash. A Merkle tree lists the pieces, and the hash
-//! of its root identifies the blob.
+//! of its root identifies the blob. Nodes compress each piece on their disks; hashes cover the plain bytes.
 //!
 //! Invariants:
 //! - A reader gets only bytes that match the requested hash.
@@ -32,6 +32,7 @@ mod cipher;
 mod cleanup;
 mod cold;
 mod collect;
+mod compression;
 mod copies;
 mod dataset;
 mod erasure;
@@ -75,6 +76,7 @@ pub use access::{Access, Admission, Members, Reserved};
 pub use blobs::{Blobs, KeepOptions, Stored};
 pub use catalog::{Catalog, CatalogChange};
 pub use cold::{ColdLocation, Credentials};
+pub use compression::{compress, decompress};
 pub use dataset::Inventory;
 pub use erasure::{Erasure, Shard};
 pub use error::BlobError;

@@ -1,7 +1,7 @@
 //! Stores and reads this node's pieces by their hashes.
 //!
 //! Invariants:
-//! - Each read verifies the hash.
+//! - Each read verifies the hash of the plain bytes.
 //! - A damaged piece counts as missing, but stays until it is replaced or collected, because the read error may
 //!   be transient.
 //! - Storing a piece again resets its age, which protects it from garbage collection.
@@ -17,12 +17,13 @@ use net_types::{lock, lock_for_disk};
 use net_wire::record;
 use net_wire::schema::Wire;
 
-use crate::BlobHash;
 use crate::erasure::is_shard;
+use crate::limits::MAX_PIECE_BYTES;
 use crate::quotas::QuotaId;
 use crate::segments::{Entry, Segments};
 use crate::totals::{PIECE, key, split_key};
 use crate::tree::Node;
+use crate::{BlobHash, decompress};
 
 /// Locks for pieces, by the first byte of their hashes.
 const LOCKS: usize = 256;
@@ -38,6 +39,8 @@ record! {
         pub stored_ns: u64,
         /// The quota that it counts for.
         pub quota_id: Option<QuotaId>,
+        /// Whether its body is a zstd frame.
+        pub is_compressed: bool,
     }
 
     /// What has happened to a piece since it was stored.
@@ -73,8 +76,24 @@ impl Piece {
     }
 }
 
-/// A piece that a sweep has removed, or would remove.
-pub(crate) struct Swept {
+/// A piece as the disk stores it.
+#[derive(Clone, Copy)]
+pub(crate) struct Body<'b> {
+    pub(crate) bytes: &'b [u8],
+    pub(crate) is_compressed: bool,
+}
+
+/// The result of storing a piece.
+pub(crate) enum Written {
+    New,
+    /// The piece was here already.
+    Nothing,
+    /// It has replaced a damaged piece, whose size may differ.
+    Over(Space),
+}
+
+/// The disk space of a piece, and the quota that it counts for.
+pub(crate) struct Space {
     pub(crate) bytes: u64,
     pub(crate) quota_id: Option<QuotaId>,
 }
@@ -89,6 +108,10 @@ fn state_key(hash: &BlobHash) -> Vec<u8> {
 
 fn decode<T: Wire>(entry: &Entry) -> io::Result<T> {
     T::from_bytes(entry.value.clone()).map_err(io::Error::other)
+}
+
+fn space_of(entry: &Entry) -> io::Result<Space> {
+    Ok(Space { bytes: entry.body_bytes.into(), quota_id: decode::<PieceMeta>(entry)?.quota_id })
 }
 
 impl Pieces {
@@ -157,33 +180,35 @@ impl Pieces {
         Ok(())
     }
 
-    /// Stores a piece, and returns whether it is new. The caller has computed its hash. A piece that replaces a
-    /// damaged one keeps its quota.
+    /// Stores a piece. The caller has computed its hash. A piece that replaces a damaged one keeps its quota.
     pub(crate) fn put(
         &self,
         hash: &BlobHash,
-        bytes: &[u8],
+        Body { bytes, is_compressed }: Body<'_>,
         quota_id: Option<QuotaId>,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Written> {
         self.renew(hash)?;
         if self.get(hash)?.is_some() {
-            return Ok(false);
+            return Ok(Written::Nothing);
         }
         let _guard = self.lock_piece(hash);
         let key = key(PIECE, hash);
-        let old = self.segments.get(&key)?.map(|entry| decode::<PieceMeta>(&entry)).transpose()?;
+        let old = self.segments.get(&key)?.as_ref().map(space_of).transpose()?;
         let quota_id = old.as_ref().map_or(quota_id, |old| old.quota_id);
-        let meta = PieceMeta { stored_ns: unix_ns(SystemTime::now()), quota_id };
+        let meta = PieceMeta { stored_ns: unix_ns(SystemTime::now()), quota_id, is_compressed };
         self.segments.set(&key, &meta.to_bytes(), bytes)?;
         self.segments.delete(&state_key(hash))?;
-        Ok(old.is_none())
+        Ok(old.map_or(Written::New, Written::Over))
     }
 
     /// Reads a piece. A piece that is damaged or cannot be read counts as missing.
     pub(crate) fn get(&self, hash: &BlobHash) -> io::Result<Option<Piece>> {
         let key = key(PIECE, hash);
         let Some((entry, bytes)) = self.segments.read(&key)? else { return Ok(None) };
-        let checked = |bytes: Bytes| {
+        let is_compressed = decode::<PieceMeta>(&entry)?.is_compressed;
+        let checked = |body: Bytes| {
+            let bytes =
+                if is_compressed { decompress(&body, MAX_PIECE_BYTES)?.into() } else { body };
             let is_node =
                 hash.kind_of(&bytes).or_else(|| is_shard(hash, &bytes).then_some(false))?;
             Some(Piece { bytes, is_node })
@@ -240,7 +265,7 @@ impl Pieces {
         &self,
         is_kept: &dyn Fn(&BlobHash) -> io::Result<bool>,
         (limit, is_dry): (SystemTime, bool),
-        tell: &mut dyn FnMut(Swept),
+        tell: &mut dyn FnMut(Space),
     ) -> io::Result<()> {
         self.for_each(|hash, _| {
             let _guard = self.lock_piece(&hash);
@@ -257,7 +282,7 @@ impl Pieces {
         hash: &BlobHash,
         limit_ns: u64,
         is_dry: bool,
-    ) -> io::Result<Option<Swept>> {
+    ) -> io::Result<Option<Space>> {
         let key = key(PIECE, hash);
         let Some(entry) = self.segments.get(&key)? else { return Ok(None) };
         let (last_ns, _) = self.age(hash, &entry)?;
@@ -270,9 +295,6 @@ impl Pieces {
             self.segments.delete(&state_key(hash))?;
             self.segments.delete(&key)?;
         }
-        Ok(Some(Swept {
-            bytes: entry.body_bytes.into(),
-            quota_id: decode::<PieceMeta>(&entry)?.quota_id,
-        }))
+        space_of(&entry).map(Some)
     }
 }

@@ -175,8 +175,11 @@ pub struct Collected {
 pub struct Usage {
     /// Blobs that it keeps.
     pub blobs: u64,
-    /// Bytes of their pieces or shards. Pieces that blobs share count for each.
+    /// Bytes of their pieces or shards on the disk, after compression. Pieces that blobs share count for each.
     pub bytes: u64,
+    /// The sizes of these blobs before compression. A shard counts its part, and a cold blob nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plain_bytes: u64,
     /// Bytes that are free for blobs.
     pub free_bytes: u64,
     /// Bytes of its disk, or of the part that blobs may use.
@@ -190,7 +193,7 @@ pub struct Usage {
     /// Blobs that it is moving or encoding, or is about to.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moving_blobs: u64,
-    /// Bytes of all its pieces, also of those that wait for a collection.
+    /// Bytes of all its pieces on the disk, also of those that wait for a collection.
     #[serde(default, skip_serializing_if = "is_default")]
     pub piece_bytes: u64,
     /// Bytes of the pieces that it has read from other nodes and caches.

@@ -20,7 +20,7 @@ use net_wire::schema::{Input, Wire};
 
 use crate::BlobHash;
 use crate::limits::{MAX_BLOB_QUOTA_PARTS, MAX_PIECE_BYTES};
-use crate::pieces::Pieces;
+use crate::pieces::{Body, Pieces, Written};
 use crate::pressure::on_disk;
 
 /// Joins the name of a team and that of the team for which it stores.
@@ -176,18 +176,23 @@ impl TeamQuotas {
         &self,
         charge: &Charge,
         pieces: &Pieces,
-        (hash, bytes): (&BlobHash, &[u8]),
+        (hash, body): (&BlobHash, Body<'_>),
         free: impl FnOnce() -> io::Result<u64>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Written, Refusal> {
         let id = charge.id();
-        let more = on_disk(bytes.len() as u64);
-        let pending = self.reserve(charge, more, free)?;
-        let is_new = pieces.put(hash, bytes, Some(id));
+        let bytes = body.bytes.len() as u64;
+        let pending = self.reserve(charge, on_disk(bytes), free)?;
+        let written = pieces.put(hash, body, Some(id));
         drop(pending);
-        if !matches!(is_new, Ok(true)) {
-            self.release(id, bytes.len() as u64);
+        if !matches!(written, Ok(Written::New)) {
+            self.release(id, bytes);
         }
-        Ok(is_new.map(drop)?)
+        Ok(written?)
+    }
+
+    /// Notes that a piece has another size now. A repair is never refused.
+    pub(crate) fn resize(&self, id: QuotaId, old_bytes: u64, new_bytes: u64) {
+        self.count(&mut lock_for_disk(&self.sums), id, old_bytes, new_bytes);
     }
 
     /// Gives back the space of a piece with so many bytes.

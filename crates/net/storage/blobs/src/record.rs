@@ -44,7 +44,7 @@ pub(crate) struct Record {
     /// The shard that this node has in place of the pieces of data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shard: Option<Shard>,
-    /// Bytes of its different pieces or shards on this node.
+    /// Bytes of its different pieces or shards on this node, after compression.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) stored_bytes: u64,
     /// The upload that this node has in place of the pieces of data.
@@ -151,6 +151,14 @@ impl Record {
     pub(crate) fn digest(&self) -> u64 {
         let compared = Self { team: None, stored_bytes: 0, cold: None, ..self.clone() }.encode();
         xxhash_rust::xxh3::xxh3_64(&[&self.hash.0, &compared[..]].concat())
+    }
+
+    /// The part of the blob's data that this node keeps, before compression.
+    pub(crate) fn plain_bytes(&self) -> u64 {
+        if self.cold.is_some() {
+            return 0;
+        }
+        self.bytes / self.shard.map_or(1, |shard| u64::from(shard.code.data).max(1))
     }
 
     /// About the bytes that a whole copy takes.

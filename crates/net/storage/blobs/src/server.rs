@@ -78,6 +78,8 @@ pub struct StorageOptions {
     pub cache_bytes: Option<u64>,
     /// Whether the node is meant to stay, as by default. Otherwise it gets copies only if no other node can.
     pub is_steady: bool,
+    /// Whether new pieces are compressed on the disk, as by default. The node reads both kinds.
+    pub compresses: bool,
     /// Runs what the node does for blobs without being asked.
     pub reconciler: Reconciler,
     /// Notes what callers delete, and their policies.
@@ -100,6 +102,7 @@ impl Default for StorageOptions {
             disk_quotas: None,
             cache_bytes: None,
             is_steady: true,
+            compresses: true,
             audit: Audit::default(),
             runtime: None,
             reconciler: Reconciler::default(),

@@ -24,7 +24,7 @@ use crate::cache::Cache;
 use crate::erasure::is_shard;
 use crate::limits::{DEFAULT_CACHE_BYTES, MAX_PIECE_BYTES};
 use crate::mover::Moves;
-use crate::pieces::{Piece, Pieces};
+use crate::pieces::{Body, Piece, Pieces, Space, Written};
 use crate::policy::Policies;
 use crate::protocol::{BlobResult, Get, Holding, Usage};
 use crate::quotas::{Charge, Refusal, TeamQuotas};
@@ -32,7 +32,7 @@ use crate::record::Record;
 use crate::segments::{Seeds, Segments, Sizes};
 use crate::totals::{POLICIES, SCRUB};
 use crate::uploads::Uploads;
-use crate::{BlobError, BlobHash, Pressure, StorageOptions, scrub};
+use crate::{BlobError, BlobHash, Pressure, StorageOptions, compress, scrub};
 
 /// Maximum number of calls that work on the disk at the same time. Each may have a piece of 4 MiB in memory.
 const MAX_DISK_CALLS: usize = 32;
@@ -55,6 +55,7 @@ pub(crate) struct Store {
     capacity_bytes: Option<u64>,
     disk_quotas: Option<DiskQuotas>,
     is_passing: bool,
+    compresses: bool,
     pressure: Mutex<Pressure>,
     pub(crate) moves: Moves,
     pub(crate) cache: Cache,
@@ -111,6 +112,7 @@ impl Store {
             capacity_bytes,
             disk_quotas,
             is_passing: !options.is_steady,
+            compresses: options.compresses,
             pressure: Mutex::default(),
             moves: Moves::default(),
             cache: Cache::open(folder.join("cache"), cache_bytes)?,
@@ -311,21 +313,27 @@ impl Store {
         if bytes.len() > MAX_PIECE_BYTES {
             return Err(BlobError::Invalid(format!("a piece has {MAX_PIECE_BYTES} bytes at most")));
         }
-        let len = bytes.len() as u64;
+        let frame = self.compresses.then(|| compress(bytes)).flatten();
+        let body =
+            Body { bytes: frame.as_deref().unwrap_or(bytes), is_compressed: frame.is_some() };
+        let len = body.bytes.len() as u64;
         if len > self.free_bytes().map_err(|error| self.fault(&error))? {
             return Err(self.fault(&ErrorKind::StorageFull.into()));
         }
         let is_stored = self.checked(self.pieces.is_stored(&hash))?;
         let stored = match charge.filter(|_| !is_stored) {
-            None => self.checked(self.pieces.put(&hash, bytes, None)).map(drop),
+            None => self.checked(self.pieces.put(&hash, body, None)),
             Some(charge) => {
                 let stored =
-                    self.quotas.put(charge, &self.pieces, (&hash, bytes), || self.free_for_teams());
+                    self.quotas.put(charge, &self.pieces, (&hash, body), || self.free_for_teams());
                 stored.map_err(|refusal| self.refused(charge, refusal))
             }
         };
+        if let Ok(Written::Over(Space { bytes: old_len, quota_id: Some(id) })) = stored {
+            self.quotas.resize(id, old_len, len);
+        }
         self.report_bytes();
-        stored
+        stored.map(drop)
     }
 
     /// Which of the pieces are here and sound, a node with all that is below it. They are as young as new ones
@@ -396,6 +404,7 @@ impl Store {
         Ok(Usage {
             blobs,
             bytes,
+            plain_bytes: self.segments.totals(|all| all.plain_bytes),
             free_bytes,
             disk_bytes,
             pressure,

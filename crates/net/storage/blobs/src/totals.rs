@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! b · hash       the record of a blob
-//! p · hash       a piece: `PieceMeta`, and its bytes as the body
+//! p · hash       a piece: `PieceMeta`, and its plain or compressed bytes as the body
 //! p · hash · 1   what has happened to the piece since: `PieceState`
 //! s              the state of the scrub, as JSON
 //! y              the policies, as JSON
@@ -71,13 +71,15 @@ impl Change {
     }
 }
 
-/// The sums of all entries.
+/// The sums of all entries. Pieces count with their size on the disk, after compression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     /// Blobs that have a name.
     pub(crate) blobs: u64,
     /// Bytes of their pieces or shards. Pieces that blobs share count for each.
     pub(crate) blob_bytes: u64,
+    /// The sum of their [`Record::plain_bytes`].
+    pub(crate) plain_bytes: u64,
     /// How many of them are damaged here, in each placement group that has some.
     pub(crate) damaged: BTreeMap<u32, u64>,
     /// Bytes of all pieces.
@@ -99,6 +101,7 @@ impl Totals {
                 if record.wanted() > 0 {
                     change.apply(&mut self.blobs, 1);
                     change.apply(&mut self.blob_bytes, record.stored_bytes);
+                    change.apply(&mut self.plain_bytes, record.plain_bytes());
                     change.apply_at(&mut self.damaged, hash.group(), record.is_damaged.into());
                 }
             }
@@ -136,7 +139,8 @@ fn take_map<K: Wire + Ord>(input: &mut Input) -> Result<BTreeMap<K, u64>, Decode
 
 impl Wire for Totals {
     fn put(&self, out: &mut Vec<u8>) {
-        let sums = [self.blobs, self.blob_bytes, self.piece_bytes, self.disk_bytes];
+        let sums =
+            [self.blobs, self.blob_bytes, self.plain_bytes, self.piece_bytes, self.disk_bytes];
         sums.iter().for_each(|sum| sum.put(out));
         put_map(&self.damaged, out);
         put_map(&self.quota_bytes, out);
@@ -147,6 +151,7 @@ impl Wire for Totals {
         Ok(Self {
             blobs: u64::take(input)?,
             blob_bytes: u64::take(input)?,
+            plain_bytes: u64::take(input)?,
             piece_bytes: u64::take(input)?,
             disk_bytes: u64::take(input)?,
             damaged: take_map(input)?,

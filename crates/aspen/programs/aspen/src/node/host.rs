@@ -14,6 +14,7 @@ use net_host::{Host, HostError, HostOptions, MeshKey};
 use net_node::NodeId;
 use net_reconcile::Audit;
 
+use crate::node::settings::Settings;
 use crate::node::{health, maintenance};
 use net_daemons::counter;
 
@@ -81,7 +82,7 @@ pub(crate) async fn open(
     site: &Site,
     node: &ClusterNode,
     clients: &Clients,
-    cache_bytes: Option<u64>,
+    settings: &Settings,
 ) -> Result<Host, HostError> {
     let members = members(node);
     let others = site.others.clone();
@@ -107,7 +108,8 @@ pub(crate) async fn open(
         credentials: Some(credentials),
         members: Some(members.clone()),
         disk_quotas: Some(site.disk_quotas.clone()),
-        cache_bytes,
+        cache_bytes: settings.blob_cache_bytes,
+        compresses: settings.compresses_blobs,
         runtime: Some(site.pool.clone()),
         ..StorageOptions::default()
     };

@@ -143,7 +143,7 @@ impl Parts {
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
         let own_services = server.services(Origin::Process);
-        let mut host = host::open(&site, &node, &clients, settings.blob_cache_bytes).await?;
+        let mut host = host::open(&site, &node, &clients, &settings).await?;
         let is_empty = identity.is_forming && rebuild.is_none();
         if let Some(rebuild) = rebuild {
             restore::fill(&site, &settings, &host, rebuild).await?;

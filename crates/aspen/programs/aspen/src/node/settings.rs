@@ -89,6 +89,7 @@ pub(crate) struct Settings {
     pub(crate) client_dir: Option<PathBuf>,
     pub(crate) is_existing: bool,
     pub(crate) blob_cache_bytes: Option<u64>,
+    pub(crate) compresses_blobs: bool,
     pub(crate) cookie: Option<String>,
     pub(crate) bind: SocketAddr,
     /// Where others reach the node, if not at `bind`. Port 0 stands for the port that it listens on.
@@ -239,6 +240,7 @@ impl Settings {
             client_dir: all.client_dir,
             is_existing: all.existing.unwrap_or(false),
             blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
+            compresses_blobs: all.compress_blobs.unwrap_or(true),
             cookie: all.cookie,
             bind: SocketAddr::new(host, all.bind_port.unwrap_or(0)),
             maps_port: all.map_port.unwrap_or_default(),

@@ -267,7 +267,8 @@ fn cold_blobs_leave_the_disk_and_are_in_backups() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &["--blob-cache-mib", "0"]);
     let server = outside(&folder, &user);
-    let hash = user.ok("yes plain-text | head -c 3000000 >f; aspen blob put f --name old/f");
+    let hash = user
+        .ok("{ head -c 3000000 /dev/urandom; echo plain-text; } >f; aspen blob put f --name old/f");
     user.ok("aspen blob policy old/ --cold s3://far/cold --after 0s --credentials backup/s3");
     until("a cold blob", || user.json(&format!("blob show {hash}")).get("cold").map(drop));
     assert!(

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use net_blobs::{BlobError, Blobs, Part};
 use thiserror::Error;
@@ -110,9 +111,17 @@ impl Outgoing {
         range: Range<u64>,
         reservation: Option<Reservation>,
     ) -> Result<Self, SendError> {
-        let (tell, mut pieces) = mpsc::channel(1);
         let len = range.end - range.start;
-        let read = blobs.read_range(data, range);
+        Self::of(blobs.read_range(data, range).boxed(), len, reservation).await
+    }
+
+    /// The same for bytes that derive from a blob. `len` is their number, or 0 if that is unknown.
+    pub async fn of(
+        read: BoxStream<'static, Result<Bytes, BlobError>>,
+        len: u64,
+        reservation: Option<Reservation>,
+    ) -> Result<Self, SendError> {
+        let (tell, mut pieces) = mpsc::channel(1);
         net_task::spawn(deliver(read, len, tell, reservation));
         let first =
             timeout(FIRST_BYTES_TIMEOUT, pieces.recv()).await.map_err(|_| SendError::Late)?;

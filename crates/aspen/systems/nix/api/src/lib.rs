@@ -11,9 +11,11 @@ mod narinfo;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod upstream;
 
 pub use build::{BUILD_SCRIPT, build_args};
 pub use hash::{PathHash, STORE_DIR, Sha256, StorePath};
 pub use nar::{NarCheck, NarFacts};
 pub use narinfo::{NarInfo, Signature};
 pub use requests::*;
+pub use upstream::check_public_keys;

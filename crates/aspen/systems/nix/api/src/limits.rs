@@ -1,6 +1,6 @@
 //! Limits of Nix caches that clients know too.
 
-/// Maximum number of caches per cluster. Their list takes at most 400 KiB.
+/// Maximum number of caches per cluster. Their list takes at most 1 MiB.
 pub const MAX_NIX_CACHES: usize = 1_000;
 /// Maximum size of a cache's name in bytes.
 pub const MAX_NIX_CACHE_NAME_BYTES: usize = 64;
@@ -12,6 +12,8 @@ pub const MAX_NIX_REFERENCES: usize = 5_000;
 pub const MAX_NIX_SIGNATURES: usize = 16;
 /// Maximum size in bytes of a signature, a public key, a content address or a URL.
 pub const MAX_NIX_FIELD_BYTES: usize = 300;
+/// Maximum size in bytes of all upstream keys of a cache: about eight keys.
+pub const MAX_NIX_UPSTREAM_KEYS_BYTES: usize = 512;
 /// Maximum size in bytes of a narinfo file, which is in memory and then in a row.
 pub const MAX_NARINFO_BYTES: usize = 512 << 10;
 /// Maximum nesting depth of folders in an archive. The check keeps one name for each.

@@ -112,9 +112,9 @@ impl NarInfo {
         let references: Vec<_> = self.references.iter().map(StorePath::to_string).collect();
         let mut lines = vec![
             format!("StorePath: {}", path.absolute()),
-            format!("URL: nar/{}-{nar_hash}.nar", path.hash),
-            "Compression: none".to_owned(),
-            format!("FileHash: sha256:{nar_hash}\nFileSize: {nar_bytes}"),
+            format!("URL: nar/{}-{nar_hash}.nar.zst", path.hash),
+            // Members compress while they send, so FileHash and FileSize are unknown. Nix needs neither.
+            "Compression: zstd".to_owned(),
             format!("NarHash: sha256:{nar_hash}\nNarSize: {nar_bytes}"),
             // Nix needs the blank even if the list is empty.
             format!("References: {}", references.join(" ")),

@@ -7,7 +7,7 @@ use aspen_api::{Action, Kind, Needs, Over, Role, Scope, family, record, request}
 
 use crate::limits::{
     MAX_NARINFO_BYTES, MAX_NIX_CACHE_NAME_BYTES, MAX_NIX_CACHES, MAX_NIX_FIELD_BYTES,
-    MAX_NIX_PAGE_PATHS, MAX_NIX_URLS,
+    MAX_NIX_PAGE_PATHS, MAX_NIX_UPSTREAM_KEYS_BYTES, MAX_NIX_URLS,
 };
 use crate::{PathHash, StorePath};
 
@@ -26,6 +26,8 @@ record! {
         pub min_age_ms: u64,
         /// The largest unpacked archive.
         pub max_path_bytes: u64,
+        /// Public keys of other caches, separated by blanks. This cache holds no archives of their paths.
+        pub upstream_keys: String [MAX_NIX_UPSTREAM_KEYS_BYTES],
     }
 
     /// New values for some of [`NixSettings`].
@@ -43,6 +45,8 @@ record! {
         pub min_age_ms: Option<u64>,
         /// See [`NixSettings::max_path_bytes`].
         pub max_path_bytes: Option<u64>,
+        /// See [`NixSettings::upstream_keys`].
+        pub upstream_keys: Option<String> [MAX_NIX_UPSTREAM_KEYS_BYTES],
     }
 
     /// A cache.
@@ -55,7 +59,7 @@ record! {
         pub settings: NixSettings,
         /// The number of its paths.
         pub paths: u64,
-        /// The sum of their unpacked archives.
+        /// The sum of the unpacked archives that it holds.
         pub bytes: u64,
         /// When it was created, Unix milliseconds.
         pub created_at_ms: u64,
@@ -83,6 +87,8 @@ record! {
         pub used_at_ms: u64,
         /// Whether it stays, with all that it needs.
         pub is_pinned: bool,
+        /// Whether only an upstream cache has its archive.
+        pub is_upstream: bool,
     }
 
     /// The answer to [`ListNixPaths`].
@@ -245,7 +251,8 @@ request! {
     audit: |it| format!("{} {} in the Nix cache {}", if it.is_pinned { "pin" } else { "unpin" }, it.hash, it.cache);
 
     /// Checks, signs and adds a path whose archive was uploaded over HTTP. `CONFLICT` if the cache has it with
-    /// other contents, or lacks its archive or a dependency.
+    /// other contents, or lacks its archive or a dependency. A path that an upstream key has signed needs no
+    /// archive.
     pub struct AddNixPath {
         /// The cache's name.
         pub cache: String [MAX_NIX_CACHE_NAME_BYTES],
@@ -292,6 +299,7 @@ impl NixChanges {
             limit("max size", self.max_bytes, "bytes"),
             limit("min age", self.min_age_ms, "ms"),
             limit("max path size", self.max_path_bytes, "bytes"),
+            self.upstream_keys.as_ref().map(|keys| format!("upstream keys {keys:?}")),
         ];
         let text = all.into_iter().flatten().collect::<Vec<_>>().join(", ");
         if text.is_empty() { text } else { format!(": {text}") }

@@ -105,6 +105,27 @@ fn ambiguous_or_malformed_fields_are_rejected() {
     assert!("1".repeat(52).parse::<Sha256>().is_ok() && "2".repeat(52).parse::<Sha256>().is_err());
 }
 
+#[test]
+fn only_a_valid_signature_of_an_upstream_key_counts() {
+    use data_encoding::BASE64;
+    use ring::signature::{Ed25519KeyPair, KeyPair};
+    let [pair, other] =
+        [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
+    let [key, other] =
+        [&pair, &other].map(|it| format!("up:{}", BASE64.encode(it.public_key().as_ref())));
+    let mut info = NarInfo::parse(FROM_NIX.split("\n\n").next().unwrap()).unwrap().0;
+    let signature = BASE64.encode(pair.sign(info.fingerprint().as_bytes()).as_ref());
+    info.signatures.push(Signature { text: format!("up:{signature}") });
+    assert!(info.is_signed_by(&format!("{other} {key}")));
+    for keys in ["", &other, &key.replace("up:", "renamed:")] {
+        assert!(check_public_keys(keys).is_ok() && !info.is_signed_by(keys), "{keys}");
+    }
+    assert!(!NarInfo { nar_bytes: 1, ..info }.is_signed_by(&key));
+    for keys in ["up", &key[2..], &format!("{key} up:{signature}")] {
+        assert!(check_public_keys(keys).is_err(), "{keys}");
+    }
+}
+
 fn pin<R: Request>(index: u16, request: R, bytes: &[&[u8]]) {
     assert_eq!(
         (R::NUMBER.index(), request.to_bytes()),
@@ -127,9 +148,14 @@ fn requests_are_pinned() {
         max_bytes,
         min_age_ms,
         max_path_bytes,
+        upstream_keys: Some("a".to_owned()),
     };
-    pin(0, CreateNixCache { cache: cache(), changes }, &[a, &[1, 1, 1, 2, 1, 3, 1, 4, 1, 5, 1, 6]]);
-    pin(1, ChangeNixCache { cache: cache(), changes: NixChanges::default() }, &[a, &[0; 6]]);
+    pin(
+        0,
+        CreateNixCache { cache: cache(), changes },
+        &[a, &[1, 1, 1, 2, 1, 3, 1, 4, 1, 5, 1, 6, 1], a],
+    );
+    pin(1, ChangeNixCache { cache: cache(), changes: NixChanges::default() }, &[a, &[0; 7]]);
     pin(2, ShowNixCache { cache: cache() }, &[a]);
     pin(3, ListNixCaches {}, &[]);
     pin(4, RemoveNixCache { cache: cache() }, &[a]);

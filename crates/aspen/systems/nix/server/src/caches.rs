@@ -10,7 +10,7 @@ use aspen_nix::limits::{MAX_NAR_BYTES, MAX_NIX_CACHE_NAME_BYTES, MAX_NIX_CACHES,
 use aspen_nix::{
     ChangeNixCache, CheckNixAccess, CreateNixCache, GetNixEndpoint, ListNixCaches, NixAccess,
     NixCache, NixCaches, NixChanges, NixEndpoint, NixSettings, RemoveNixCache, RotateNixKey,
-    ShowNixCache,
+    ShowNixCache, check_public_keys,
 };
 use aspen_secrets::GetNodeAuthority;
 use aspen_table::{KeyPart, Table, Txn};
@@ -28,6 +28,7 @@ const DEFAULTS: NixSettings = NixSettings {
     max_bytes: 0,
     min_age_ms: 3_600_000,
     max_path_bytes: 8 << 30,
+    upstream_keys: String::new(),
 };
 
 pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
@@ -47,7 +48,9 @@ fn changed(old: &NixSettings, changes: &NixChanges) -> Result<NixSettings, ApiEr
         max_bytes: changes.max_bytes.unwrap_or(old.max_bytes),
         min_age_ms: changes.min_age_ms.unwrap_or(old.min_age_ms),
         max_path_bytes: changes.max_path_bytes.unwrap_or(old.max_path_bytes),
+        upstream_keys: changes.upstream_keys.as_ref().unwrap_or(&old.upstream_keys).clone(),
     };
+    check_public_keys(&new.upstream_keys)?;
     let rules = [
         (new.priority <= 1_000, "--priority is at most 1000"),
         (new.min_age_ms >= 1_000, "--min-age is at least 1s"),

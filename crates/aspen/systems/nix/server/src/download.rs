@@ -13,12 +13,32 @@ use axum::body::{Body, to_bytes};
 use axum::http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use futures_util::StreamExt;
-use net_blobs::BlobError::{Incomplete, Malformed, NotFound};
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt};
+use net_blobs::BlobError::{self, Incomplete, Malformed, NotFound};
 
 use crate::http::{Call, Opened};
 use crate::rows::{PATHS, PathKey, PathRow, USES, no_path};
 use crate::{Caches, unavailable};
+
+/// A level of zstd that only copies.
+const COPY_LEVEL: i32 = -1_000;
+
+/// How an archive is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    /// With its length, and in ranges.
+    Plain,
+    /// A zstd frame for each piece. Nix reads this one.
+    Zstd,
+}
+
+async fn frame_of(piece: Bytes) -> Result<Bytes, BlobError> {
+    let frame = net_task::spawn_blocking(move || {
+        net_blobs::compress(&piece).map_or_else(|| zstd::bulk::compress(&piece, COPY_LEVEL), Ok)
+    });
+    Ok(frame.await.map_err(|error| BlobError::Storage(error.to_string()))??.into())
+}
 
 /// The bytes that a header asks for (RFC 9110); an empty range if there are none. `None` for a header that a
 /// server may ignore, such as one with several ranges.
@@ -72,11 +92,18 @@ impl Call {
     ) -> Result<Response, ApiError> {
         let key = (self.cache.clone(), path);
         let mut row = self.use_path(opened, &key).await?;
-        if row.is_lost && opened.access.as_ref().is_some_and(|access| access.may_write) {
-            // So `nix copy` uploads it again.
+        let is_writer = opened.access.as_ref().is_some_and(|access| access.may_write);
+        let is_listed = if row.data.is_some() {
+            // A writer must miss a lost path, so that `nix copy` uploads it again.
+            !(row.is_lost && is_writer)
+        } else {
+            // `nix copy` skips an upstream path that it finds. Readers must ask the upstream cache.
+            is_writer && row.info.is_signed_by(&opened.cache.about.settings.upstream_keys)
+        };
+        if !is_listed {
             return Err(no_path(&key));
         }
-        if row.key != opened.cache.key {
+        if row.data.is_some() && row.key != opened.cache.key {
             match self.sign_again(opened, &key, &mut row).await {
                 // While the keys are sealed, the stored signatures still serve the clients that trust them.
                 Err(error) if error.code == ErrorCode::ServiceUnavailable => {}
@@ -111,14 +138,15 @@ impl Call {
         opened: &Opened,
         path: PathHash,
         hash: Sha256,
+        encoding: Encoding,
     ) -> Result<Response, ApiError> {
         let key = (self.cache.clone(), path);
         let PathRow { info, data, .. } = self.use_path(opened, &key).await?;
-        if info.nar_hash != hash {
-            return Err(no_path(&key));
-        }
+        let data = data.filter(|_| info.nar_hash == hash).ok_or_else(|| no_path(&key))?;
         let len = data.bytes;
-        let asked = self.head.headers.get(RANGE).and_then(|text| range(text.to_str().ok()?, len));
+        let is_plain = encoding == Encoding::Plain;
+        let asked = self.head.headers.get(RANGE).filter(|_| is_plain);
+        let asked = asked.and_then(|text| range(text.to_str().ok()?, len));
         let range = asked.clone().unwrap_or(0..len);
         if range.is_empty() {
             let whole = [(CONTENT_RANGE, format!("bytes */{len}"))];
@@ -127,14 +155,15 @@ impl Call {
         let part =
             asked.map(|it| [(CONTENT_RANGE, format!("bytes {}-{}/{len}", it.start, it.end - 1))]);
         let status = if part.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
-        let length = [(CONTENT_LENGTH, range.end - range.start)];
-        let Some(body) = self.body(opened, key.clone(), data, range).await? else {
+        let length = is_plain.then(|| [(CONTENT_LENGTH, range.end - range.start)]);
+        let ranges = is_plain.then_some([(ACCEPT_RANGES, "bytes")]);
+        let Some(body) = self.body(opened, key.clone(), data, range, encoding).await? else {
             note_loss(&self.caches, &key).await;
             let text = "the archive is lost. Upload the path again with `nix copy --refresh`\n";
             return Ok((StatusCode::GONE, text).into_response());
         };
-        let kind = [(CONTENT_TYPE, "application/x-nix-nar"), (ACCEPT_RANGES, "bytes")];
-        Ok((status, kind, length, part, body).into_response())
+        let kind = [(CONTENT_TYPE, "application/x-nix-nar")];
+        Ok((status, kind, ranges, length, part, body).into_response())
     }
 
     /// `None` if all members answer, and none has the bytes.
@@ -144,9 +173,12 @@ impl Call {
         key: PathKey,
         data: net_blobs::Part,
         range: Range<u64>,
+        encoding: Encoding,
     ) -> Result<Option<Body>, ApiError> {
         if self.head.method == Method::HEAD {
-            return Ok(Some(Body::empty()));
+            // A body of known size would announce a length of 0.
+            let nothing = futures_util::stream::empty::<Result<Bytes, BlobError>>();
+            return Ok(Some(Body::from_stream(nothing)));
         }
         let caches = &self.caches;
         let is_small = data.bytes <= MAX_SMALL_TRANSFER_BYTES as u64;
@@ -158,7 +190,7 @@ impl Call {
             Some(self.transfer(budget).download(data.bytes).await.map_err(unavailable)?)
         };
         let shared = std::sync::Arc::new((caches.clone(), key));
-        let watch = move |piece: Result<bytes::Bytes, net_blobs::BlobError>| {
+        let watch = move |piece: Result<Bytes, BlobError>| {
             let shared = shared.clone();
             async move {
                 if matches!(piece, Err(NotFound(_) | Incomplete(_) | Malformed(_))) {
@@ -167,14 +199,23 @@ impl Call {
                 piece
             }
         };
-        let body = match Outgoing::start(&caches.site.blobs, data, range, reservation).await {
+        let blobs = &caches.site.blobs;
+        let started = match encoding {
+            Encoding::Plain => Outgoing::start(blobs, data, range, reservation).await,
+            Encoding::Zstd => {
+                let frames = blobs.read_range(data, range).and_then(frame_of);
+                Outgoing::of(frames.boxed(), 0, reservation).await
+            }
+        };
+        let body = match started {
             Ok(pieces) => Body::from_stream(pieces.then(watch)),
             Err(SendError::Lost(_)) => return Ok(None),
             Err(error) => return Err(unavailable(error)),
         };
         // The listener charges an unauthenticated client less for a small body whose size it knows.
         Ok(Some(if is_small {
-            to_bytes(body, MAX_SMALL_TRANSFER_BYTES).await.map_err(unavailable)?.into()
+            let max_bytes = zstd::zstd_safe::compress_bound(MAX_SMALL_TRANSFER_BYTES);
+            to_bytes(body, max_bytes).await.map_err(unavailable)?.into()
         } else {
             body
         }))

@@ -65,8 +65,9 @@ impl Graph {
         while let Some(page) = paths.next_page(store).await? {
             for row in page.complete()? {
                 let node = &mut nodes[position(row.key.1)?];
+                node.number = row.value.number;
+                node.bytes = row.value.held_bytes();
                 let info = row.value.info;
-                (node.number, node.bytes) = (row.value.number, info.nar_bytes);
                 node.dependencies = info
                     .dependencies()
                     .map(|path| position(path.hash))

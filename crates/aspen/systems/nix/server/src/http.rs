@@ -25,6 +25,7 @@ use axum::{Extension, Router};
 use net_listener::Listener;
 use tokio::time::timeout;
 
+use crate::download::Encoding;
 use crate::limits::{NIX_LOOKUP_TIMEOUT, NIX_RIGHT_CHECK_INTERVAL};
 use crate::rows::{self, CACHES, CacheRow, PATHS, USES};
 use crate::{Caches, unavailable};
@@ -35,7 +36,7 @@ enum File {
     CacheInfo,
     NarInfo(PathHash),
     /// An archive as the cache names it.
-    Archive(PathHash, Sha256),
+    Archive(PathHash, Sha256, Encoding),
     /// An archive as an uploader names it.
     Upload,
     /// Such as a build log.
@@ -45,8 +46,11 @@ enum File {
 impl File {
     fn parse(url: &str) -> Result<Self, ApiError> {
         if let Some(name) = url.strip_prefix("nar/") {
+            let (name, encoding) = name
+                .strip_suffix(".zst")
+                .map_or((name, Encoding::Plain), |name| (name, Encoding::Zstd));
             return Ok(match name.strip_suffix(".nar").and_then(|name| name.split_once('-')) {
-                Some((path, hash)) => Self::Archive(path.parse()?, hash.parse()?),
+                Some((path, hash)) => Self::Archive(path.parse()?, hash.parse()?, encoding),
                 None => Self::Upload,
             });
         }
@@ -121,7 +125,9 @@ impl Call {
                 Ok(([(CONTENT_TYPE, "text/x-nix-cache-info")], text).into_response())
             }
             File::NarInfo(path) => self.narinfo(&opened, path).await,
-            File::Archive(path, hash) => self.archive(&opened, path, hash).await,
+            File::Archive(path, hash, encoding) => {
+                self.archive(&opened, path, hash, encoding).await
+            }
             // So Nix sends each archive, and never relies on an upload that is about to expire.
             File::Upload | File::Other => {
                 Err(ApiError::new(ErrorCode::NotFound, "the cache has no such file"))
@@ -151,7 +157,7 @@ impl Call {
     async fn open(&self, file: File) -> Result<Opened, ApiError> {
         let rows = self.caches.site.transactor().consistency(Consistency::Lease).begin();
         let mut keys = vec![CACHES.key(&self.cache)?];
-        if let File::NarInfo(path) | File::Archive(path, _) = file {
+        if let File::NarInfo(path) | File::Archive(path, ..) = file {
             let key = (self.cache.clone(), path);
             keys.extend([PATHS.key(&key)?, USES.key(&key)?]);
         }

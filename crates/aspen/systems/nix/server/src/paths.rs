@@ -12,6 +12,7 @@ use aspen_api::{ApiError, ErrorCode};
 use aspen_nix::limits::MAX_NIX_PAGE_PATHS;
 use aspen_nix::{AddNixPath, ListNixPaths, NarInfo, NixPath, NixPaths, PinNixPath, StorePath};
 use aspen_table::Txn;
+use net_blobs::Part;
 
 use crate::limits::{MAX_NIX_CACHE_REFERENCES, MAX_NIX_PATHS, NIX_BATCH_PATHS};
 use crate::rows::{self, CACHES, CacheRow, PATHS, PathRow, UPLOADS, USES, UseRow};
@@ -54,6 +55,18 @@ fn other_contents(cache: &str, old: &PathRow) -> ApiError {
     conflict(format!("the cache has {path} with other contents. {advice}"))
 }
 
+/// Compares a narinfo with its uploaded archive.
+async fn with_archive(
+    txn: &Txn,
+    upload: &(String, String),
+    info: NarInfo,
+) -> Result<(NarInfo, Option<Part>), ApiError> {
+    let absent =
+        || conflict(format!("the cache has no upload {:?}; upload the archive first", upload.1));
+    let upload = txn.get(&UPLOADS, upload).await?.ok_or_else(absent)?;
+    Ok((info.verified(&upload.facts)?, Some(upload.data)))
+}
+
 impl Caches {
     pub(crate) async fn add(
         &self,
@@ -67,26 +80,48 @@ impl Caches {
         let upload = (name.to_owned(), url.to_owned());
         txn.load(vec![CACHES.key(&key.0)?, PATHS.key(&key)?, UPLOADS.key(&upload)?]).await?;
         let mut cache = rows::cache(&txn, name).await?;
-        let absent =
-            || conflict(format!("the cache has no upload {url:?}; upload the archive first"));
-        let upload = txn.get(&UPLOADS, &upload).await?.ok_or_else(absent)?;
-        let info = info.verified(&upload.facts)?;
-        if let Some(old) = txn.get(&PATHS, &key).await? {
-            if old.info.fingerprint() != info.fingerprint() {
+        let old = txn.get(&PATHS, &key).await?;
+        let is_held = old.as_ref().is_some_and(|old| old.data.is_some());
+        let (info, data) = if !is_held && info.is_signed_by(&cache.about.settings.upstream_keys) {
+            // Signatures do not cover a content address, and only the archive could prove it.
+            (NarInfo { content_address: None, ..info }, None)
+        } else {
+            with_archive(&txn, &upload, info).await?
+        };
+        let number = match old {
+            Some(old) if old.info.fingerprint() != info.fingerprint() => {
                 return Err(other_contents(name, &old));
             }
-            if old.is_lost {
-                let team = rows::own_team();
-                txn.set(&PATHS, &key, &PathRow { data: upload.data, is_lost: false, team, ..old });
+            Some(old) if is_held => {
+                if old.is_lost {
+                    let team = rows::own_team();
+                    txn.set(&PATHS, &key, &PathRow { data, is_lost: false, team, ..old });
+                }
+                return self.require(txn, name, &[&info.path]).await;
             }
-            return self.require(txn, name, &[&info.path]).await;
+            // An upstream path gets its archive if its key is no longer listed.
+            Some(old) => {
+                self.require(txn.clone(), name, &[&info.path]).await?;
+                old.number
+            }
+            None => {
+                self.require_dependencies(&txn, name, &info).await?;
+                let used =
+                    UseRow { path: info.path.clone(), used_at_ms: self.now_ms(), is_pinned: false };
+                txn.set(&USES, &key, &used);
+                count(&mut cache, &info)?
+            }
+        };
+        let mut signatures = Vec::new();
+        if data.is_some() {
+            count_bytes(&mut cache, &info)?;
+            signatures.push(self.sign(name, cache.key, &info).await?);
         }
-        self.require_dependencies(&txn, name, &info).await?;
         let row = PathRow {
-            data: upload.data,
-            number: count(&mut cache, &info)?,
+            data,
+            number,
             key: cache.key,
-            signatures: vec![self.sign(name, cache.key, &info).await?],
+            signatures,
             is_lost: false,
             team: rows::own_team(),
             uploaded_by,
@@ -95,11 +130,6 @@ impl Caches {
         };
         txn.set(&CACHES, &key.0, &cache);
         txn.set(&PATHS, &key, &row);
-        txn.set(
-            &USES,
-            &key,
-            &UseRow { path: row.info.path, used_at_ms: row.uploaded_at_ms, is_pinned: false },
-        );
         Ok(())
     }
 
@@ -132,14 +162,19 @@ impl Caches {
     }
 }
 
-/// Counts a new path, and returns its number.
-fn count(cache: &mut CacheRow, info: &NarInfo) -> Result<u64, ApiError> {
+/// Counts a new archive.
+fn count_bytes(cache: &mut CacheRow, info: &NarInfo) -> Result<(), ApiError> {
     if (1..info.nar_bytes).contains(&cache.about.settings.max_bytes) {
         let text = format!("{} is larger than the whole cache. Raise its --max-size", info.path);
         return Err(ApiError::new(ErrorCode::TooLarge, text));
     }
-    cache.about.paths += 1;
     cache.about.bytes += info.nar_bytes;
+    Ok(())
+}
+
+/// Counts a new path, and returns its number.
+fn count(cache: &mut CacheRow, info: &NarInfo) -> Result<u64, ApiError> {
+    cache.about.paths += 1;
     cache.references += info.dependencies().count() as u64;
     cache.next_number += 1;
     if cache.about.paths > MAX_NIX_PATHS || cache.references > MAX_NIX_CACHE_REFERENCES {
@@ -173,6 +208,7 @@ pub(crate) async fn list(
         uploaded_at_ms: row.uploaded_at_ms,
         used_at_ms: used.as_ref().map_or(row.uploaded_at_ms, |used| used.value.used_at_ms),
         is_pinned: used.is_some_and(|used| used.value.is_pinned),
+        is_upstream: row.data.is_none(),
     });
     Ok(NixPaths { paths: paths.collect(), next, damaged_count })
 }

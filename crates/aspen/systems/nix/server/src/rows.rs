@@ -1,7 +1,8 @@
 //! The tables that store Nix caches.
 //!
-//! Invariants: a cache has all dependencies of each of its paths, and they have lower numbers; a path has a row
-//! in both [`PATHS`] and [`USES`]; each transaction that adds or removes a path also writes its cache's row.
+//! Invariants: a cache has rows for all dependencies of each of its paths, and they have lower numbers; a path
+//! has a row in both [`PATHS`] and [`USES`]; each transaction that adds or removes a path also writes its cache's
+//! row.
 
 use aspen_api::limits::MAX_TEAM_BYTES;
 use aspen_api::{ApiError, ErrorCode, Scope, record};
@@ -35,8 +36,8 @@ record! {
     pub struct PathRow {
         /// Its description.
         pub info: NarInfo,
-        /// Its unpacked archive.
-        pub data: Part,
+        /// Its unpacked archive; absent if an upstream key has signed the path. The cache then does not sign it.
+        pub data: Option<Part>,
         /// Its position in the order of uploads.
         pub number: u64,
         /// The key of its newest signature.
@@ -72,6 +73,13 @@ record! {
     }
 }
 
+impl PathRow {
+    /// The bytes that count for the size of the cache.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.data.map_or(0, |_| self.info.nar_bytes)
+    }
+}
+
 /// The name of a cache, and a path.
 pub(crate) type PathKey = (String, PathHash);
 
@@ -96,12 +104,13 @@ pub(crate) const PATHS: Table<PathKey, PathRow> =
             Column::text("path", |_, row| row.info.path.absolute()),
             Column::text("nar_hash", |_, row| format!("sha256:{}", row.info.nar_hash)),
             Column::number("size_bytes", |_, row| row.info.nar_bytes),
+            Column::flag("is_upstream", |_, row| row.data.is_none()),
             Column::optional_text("uploaded_by", |_, row| row.uploaded_by.clone()),
             Column::date("uploaded_at_ms", |_, row| Some(row.uploaded_at_ms)),
         ])
         .key_columns(1)
         .readers(Scope::NixCaches, |key, _| &key.0)
-        .blobs(BLOBS, |row| vec![row.data.hash.0])
+        .blobs(BLOBS, |row| row.data.iter().map(|data| data.hash.0).collect())
         .known_as("store path");
 
 pub(crate) const USES: Table<PathKey, UseRow> =

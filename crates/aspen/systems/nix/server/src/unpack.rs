@@ -2,15 +2,14 @@
 //!
 //! Invariant: a bad archive ends with an error and never with the end of the input, so no blob keeps it.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::sync::{Arc, OnceLock};
 
 use aspen_api::{ApiError, invalid};
 use aspen_nix::{NarCheck, NarFacts};
 use aspen_transfers::limits::MAX_TRANSFER_MIB;
 use lzma_rust2::XzReader;
-use ruzstd::decoding::errors::FrameDecoderError;
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use zstd::stream::read::Decoder;
 
 use crate::limits::MAX_NIX_WINDOW_MIB;
 
@@ -32,30 +31,10 @@ impl Compression {
     }
 }
 
-/// Reads all frames of a zstd file. The library's reader stops after the first.
-struct ZstdFrames<R>(BufReader<R>, FrameDecoder);
-
-impl<R: Read> Read for ZstdFrames<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Self(input, frame) = self;
-        while frame.can_collect() == 0 {
-            if !frame.is_finished() {
-                let one = BlockDecodingStrategy::UptoBlocks(1);
-                frame.decode_blocks(&mut *input, one).map_err(io::Error::other)?;
-            } else if input.fill_buf()?.is_empty() {
-                return Ok(0);
-            } else {
-                frame.reset(&mut *input).map_err(io::Error::other)?;
-            }
-        }
-        frame.read(buffer)
-    }
-}
-
 fn explained(error: &io::Error) -> ApiError {
-    let of_zstd = error.get_ref().and_then(|inner| inner.downcast_ref::<FrameDecoderError>());
-    let needs_memory = error.kind() == io::ErrorKind::OutOfMemory
-        || matches!(of_zstd, Some(FrameDecoderError::WindowSizeTooBig { .. }));
+    // The errors of zstd have only a text.
+    let needs_memory =
+        error.kind() == io::ErrorKind::OutOfMemory || error.to_string().contains("too much memory");
     let advice = if needs_memory {
         "The highest levels are 7 for xz and 19 for zstd"
     } else {
@@ -79,7 +58,7 @@ impl Unpacker {
         input: impl Read + Send + 'static,
         compression: Compression,
         max_bytes: u64,
-    ) -> (Self, Verdict) {
+    ) -> io::Result<(Self, Verdict)> {
         let input: Box<dyn Read + Send> = match compression {
             Compression::None => Box::new(input),
             // This limit is in KiB, and also covers the decoder's tables.
@@ -87,13 +66,13 @@ impl Unpacker {
                 Box::new(XzReader::new_mem_limit(input, true, (MAX_NIX_WINDOW_MIB + 1) << 10))
             }
             Compression::Zstd => {
-                let mut frame = FrameDecoder::new();
-                frame.set_max_window_size(u64::from(MAX_NIX_WINDOW_MIB) << 20);
-                Box::new(ZstdFrames(BufReader::new(input), frame))
+                let mut decoder = Decoder::new(input)?;
+                decoder.window_log_max((MAX_NIX_WINDOW_MIB << 20).ilog2())?;
+                Box::new(decoder)
             }
         };
         let verdict = Verdict::default();
-        (Self { input, check: NarCheck::new(max_bytes), verdict: verdict.clone() }, verdict)
+        Ok((Self { input, check: NarCheck::new(max_bytes), verdict: verdict.clone() }, verdict))
     }
 
     fn next(&mut self, buffer: &mut [u8]) -> Result<usize, ApiError> {

@@ -100,7 +100,8 @@ impl Call {
         let (hash, compression) = parse_url(&self.url)?;
         let mut memory = self.reserve(team, compression.memory_mib()).await?;
         let (sender, incoming) = Incoming::channel();
-        let (archive, verdict) = Unpacker::new(incoming, compression, max_bytes);
+        let (archive, verdict) =
+            Unpacker::new(incoming, compression, max_bytes).map_err(unavailable)?;
         let blobs = RowBlobs::in_node(site.store.clone(), &site.blobs).for_team(team);
         let options = KeepOptions::named(BLOBS);
         let passed = async {

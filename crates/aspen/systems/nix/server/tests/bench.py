@@ -1,4 +1,4 @@
-"""Substitutes many paths from a cluster of three, and from nginx with a file:// cache. All use TLS, and no compression."""
+"""Substitutes many paths from a cluster of three, and from nginx with a file:// cache. All use TLS, and random bytes."""
 
 import os
 import shutil

@@ -107,11 +107,11 @@ class Cache:
         return self.put(f"{path_hash(name)}.narinfo", text, token, at=2)
 
     def add(self, name, needs=(), contents=None):
-        """Returns the URL of the archive."""
+        """Returns the URL of the uncompressed archive."""
         archive = nar(contents or name.encode())
         statuses = self.put_archive(archive), self.put_info(name, archive, needs)
         assert statuses == (200, 200), statuses
-        return re.search(r"URL: (.*)", self.get(f"{path_hash(name)}.narinfo")[1].decode())[1]
+        return re.search(r"URL: (.*)\.zst", self.get(f"{path_hash(name)}.narinfo")[1].decode())[1]
 
 
 class Machine:

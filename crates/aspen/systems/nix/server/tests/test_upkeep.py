@@ -44,18 +44,21 @@ class Upkeep(Case):
                 done.set()
 
     def test_nix_repairs_a_lost_archive(self):
-        salt, url, writer = os.urandom(30).hex(), self.cache.urls[1], self.writer()
-        path = writer.upload(salt, url)
+        contents, url, writer = os.urandom(20_000), self.cache.urls[1], self.writer()
+        # Random bytes stay plain on the disks, so the test finds them there.
+        (self.it.home / "lost").write_bytes(contents)
+        path = writer.run("nix-store", "--add", "lost").strip()
+        writer.run("nix", "copy", "--to", url, path)
         for number in range(3):
             self.it.kill(number)
         for segment in self.it.home.glob("n?/blobs/*.seg"):
-            segment.write_bytes(segment.read_bytes().replace(salt.encode(), bytes(60)))
+            segment.write_bytes(segment.read_bytes().replace(contents[:60], bytes(60)))
         with ThreadPoolExecutor(3) as pool:
             list(pool.map(self.it.start, range(3)))
         eventually(lambda: self.cache.get("nix-cache-info")[0] == 200)
-        eventually(lambda: "does not exist" in self.reader().substitute(salt, url, code=1))
+        eventually(lambda: "does not exist" in self.reader().run("nix", "copy", "--from", url, path, code=1))
         writer.run("nix", "copy", "--refresh", "--to", url, path)
-        self.reader().substitute(salt, url)
+        self.reader().run("nix", "copy", "--from", url, path)
 
     def test_changes_leave_a_trace(self):
         cache, link = self.cache, self.it.home / "result"

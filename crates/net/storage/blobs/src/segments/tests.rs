@@ -32,7 +32,11 @@ fn open_at(disk: &(impl Disk + Clone), first_number: u64) -> io::Result<Segments
 
 fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {
     use net_wire::schema::Wire;
-    map.set(&name(number), &PieceMeta { stored_ns: number, quota_id: None }.to_bytes(), body)
+    map.set(
+        &name(number),
+        &PieceMeta { stored_ns: number, quota_id: None, is_compressed: false }.to_bytes(),
+        body,
+    )
 }
 
 /// All that the map has. Checks its sums too.
@@ -150,17 +154,17 @@ fn a_compaction_moves_damaged_frames_too() {
 #[test]
 fn a_repaired_frame_survives_a_rebuild() {
     // Bytes of the head, the key and the value of the first frame, which has no body, and of the second.
-    for at in [3, 12, 40, 64, 65 + 3, 65 + 40] {
+    for at in [3, 12, 40, 65, 66 + 3, 66 + 40] {
         let disk = CrashDisk::new(1);
         let map = open(&disk).unwrap();
         set(&map, 0, b"").and_then(|()| set(&map, 1, b"body")).and_then(|()| map.sync()).unwrap();
         let model = contents(&map);
         let file = disk.list().unwrap().remove(0);
         let locations = || [0, 1].map(|number| map.get(&name(number)).unwrap().unwrap().offset);
-        assert_eq!(locations(), [0, 65]);
+        assert_eq!(locations(), [0, 66]);
         disk.damage(&file, |bytes| bytes[at] ^= 1);
         (0..3).for_each(|number| map.repair_frame(&name(number)).unwrap());
-        assert_eq!([locations()[0] == 0, locations()[1] == 65], [at >= 65, at < 65]);
+        assert_eq!([locations()[0] == 0, locations()[1] == 66], [at >= 66, at < 66]);
         map.index.damaged(&"a test");
         map.maintain(CompactionLevel::Light).unwrap();
         assert_eq!(contents(&map), model, "{at}");

@@ -1,6 +1,6 @@
 //! The cold tier, with a folder in place of the S3 server.
 
-use super::rig::{MIB, Rig, noise};
+use super::rig::{MIB, Rig, digits, noise};
 use crate::cold::ColdTierTask;
 use crate::store::unix_ms;
 use crate::{BlobError, ColdLocation, Policy, Tier};
@@ -27,7 +27,7 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
     let server = tempfile::tempdir().unwrap();
     rig.add("abc").await;
     rig.meet().await;
-    let large = noise(1, 3 * MIB);
+    let large = digits(1, 3 * MIB);
     let small = noise(2, 99_000);
     let blobs = [rig.put(0, "old/a", 0, &large).await, rig.put(0, "old/b", 0, &small).await];
     let cold_store = ColdLocation {
@@ -39,6 +39,8 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
     rig.blobs(1).set_policy("old/", policy.clone()).await.unwrap();
     pass(&rig, 0..3).await;
     let uploaded = files(server.path());
+    let uploaded_bytes: u64 = uploaded.iter().map(|file| file.metadata().unwrap().len()).sum();
+    assert!(uploaded_bytes < 2 * MIB as u64, "{uploaded_bytes}");
     rig.add("a").await;
     rig.stop(0).await;
     rig.settle().await;

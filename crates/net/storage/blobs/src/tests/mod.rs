@@ -2,10 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cold;
+mod compression;
 mod hostile;
 mod messages;
 mod model;
 mod moves;
-mod rig;
+pub(crate) mod rig;
 mod shards;
 mod simulation;

@@ -16,7 +16,7 @@ use crate::peers::Peers;
 use crate::repair::Repair;
 use crate::{BlobHash, BlobInfo, BlobStorage, Blobs, KeepOptions, StorageOptions};
 
-pub(super) const MIB: usize = 1 << 20;
+pub(crate) const MIB: usize = 1 << 20;
 
 struct Member {
     node: MeshNode,
@@ -35,7 +35,7 @@ pub(super) struct Rig {
     pub(super) capacity_bytes: Option<u64>,
 }
 
-pub(super) fn noise(seed: u8, len: usize) -> Vec<u8> {
+pub(crate) fn noise(seed: u8, len: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     blake3::Hasher::new()
         .update(&[seed])
@@ -44,6 +44,11 @@ pub(super) fn noise(seed: u8, len: usize) -> Vec<u8> {
         .read_to_end(&mut bytes)
         .unwrap();
     bytes
+}
+
+/// Hexadecimal digits, which compress to about half.
+pub(super) fn digits(seed: u8, len: usize) -> Vec<u8> {
+    data_encoding::HEXLOWER.encode(&noise(seed, len / 2)).into_bytes()
 }
 
 impl Rig {

@@ -44,6 +44,9 @@ pub(crate) struct NodeArguments {
     /// twentieth of a smaller disk]
     #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]
     pub(super) blob_cache_mib: Option<u32>,
+    /// Compress new files on this node's disk with zstd [default: true]
+    #[arg(long, env = "ASPEN_COMPRESS_BLOBS", num_args = 0..=1, default_missing_value = "true")]
+    pub(super) compress_blobs: Option<bool>,
     /// The secret that all nodes share [default: random, stored in the data folder]
     #[arg(long, env = "ASPEN_COOKIE", hide_env_values = true)]
     pub(super) cookie: Option<String>,

@@ -21,6 +21,22 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
+fn a_node_compresses_files_unless_that_is_turned_off() {
+    for (flag, compresses) in [("--compress-blobs", true), ("--compress-blobs=false", false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let start = ["--identity", "0", "mesh", "start", "--listen", "127.0.0.1:0", flag];
+        let _node = Running::spawn(&mut command(folder, &start));
+        let file = folder.join("file");
+        std::fs::write(&file, "a text ".repeat(10_000)).unwrap();
+        answer(folder, &["--node", "0", "blob", "put", text(&file)]);
+        let status = &answer(folder, &["--node", "0", "blob", "status"])[0];
+        assert_eq!(status["bytes"], 70_000);
+        assert_eq!(status["stored_bytes"].as_u64() < Some(70_000), compresses, "{status}");
+    }
+}
+
+#[test]
 fn a_policy_needs_enough_machines_and_a_running_node_is_not_forgotten() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -101,4 +117,23 @@ fn scenario_25_a_folder_arrives_whole_or_not_at_all() {
     std::os::unix::fs::symlink("/etc/passwd", photos.join("link")).unwrap();
     let refused = run(folder, &["--node", "0", "blob", "send-dir", text(&photos)]);
     assert_eq!(refused.status.code(), Some(2));
+}
+
+#[test]
+fn an_encrypted_node_starts_only_with_its_key_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let [data, key, moved, file] = ["data", "key", "moved", "file"].map(|name| folder.join(name));
+    let start =
+        ["--identity", "0", "mesh", "start", "--listen", "127.0.0.1:0", "--data-dir", text(&data)];
+    let with = |key| [&start[..], &["--disk-key-file", text(key)]].concat();
+    let node = Running::spawn(&mut command(folder, &with(&key)));
+    std::fs::write(&file, "swordfish").unwrap();
+    answer(folder, &["--node", "0", "blob", "put", text(&file)]);
+    assert_eq!(node.end("-TERM"), Some(0));
+    let grep = std::process::Command::new("grep").args(["-rq", "swordfish", text(&data)]).status();
+    assert_eq!(grep.unwrap().code(), Some(1));
+    std::fs::rename(&key, &moved).unwrap();
+    assert_eq!(run(folder, &start).status.code(), Some(1));
+    assert_eq!(Running::spawn(&mut command(folder, &with(&moved))).end("-TERM"), Some(0));
 }

@@ -9,12 +9,13 @@ use std::io::{self, Cursor, Read};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-use ruzstd::decoding::StreamingDecoder;
 use tokio::time::Instant;
+use zstd::stream::read::Decoder;
 
 use crate::limits::{MAX_PIJUL_FRAME_BYTES, MAX_PIJUL_SECTION_BYTES};
 
 const HEADER_BYTES: u64 = 56;
+const FRAME_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
 const TABLE_MAGIC: u64 = 0x184D_2A5E;
 const FOOTER_MAGIC: u64 = 0x8F92_EAB1;
 const HAS_CHECKSUMS: u64 = 0x80;
@@ -104,9 +105,12 @@ impl<'f> Section<'f> {
         let mut input = vec![0; packed as usize];
         let mut frame = Vec::new();
         self.file.read_exact_at(&mut input, self.frames.start)?;
+        // The decoder would also accept a skippable frame, whose bytes have no meaning.
+        ensure(input.starts_with(&FRAME_MAGIC), "a frame is damaged")?;
         let mut rest = &input[..];
-        let decoder = StreamingDecoder::new_with_max_window_size(&mut rest, MAX_PIJUL_FRAME_BYTES);
-        decoder.map_err(io::Error::other)?.take(bytes + 1).read_to_end(&mut frame)?;
+        let mut decoder = Decoder::with_buffer(&mut rest)?.single_frame();
+        decoder.window_log_max(MAX_PIJUL_FRAME_BYTES.ilog2())?;
+        decoder.take(bytes + 1).read_to_end(&mut frame)?;
         ensure(
             rest.is_empty() && frame.len() as u64 == bytes,
             "a frame differs from its seek table",

@@ -23,6 +23,7 @@ const CACHE: Columns<NixCache> = columns!(|it| {
     min_age_ms: it.settings.min_age_ms,
     max_path_size_bytes: it.settings.max_path_bytes,
     priority: it.settings.priority,
+    upstream_keys: it.settings.upstream_keys.split_whitespace().collect::<Vec<_>>(),
     created_at_ms: it.created_at_ms,
     public_key: it.public_key,
 });
@@ -104,6 +105,10 @@ pub(crate) struct CacheOptions {
     /// Nix asks caches with lower numbers first; cache.nixos.org has 40 [at first: 30]
     #[arg(long, value_name = "NUMBER")]
     priority: Option<u32>,
+    /// Hold no archives of the paths that this public key of another cache has signed. Repeat it for several
+    /// keys; it replaces the earlier list [at first: none]
+    #[arg(long, value_name = "KEY|none")]
+    upstream_key: Vec<String>,
 }
 
 fn max_age(text: &str) -> Result<u64, String> {
@@ -123,6 +128,11 @@ impl CacheOptions {
             max_bytes: self.max_size,
             min_age_ms: self.min_age.map(millis),
             max_path_bytes: self.max_path_size,
+            upstream_keys: match &self.upstream_key[..] {
+                [] => None,
+                [only] if only == "none" => Some(String::new()),
+                keys => Some(keys.join(" ")),
+            },
         }
     }
 }

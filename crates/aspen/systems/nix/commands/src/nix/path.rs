@@ -10,7 +10,8 @@ const PATH: Columns<NixPath> = columns!(|it| {
     path: it.path.absolute(),
     size_bytes: it.bytes,
     used_at_ms: it.used_at_ms,
-    is_pinned: it.is_pinned;
+    is_pinned: it.is_pinned,
+    is_upstream: it.is_upstream;
     uploaded_by: it.uploaded_by,
     uploaded_at_ms: it.uploaded_at_ms,
 });

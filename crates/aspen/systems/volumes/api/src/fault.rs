@@ -44,7 +44,8 @@ faults! {
     NoXattr: "ENODATA", NotFound, "the file lacks this extended attribute";
     XattrsFull: "ENOSPC", Conflict, "the file has no space for further extended attributes";
     TooManyLocks: "ENOLCK", Conflict, "too many mounts lock this file";
-    Gone: "ESTALE", NotFound, "the file, its folder or its volume was removed";
+    ReadOnly: "EROFS", InvalidRequest, "snapshots are read-only";
+    Gone: "ESTALE", NotFound, "the file, its folder, its snapshot or its volume was removed";
     SessionEnded: "EIO", Conflict, "the mount was silent for too long, and has lost its locks";
     MissingBlob: "EAGAIN", ServiceUnavailable, "no member that answers has the uploaded contents";
     Superseded: "ECANCELED", Conflict, "a later request of this client came first";

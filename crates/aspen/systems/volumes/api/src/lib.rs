@@ -17,6 +17,7 @@ pub mod limits;
 mod lock;
 mod requests;
 mod retries;
+mod snapshots;
 
 pub use client::{OpenedBlobs, Transport, VolumeClient};
 pub use contents::{Upload, assemble};
@@ -29,6 +30,9 @@ pub use inode::{
 pub use lock::FileLock;
 pub use requests::*;
 pub use retries::{Retries, is_in_doubt};
+pub use snapshots::{
+    SNAPSHOTS_FOLDER, SNAPSHOTS_NAME, Snapshot, SnapshotSchedule, is_in_snapshots,
+};
 
 /// The name that keeps the blobs of all volumes.
 pub const BLOB_NAME: &str = "volume";

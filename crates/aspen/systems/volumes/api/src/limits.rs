@@ -47,3 +47,21 @@ pub const PIECE_CACHE_BYTES: u64 = 128 << 20;
 pub const MAX_PIECE_FETCHES: usize = 6;
 /// Maximum number of blobs that a client uploads at once. Each needs a copy of its chunk.
 pub const MAX_CHUNK_UPLOADS: usize = 3;
+/// Maximum size of a snapshot's name in bytes.
+pub const MAX_SNAPSHOT_NAME_BYTES: usize = 128;
+/// Maximum number of snapshots per volume; two rows each. One answer lists them all.
+pub const MAX_SNAPSHOTS: usize = 1_024;
+/// Maximum number of snapshots that the schedules of a volume keep together. The rest is free for people.
+pub const MAX_SCHEDULED_SNAPSHOTS: usize = 800;
+/// Maximum number of snapshot schedules per volume. Each request decodes them with the volume's row.
+pub const MAX_SNAPSHOT_SCHEDULES: usize = 8;
+/// The shortest and the longest interval of a snapshot schedule.
+pub const SNAPSHOT_INTERVALS: (Duration, Duration) =
+    (Duration::from_secs(10), Duration::from_secs(366 * 86_400));
+/// Bits of the number of a live inode. In a snapshot, the other bits hold the snapshot's tag.
+pub const LIVE_INODE_BITS: u32 = 50;
+/// Number of tags, which the snapshots of a volume use in turn. The kernel reserves the highest inode number.
+pub const SNAPSHOT_TAGS: u64 = (1 << (u64::BITS - LIVE_INODE_BITS)) - 2;
+
+// A free tag always exists, and a used tag returns only much later.
+const _: () = assert!(8 * MAX_SNAPSHOTS as u64 <= SNAPSHOT_TAGS);

@@ -7,7 +7,10 @@ use aspen_api::{Action, Kind, Needs, Over, Role, Scope, choice, family, numbers,
 use bytes::Bytes;
 
 use crate::limits::*;
-use crate::{Attributes, Chunk, Entry, Extent, FileLock, Inode, Link, NewInode, Timestamp, Xattrs};
+use crate::{
+    Attributes, Chunk, Entry, Extent, FileLock, Inode, Link, NewInode, Snapshot, SnapshotSchedule,
+    Timestamp, Xattrs,
+};
 
 const READ: Kind = Kind::Read(Consistency::Lease);
 
@@ -118,6 +121,16 @@ record! {
         pub created_at_ms: u64,
         /// Whether the caller may change its files.
         pub may_write: bool,
+        /// The number of its snapshots.
+        pub snapshots: u64,
+        /// The schedules of its snapshots, by their intervals.
+        pub schedules: Vec<SnapshotSchedule> [MAX_SNAPSHOT_SCHEDULES],
+    }
+
+    /// The answer to [`ListVolumeSnapshots`].
+    pub struct SnapshotList {
+        /// Oldest first.
+        pub snapshots: Vec<Snapshot> [MAX_SNAPSHOTS],
     }
 
     /// The answer to [`ListVolumes`].
@@ -212,7 +225,7 @@ request! {
     kind: |_| Kind::Write;
     needs: |it| needs(Role::Admin, &it.name);
 
-    /// Removes a volume with its files. `CONFLICT` while it is mounted.
+    /// Removes a volume with its files and its snapshots. `CONFLICT` while it is mounted.
     pub struct RemoveVolume {
         /// The volume.
         pub name: String [MAX_VOLUME_NAME_BYTES],
@@ -375,6 +388,59 @@ request! {
         needs(Role::Write, &it.volume.name)
     } else {
         needs(Role::Read, &it.volume.name)
+    };
+
+    /// Creates a snapshot with all changes that the cluster has confirmed. `CONFLICT` if the name is taken.
+    pub struct CreateVolumeSnapshot {
+        /// The volume.
+        pub volume: String [MAX_VOLUME_NAME_BYTES],
+        /// Letters, digits and `._-`. The default is the time in UTC.
+        pub name: Option<String> [MAX_SNAPSHOT_NAME_BYTES],
+    }
+    number: family::VOLUME, 12;
+    reply: Snapshot;
+    kind: |_| Kind::Write;
+    needs: |it| needs(Role::Admin, &it.volume);
+
+    /// Removes a snapshot. The leader frees its space afterwards.
+    pub struct RemoveVolumeSnapshot {
+        /// The volume.
+        pub volume: String [MAX_VOLUME_NAME_BYTES],
+        /// The snapshot.
+        pub name: String [MAX_SNAPSHOT_NAME_BYTES],
+    }
+    number: family::VOLUME, 13;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |it| needs(Role::Admin, &it.volume);
+    audit: |it| format!("remove the snapshot {} of the volume {}", it.name, it.volume);
+
+    /// Lists the snapshots of a volume.
+    pub struct ListVolumeSnapshots {
+        /// The volume.
+        pub volume: String [MAX_VOLUME_NAME_BYTES],
+    }
+    number: family::VOLUME, 14;
+    reply: SnapshotList;
+    kind: |_| READ;
+    needs: |it| needs(Role::Read, &it.volume);
+
+    /// Creates, changes or removes a volume's snapshot schedule with one interval.
+    pub struct SetSnapshotSchedule {
+        /// The volume.
+        pub volume: String [MAX_VOLUME_NAME_BYTES],
+        /// The interval in seconds.
+        pub every_s: u64,
+        /// The number of its snapshots that stay. `None` removes the schedule, and keeps its snapshots.
+        pub keep: Option<u32>,
+    }
+    number: family::VOLUME, 15;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |it| needs(Role::Admin, &it.volume);
+    audit: |it| match it.keep {
+        Some(keep) => format!("keep {keep} snapshots of the volume {}, one every {} s", it.volume, it.every_s),
+        None => format!("stop the snapshots of the volume {} every {} s", it.volume, it.every_s),
     };
 }
 

@@ -1,6 +1,7 @@
 //! The `aspen volume` command: file systems that many machines mount.
 
 mod files;
+mod snapshots;
 
 use std::path::PathBuf;
 
@@ -19,6 +20,7 @@ const VOLUME: Columns<VolumeInfo> = columns!(|it| {
     used_bytes: it.used_bytes,
     quota_bytes: it.quota_bytes,
     free_bytes: it.free_bytes,
+    snapshots: it.snapshots,
     created_at_ms: it.created_at_ms;
     id: format!("{:016x}", it.volume.id),
 });
@@ -64,7 +66,7 @@ Examples:
         #[arg(long, conflicts_with = "quota")]
         no_quota: bool,
     },
-    /// Remove a volume with all its files.
+    /// Remove a volume with all its files and snapshots.
     #[command(after_help = "Example:\n  aspen volume rm shared")]
     Rm {
         /// The volume.
@@ -91,6 +93,13 @@ Examples:
     /// Read a file without mounting the volume.
     #[command(after_help = "Example:\n  aspen volume get shared reports/may.pdf may.pdf")]
     Get(files::Transfer),
+    /// Keep read-only states of a volume. Each mount has them in its hidden folder .snapshots.
+    #[command(after_help = "\
+Examples:
+  aspen volume snapshot shared
+  aspen volume snapshot ls shared
+  aspen volume get shared .snapshots/before-upgrade/reports/may.pdf may.pdf")]
+    Snapshot(snapshots::Snapshots),
 }
 
 /// The user and the group of this process.
@@ -125,8 +134,10 @@ pub(super) async fn run(session: &Session, command: VolumeCommand) -> Result<Out
         }
         VolumeCommand::Rm { name, yes, force } => {
             if !yes {
-                let used = size(client.send(ShowVolume { name: name.clone() }).await?.used_bytes);
-                confirm(&format!("Remove {name} ({used}) with all its files?"))?;
+                let info = client.send(ShowVolume { name: name.clone() }).await?;
+                let used = size(info.used_bytes);
+                let snapshots = if info.snapshots > 0 { " and snapshots" } else { "" };
+                confirm(&format!("Remove {name} ({used}) with all its files{snapshots}?"))?;
             }
             client.send(RemoveVolume { name: name.clone(), is_forced: force }).await?;
             Ok(Outcome::new(json!({ "name": name, "was_deleted": true }), "removed"))
@@ -134,5 +145,6 @@ pub(super) async fn run(session: &Session, command: VolumeCommand) -> Result<Out
         VolumeCommand::Files { name, path } => files::list(client, &name, &path).await,
         VolumeCommand::Put(transfer) => transfer.put(session).await,
         VolumeCommand::Get(transfer) => transfer.get(session).await,
+        VolumeCommand::Snapshot(command) => command.run(client).await,
     }
 }

@@ -47,6 +47,7 @@ fn of_fault(fault: Fault) -> Errno {
         Fault::XattrsFull => Errno::ENOSPC,
         Fault::TooManyLocks => Errno::ENOLCK,
         Fault::MissingBlob => Errno::EAGAIN,
+        Fault::ReadOnly => Errno::EROFS,
         Fault::Gone => Errno::ESTALE,
         Fault::SessionEnded | Fault::Superseded => Errno::EIO,
     }

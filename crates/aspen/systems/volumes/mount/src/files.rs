@@ -128,6 +128,10 @@ impl Mount {
     ) -> Result<OpenResponse> {
         self.check_capacity()?;
         if flags.acc_mode() != OpenAccMode::O_RDONLY {
+            // Writes wait in memory, so the leader would reject them too late.
+            if is_in_snapshots(inode.0) {
+                return Err(Errno::EROFS);
+            }
             self.check_writable()?;
         }
         let node = self.nodes.get(inode.0)?;

@@ -9,7 +9,7 @@ use aspen_blobs::BlobsError;
 use aspen_volumes::limits::{CHUNK_BYTES, MAX_FILE_BYTES, MAX_INLINE_BYTES, MAX_WRITE_BLOBS};
 use aspen_volumes::*;
 
-use crate::limits::MAX_DELETED_CHUNKS;
+use crate::limits::{MAX_DELETED_CHUNKS, MAX_PRESERVED_CHUNKS};
 use crate::rows::{CHUNKS, blobs_of};
 use crate::transaction::Transaction;
 use crate::{READS, Volumes};
@@ -71,7 +71,7 @@ impl Transaction<'_> {
     /// Writes at the same moment do not see each other here, so together they may exceed the quota.
     async fn check_size(&self, inode: &Inode, size: u64) -> Result<u64, ApiError> {
         Fault::TooLarge.unless(size <= MAX_FILE_BYTES)?;
-        if let Some(quota) = self.rows.quota_bytes.filter(|_| size > inode.size) {
+        if let Some(quota) = self.rows.volume.quota_bytes.filter(|_| size > inode.size) {
             let counted = if inode.links > 0 { inode.size } else { 0 };
             let used = self.volumes.usage(self.rows.id).await?.bytes;
             Fault::OverQuota.unless(used.saturating_add(size - counted) <= quota)?;
@@ -89,7 +89,7 @@ impl Transaction<'_> {
             let mut extents =
                 Extents::from_iter(self.rows.chunk(inode.number, index).await?.extents);
             extents.extend(new.within(&chunk_range(index)));
-            self.set_chunk(inode.number, index, &self.compact(extents).await?);
+            self.set_chunk(inode.number, index, &self.compact(extents).await?).await?;
         }
         Ok(size)
     }
@@ -97,31 +97,35 @@ impl Transaction<'_> {
     /// Deletes chunks from the end. Returns the size that it has reached.
     async fn shrink(&self, inode: u64, size: u64) -> Result<u64, ApiError> {
         let last = size / CHUNK_BYTES;
-        let beyond =
-            CHUNKS.scan().under(&self.rows.key(inode)).after(&self.rows.chunk_key(inode, last));
-        let keys = beyond
-            .descending()
-            .consistency(READS)
-            .keys(&self.volumes.site.store, MAX_DELETED_CHUNKS)
-            .await?;
-        keys.iter().for_each(|key| self.rows.txn.delete(&CHUNKS, key));
+        let has_snapshots = self.rows.volume.newest_snapshot.is_some();
+        let step = if has_snapshots { MAX_PRESERVED_CHUNKS } else { MAX_DELETED_CHUNKS };
+        let beyond = CHUNKS
+            .live
+            .scan()
+            .under(&self.rows.key(inode))
+            .after(&self.rows.chunk_key(inode, last));
+        let keys =
+            beyond.descending().consistency(READS).keys(&self.volumes.site.store, step).await?;
+        for key in &keys {
+            self.rows.delete(&CHUNKS, key).await?;
+        }
         self.rows.txn.allow_on_full_disk();
-        if let Some((.., lowest)) = keys.get(MAX_DELETED_CHUNKS - 1) {
+        if let Some((.., lowest)) = keys.get(step - 1) {
             return Ok(chunk_range(lowest.0).start);
         }
         let mut extents = Extents::from_iter(self.rows.chunk(inode, last).await?.extents);
         extents.erase(&(size..u64::MAX));
-        self.set_chunk(inode, last, &extents);
+        self.set_chunk(inode, last, &extents).await?;
         Ok(size)
     }
 
-    fn set_chunk(&self, inode: u64, index: u64, extents: &Extents) {
+    async fn set_chunk(&self, inode: u64, index: u64, extents: &Extents) -> Result<(), ApiError> {
         let key = self.rows.chunk_key(inode, index);
         let chunk = Chunk { extents: extents.iter().cloned().collect() };
-        self.rows.txn.write(if chunk.extents.is_empty() {
-            CHUNKS.delete(&key)
+        if chunk.extents.is_empty() {
+            self.rows.delete(&CHUNKS, &key).await
         } else {
-            CHUNKS.set(&key, &chunk)
-        });
+            self.rows.set(&CHUNKS, &key, chunk).await
+        }
     }
 }

@@ -6,11 +6,13 @@
 
 mod compaction;
 mod contents;
+mod history;
 pub mod limits;
 mod mounts;
 mod reads;
 mod reaper;
 mod rows;
+mod snapshots;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -26,6 +28,8 @@ use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_table::Transactor;
+use aspen_volumes::limits::LIVE_INODE_BITS;
+use aspen_volumes::{SNAPSHOTS_FOLDER, random};
 use net_task::KeyedMutex;
 use tokio::sync::Semaphore;
 
@@ -45,11 +49,13 @@ struct Volumes {
 
 impl Volumes {
     fn new(site: Site) -> Arc<Self> {
+        // The upper half of the live numbers leaves space to count.
+        let first_inode = SNAPSHOTS_FOLDER + 1 + random() % (1 << (LIVE_INODE_BITS - 1));
         Arc::new(Self {
             site,
             inode_locks: KeyedMutex::default(),
             compactions: Semaphore::new(limits::MAX_COMPACTIONS),
-            next_inode: AtomicU64::new((aspen_volumes::random() >> 12) + 2),
+            next_inode: AtomicU64::new(first_inode),
             uptime: Mutex::default(),
         })
     }
@@ -78,6 +84,10 @@ impl Service for Volumes {
             .on(&self, mounts::renew)
             .on(&self, mounts::end)
             .on(&self, mounts::set_locks)
+            .on(&self, snapshots::create)
+            .on(&self, snapshots::remove)
+            .on(&self, snapshots::list)
+            .on(&self, snapshots::schedules::set)
     }
 }
 
@@ -101,5 +111,8 @@ pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
     let weak = Arc::downgrade(&volumes);
     site.tables.restorable(rows::KIND, move |undo| undo::restore(weak.clone(), undo));
     let part = Part { services: vec![volumes.clone()], ..Part::default() };
-    Ok(part.tables(rows::TABLES).work(reaper::run(volumes)))
+    Ok(part
+        .tables(rows::TABLES)
+        .work(snapshots::schedules::run(volumes.clone()))
+        .work(reaper::run(volumes)))
 }

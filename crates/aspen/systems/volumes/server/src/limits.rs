@@ -11,6 +11,10 @@ pub const MAX_COMPACTIONS: usize = 4;
 pub const MAX_CHUNK_BLOB_BYTES: u64 = 2 * CHUNK_BYTES;
 /// Maximum number of chunks that one transaction deletes; up to 90 KiB each.
 pub const MAX_DELETED_CHUNKS: usize = 128;
+/// The same for a truncation in a volume with snapshots, which copies the rows of these chunks.
+pub const MAX_PRESERVED_CHUNKS: usize = 32;
+/// Maximum number of snapshots that one run of a schedule removes; two writes each. Later runs remove the rest.
+pub const MAX_EXPIRED_SNAPSHOTS: usize = 400;
 /// Maximum number of folders above the new location of a moved folder. Each is a read.
 pub const MAX_MOVE_DEPTH: usize = 900;
 /// Maximum number of sessions per volume; up to 150 KiB each. Tokens that only read may begin the first half.

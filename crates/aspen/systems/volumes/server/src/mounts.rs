@@ -12,10 +12,11 @@ use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, Role, Scope};
 use aspen_table::Txn;
 use aspen_volumes::limits::LOCK_LEASE;
-use aspen_volumes::{EndMount, Fault, Locked, RenewMount, SetFileLocks, random};
+use aspen_volumes::{EndMount, Fault, Locked, RenewMount, SetFileLocks, is_in_snapshots, random};
 
 use crate::limits::{MAX_LOCKING_MOUNTS, MAX_VOLUME_MOUNTS};
 use crate::rows::{Holder, Holders, LOCKS, Rows, SESSIONS, Session};
+use crate::snapshots::view::SnapshotReader;
 use crate::{Volumes, outside_quota};
 
 impl Volumes {
@@ -54,6 +55,12 @@ impl Volumes {
     async fn set_locks(&self, txn: Txn, request: &SetFileLocks) -> Result<Locked, ApiError> {
         let SetFileLocks { session, sequence, ref locks, .. } = *request;
         let rows = Rows::open(txn, &request.volume, Some(session)).await?;
+        if is_in_snapshots(request.inode) {
+            // Readers such as SQLite need their locks, and there is no writer to exclude.
+            let reader = SnapshotReader { volumes: self, rows: &rows };
+            let (inode, _) = reader.inode(request.inode, None).await?;
+            return Ok(Locked { conflict: None, inode });
+        }
         let key = rows.key(request.inode);
         let inode = rows.inode(request.inode).await?;
         let mut all = Vec::new();

@@ -1,21 +1,22 @@
-//! Deletes the rows of removed volumes, of silent mounts, and of files that have no name and that no mount has
-//! open.
+//! Deletes the rows of removed volumes and snapshots, of silent mounts, and of files that have no name and that
+//! no mount has open.
 //!
 //! Invariant: the row that asks for a deletion goes last, so the next leader can continue.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::kv::Transact;
 use aspen_api::{ApiError, KeyValueStore, LogTime};
-use aspen_table::{AnyStore, Hex, Transactor};
+use aspen_table::{AnyStore, Hex, StartsWith, Transactor};
 use aspen_volumes::limits::CHUNK_BYTES;
 use net_types::lock;
 
 use crate::Volumes;
+use crate::history::{History, LiveKey};
 use crate::limits::{MAX_DELETED_CHUNKS, ORPHAN_LIFE, SESSION_LIFE};
 use crate::rows::*;
+use crate::snapshots::cleanup::{Cleaner, sweep};
 
 /// Time between two passes.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -94,72 +95,108 @@ pub(crate) async fn pass(store: &AnyStore, since: LogTime, now: LogTime) -> Resu
             txn.commit().await?;
         }
     }
-    let is_old = |time| age(time) > ORPHAN_LIFE;
+    // The rows of other ids belong to an unfinished restore, which may still lack their snapshots.
+    let volumes = VOLUMES.scan().all(store).await?.rows;
+    let ids: BTreeSet<Hex> = volumes.iter().map(|row| Hex(row.value.id)).collect();
     let mut next = None;
     loop {
-        let page =
+        let mut page =
             ORPHANS.scan().continuing(next.as_ref()).limit(MAX_DELETED_CHUNKS).page(store).await?;
-        let old: Vec<Numbered> =
-            page.rows.iter().filter(|row| is_old(row.value)).map(|row| row.key).collect();
-        let volumes: Vec<&[Numbered]> = old.chunk_by(|a, b| a.0 == b.0).collect();
-        for orphans in volumes {
-            reap(store, &unopened(store, orphans).await?).await?;
+        page.rows.retain(|row| age(row.value.since) > ORPHAN_LIFE && ids.contains(&row.key.0));
+        let mut by_volume = BTreeMap::<Hex, Orphans>::new();
+        for row in page.rows {
+            by_volume.entry(row.key.0).or_default().insert(row.key, row.value);
+        }
+        for (id, orphans) in by_volume {
+            let unopened = unopened(store, id, orphans).await?;
+            reap(store, id, &unopened).await?;
         }
         next = page.next;
         if next.is_none() {
-            return Ok(());
+            break;
         }
     }
-}
-
-/// The orphans of one volume that no session lists.
-async fn unopened(store: &AnyStore, orphans: &[Numbered]) -> Result<Vec<Numbered>, ApiError> {
-    let id = orphans[0].0;
-    let mut left = BTreeSet::from_iter(orphans.iter().copied());
-    let mut sessions = SESSIONS.scan().under(&id);
-    while let Some(page) = sessions.next_page(store).await? {
-        for inode in page.complete()?.into_iter().flat_map(|session| session.value.open) {
-            left.remove(&(id, Hex(inode)));
-        }
-    }
-    Ok(left.into_iter().collect())
-}
-
-async fn reap(store: &AnyStore, orphans: &[Numbered]) -> Result<(), ApiError> {
-    if orphans.is_empty() {
-        return Ok(());
-    }
-    // The inodes go first. A late reader then gets an error and no zeros, and a late writer adds no chunk.
-    let txn = Transactor::new(store.clone()).begin();
-    txn.load(orphans.iter().map(|key| INODES.key(key)).collect::<Result<_, _>>()?).await?;
-    let mut large = Vec::new();
-    let mut rest = Vec::new();
-    for key in orphans {
-        if !matches!(txn.get(&INODES, key).await, Ok(Some(inode)) if inode.size <= CHUNK_BYTES) {
-            large.push(key);
-        }
-        txn.delete(&INODES, key);
-        rest.extend([PARENTS.delete(key)?, XATTRS.delete(key)?, ORPHANS.delete(key)?]);
-        rest.extend([LOCKS.delete(key)?, CHUNKS.delete(&(key.0, key.1, Hex(0)))?]);
-    }
-    if txn.commit().await? {
-        for key in large {
-            CHUNKS.scan().under(key).clear(store).await?;
-        }
-        // The largest rows of 32 files stay below the bytes that one transaction may delete.
-        for some in rest.chunks(5 * 32) {
-            store.transact(Transact::always(some.to_vec())).await?;
+    for row in &volumes {
+        if row.value.unswept_removals > 0 {
+            sweep(store, &row.key, &row.value).await?;
         }
     }
     Ok(())
 }
 
+/// Orphans of one volume.
+type Orphans = BTreeMap<Numbered, Orphan>;
+
+/// The orphans that no session lists.
+async fn unopened(store: &AnyStore, id: Hex, mut orphans: Orphans) -> Result<Orphans, ApiError> {
+    let mut sessions = SESSIONS.scan().under(&id);
+    while let Some(page) = sessions.next_page(store).await? {
+        for inode in page.complete()?.into_iter().flat_map(|session| session.value.open) {
+            orphans.remove(&(id, Hex(inode)));
+        }
+    }
+    Ok(orphans)
+}
+
+async fn reap(store: &AnyStore, id: Hex, orphans: &Orphans) -> Result<(), ApiError> {
+    if orphans.is_empty() {
+        return Ok(());
+    }
+    // The inodes go first. A late reader then gets an error and no zeros, and a late writer adds no chunk.
+    // No snapshot needs them, since they have no name.
+    let txn = Transactor::new(store.clone()).begin();
+    let keys = orphans.keys().map(|key| INODES.live.key(key)).collect::<Result<_, _>>()?;
+    txn.load(keys).await?;
+    let mut small = BTreeSet::new();
+    for key in orphans.keys() {
+        if matches!(txn.get(&INODES.live, key).await, Ok(Some(it)) if it.value.size <= CHUNK_BYTES)
+        {
+            small.insert(key);
+        }
+        txn.delete(&INODES.live, key);
+    }
+    if !txn.commit().await? {
+        return Ok(());
+    }
+    let mut cleaner = Cleaner::new(store, id).await?;
+    for (key, orphan) in orphans {
+        let last = orphan.generation.saturating_sub(1);
+        if cleaner.has_snapshot(Span { first: 0, last }) {
+            cleaner.trim_file(key, last).await?;
+        } else {
+            if small.contains(key) {
+                cleaner.write(CHUNKS.live.delete(&(id, key.1, Hex(0)))?).await?;
+            } else {
+                CHUNKS.live.scan().under(key).clear(store).await?;
+            }
+            cleaner.write(PARENTS.live.delete(key)?).await?;
+            cleaner.write(XATTRS.live.delete(key)?).await?;
+        }
+        cleaner.write(LOCKS.delete(key)?).await?;
+        cleaner.write(ORPHANS.delete(key)?).await?;
+    }
+    cleaner.flush().await
+}
+
+async fn clear_history<K: LiveKey + StartsWith<Hex>, V>(
+    store: &AnyStore,
+    id: Hex,
+    history: &History<K, V>,
+) -> Result<(), ApiError> {
+    history.live.scan().under(&id).clear(store).await?;
+    history.old.scan().under(&id).clear(store).await.map(drop)
+}
+
 async fn clear(store: &AnyStore, id: Hex) -> Result<(), ApiError> {
-    CHUNKS.scan().under(&id).clear(store).await?;
-    ENTRIES.scan().under(&id).clear(store).await?;
-    INODES.scan().under(&id).clear(store).await?;
-    PARENTS.scan().under(&id).clear(store).await?;
-    XATTRS.scan().under(&id).clear(store).await?;
+    // The tags go first, so that a late reader of a snapshot gets an error and no zeros.
+    SNAPSHOT_GENERATIONS.scan().under(&id).clear(store).await?;
+    SNAPSHOTS.scan().under(&id).clear(store).await?;
+    clear_history(store, id, &CHUNKS).await?;
+    clear_history(store, id, &ENTRIES).await?;
+    clear_history(store, id, &INODES).await?;
+    clear_history(store, id, &PARENTS).await?;
+    clear_history(store, id, &XATTRS).await?;
+    RETAINED.scan().under(&id).clear(store).await?;
     USAGE.scan().under(&id).clear(store).await?;
     ORPHANS.scan().under(&id).clear(store).await?;
     SESSIONS.scan().under(&id).clear(store).await?;

@@ -1,6 +1,8 @@
 //! The rules of a volume, on a store in memory and real blobs.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod snapshots;
+
 use std::sync::atomic::Ordering;
 
 use aspen_api::kv::ScanKeys;

@@ -8,7 +8,7 @@ use aspen_api::kv::Lifetime;
 use aspen_api::service::Caller;
 use aspen_blobs::Hold;
 use aspen_volumes::limits::{MAX_XATTR_BYTES, MAX_XATTRS};
-use aspen_volumes::{Change, ChangeVolume, Changed, Edit, Fault, Inode, Xattr};
+use aspen_volumes::{Change, ChangeVolume, Changed, Edit, Fault, Inode, Xattr, is_in_snapshots};
 use bytes::Bytes;
 use net_types::lock;
 
@@ -46,6 +46,7 @@ async fn carry_out(
     let caller = &caller;
     let request = &request;
     let hold = &Mutex::default();
+    Fault::ReadOnly.unless(!touches_snapshots(&request.change))?;
     if let Change::Update { edit: Some(Edit::Write { extents, .. }), .. } = &request.change {
         volumes.check_extents(extents).await?;
     }
@@ -73,6 +74,15 @@ async fn carry_out(
 /// The answer to a change that leaves the contents as they are.
 pub(crate) fn changed(inode: Inode, folders: Vec<Inode>) -> Changed {
     Changed { previous_version: inode.version, inode, replaced: None, folders }
+}
+
+fn touches_snapshots(change: &Change) -> bool {
+    match change {
+        Change::Create { entry, .. } | Change::Remove { entry, .. } => entry.is_in_snapshots(),
+        Change::Link { link } => link.entry.is_in_snapshots() || is_in_snapshots(link.inode),
+        Change::Rename { from, to, .. } => from.is_in_snapshots() || to.is_in_snapshots(),
+        Change::Update { inode, .. } | Change::SetXattr { inode, .. } => is_in_snapshots(*inode),
+    }
 }
 
 /// Whether a change can store more than a name.
@@ -119,7 +129,7 @@ impl Transaction<'_> {
                     Box::pin(self.edit(&mut inode, edit)).await?;
                 }
                 attributes.apply(&mut inode);
-                Ok(Changed { previous_version, ..changed(self.save(inode), Vec::new()) })
+                Ok(Changed { previous_version, ..changed(self.save(inode).await?, Vec::new()) })
             }
             Change::SetXattr { inode, name, value, must_exist } => {
                 self.set_xattr(*inode, name, value.clone(), *must_exist).await
@@ -127,10 +137,10 @@ impl Transaction<'_> {
         }
     }
 
-    pub(crate) fn save(&self, inode: Inode) -> Inode {
+    pub(crate) async fn save(&self, inode: Inode) -> Result<Inode, ApiError> {
         let inode = Inode { changes: inode.changes + 1, changed: self.request.time, ..inode };
-        self.rows.txn.set(&INODES, &self.rows.key(inode.number), &inode);
-        inode
+        self.rows.set(&INODES, &self.rows.key(inode.number), inode.clone()).await?;
+        Ok(inode)
     }
 
     /// Adds to the usage of the volume.
@@ -153,7 +163,7 @@ impl Transaction<'_> {
         Fault::Invalid.unless(!name.is_empty() && !name.contains(&0))?;
         let key = self.rows.key(inode);
         let inode = self.rows.inode(inode).await?;
-        let mut xattrs = self.rows.txn.get(&XATTRS, &key).await?.unwrap_or_default();
+        let mut xattrs = self.rows.get(&XATTRS, &key).await?.unwrap_or_default();
         let exists = xattrs.all.iter().any(|xattr| xattr.name == name);
         let fault = if exists { Fault::Exists } else { Fault::NoXattr };
         fault.unless(must_exist.is_none_or(|must| must == exists))?;
@@ -162,11 +172,11 @@ impl Transaction<'_> {
         let bytes: usize = xattrs.all.iter().map(|xattr| xattr.value.len()).sum();
         Fault::XattrsFull.unless(xattrs.all.len() <= MAX_XATTRS && bytes <= MAX_XATTR_BYTES)?;
         let has_xattrs = !xattrs.all.is_empty();
-        self.rows.txn.write(if has_xattrs {
-            XATTRS.set(&key, &xattrs)
+        if has_xattrs {
+            self.rows.set(&XATTRS, &key, xattrs).await?;
         } else {
-            XATTRS.delete(&key)
-        });
-        Ok(changed(self.save(Inode { has_xattrs, ..inode }), Vec::new()))
+            self.rows.delete(&XATTRS, &key).await?;
+        }
+        Ok(changed(self.save(Inode { has_xattrs, ..inode }).await?, Vec::new()))
     }
 }

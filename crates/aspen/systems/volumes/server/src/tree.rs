@@ -7,7 +7,7 @@ use aspen_volumes::limits::MAX_HARD_LINKS;
 use aspen_volumes::{Changed, Entry, Fault, FileKind, Inode, Link, NewInode, ROOT, RenameMode};
 
 use crate::limits::MAX_MOVE_DEPTH;
-use crate::rows::{ENTRIES, INODES, ORPHANS, PARENTS};
+use crate::rows::{ENTRIES, INODES, ORPHANS, Orphan, PARENTS};
 use crate::transaction::{Transaction, changed};
 
 const SET_GROUP_ID: u32 = 0o2000;
@@ -18,7 +18,7 @@ impl Transaction<'_> {
         Fault::Invalid
             .unless(has_target == (new.kind == FileKind::Symlink) && !new.target.contains(&0))?;
         let number = self.volumes.next_inode.fetch_add(1, Ordering::Relaxed);
-        self.rows.txn.expect(&INODES, &self.rows.key(number), Revision(0));
+        self.rows.txn.expect(&INODES.live, &self.rows.key(number), Revision(0));
         let mut inode = Inode::new(number, new, self.request.time);
         let folder = self.attach(entry, &inode).await?;
         if folder.mode & SET_GROUP_ID != 0 {
@@ -26,7 +26,7 @@ impl Transaction<'_> {
             inode.mode |= if inode.is_folder() { SET_GROUP_ID } else { 0 };
         }
         self.count(number, 1, inode.size.cast_signed()).await?;
-        Ok(changed(self.save(inode), vec![folder]))
+        Ok(changed(self.save(inode).await?, vec![folder]))
     }
 
     pub(crate) async fn link(&self, link: &Link) -> Result<Changed, ApiError> {
@@ -35,7 +35,7 @@ impl Transaction<'_> {
         Fault::NotFound.unless(inode.links > 0)?;
         Fault::TooManyLinks.unless(inode.links < MAX_HARD_LINKS)?;
         let folder = self.attach(&link.entry, &inode).await?;
-        Ok(changed(self.save(Inode { links: inode.links + 1, ..inode }), vec![folder]))
+        Ok(changed(self.save(Inode { links: inode.links + 1, ..inode }).await?, vec![folder]))
     }
 
     pub(crate) async fn remove(&self, entry: &Entry, is_folder: bool) -> Result<Changed, ApiError> {
@@ -66,13 +66,13 @@ impl Transaction<'_> {
             replaced = Some(if mode == RenameMode::Exchange {
                 self.check_move(&other, to, from).await?;
                 self.attach(from, &other).await?;
-                self.save(other)
+                self.save(other).await?
             } else {
                 self.unlink(other, moved.is_folder()).await?
             });
         }
         let folders = vec![self.attach(to, &moved).await?, self.rows.inode(from.folder).await?];
-        Ok(Changed { replaced, ..changed(self.save(moved), folders) })
+        Ok(Changed { replaced, ..changed(self.save(moved).await?, folders) })
     }
 
     /// Rejects the move of a folder into itself. The commit fails if one of the ancestors moves meanwhile.
@@ -84,26 +84,25 @@ impl Transaction<'_> {
             }
             Fault::Invalid.unless(ancestor != moved.number)?;
             ancestor =
-                self.rows.txn.get(&PARENTS, &self.rows.key(ancestor)).await?.ok_or(Fault::Gone)?;
+                self.rows.get(&PARENTS, &self.rows.key(ancestor)).await?.ok_or(Fault::Gone)?;
         }
         Err(Fault::NameTooLong.into())
     }
 
     /// Adds an entry, and returns its folder.
     async fn attach(&self, entry: &Entry, inode: &Inode) -> Result<Inode, ApiError> {
-        let txn = &self.rows.txn;
         let key = self.rows.entry_key(entry)?;
-        Fault::Exists.unless(txn.get(&ENTRIES, &key).await?.is_none())?;
-        txn.set(&ENTRIES, &key, &inode.number);
+        Fault::Exists.unless(self.rows.get(&ENTRIES, &key).await?.is_none())?;
+        self.rows.set(&ENTRIES, &key, inode.number).await?;
         if inode.is_folder() {
-            txn.set(&PARENTS, &self.rows.key(inode.number), &entry.folder);
+            self.rows.set(&PARENTS, &self.rows.key(inode.number), entry.folder).await?;
         }
         self.count_entries(entry.folder, inode, 1).await
     }
 
     /// Removes an entry, and returns its folder.
     async fn detach(&self, entry: &Entry, inode: &Inode) -> Result<Inode, ApiError> {
-        self.rows.txn.delete(&ENTRIES, &self.rows.entry_key(entry)?);
+        self.rows.delete(&ENTRIES, &self.rows.entry_key(entry)?).await?;
         self.count_entries(entry.folder, inode, -1).await
     }
 
@@ -119,7 +118,7 @@ impl Transaction<'_> {
         folder.size = folder.size.saturating_add_signed(added.into());
         folder.links =
             folder.links.saturating_add_signed(if child.is_folder() { added } else { 0 });
-        Ok(self.save(Inode { modified: self.request.time, ..folder }))
+        self.save(Inode { modified: self.request.time, ..folder }).await
     }
 
     /// Notes that an inode has lost a name. The inode stays, since a mount may have it open.
@@ -129,10 +128,11 @@ impl Transaction<'_> {
         Fault::NotEmpty.unless(!is_folder || inode.size == 0)?;
         inode.links = if is_folder { 0 } else { inode.links.saturating_sub(1) };
         if inode.links == 0 {
-            let now = self.volumes.site.member.log_time();
-            self.rows.txn.set(&ORPHANS, &self.rows.key(inode.number), &now);
+            let since = self.volumes.site.member.log_time();
+            let orphan = Orphan { since, generation: self.rows.volume.generation };
+            self.rows.txn.set(&ORPHANS, &self.rows.key(inode.number), &orphan);
             self.count(inode.number, -1, -inode.size.cast_signed()).await?;
         }
-        Ok(self.save(inode))
+        self.save(inode).await
     }
 }

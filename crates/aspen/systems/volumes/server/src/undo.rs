@@ -95,7 +95,12 @@ impl Files<'_> {
     }
 
     async fn saved_inode(&self, number: u64) -> Result<Inode> {
-        Ok(self.undo.get(&INODES, &(self.source, Hex(number))).await?.ok_or(Fault::Gone)?)
+        Ok(self
+            .undo
+            .get(&INODES.live, &(self.source, Hex(number)))
+            .await?
+            .ok_or(Fault::Gone)?
+            .value)
     }
 
     async fn saved_entries(
@@ -105,12 +110,16 @@ impl Files<'_> {
         is_prefix: bool,
     ) -> Result<Vec<(Key, u64)>> {
         let scan = match Key::new(name.to_owned()) {
-            Ok(start) => ENTRIES.scan().starting_like(&(self.source, Hex(folder), start)),
-            Err(_) if name.is_empty() => ENTRIES.scan().under(&(self.source, Hex(folder))),
+            Ok(start) => ENTRIES.live.scan().starting_like(&(self.source, Hex(folder), start)),
+            Err(_) if name.is_empty() => ENTRIES.live.scan().under(&(self.source, Hex(folder))),
             Err(_) => return Err(Fault::NameTooLong.into()),
         };
-        let rows =
-            self.undo.rows(&ENTRIES, scan).await?.into_iter().map(|(key, inode)| (key.2, inode));
+        let rows = self
+            .undo
+            .rows(&ENTRIES.live, scan)
+            .await?
+            .into_iter()
+            .map(|(key, inode)| (key.2, inode.value));
         Ok(rows.filter(|(own, _)| is_prefix || own.as_bytes() == name.as_bytes()).collect())
     }
 
@@ -139,8 +148,8 @@ impl Files<'_> {
         let new = NewInode { kind, mode, uid, gid, device, target };
         let inode = self.change(Change::Create { entry, new }).await?;
         if saved.has_xattrs {
-            let xattrs = self.undo.get(&XATTRS, &(self.source, Hex(saved.number))).await?;
-            for Xattr { name, value } in xattrs.unwrap_or_default().all {
+            let xattrs = self.undo.get(&XATTRS.live, &(self.source, Hex(saved.number))).await?;
+            for Xattr { name, value } in xattrs.map(|row| row.value.all).unwrap_or_default() {
                 self.change(Change::SetXattr { inode, name, value: Some(value), must_exist: None })
                     .await?;
             }
@@ -183,7 +192,8 @@ impl Files<'_> {
             if should_write {
                 self.restore_file(entry, &saved).await?;
             } else if let Some(found) = found.filter(|_| live == Live::Same) {
-                let chunks = |volume, inode| format!("{}{volume}/{}/", CHUNKS.prefix(), Hex(inode));
+                let chunks =
+                    |volume, inode| format!("{}{volume}/{}/", CHUNKS.live.prefix(), Hex(inode));
                 let present = chunks(Hex(self.target.id), found.number);
                 self.undo.repair_range((&chunks(self.source, inode), &present)).await?;
             }
@@ -209,13 +219,12 @@ impl Files<'_> {
             self.change(Change::Remove { entry: from.clone(), is_folder: false }).await?;
         }
         let inode = self.create(from.clone(), saved).await?;
-        let mut rest = CHUNKS.scan().under(&(self.source, Hex(saved.number))).range()?;
+        let mut rest = CHUNKS.live.scan().under(&(self.source, Hex(saved.number))).range()?;
         while let Some(page) = self.undo.next_page(&mut rest).await? {
             self.undo.saved.bring_blobs(&page, false).await?;
             for row in page {
-                for extents in
-                    CHUNKS.decode(&row.key, row.item.value)?.extents.chunks(MAX_WRITE_BLOBS)
-                {
+                let chunk = CHUNKS.live.decode(&row.key, row.item.value)?.value;
+                for extents in chunk.extents.chunks(MAX_WRITE_BLOBS) {
                     let edit = Some(Edit::Write { extents: extents.to_vec(), is_append: false });
                     self.change(Change::Update { inode, attributes: Attributes::default(), edit })
                         .await?;

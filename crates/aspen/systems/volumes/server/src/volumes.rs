@@ -9,6 +9,7 @@ use aspen_table::Hex;
 use aspen_volumes::limits::MAX_LISTED_ENTRIES;
 use aspen_volumes::*;
 
+use crate::history::Versioned;
 use crate::rows::{INODES, REMOVED, SESSIONS, USAGE, Usage, VOLUMES, VolumeRow};
 use crate::{READS, Volumes, outside_quota};
 
@@ -47,7 +48,7 @@ impl Volumes {
         name: String,
         row: VolumeRow,
     ) -> Result<VolumeInfo, ApiError> {
-        let VolumeRow { id, quota_bytes, created_at_ms } = row;
+        let VolumeRow { id, quota_bytes, created_at_ms, snapshots, schedules, .. } = row;
         let Usage { bytes: used_bytes, inodes } = self.usage(Hex(id)).await?;
         let disk = rustix::fs::statvfs(&self.site.folder).map_err(|error| {
             ApiError::new(
@@ -67,6 +68,8 @@ impl Volumes {
             inodes,
             created_at_ms,
             may_write,
+            snapshots,
+            schedules,
         })
     }
 
@@ -95,7 +98,18 @@ pub(crate) async fn create(
     let id = random();
     let created_at_ms = volumes.site.member.wall().0;
     let now = Timestamp { seconds: created_at_ms / 1_000, nanos: 0 };
-    let root = &Inode::new(ROOT, NewInode::plain(FileKind::Folder, 0o755, (uid, gid)), now);
+    let root = Inode::new(ROOT, NewInode::plain(FileKind::Folder, 0o755, (uid, gid)), now);
+    let row = &VolumeRow {
+        id,
+        quota_bytes,
+        created_at_ms,
+        generation: 1,
+        newest_snapshot: None,
+        snapshots: 0,
+        unswept_removals: 0,
+        schedules: Vec::new(),
+    };
+    let root = &Versioned { generation: row.generation, value: root };
     let update = volumes.site.update(caller.request_id, |txn| async move {
         if txn.get(&VOLUMES, name).await?.is_some() {
             return Err(ApiError::new(
@@ -103,8 +117,8 @@ pub(crate) async fn create(
                 format!("the volume {name} exists already"),
             ));
         }
-        txn.set(&VOLUMES, name, &VolumeRow { id, quota_bytes, created_at_ms });
-        txn.set(&INODES, &(Hex(id), Hex(ROOT)), root);
+        txn.set(&VOLUMES, name, row);
+        txn.set(&INODES.live, &(Hex(id), Hex(ROOT)), root);
         Ok(Done {})
     });
     update.await
